@@ -19,6 +19,7 @@ pub mod watermark;
 use serde::{Deserialize, Serialize};
 
 use crate::core::id::timestamp::Timestamp;
+use crate::core::id::writer::WriteId;
 use crate::core::id::writer::Writer;
 
 /// Maps each writer to a timestamp. The clock *covers* a write if the write's timestamp is at or
@@ -178,6 +179,14 @@ impl<K: Copy + Ord> FromIterator<(K, Timestamp)> for TimestampMap<K> {
             map.raise(key, timestamp);
         }
         map
+    }
+}
+
+impl Clock {
+    /// Iterates over the latest write of each writer.
+    pub fn write_ids(&self) -> impl Iterator<Item = WriteId> + '_ {
+        self.iter()
+            .map(|(writer, timestamp)| WriteId { timestamp, writer })
     }
 }
 

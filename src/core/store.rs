@@ -75,7 +75,9 @@ mod weights;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-pub use self::cells::{Detail, KeyView, PatchContext, PatchQuery, PatchedForm, ResolvedEdit};
+pub use self::cells::{
+    Detail, KeyView, PatchContext, PatchQuery, PatchedForm, ResolvedEdit, take_cell_visits,
+};
 pub use self::changed_keys::{ChangedKey, ChangedKeys};
 pub use self::changes::StoreChanges;
 pub use self::changes::compaction::{LogUsage, SegmentUsage};
@@ -100,7 +102,7 @@ pub use self::limits::{CacheShare, FreeBytes, LimitReporter, StoreLimits, StoreU
 pub use self::list::{EXAMINED_KEYS_MAX, KeyOrder, ListQuery, PAGE_KEY_BYTES_MAX};
 pub use self::merge_cache::MergeStats;
 pub use self::meter::{JobPace, WorkMeter};
-pub use self::page::{PageLimits, PageQuery, RepairPage, RepairPart};
+pub use self::page::{PageLimits, PageQuery, Paging, RepairPage, RepairPart};
 pub use self::part::{MergedEntry, PartEntry, PartReader, ReadError, Selection, Versions};
 pub use self::prefixes::KeyPrefixes;
 pub use self::presumed_expiry::PresumedExpiry;
@@ -263,7 +265,14 @@ impl Store {
     /// Returns a page with the versions that a peer lacks, for as many of the queried slots as
     /// `limits` allows.
     pub fn read_page(&self, queries: Vec<PageQuery>, limits: PageLimits) -> RepairPage {
-        page::read(self.contents(), queries, limits, usize::MAX).0
+        page::read(
+            self.contents(),
+            queries,
+            limits,
+            usize::MAX,
+            Paging::WholeKeys,
+        )
+        .0
     }
 
     /// Prepares the large keys of an open page. No reader sees that before [`Store::apply_page`].

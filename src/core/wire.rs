@@ -54,6 +54,10 @@ pub const PROTOCOL: u8 = 7;
 /// The first version with open pages, detached values and shared reads.
 pub const MEMORY_VERSION: u8 = 10;
 
+/// The first protocol version with detours, delegated commands, and leases and strings in
+/// fragments.
+pub const DETOUR_VERSION: u8 = 12;
+
 /// The reason why received bytes were rejected; nothing was applied.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum WireError {
@@ -341,6 +345,15 @@ pub enum RepairQuery {
     },
     /// Asks for further cells of an open page. The request repeats the number of that page's.
     Fragment(FragmentQuery),
+    
+    /// Like `PagedWrites`, but the fragments may also have leases and strings. Only from protocol
+    /// 12 on.
+    PagedCells {
+        /// The slots to repair.
+        ranges: Vec<RequestedRange>,
+        /// True to request a full repair.
+        full: bool,
+    },
 }
 
 /// Slots to repair, for which the requester has a single vector clock.

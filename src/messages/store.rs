@@ -19,6 +19,7 @@ use crate::core::request::KeyQuery;
 use crate::core::request::KeyResult;
 use crate::core::sharding::slots::SlotSet;
 use crate::core::snapshot::AdmittedQuery;
+use crate::core::store::Paging;
 use crate::core::store::{
     CacheShare, Examination, Examined, FragmentQuery, GarbageBounds, PageQuery, StagingStep,
     StoreSnapshot, WritePlan,
@@ -178,8 +179,8 @@ pub struct ReadPage {
     pub merge_mark: Timestamp,
     /// The page size that the peer wants; `None` for the default.
     pub page_bytes: Option<usize>,
-    /// True if the peer takes an open page.
-    pub may_open: bool,
+    /// The cells that the page may leave to fragments.
+    pub paging: Paging,
     /// Delivers the page to the peer.
     pub reply: Reply<RepairResponse>,
 }

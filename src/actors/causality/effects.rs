@@ -82,13 +82,13 @@ impl Causality {
                 ranges,
                 merge_mark,
                 page_bytes,
-                may_open,
+                paging,
                 reply,
             } => edges.read_page.tell(ReadPage {
                 ranges,
                 merge_mark,
                 page_bytes,
-                may_open,
+                paging,
                 reply,
             }),
             ReplicaEffect::ReadFragment(query, page_bytes, reply) => {

@@ -117,9 +117,9 @@ impl PeerLink {
             RepairQuery::Writes { .. } | RepairQuery::StableClock { .. } => {
                 self.patience.begin(sent_at)
             }
-            RepairQuery::PagedWrites { .. } | RepairQuery::Fragment(_) => {
-                RepairAttempt::without_patience(sent_at)
-            }
+            RepairQuery::PagedWrites { .. }
+            |  RepairQuery::PagedCells { .. }
+            | RepairQuery::Fragment(_) => RepairAttempt::without_patience(sent_at),
         };
         let repair = PendingRepair {
             attempt,

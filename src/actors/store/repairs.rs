@@ -25,12 +25,9 @@ impl Handler<Mail<ReadPage>> for Store {
         let read = mail.open();
         let default = self.parts.page_limits;
         let limits = default.granting(read.page_bytes);
-        let (mut page, rest) = if read.may_open {
+        let (mut page, rest) =
             self.served_pages
-                .read_page(&self.versions, read.ranges, limits, default)
-        } else {
-            (self.versions.read_page(read.ranges, limits), None)
-        };
+                .read_page(&self.versions, read.ranges, limits, default, read.paging);
         page.merge_mark = read.merge_mark;
         let _ = read.reply.send(match rest {
             Some(rest) => RepairResponse::OpenPage(page, rest),

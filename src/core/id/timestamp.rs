@@ -63,6 +63,11 @@ impl Timestamp {
         Self(self.0 + 1).min(Self::MAX)
     }
 
+    /// Returns the timestamp before this one, or zero for zero.
+    pub(crate) fn previous(self) -> Self {
+        Self(self.0.saturating_sub(1))
+    }
+
     /// Returns the timestamp with the same counter in the millisecond `ms`.
     #[must_use]
     pub(crate) fn with_ms(self, ms: u64) -> Self {

@@ -12,6 +12,7 @@ use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::Member;
 use crate::core::sharding::map::MapId;
 use crate::core::sharding::slots::SlotSet;
+use crate::core::store::Paging;
 use crate::core::store::{FragmentQuery, GarbageBounds, PageQuery, StagingStep};
 use crate::core::watch::FeedProgress;
 use crate::core::wire::{
@@ -45,8 +46,8 @@ pub enum ReplicaEffect<R: Replies> {
         merge_mark: Timestamp,
         /// The page size that the peer wants; `None` for the default.
         page_bytes: Option<usize>,
-        /// True if the peer takes an open page.
-        may_open: bool,
+        /// The cells that the page may leave to fragments.
+        paging: Paging,
         /// Receives the page.
         reply: R::Repair,
     },

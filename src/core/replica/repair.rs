@@ -25,10 +25,11 @@ use crate::core::id::writer::Member;
 use crate::core::membership::cluster::NodeIdentity;
 use crate::core::sharding::placement::slot_of;
 use crate::core::sharding::slots::SlotSet;
+use crate::core::store::Paging;
 use crate::core::store::{Fragment, FragmentQuery, PageQuery, PageRest, StagingStep};
 use crate::core::wire::{
-    MEMORY_VERSION, RepairPage, RepairQuery, RepairRefusal, RepairRequest, RepairResponse,
-    RequestedRange,
+    DETOUR_VERSION, MEMORY_VERSION, RepairPage, RepairQuery, RepairRefusal, RepairRequest,
+    RepairResponse, RequestedRange,
 };
 use crate::core::write::Write;
 
@@ -39,7 +40,7 @@ pub(super) enum RepairPlan {
     /// of versions.
     ReadPage {
         queries: Vec<PageQuery>,
-        may_open: bool,
+        paging: Paging,
     },
     ReadFragment(FragmentQuery),
     /// The response is ready and needs nothing from the store.
@@ -127,6 +128,8 @@ impl Replica {
         let full = source.purpose == Purpose::Compare;
         if ranges.is_empty() {
             None
+        } else if self.peers.link(source.peer).version >= Some(DETOUR_VERSION) {
+            Some((source, RepairQuery::PagedCells { ranges, full }))
         } else if self.peers.link(source.peer).version >= Some(MEMORY_VERSION) {
             Some((source, RepairQuery::PagedWrites { ranges, full }))
         } else {
@@ -236,11 +239,15 @@ impl Replica {
     pub(super) fn plan_repair(&mut self, request: RepairRequest, now: Millis) -> RepairPlan {
         self.slots.record_repair_served(now);
         self.register_own_clocks(now);
-        let may_open = matches!(request.query, RepairQuery::PagedWrites { .. });
+        let paging = match request.query {
+            RepairQuery::PagedCells { .. } => Paging::AllCells,
+            RepairQuery::PagedWrites { .. } => Paging::Parts,
+            _ => Paging::WholeKeys,
+        };
         let (ranges, full) = match request.query {
-            RepairQuery::Writes { ranges, full } | RepairQuery::PagedWrites { ranges, full } => {
-                (ranges, full)
-            }
+            RepairQuery::Writes { ranges, full }
+            | RepairQuery::PagedWrites { ranges, full }
+            | RepairQuery::PagedCells { ranges, full } => (ranges, full),
             RepairQuery::Fragment(query) => return RepairPlan::ReadFragment(query),
             RepairQuery::StableClock { id, skip } => {
                 return RepairPlan::Respond(self.stable_clocks.page(id, skip, now));
@@ -259,7 +266,7 @@ impl Replica {
                 full,
             }));
         }
-        RepairPlan::ReadPage { queries, may_open }
+        RepairPlan::ReadPage { queries, paging }
     }
 
     /// Processes the response to the repair request with this number. `response` is `None` if the

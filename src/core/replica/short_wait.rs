@@ -52,7 +52,7 @@ impl ShortWait<'_> {
     /// True if the missing writes are on their way, and so are all writes that hold them back in
     /// the causal buffer.
     fn are_on_their_way(&self, missing: &Dependencies) -> bool {
-        let mut unchecked: Vec<WriteId> = write_ids(missing).collect();
+        let mut unchecked: Vec<WriteId> = missing.clock.write_ids().collect();
         let mut checked_queues = BTreeSet::new();
         while let Some(id) = unchecked.pop() {
             if !self.pushes_steadily(id.writer) {
@@ -67,7 +67,7 @@ impl ShortWait<'_> {
                     if first.previous().is_some_and(has_gap) {
                         return false;
                     }
-                    let causes = write_ids(&first.write.version.deps);
+                    let causes = first.write.version.deps.clock.write_ids();
                     unchecked.extend(causes.filter(|cause| self.holds_back(*cause, first)));
                 }
                 None | Some(_) => {}
@@ -116,16 +116,11 @@ impl ShortWait<'_> {
         let shard = map.range_of(self.peers.own()).map(ShardRange::shard);
         let owners = self.peers.linked();
         let owners = owners.filter(|peer| shard.is_some_and(|shard| map.is_owner(*peer, shard)));
-        let writers = write_ids(missing).map(|id| id.writer.member);
+        let writers = missing.clock.write_ids().map(|id| id.writer.member);
         let links = owners.chain(writers).map(|peer| self.peers.link(peer));
         let steady = links.filter(|link| link.contact == Contact::Steady);
         steady.map(|link| link.round_trip_ms).max().unwrap_or(0)
     }
-}
-
-fn write_ids(deps: &Dependencies) -> impl Iterator<Item = WriteId> + '_ {
-    let entries = deps.clock.iter();
-    entries.map(|(writer, timestamp)| WriteId { timestamp, writer })
 }
 
 #[cfg(test)]

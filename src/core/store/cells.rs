@@ -14,7 +14,10 @@
 //! parts through a [`KeyView`].
 //!
 //! Invariant: the sums of the parts agree with the lives. Every change of the lives is therefore
-//! followed by [`Parts::follow`] or [`Parts::recounted`].
+//! followed by [`Parts::follow`] or [`Parts::recounted`]. Likewise, each lease knows whether
+//! anything belongs to its life.
+//!
+//! No request and no step visits all ended lives, which an outage lets grow without bound (ADR 53).
 
 mod answering;
 mod base;
@@ -49,8 +52,11 @@ mod set;
 mod stored;
 mod strings;
 mod templates;
+mod time_bounds;
 mod version_parts;
+mod visits;
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 pub(super) use self::answering::AnswerBudget;
@@ -58,7 +64,8 @@ use self::causes::Causes;
 pub use self::editing::ResolvedEdit;
 pub use self::form::PatchedForm;
 pub(super) use self::garbage::Garbage;
-use self::garbage::KeyGarbage;
+use self::garbage::{KeyGarbage, Sweep};
+use self::groups::{Group, Groups};
 pub use self::key_view::KeyView;
 use self::lives::Lives;
 pub(super) use self::lone_string::LoneString;
@@ -70,7 +77,9 @@ pub use self::query::{PatchContext, PatchQuery};
 pub use self::read::Detail;
 pub(super) use self::repair::{CellQuery, ListedCells};
 pub(super) use self::save::{Save, SaveKind};
+use self::time_bounds::TimeBounds;
 pub(super) use self::version_parts::PartSpans;
+pub use self::visits::take_cell_visits;
 use super::schedule::{ByCleanup, Cleanup};
 use super::{StoreSummary, weights};
 use crate::core::clock::watermark::Watermark;
@@ -78,6 +87,7 @@ use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::WriteId;
 use crate::core::write::cell::{Cell, CellChange, CellName, NameRef};
+use crate::core::write::life::Life;
 use crate::core::write::patch::WHOLE_BYTES_MAX;
 use crate::core::write::{Content, Dependencies, Value, Version, Write, fingerprint};
 
@@ -142,14 +152,29 @@ impl KeyCells {
     /// Stores a cell in place of any with its name. Returns the time from which readers can tell.
     pub(super) fn insert(&mut self, cell: Arc<Cell>) -> Timestamp {
         if cell.name.is_part() {
+            let cell = stored::StoredCell::from(cell);
+            let life = cell.life();
             let lives = &self.lives;
             let parts = self.parts.get_or_insert_with(|| Parts::over(lives).into());
-            Arc::make_mut(parts).insert(cell.into(), lives);
+            let old = Arc::make_mut(parts).insert(cell, lives);
+            self.review_lease(Some(life));
+            self.review_lease(old.map(|it| it.life()).filter(|it| *it != life));
             return Timestamp::ZERO;
         }
+        let leased = match cell.name {
+            CellName::Lease(life) => Some(life),
+            _ => None,
+        };
+        let life = leased.or(cell.name.string_origin().map(Life::begun_by));
+        let lease_count = self.lives.leases().len();
         let before = self.lives.term();
         let value_id = self.lives.value_id();
         self.lives.insert(cell);
+        if lease_count == 1 {
+            self.review_leases();
+        } else {
+            self.review_lease(life);
+        }
         if value_id != self.lives.value_id() {
             self.recount();
             return Timestamp::ZERO;
@@ -160,28 +185,65 @@ impl KeyCells {
             visible_from = before.live_until().min(after.live_until());
         }
         if let Some(parts) = &mut self.parts {
-            visible_from = visible_from.min(Arc::make_mut(parts).follow(before, &self.lives));
+            visible_from =
+                visible_from.min(Arc::make_mut(parts).follow(before, leased, &self.lives));
         }
         visible_from
     }
 
     /// Removes a cell without leaving a tombstone.
     pub(super) fn remove(&mut self, name: &CellName) {
-        if !name.is_part() {
-            let is_used = !matches!(name, CellName::Lease(life) if !self.garbage().uses(*life));
+        if let CellName::Lease(life) = name {
             self.lives.remove(name);
-            if is_used {
+            if self.garbage().uses(*life) {
                 self.recount();
             }
+        } else if let Some(origin) = name.string_origin() {
+            let before = (self.lives.value_id(), self.lives.term());
+            self.lives.remove(name);
+            self.review_lease(Some(Life::begun_by(origin)));
+            if before != (self.lives.value_id(), self.lives.term()) {
+                self.follow_value();
+            }
         } else if let Some(parts) = &mut self.parts {
-            Arc::make_mut(parts).remove(name.into(), &self.lives);
+            let old = Arc::make_mut(parts).remove(name.into(), &self.lives);
+            self.review_lease(old.map(|it| it.life()));
+        }
+    }
+
+    /// Notes in the lease of `life` whether anything belongs to that life.
+    fn review_lease(&mut self, life: Option<Life>) {
+        if let Some(life) = life.filter(|_| self.lives.leases().len() > 1) {
+            self.lives.set_lease_used(life, self.garbage().uses(life));
+        }
+    }
+
+    fn review_leases(&mut self) {
+        if self.lives.leases().len() > 1 {
+            let lives: Vec<_> = self.lives.leases().iter().map(|it| it.life).collect();
+            for life in lives {
+                self.review_lease(Some(life));
+            }
         }
     }
 
     /// Adopts the key's new version, and erases the cells that are older than it. Returns the
     /// number of cells that it has counted again.
     pub(super) fn set_version(&mut self, version: Option<&Version>) -> usize {
+        let former = self.lives.version_id().map(Life::begun_by);
         self.lives.set_version(version);
+        let recounted = self.follow_value();
+        if version.is_none() {
+            self.review_lease(former);
+            return recounted;
+        }
+        self.review_leases();
+        self.len()
+    }
+
+    /// Adapts the parts to another whole value, or to none. Returns the number of those that it has
+    /// counted again.
+    fn follow_value(&mut self) -> usize {
         // The tombstone of a DELETE is collected while its key is being filled again.
         if let Some(parts) = &mut self.parts
             && self.lives.value_id().is_none()
@@ -192,15 +254,15 @@ impl KeyCells {
             return 0;
         }
         self.recount();
-        self.len()
+        self.len() - self.lives.cell_count()
     }
 
     /// Returns the next cells of `garbage` in a large key, which may be none. Returns `None` once
     /// the rest can be collected in one step.
-    pub(super) fn sweep(&mut self, garbage: &Garbage) -> Option<Vec<(CellName, WriteId)>> {
-        let (cells, last) = self.garbage().next_cells_of(garbage)?;
-        Arc::make_mut(self.parts.as_mut()?).swept_upto = last.map(Box::new);
-        Some(cells)
+    pub(super) fn sweep(&mut self, garbage: &Garbage) -> Option<Sweep> {
+        let mut sweep = self.garbage().next_cells_of(garbage)?;
+        Arc::make_mut(self.parts.as_mut()?).swept_upto = sweep.last.take().map(Box::new);
+        Some(sweep)
     }
 
     /// Removes the values whose deadline is at most `upto`. The cells stay whole, because a
@@ -210,7 +272,7 @@ impl KeyCells {
         self.lives.expire(upto);
         if let Some(parts) = &mut self.parts {
             let parts = Arc::make_mut(parts);
-            parts.follow(before, &self.lives);
+            parts.follow(before, None, &self.lives);
             parts.expire(upto);
         }
     }
@@ -252,7 +314,7 @@ impl KeyCells {
     /// Returns the names and IDs of all cells.
     pub(super) fn headers(&self) -> impl Iterator<Item = CellHeader<'_>> {
         self.lives
-            .headers()
+            .headers_after(None)
             .chain(self.stored_cells().map(stored::StoredCell::header))
     }
 
@@ -286,10 +348,9 @@ impl KeyCells {
 
     /// Returns the largest write ID of any lease or string, and of any patch that was applied.
     pub(super) fn newest(&self) -> Option<WriteId> {
-        self.lives
-            .ids()
-            .max()
-            .max(self.parts.as_ref().and_then(|it| it.newest))
+        let mut newest = self.parts.as_ref().and_then(|it| it.newest);
+        self.lives.visit_ids(|id| newest = newest.max(Some(id)));
+        newest
     }
 
     /// See [`Lives::record_content`].
@@ -313,35 +374,49 @@ impl KeyCells {
     /// collections.
     pub(super) fn cleanup_times(&self) -> ByCleanup<Timestamp> {
         let mut times = self.garbage().collection_times();
-        times[Cleanup::Expire] = self.ends().min().unwrap_or(Timestamp::MAX);
+        times[Cleanup::Expire] = self.ends().first;
         times
     }
 
-    /// Returns the deadlines of the values that are not removed yet. They may repeat.
-    pub(super) fn deadlines(&self) -> impl Iterator<Item = Timestamp> {
-        self.ends().filter(|end| *end < Timestamp::MAX)
+    /// True if a value that is not removed yet has a deadline beyond `after` and up to `upto`.
+    pub(super) fn expires_between(&self, after: Timestamp, upto: Timestamp) -> bool {
+        let deadlines = after.next()..=upto.min(Timestamp::MAX.previous());
+        deadlines.contains(&self.lives.term().live_until())
+            || self
+                .groups()
+                .is_some_and(|it| it.ending_in(deadlines).next().is_some())
     }
 
-    /// Returns the times up to which the version and the groups have a value.
-    fn ends(&self) -> impl Iterator<Item = Timestamp> {
-        let ends = self.groups().iter().map(groups::Group::live_until);
-        let ends = ends.chain([self.lives.term().live_until()]);
-        ends.filter(|end| *end > Timestamp::ZERO)
+    /// Returns the bounds of the times up to which the version and the groups have a value.
+    fn ends(&self) -> TimeBounds {
+        let mut ends = self.groups().map(Groups::ends).unwrap_or_default();
+        let until = self.lives.term().live_until();
+        if until > Timestamp::ZERO {
+            ends.include(until);
+        }
+        ends
     }
 
-    fn groups(&self) -> &[groups::Group] {
-        self.parts.as_ref().map_or(&[], |parts| parts.groups())
+    fn groups(&self) -> Option<&Groups> {
+        self.parts.as_deref().map(Parts::groups)
     }
 
-    /// Returns the longest time to live that any part which expires by `upto` was given.
+    fn live_groups(&self, now: Timestamp) -> impl Iterator<Item = &Group> {
+        self.groups()
+            .into_iter()
+            .flat_map(move |it| it.live_at(now))
+    }
+
+    /// Returns the longest time to live of the parts that [`KeyCells::expire`] would remove.
     pub(super) fn longest_ttl_ms(&self, upto: Timestamp) -> u64 {
         let version = self
             .lives
             .leading_life()
             .zip(Some(self.lives.term().live_until()));
-        let groups = self.groups().iter().filter(|it| !it.key.follows_version);
+        let groups = self.groups().into_iter().flat_map(|it| it.expiring(upto));
         let ends = groups
-            .map(|it| (it.key.life, it.live_until()))
+            .filter(|it| !it.follows_version)
+            .map(|it| (it.life, it.deadline))
             .chain(version);
         let ttls = ends.filter(|(_, end)| *end <= upto).map(|(life, end)| {
             let given_at = self
@@ -355,39 +430,47 @@ impl KeyCells {
 
     /// Returns the time from which the key is absent.
     pub(super) fn live_until(&self) -> Timestamp {
-        self.ends().max().unwrap_or_default()
+        self.ends().last
     }
 
-    /// Sums the hashes of the cells and of the hidden names whose end satisfies `condition`. Leases
+    /// Sums the hashes of the cells and of the hidden names that end at these times. Leases
     /// have no hash, so a touch changes no fingerprint.
-    pub(super) fn hash_where(&self, key: &Key, condition: impl Fn(Timestamp) -> bool) -> u64 {
+    pub(super) fn hash_of(&self, key: &Key, ends: RangeInclusive<Timestamp>) -> u64 {
         let leader = self
             .lives
             .leader()
-            .filter(|it| !it.is_removed && condition(it.deadline));
+            .filter(|it| !it.is_removed && ends.contains(&it.deadline));
         let string = leader.map_or(0, |it| {
             // This cancels the hash of a PUT's record, which another replica may have collected.
             let put = self.lives.version_life().and(self.version_id());
             let record = put.map_or(0, |id| fingerprint(key, Some(id)));
             fingerprint(key, Some(it.cell.id)).wrapping_sub(record)
         });
-        string.wrapping_add(self.parts_hash_where(condition))
+        string.wrapping_add(self.parts_hash_of(ends))
     }
 
-    /// Like [`KeyCells::hash_where`], without the string.
-    fn parts_hash_where(&self, condition: impl Fn(Timestamp) -> bool) -> u64 {
+    /// Like [`KeyCells::hash_of`], without the string.
+    fn parts_hash_of(&self, ends: RangeInclusive<Timestamp>) -> u64 {
         let Some(parts) = &self.parts else {
             return 0;
         };
+        let is_selected = |end| end > Timestamp::ZERO && ends.contains(&end);
+        let mut sum = parts.groups().hash_of(&ends);
+        if is_selected(self.lives.term().live_until()) {
+            sum = sum.wrapping_add(parts.hidden().hash);
+        }
         // No reader sees the parts that follow a string, and another replica may have collected
         // them.
-        let is_hidden =
-            |it: &groups::Group| it.key.follows_version && self.lives.leader().is_some();
-        let groups = parts.groups().iter().filter(|it| !is_hidden(it));
-        let groups = groups.map(|group| (group.live_until(), group.sums.hash));
-        let all = groups.chain([(self.lives.term().live_until(), parts.hidden().hash)]);
-        let selected = all.filter(|(end, _)| *end > Timestamp::ZERO && condition(*end));
-        selected.fold(0, |sum, (_, hash)| sum.wrapping_add(hash))
+        if self.lives.leader().is_some() {
+            for group in parts
+                .groups()
+                .followers()
+                .filter(|it| is_selected(it.live_until()))
+            {
+                sum = sum.wrapping_sub(group.sums.hash);
+            }
+        }
+        sum
     }
 
     /// Returns the cells' part of their slot's summary, whose digest has this `cutoff`.
@@ -413,8 +496,8 @@ impl KeyCells {
             keys: u64::from(has_value && self.record_content().is_none_or(|it| it.0.is_none())),
             cells: self.len() as u64,
             bytes: bytes as u64,
-            hash: self.hash_where(key, |end| end == Timestamp::MAX),
-            expiring_hash: self.hash_where(key, |end| (cutoff..Timestamp::MAX).contains(&end)),
+            hash: self.hash_of(key, Timestamp::MAX..=Timestamp::MAX),
+            expiring_hash: self.hash_of(key, cutoff..=Timestamp::MAX.previous()),
             ..tombstones
         }
     }
@@ -470,7 +553,11 @@ impl KeyCells {
     /// memory in a write than in the store.
     pub(super) fn to_writes(&self, key: &Key) -> impl Iterator<Item = Write> {
         let parts = self.stored_cells().map(stored::StoredCell::to_cell);
-        let mut changes = self.lives.cells().chain(parts).map(CellChange::Set);
+        let mut changes = self
+            .lives
+            .written_since(None, None)
+            .chain(parts)
+            .map(CellChange::Set);
         std::iter::from_fn(move || {
             self.write_of(key, changes.by_ref().take(CELLS_PER_WRITE_MAX).collect())
         })

@@ -10,6 +10,7 @@ use std::cell::{Cell, RefCell};
 use std::hint::black_box;
 use std::sync::Arc;
 
+use super::cells::SMALL_CELLS_MAX;
 use super::cells::{Detail, KeyCells, KeyView, PartSpans};
 use super::databases::is_redis_key;
 use super::ledger::Ledger;
@@ -108,7 +109,9 @@ impl Contents {
 
     /// Returns the working form of a key, and counts the work of unpacking it.
     pub(super) fn cells_of<'a>(&self, patched: &'a PatchedKey) -> Cow<'a, KeyCells> {
-        self.meter.count_scan(16 * patched.packed_len());
+        // A long list of leases is shared, and not copied.
+        self.meter
+            .count_scan(16 * patched.packed_len().min(2 * SMALL_CELLS_MAX));
         patched.cells()
     }
 
@@ -153,7 +156,7 @@ impl Contents {
     fn merged_value(&self, key: &Key, cells: &KeyCells, fingerprint: u64, now: Timestamp) -> Value {
         let merge = || {
             self.merges.set(self.merges.get() + 1);
-            self.meter.count_bytes(cells.merge_bytes());
+            self.meter.count_bytes(cells.merge_bytes_at(now));
             cells.merge(now)
         };
         if cells.merge_bytes() < CACHED_BYTES_MIN {

@@ -46,7 +46,7 @@ fn hash_of_deadlines(contents: &Contents, slot: Slot, deadlines: Range<Timestamp
     let cells = keys.map(|(key, it)| {
         contents
             .cells_of(it)
-            .hash_where(key, |end| deadlines.contains(&end))
+            .hash_of(key, deadlines.start..=deadlines.end.previous())
     });
     let hashes = versions
         .chain(cells)

@@ -52,8 +52,9 @@ fn keys_expiring_in(
     let rows = data.versions.due(Cleanup::Expire, upto);
     let plain = rows.filter(|row| is_due(row.due_at()) && data.cells.get(row.key()).is_none());
     let keys = data.cells.due(Cleanup::Expire, upto);
-    let patched =
-        keys.filter(|(_, it)| after.is_none() || contents.cells_of(it).deadlines().any(is_due));
+    let patched = keys.filter(|(_, it)| {
+        after.is_none_or(|after| contents.cells_of(it).expires_between(after, upto))
+    });
     let keys = plain.map(Row::key).chain(patched.map(|(key, _)| key));
     keys.cloned().collect()
 }

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Store;
 use super::cells::CellQuery;
-use super::page::{self, LargeKey, PageLimits, PageQuery, RepairPage, adapt_patch};
+use super::page::{self, LargeKey, PageLimits, PageQuery, Paging, RepairPage, adapt_patch};
 use super::staging::Fragment;
 use crate::core::Millis;
 use crate::core::id::Key;
@@ -97,10 +97,14 @@ impl ServedPages {
         queries: Vec<PageQuery>,
         limits: PageLimits,
         key_limits: PageLimits,
+        paging: Paging,
     ) -> (RepairPage, Option<PageRest>) {
         // An open page costs a distant peer two more round trips.
-        let key_bytes_max = key_limits.bytes.max(limits.bytes);
-        let (page, keys) = page::read(store.contents(), queries, limits, key_bytes_max);
+        let key_bytes_max = match paging {
+            Paging::WholeKeys => usize::MAX,
+            Paging::Parts | Paging::AllCells => key_limits.bytes.max(limits.bytes),
+        };
+        let (page, keys) = page::read(store.contents(), queries, limits, key_bytes_max, paging);
         if keys.is_empty() {
             return (page, None);
         }
@@ -134,6 +138,7 @@ impl ServedPages {
         let peer = CellQuery {
             clock: &large.peer_clock,
             complete_upto: large.complete_upto,
+            ranges_have_lives: large.ranges_have_lives,
         };
         let range = large
             .cells

@@ -23,7 +23,7 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use super::cells::{Garbage, KeyCells};
+use super::cells::{Garbage, KeyCells, SMALL_CELLS_MAX};
 use super::changed_keys::ChangedKeys;
 use super::changes::compaction::LogUsage;
 use super::changes::{ChangeLog, StoreChanges};
@@ -59,6 +59,9 @@ const BUSY_KEYS_MAX: usize = 256;
 const REMOVED_AT_ONCE: usize = 1_000;
 /// Freeing a key with more cells would exceed a step.
 const FREED_AT_ONCE: usize = 10_000;
+
+/// The work of updating the summaries within a long key, in keys of the meter.
+const SUMMARY_WORK: usize = 2;
 
 #[derive(Debug, Default)]
 pub(super) struct Keyspace {
@@ -135,7 +138,7 @@ impl Keyspace {
 
     /// Removes the values of a key whose deadline is at most `upto`.
     ///
-    /// All parts of the key expire in one step, so that no repair copies a part of its value.
+    /// All parts of a life expire in one step. A key with many lives may need further steps.
     pub(super) fn expire(&mut self, key: &Key, upto: Timestamp) {
         self.contents.meter.count_keys(1);
         if let Some(cells) = self.contents.patched(key) {
@@ -171,9 +174,9 @@ impl Keyspace {
         {
             return None;
         }
-        let cells = self.change_cells(key, |it| it.sweep(garbage))?;
-        self.contents.meter.count_scan(4 * PARTS_PER_STEP);
-        Some(self.discard(key.clone(), &cells, false, due_at))
+        let sweep = self.change_cells(key, |it| it.sweep(garbage))?;
+        self.contents.meter.count_scan(4 * sweep.examined);
+        Some(self.discard(key.clone(), &sweep.found, false, due_at))
     }
 
     /// Removes `garbage` from a key, and records it as collected. Returns the number of its
@@ -371,12 +374,19 @@ impl Keyspace {
             }
         }
         self.change_cells(key, |cells| names.for_each(|name| cells.remove(name)));
+        if self
+            .contents
+            .patched(key)
+            .is_some_and(|it| it.len() > SMALL_CELLS_MAX)
+        {
+            self.contents.meter.count_keys(SUMMARY_WORK);
+        }
     }
 
     /// Tells the cells of a key that its version has changed or gone.
     fn rebase_cells(&mut self, key: &Key) {
         let version = self.contents.version(key);
-        let old = self.contents.patched(key);
+        let old = self.contents.patched(key).filter(|_| version.is_some());
         let mut freed = old.map_or(0, PatchedKey::len);
         if let Some(erased) = self.erased.as_mut().filter(|_| freed > FREED_AT_ONCE) {
             erased.0.extend(old.map(|it| it.cells().into_owned()));

@@ -108,6 +108,17 @@ impl PageLimits {
     }
 }
 
+/// The cells of a large key that a peer can fetch in fragments.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Paging {
+    /// None, before protocol 10.
+    WholeKeys,
+    /// All but the leases and strings, before protocol 12.
+    Parts,
+    /// All.
+    AllCells,
+}
+
 /// One group of slots from a peer's repair request. This replica has one vector clock for the whole
 /// group.
 #[derive(Debug, Clone)]
@@ -140,6 +151,7 @@ pub(super) fn read(
     queries: Vec<PageQuery>,
     limits: PageLimits,
     key_bytes_max: usize,
+    paging: Paging,
 ) -> (RepairPage, Vec<LargeKey>) {
     let mut page = RepairPage::default();
     let mut large_keys = Vec::new();
@@ -160,6 +172,7 @@ pub(super) fn read(
         let peer = CellQuery {
             clock: &query.peer_clock,
             complete_upto: (!part.full).then(|| query.complete_upto()),
+            ranges_have_lives: paging == Paging::AllCells,
         };
         let mut last = None;
         for slot in query.range_state.slots.iter() {
@@ -233,6 +246,7 @@ pub(super) struct LargeKey {
     pub(super) cells: KeyCells,
     pub(super) peer_clock: VectorClock,
     pub(super) complete_upto: Option<Timestamp>,
+    pub(super) ranges_have_lives: bool,
 }
 
 impl LargeKey {
@@ -242,6 +256,7 @@ impl LargeKey {
             cells: cells.clone(),
             peer_clock: peer.clock.clone(),
             complete_upto: peer.complete_upto,
+            ranges_have_lives: peer.ranges_have_lives,
         }
     }
 }
@@ -260,11 +275,19 @@ fn read_cells(contents: &Contents, slot: Slot, peer: CellQuery, key_bytes_max: u
     let keys = contents.slot(slot).cells.iter();
     for (key, patched) in keys.filter(|it| it.1.newest() > peer.complete_upto) {
         let cells = patched.cells();
+        let peer = CellQuery {
+            ranges_have_lives: peer.ranges_have_lives && cells.life_bytes() > key_bytes_max,
+            ..peer
+        };
         let mut changes = cells.lives_for(peer);
         let range = cells.range_for(peer, None, key_bytes_max);
         read.examined += range.examined.max(1);
         if range.upto.is_some() {
             read.large_keys.push(LargeKey::new(key, &cells, peer));
+        } else if peer.ranges_have_lives {
+            changes = range.changes;
+            // Leases apply ahead of their parts.
+            changes.sort_by_key(|it| it.identity().0.is_part());
         } else {
             changes.extend(range.changes);
         }
@@ -286,6 +309,7 @@ pub(super) fn apply(keyspace: &mut Keyspace, mut page: RepairPage) -> Vec<LateEv
         versions: &page.retained,
         patches: patches.map(|write| (&write.key, write)).collect(),
         staged_keys: &staged_keys,
+        staged: page.staged,
     };
     for part in &page.parts {
         keyspace.record_collected(&part.collected);
@@ -330,8 +354,9 @@ struct PeerListing<'a> {
     /// Sorted.
     versions: &'a [WriteId],
     patches: BTreeMap<&'a Key, &'a Write>,
-    /// The page lists only the leases of these keys.
+    /// The page lists at most the leases and strings of these keys.
     staged_keys: &'a [Key],
+    staged: Option<StagedPage>,
 }
 
 /// Removes the versions and cells of a slot that the peer's clock covers and its page omits.
@@ -353,7 +378,9 @@ fn remove_unlisted(keyspace: &mut Keyspace, slot: Slot, peer: &RangeState, listi
         if !listing.staged_keys.contains(key) {
             names = cells.unlisted_parts(&listed, None, None);
         }
-        names.extend(cells.unlisted_lives(&listed));
+        if !keyspace.staging().has_lives_of(listing.staged, key) {
+            names.extend(cells.unlisted_lives(&listed, None, None));
+        }
         if !names.is_empty() {
             deleted.push((key.clone(), Some(names)));
         }

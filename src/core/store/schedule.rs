@@ -28,7 +28,7 @@ impl Cleanup {
 }
 
 /// One `T` for each kind of [`Cleanup`].
-#[derive(Debug, Clone, Copy, Default)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct ByCleanup<T>([T; 3]);
 
 impl ByCleanup<Timestamp> {

@@ -71,6 +71,8 @@ pub(super) struct StagedKey {
     pub(super) peer: RangeState,
     full: bool,
     progress: Progress,
+    /// True once a fragment has had a lease or a string. The fragments then list all of those.
+    has_lives: bool,
     /// True if a fragment has brought a cell.
     pub(super) has_additions: bool,
     /// True if the copy may lack a cell that the key has.
@@ -79,14 +81,23 @@ pub(super) struct StagedKey {
 
 impl StagedKey {
     fn apply_fragment(&mut self, fragment: Fragment, contents: &Contents) {
+        let changes = fragment
+            .write
+            .as_ref()
+            .and_then(|it| it.version.content.cell_changes());
+        self.has_lives |= changes
+            .and_then(|it| it.last())
+            .is_some_and(|it| !it.identity().0.is_part());
         if self.full
             && let Progress::Upto(after) = &self.progress
         {
             let listed = ListedCells::new(fragment.write.as_ref(), &self.peer.coverage.clock);
-            for name in self
-                .cells
-                .unlisted_parts(&listed, after.as_ref(), fragment.upto.as_ref())
-            {
+            let upto = fragment.upto.as_ref();
+            let mut names = self.cells.unlisted_parts(&listed, after.as_ref(), upto);
+            if self.has_lives {
+                names.extend(self.cells.unlisted_lives(&listed, after.as_ref(), upto));
+            }
+            for name in names {
                 contents.meter.count_keys(1);
                 self.cells.remove(&name);
                 self.has_removals = true;
@@ -132,7 +143,7 @@ impl StagedKey {
     fn is_settled(&self, change: &CellChange) -> bool {
         self.full
             && change.cell().is_some_and(|cell| {
-                cell.name.is_part()
+                (cell.name.is_part() || self.has_lives)
                     && self.has_passed(&cell.name)
                     && self.peer.coverage.clock.covers(&cell.id)
             })
@@ -161,6 +172,7 @@ impl Staging {
                         peer: RangeState::clone(&peer),
                         full,
                         progress: Progress::Upto(None),
+                        has_lives: false,
                         has_additions: false,
                         has_removals: false,
                     };
@@ -197,6 +209,14 @@ impl Staging {
                 staged.cells.remove(name);
             }
         }
+    }
+
+    /// True if the fragments of `page` have listed the leases and strings of `key`.
+    pub(super) fn has_lives_of(&self, page: Option<StagedPage>, key: &Key) -> bool {
+        let number = page.map(|it| it.number);
+        self.0
+            .iter()
+            .any(|it| Some(it.number) == number && it.key == *key && it.has_lives)
     }
 
     pub(super) fn keys_of(&self, number: u64) -> Vec<Key> {

@@ -18,10 +18,8 @@ use super::patched_key::PatchedKey;
 use super::schedule::Cleanup;
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
+use crate::core::request::PARTS_PER_STEP;
 use crate::core::sharding::placement::Slot;
-
-/// A search for garbage reads one summary for this many cells.
-const CELLS_PER_SCAN: usize = 16;
 
 /// Whether the store must keep the tombstones of DELETEs below the GC horizon, and why.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -170,16 +168,27 @@ fn collect_in(
     upto: Timestamp,
     count_max: usize,
 ) -> usize {
-    let count_max = count_max.min(keyspace.contents().meter.allowance());
+    let allowance = keyspace.contents().meter.allowance();
+    let count_max = count_max.min(allowance);
     let mut count = 0;
     let oldest = oldest_garbage(keyspace.contents(), slot, cleanup, rule, upto, count_max);
+    
+    // The search alone can use up the budget in a crowded slot.
+    let work_max = keyspace
+        .contents()
+        .meter
+        .total()
+        .saturating_add(allowance as u64);
     for (due_at, key, garbage) in oldest {
         // Other garbage of the key must wait, because a key has one position for its sweep.
-        if let Some(swept) = keyspace.sweep(&key, &garbage, due_at) {
-            return count + swept;
+        while let Some(swept) = keyspace.sweep(&key, &garbage, due_at) {
+            count += swept;
+            if count >= count_max || keyspace.contents().meter.total() >= work_max {
+                return count;
+            }
         }
         count += keyspace.collect(key, &garbage, due_at);
-        if count >= count_max {
+        if count >= count_max || keyspace.contents().meter.total() >= work_max {
             break;
         }
     }
@@ -227,15 +236,23 @@ fn oldest_garbage(
         data.is_plain(row.key()) && !rule.keeps(Some(row.id().timestamp))
     });
     let mut due: Vec<_> = (plain.map(|row| (row.due_at(), row.key(), Garbage::Value))).collect();
+    let listed_max = due.len() + PARTS_PER_STEP;
     for (key, patched) in due_patched_keys(contents, slot, cleanup, rule, upto) {
+        // Many keys with much garbage would use up the step before it collects any.
+        if due.len() >= listed_max {
+            break;
+        }
         let rule = rule.for_key(key, contents);
         let cells = contents.cells_of(patched);
-        contents
-            .meter
-            .count_scan(cells.len().div_ceil(CELLS_PER_SCAN));
-        let garbage = cells.garbage().due(cleanup, upto, count_max);
-        let garbage = garbage.filter(|(_, it)| !rule.keeps(cells.garbage().began(it)));
-        due.extend(garbage.map(|(due_at, garbage)| (due_at, key, garbage)));
+        let garbage = cells
+            .garbage()
+            .due(cleanup, upto, |began| !rule.keeps(began), count_max);
+        contents.meter.count_scan(1 + garbage.len());
+        due.extend(
+            garbage
+                .into_iter()
+                .map(|(due_at, garbage)| (due_at, key, garbage)),
+        );
     }
     due.sort_by_key(|(due_at, ..)| *due_at);
     let oldest = due.into_iter().take(count_max);

@@ -40,7 +40,7 @@ pub(super) const LONE_STRING: usize = 176;
 /// The lease of such a key, unless its latest save has written that.
 pub(super) const SEPARATE_TOUCH: usize = 32;
 /// The sums over the cells that expire together.
-pub(super) const GROUP: usize = 112;
+pub(super) const GROUP: usize = 128;
 /// A cell's entry in its key.
 pub(super) const CELL_ENTRY: usize = 48;
 /// A member's entry in the order of its sorted set.

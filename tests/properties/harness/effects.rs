@@ -11,6 +11,7 @@ use causet::core::request::KeyOutcome;
 use causet::core::sharding::map::MapId;
 use causet::core::sharding::slots::SlotSet;
 use causet::core::store::GarbageBounds;
+use causet::core::store::Paging;
 use causet::core::store::{DeleteRetention, StoreLimits};
 use causet::core::wire::{
     DigestScope, Level, RepairPage, RepairResponse, ServingStatus, WriteBatch,
@@ -81,7 +82,7 @@ impl Node {
                 ranges,
                 merge_mark,
                 page_bytes,
-                may_open: false,
+                paging: Paging::WholeKeys,
                 reply: (),
             } => {
                 let limits = self.page_limits.granting(page_bytes);

@@ -199,9 +199,9 @@ impl<R: Replies> Step<'_, R> {
             RepairPlan::ReadFragment(query) => {
                 ReplicaEffect::ReadFragment(Box::new(query), page_bytes, reply)
             }
-            RepairPlan::ReadPage { queries, may_open } => ReplicaEffect::ReadPage {
+            RepairPlan::ReadPage { queries, paging } => ReplicaEffect::ReadPage {
                 ranges: queries,
-                may_open,
+                paging,
                 merge_mark: self.replica.pending_merge().unwrap_or_default(),
                 page_bytes,
                 reply,

@@ -4,6 +4,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::codec::{Packer, Unpacker};
 use super::lives::Lives;
+use super::stored::StoredCell;
 use crate::core::id::writer::WriteId;
 use crate::core::write::cell::{NameRef, ValueType, hash_with_id};
 use crate::core::write::patch::{array_strings, object_fields};
@@ -113,6 +114,11 @@ impl Base {
             hash: hash_with_id(label, self.id?),
             bytes: self.sizes[index] as usize,
         })
+    }
+
+    /// True if `cell` overrides a field or member of the version's value.
+    pub(super) fn is_hidden_by(&self, cell: &StoredCell) -> bool {
+        !self.hashes.is_empty() && self.part(cell.name()).is_some()
     }
 
     /// Returns the memory that this form takes beyond that of the version.

@@ -62,14 +62,17 @@ impl<'a> Collection<'a> {
 
     fn get(self, label: &str) -> Option<PartRef<'a>> {
         let original = || self.version?.get(label);
-        let Some(cells) = self.cells.map(|it| it.parts.cells()) else {
+        let Some(live) = self.cells else {
             return original();
         };
         if self.value_type == ValueType::Object {
-            self.choose(cells.copies_of(label.as_bytes()), original)
+            self.choose(live.copies_of(label.as_bytes()), original)
         } else {
             self.choose(
-                cells.get(NameRef::Member(label.as_bytes())).into_iter(),
+                live.parts
+                    .cells()
+                    .get(NameRef::Member(label.as_bytes()))
+                    .into_iter(),
                 original,
             )
         }
@@ -106,9 +109,10 @@ impl<'a> Collection<'a> {
             // No label has this byte, so all fields sort before it.
             (_, None) => Some(NameRef::Field(&[u8::MAX], None)),
         };
-        let parts = self.cells.into_iter().map(|it| it.parts);
-        let mut cells = parts
-            .flat_map(move |it| it.cells().effective(start, None, it.base()))
+        let mut cells = self
+            .cells
+            .into_iter()
+            .flat_map(move |it| it.effective(start, None))
             .take_while(move |it| it.name().value_type() == self.value_type)
             .peekable();
         let mut originals = self
@@ -133,14 +137,14 @@ impl<'a> Collection<'a> {
     /// Returns the member of a set at a random place, which may have none. All members are equally
     /// likely.
     pub(super) fn member_at(self, random: usize) -> Option<Cow<'a, str>> {
-        let in_cells = self.cells.map_or(0, |it| it.parts.cells().place_count());
+        let in_cells = self.cells.map_or(0, |it| it.parts.cells().len());
         let place = random.checked_rem(in_cells + self.version.map_or(0, VersionParts::len))?;
         if let Some(index) = place.checked_sub(in_cells) {
             let label = self.version?.nth(index)?.label;
             return (!self.has_cell(NameRef::Member(label.as_bytes()))).then_some(label);
         }
         let live = self.cells?;
-        let cell = live.parts.cells().at_place(place)?;
+        let cell = live.parts.cells().nth(place)?;
         (cell.is_member() && live.includes(cell)).then(|| cell.label().into())
     }
 

@@ -42,7 +42,7 @@ impl<'a> Counter<'a> {
             .get(NameRef::Increment(ReservedId::Initial.label().as_bytes()));
         let own = self.0.between(
             NameRef::InitialOf(&Life::LEAST),
-            NameRef::InitialOf(&Life::GREATEST),
+            Some(NameRef::InitialOf(&Life::GREATEST)),
         );
         own.chain(shared)
     }
@@ -146,9 +146,13 @@ impl<'a> Counter<'a> {
             _ => false,
         };
         // Totals sort last, and by their first write.
-        let totals = self.0.parts.cells().iter().rev().take_while(is_open);
+        let totals = self
+            .0
+            .between(NameRef::InitialOf(&Life::GREATEST), None)
+            .filter(is_open);
         let own = totals.filter(|it| it.id().writer == context.writer && has_life(it));
-        let mut own: Vec<_> = own.filter(|it| self.0.includes(it)).collect();
+        let mut own: Vec<_> = own.collect();
+        own.reverse();
         let tag = own.first().copied().and_then(StoredCell::tag);
         own.retain(|total| total.tag() == tag);
         own

@@ -10,7 +10,9 @@
 //! - An expired string or version that does not give the key's value goes alone. The one that does
 //!   takes all others with it, or they would return.
 
-use super::groups::Group;
+use super::groups::{Group, Groups, last_time};
+use super::list::LifeFilter;
+
 use super::lives::{Lives, Ruler};
 use super::parts::Parts;
 use super::stored::StoredCell;
@@ -50,6 +52,15 @@ impl Garbage {
 
 type NamedIds = Vec<(CellName, WriteId)>;
 
+/// One step of the search for garbage in a large key.
+#[derive(Debug)]
+pub(in crate::core::store) struct Sweep {
+    pub(in crate::core::store) found: NamedIds,
+    pub(in crate::core::store) examined: usize,
+    /// The name after which the search goes on; `None` if it begins again.
+    pub(super) last: Option<CellName>,
+}
+
 /// The parts of one key, as the collection sees them.
 #[derive(Debug, Clone, Copy)]
 pub(in crate::core::store) struct KeyGarbage<'a> {
@@ -60,37 +71,61 @@ pub(in crate::core::store) struct KeyGarbage<'a> {
 impl<'a> KeyGarbage<'a> {
     /// Returns for each kind of tombstone a time at or before that of the first collection.
     pub(super) fn collection_times(self) -> ByCleanup<Timestamp> {
-        let mut times = ByCleanup::NEVER;
-        if let Some(parts) = self.parts.filter(|_| !self.awaits_version()) {
-            times = parts.tombstones().due;
-        }
-        for (cleanup, due_at, _) in self.ended_lives() {
-            times[cleanup] = times[cleanup].min(due_at);
-        }
-        times
+        self.times_where(|_| true)
     }
 
-    /// Returns the garbage of one kind that is due by `upto`, with its times. It lists at most
-    /// `count_max` tombstones.
+    /// Returns the garbage of one kind that is due by `upto` and that `includes` selects as in
+    /// [`Self::first_collection`], with its times. It lists at most `count_max` of each sort.
     pub(in crate::core::store) fn due(
         self,
         cleanup: Cleanup,
         upto: Timestamp,
+        includes: impl Fn(Option<Timestamp>) -> bool + Copy,
         count_max: usize,
-    ) -> impl Iterator<Item = (Timestamp, Garbage)> {
-        let is_due = move |kind, due_at| kind == cleanup && due_at <= upto;
-        let parts = self
-            .parts
-            .into_iter()
-            .filter(move |_| !self.awaits_version());
-        let tombstones = parts.flat_map(move |it| it.cells().garbage(cleanup, upto, it.base()));
-        let cells = tombstones.map(|it| (it.due_at(), Garbage::Cell(it.to_name())));
-        let lives = self.ended_lives().filter(move |it| is_due(it.0, it.1));
-        (lives.map(|(_, due_at, garbage)| (due_at, garbage))).chain(cells.take(count_max))
+    ) -> Vec<(Timestamp, Garbage)> {
+        let mut due = Vec::new();
+        if let Some(strings) = self
+            .lives
+            .strings()
+            .filter(|_| cleanup == Cleanup::CollectDeleted && includes(None))
+        {
+            let ended = strings.ended_upto(upto).take(count_max);
+            due.extend(ended.map(|it| (it.id.timestamp, Garbage::Cell(it.name.clone()))));
+        }
+        for (kind, due_at, garbage) in self.ended_values() {
+            if kind == cleanup && due_at <= upto && includes(self.began(&garbage)) {
+                due.push((due_at, garbage));
+            }
+        }
+        if self.awaits_version() {
+            return due;
+        }
+        if let Some(groups) = self.groups().filter(|_| cleanup == Cleanup::CollectExpired) {
+            let lives = groups
+                .due_lives(upto, move |began| includes(Some(began)))
+                .take(count_max);
+            due.extend(lives.map(|(due_at, life)| (due_at, Garbage::Life(life))));
+        }
+        if cleanup == Cleanup::CollectExpired && includes(None) {
+            let leases = self
+                .lives
+                .leases()
+                .unused_upto(upto, |it| self.uses(it))
+                .take(count_max);
+            due.extend(leases.map(|it| (it.id.timestamp, Garbage::Cell(CellName::Lease(it.life)))));
+        }
+        if let Some(parts) = self.parts.filter(|_| includes(None)) {
+            let tombstones = parts
+                .cells()
+                .garbage(cleanup, upto, parts.base())
+                .take(count_max);
+            due.extend(tombstones.map(|it| (it.due_at(), Garbage::Cell(it.to_name()))));
+        }
+        due
     }
 
     /// Returns the start of the version or life that `garbage` ends, if it ends one.
-    pub(in crate::core::store) fn began(self, garbage: &Garbage) -> Option<Timestamp> {
+    fn began(self, garbage: &Garbage) -> Option<Timestamp> {
         match garbage {
             // A member that is away may have touched any of the lives, so the oldest counts.
             Garbage::Value => {
@@ -117,29 +152,48 @@ impl<'a> KeyGarbage<'a> {
     }
 
     /// Like [`Self::collection_times`], for the garbage of one kind whose [start](Self::began)
-    /// satisfies `includes`.
+    /// satisfies `includes`. Tombstones and leases have none. The condition must change at most
+    /// once as the time grows.
     pub(in crate::core::store) fn first_collection(
         self,
         cleanup: Cleanup,
         includes: impl Fn(Option<Timestamp>) -> bool,
     ) -> Timestamp {
-        let parts = self
-            .parts
-            .iter()
-            .filter(|_| !self.awaits_version() && includes(None));
-        let cells = parts.map(|parts| parts.tombstones().due[cleanup]);
-        let lives = self
-            .ended_lives()
-            .filter(|(kind, _, it)| *kind == cleanup && includes(self.began(it)));
-        let times = cells.chain(lives.map(|(_, due_at, _)| due_at));
-        times.min().unwrap_or(Timestamp::MAX)
+        self.times_where(includes)[cleanup]
+    }
+
+    fn times_where(self, includes: impl Fn(Option<Timestamp>) -> bool) -> ByCleanup<Timestamp> {
+        let frees_cells = !self.awaits_version();
+        let parts = self.parts.filter(|_| frees_cells);
+        let mut times = parts
+            .filter(|_| includes(None))
+            .map_or(ByCleanup::NEVER, |it| it.tombstones().due);
+        let mut add =
+            |cleanup: Cleanup, due_at: Timestamp| times[cleanup] = due_at.min(times[cleanup]);
+        if let Some(parts) = parts {
+            let lives = parts.groups().ended(|began| includes(Some(began)));
+            add(Cleanup::CollectExpired, lives.due.first);
+        }
+        if frees_cells && includes(None) {
+            let leases = self.lives.leases().unused(|it| self.uses(it));
+            add(Cleanup::CollectExpired, leases.written.first);
+        }
+        if let Some(strings) = self.lives.strings().filter(|_| includes(None)) {
+            add(Cleanup::CollectDeleted, strings.ended().written.first);
+        }
+        for (cleanup, due_at, garbage) in self.ended_values() {
+            if includes(self.began(&garbage)) {
+                add(cleanup, due_at);
+            }
+        }
+        times
     }
 
     /// Returns the names and write IDs of the cells that make up `garbage`.
     pub(in crate::core::store) fn cells_of(self, garbage: &Garbage) -> NamedIds {
         let mut cells = Vec::new();
-        if self.has_groups_in(garbage) {
-            cells.extend(self.parts_where(|group, _| garbage.includes(group)));
+        if let Some(lives) = self.lives_in(garbage) {
+            cells.extend(self.parts_where(lives, |group, _| garbage.includes(group)));
         }
         match garbage {
             Garbage::Cell(name) => {
@@ -159,9 +213,10 @@ impl<'a> KeyGarbage<'a> {
                 }
             }
             Garbage::OutvotedVersion => {
-                cells.extend(
-                    self.parts_where(|_, cell| self.lives.ruler(cell) == Ruler::VersionByBasis),
-                );
+                let lives = LifeFilter::of(self.followers().map(|it| it.key.life));
+                cells.extend(self.parts_where(lives, |_, cell| {
+                    self.lives.ruler(cell) == Ruler::VersionByBasis
+                }));
                 let rewrite = self.lives.string_lives().find(|it| it.is_rewrite());
                 cells.extend(rewrite.map(|it| (it.cell.name.clone(), it.cell.id)));
             }
@@ -169,47 +224,76 @@ impl<'a> KeyGarbage<'a> {
         cells
     }
 
-    /// Examines the next cells of a large key. Returns those that belong to `garbage`, and the name
-    /// after which the search goes on. Returns `None` if [`Self::cells_of`] needs no long search.
-    pub(super) fn next_cells_of(self, garbage: &Garbage) -> Option<(NamedIds, Option<CellName>)> {
-        let parts = self
-            .parts
-            .filter(|it| it.is_large() && self.has_groups_in(garbage))?;
+    /// Examines the next cells of a large key for those that belong to `garbage`. Returns `None` if
+    /// [`Self::cells_of`] needs no long search.
+    pub(super) fn next_cells_of(self, garbage: &Garbage) -> Option<Sweep> {
+        let parts = self.parts.filter(|it| it.is_large())?;
+        let lives = self.lives_in(garbage)?;
         let after = parts.swept_upto.as_deref().map(Into::into);
-        let cells = parts.cells().effective(after, None, parts.base());
-        let examined: Vec<_> = cells.take(PARTS_PER_STEP).collect();
+        let examined: Vec<_> = parts
+            .cells()
+            .around(after, lives)
+            .take(PARTS_PER_STEP)
+            .collect();
         let found = examined.iter().filter(|cell| {
-            parts
-                .group_of(cell, self.lives)
-                .is_some_and(|it| garbage.includes(it))
+            lives.passes(cell)
+                && parts
+                    .group_of(cell, self.lives)
+                    .is_some_and(|it| garbage.includes(it))
         });
-        let found = found.map(|it| (it.to_name(), it.id())).collect();
-        Some((found, examined.last().map(|it| it.to_name())))
+        Some(Sweep {
+            found: found.map(|it| (it.to_name(), it.id())).collect(),
+            examined: examined.len(),
+            last: examined.get(PARTS_PER_STEP - 1).map(|it| it.to_name()),
+        })
     }
 
-    fn has_groups_in(self, garbage: &Garbage) -> bool {
-        self.groups().iter().any(|it| garbage.includes(it))
+    /// Returns the lives of the groups that belong to `garbage`, if there are any.
+    fn lives_in(self, garbage: &Garbage) -> Option<LifeFilter> {
+        match garbage {
+            Garbage::Value => {
+                self.followers().next()?;
+                Some(LifeFilter::of(self.followers().map(|it| it.key.life)))
+            }
+            Garbage::Life(life) => {
+                self.groups()?
+                    .of_life(*life)
+                    .find(|it| garbage.includes(it))?;
+                Some(LifeFilter::of([*life]))
+            }
+            Garbage::OutvotedVersion | Garbage::Cell(_) => None,
+        }
     }
 
-    /// Returns the names and write IDs of the parts with a value that satisfy `includes`.
+    /// Returns the names and write IDs of the parts that pass `lives` and satisfy `includes`.
     fn parts_where(
         self,
+        lives: LifeFilter,
         includes: impl Fn(&Group, &StoredCell) -> bool,
     ) -> impl Iterator<Item = (CellName, WriteId)> {
-        let cells = self.parts.into_iter().flat_map(Parts::effective_cells);
-        cells.filter_map(move |cell| {
-            let group = self.parts?.group_of(cell, self.lives)?;
-            includes(group, cell).then(|| (cell.to_name(), cell.id()))
-        })
+        let cells = self
+            .parts
+            .into_iter()
+            .flat_map(move |it| it.cells().around(None, lives));
+        cells
+            .filter(move |it| lives.passes(it))
+            .filter_map(move |cell| {
+                let group = self.parts?.group_of(cell, self.lives)?;
+                includes(group, cell).then(|| (cell.to_name(), cell.id()))
+            })
     }
 
     /// Returns the counts of the tombstones, the expired cells and the unused leases. Those that
     /// stay because a live part needs them are left out, as the collection cannot free them.
     pub(super) fn tombstone_summary(self) -> StoreSummary {
         let mut summary = StoreSummary::default();
-        for string in self.lives.strings() {
-            summary.deletes += u64::from(string.is_tombstone());
-            summary.tombstones += u64::from(string.is_tombstone() || !self.lives.term().has_value);
+        if let Some(strings) = self.lives.strings() {
+            summary.deletes = strings.ended().count as u64;
+            summary.tombstones = if self.lives.term().has_value {
+                summary.deletes
+            } else {
+                strings.len() as u64
+            };
         }
         if self.lives.term().has_value && self.awaits_version() {
             return summary;
@@ -219,30 +303,30 @@ impl<'a> KeyGarbage<'a> {
             summary.deletes += sums.removals as u64;
             summary.tombstone_bytes = sums.weight as u64;
         }
-        let ended = self.life_groups().filter(|it| have_ended(it)).flatten();
-        for group in ended.filter(|group| !group.key.hides) {
-            summary.tombstones += group.sums.count as u64;
-            summary.tombstone_bytes += group.sums.weight as u64;
+        if let Some(groups) = self.groups() {
+            let ended = groups.ended(|_| true);
+            summary.tombstones += ended.cells as u64;
+            summary.tombstone_bytes += ended.weight as u64;
+            if groups.followers().all(|group| group.is_expired) {
+                for group in groups.followers().filter(|group| !group.key.hides) {
+                    summary.tombstones += group.sums.count as u64;
+                    summary.tombstone_bytes += group.sums.weight as u64;
+                }
+            }
         }
-        let leases = self.lives.leases().iter();
-        summary.tombstones += leases.filter(|it| !self.uses(it.life)).count() as u64;
+        summary.tombstones += self.lives.leases().unused(|it| self.uses(it)).count as u64;
         summary
     }
 
     /// True if the version or any cell with a value belongs to `life`, even if it has expired.
     pub(super) fn uses(self, life: Life) -> bool {
-        let mut origins = self
-            .lives
-            .strings()
-            .iter()
-            .filter_map(|it| it.name.string_origin());
         self.lives.version_life() == Some(life)
-            || origins.any(|it| Life::begun_by(it) == life)
-            || self.groups().iter().any(|group| group.key.life == life)
+            || self.lives.strings().is_some_and(|it| it.has_life(life))
+            || self.groups().is_some_and(|it| it.has_life(life))
     }
 
-    fn groups(self) -> &'a [Group] {
-        self.parts.map_or(&[], Parts::groups)
+    fn groups(self) -> Option<&'a Groups> {
+        self.parts.map(Parts::groups)
     }
 
     /// True if no part or lease may be collected before the version is.
@@ -251,47 +335,27 @@ impl<'a> KeyGarbage<'a> {
             || self.lives.is_version_outvoted() && self.lives.version_life().is_some()
     }
 
-    /// Returns the groups of each life. Those that expire with the version count as one life.
-    fn life_groups(self) -> impl Iterator<Item = &'a [Group]> {
-        let life = |group: &Group| (!group.key.follows_version).then_some(group.key.life);
-        self.groups().chunk_by(move |a, b| life(a) == life(b))
-    }
-
-    /// Returns the lives without a live part and the unused leases, each with its kind of
-    /// collection and the time from which that is possible.
-    fn ended_lives(self) -> impl Iterator<Item = (Cleanup, Timestamp, Garbage)> {
-        let lives = self.life_groups().filter(|groups| {
-            !groups[0].key.follows_version
-                && have_ended(groups)
-                && groups.iter().any(|group| !group.key.hides)
-        });
-        let lives =
-            lives.map(|groups| (last_time(groups.iter()), Garbage::Life(groups[0].key.life)));
-        let leases = self
-            .lives
-            .leases()
-            .iter()
-            .filter(move |it| !self.uses(it.life));
-        let leases = leases.map(|it| (it.id.timestamp, Garbage::Cell(CellName::Lease(it.life))));
-        let others = lives.chain(leases).filter(move |_| !self.awaits_version());
-        let others = others.map(|(due_at, garbage)| (Cleanup::CollectExpired, due_at, garbage));
-        let values = self
-            .ended_value()
-            .into_iter()
-            .chain(self.outvoted_version());
-        self.outvoted_strings().chain(values).chain(others)
+    /// Returns the whole values that have ended or do not lead, each with its kind of collection
+    /// and the time from which that is possible.
+    fn ended_values(self) -> impl Iterator<Item = (Cleanup, Timestamp, Garbage)> {
+        self.outvoted_strings()
+            .chain(self.ended_value())
+            .chain(self.outvoted_version())
     }
 
     fn outvoted_strings(self) -> impl Iterator<Item = (Cleanup, Timestamp, Garbage)> {
-        let ended = self.lives.strings().iter().filter(|it| it.is_tombstone());
-        let ended = ended.map(|it| (Cleanup::CollectDeleted, it.id.timestamp, it));
         let leading = self.lives.leading_life();
         let others = self
             .lives
             .string_lives()
             .filter(move |it| Some(it.life) != leading && !it.is_rewrite());
-        let all = ended.chain(others.map(|it| (Cleanup::CollectExpired, it.due_at(), it.cell)));
-        all.map(|(cleanup, due_at, cell)| (cleanup, due_at, Garbage::Cell(cell.name.clone())))
+        others.map(|it| {
+            (
+                Cleanup::CollectExpired,
+                it.due_at(),
+                Garbage::Cell(it.cell.name.clone()),
+            )
+        })
     }
 
     fn outvoted_version(self) -> Option<(Cleanup, Timestamp, Garbage)> {
@@ -310,7 +374,7 @@ impl<'a> KeyGarbage<'a> {
     }
 
     fn followers(self) -> impl Iterator<Item = &'a Group> {
-        self.groups().iter().filter(|it| it.key.follows_version)
+        self.groups().into_iter().flat_map(Groups::followers)
     }
 
     fn ended_value(self) -> Option<(Cleanup, Timestamp, Garbage)> {
@@ -328,14 +392,4 @@ impl<'a> KeyGarbage<'a> {
         };
         Some((cleanup, due_at.max(followed_upto), Garbage::Value))
     }
-}
-
-fn have_ended(groups: &[Group]) -> bool {
-    groups.iter().all(|group| group.is_expired)
-}
-
-/// Returns the latest write or deadline of the groups, or zero if there are none.
-fn last_time<'a>(groups: impl Iterator<Item = &'a Group>) -> Timestamp {
-    let times = groups.map(|group| group.latest.max(group.key.deadline));
-    times.max().unwrap_or_default()
 }

@@ -3,6 +3,9 @@
 use std::sync::Arc;
 
 use super::CellHeader;
+use super::sequence::{Sequence, Summary};
+use super::time_bounds::TimeBounds;
+use crate::core::clock::Clock;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::WriteId;
 use crate::core::write::Value;
@@ -59,68 +62,257 @@ impl Lease {
     }
 }
 
-/// Leases in the order of their lives. The only lease of a session takes no allocation.
+/// One of several leases.
+#[derive(Debug, Clone)]
+pub(super) struct ListedLease {
+    lease: Lease,
+    /// False once nothing belongs to the life. [`Leases::set_used`] changes it.
+    is_used: bool,
+}
+
+/// The leases to whose lives nothing belongs.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct UnusedLeases {
+    pub(super) count: usize,
+    pub(super) written: TimeBounds,
+}
+
+impl UnusedLeases {
+    fn include(&mut self, lease: &Lease) {
+        self.count += 1;
+        self.written.include(lease.id.timestamp);
+    }
+}
+
+#[derive(Debug, Clone, Default)]
+pub(super) struct LeaseSummary {
+    /// The latest touch of each writer.
+    writes: Clock,
+    has_copy: bool,
+    unused: UnusedLeases,
+}
+
+impl Summary<ListedLease> for LeaseSummary {
+    const ITEMS_MAX: usize = 16;
+    type Context = ();
+
+    fn add_item(&mut self, item: &ListedLease, (): &()) {
+        self.writes
+            .raise(item.lease.id.writer, item.lease.id.timestamp);
+        self.has_copy |= item.lease.held().is_some();
+        if !item.is_used {
+            self.unused.include(&item.lease);
+        }
+    }
+
+    fn add(&mut self, other: &Self) {
+        self.writes.merge(&other.writes);
+        self.has_copy |= other.has_copy;
+        self.unused.count += other.unused.count;
+        self.unused.written.add(other.unused.written);
+    }
+}
+
+type LeaseList = Sequence<ListedLease, LeaseSummary>;
+
+/// Leases in the order of their lives. The only lease of a session takes no allocation, and has no
+/// room to note whether it is used.
 #[derive(Debug, Clone)]
 pub(super) enum Leases {
     One(Lease),
-    Other(Vec<Lease>),
+    Other(LeaseList),
 }
 
 impl Default for Leases {
     fn default() -> Self {
-        Self::Other(Vec::new())
+        Self::Other(LeaseList::default())
     }
 }
 
+fn search(list: &LeaseList, life: Life) -> Result<usize, usize> {
+    let at = list.partition_point(|it| it.lease.life < life);
+    list.get(at)
+        .filter(|it| it.lease.life == life)
+        .map(|_| at)
+        .ok_or(at)
+}
+
+/// Changes.
 impl Leases {
-    pub(super) fn as_slice(&self) -> &[Lease] {
+    /// Stores a lease in place of any other of its life. One that enters the list counts as used.
+    pub(super) fn set(&mut self, lease: Lease) {
+        let listed = |lease| ListedLease {
+            lease,
+            is_used: true,
+        };
         match self {
-            Self::One(lease) => std::slice::from_ref(lease),
-            Self::Other(leases) => leases,
+            Self::One(only) if only.life == lease.life => *only = lease,
+            Self::One(only) => {
+                *self = Self::Other([listed(only.clone())].into_iter().collect());
+                self.set(lease);
+            }
+            Self::Other(list) if list.len() == 0 => *self = Self::One(lease),
+            Self::Other(list) => match search(list, lease.life) {
+                Ok(at) => list.update(at, |it| it.lease = lease),
+                Err(at) => list.insert(at, listed(lease), &()),
+            },
         }
     }
 
-    pub(super) fn as_mut_slice(&mut self) -> &mut [Lease] {
-        match self {
-            Self::One(lease) => std::slice::from_mut(lease),
-            Self::Other(leases) => leases,
+    /// Replaces the copy in the lease of `life`, if there is such a lease.
+    pub(super) fn set_copy(&mut self, life: Life, copy: ValueCopy) {
+        if let Some(lease) = self.get(life) {
+            self.set(Lease { copy, ..*lease });
         }
     }
 
-    fn search(&self, life: Life) -> Result<usize, usize> {
-        self.as_slice().binary_search_by_key(&life, |it| it.life)
+    pub(super) fn set_used(&mut self, life: Life, is_used: bool) {
+        if let Self::Other(list) = self
+            && let Ok(at) = search(list, life)
+            && list[at].is_used != is_used
+        {
+            list.update(at, |it| it.is_used = is_used);
+        }
+    }
+
+    pub(super) fn remove(&mut self, life: Life) {
+        match self {
+            Self::One(only) if only.life == life => *self = Self::default(),
+            Self::One(_) => {}
+            Self::Other(list) => {
+                if let Ok(at) = search(list, life) {
+                    list.remove(at, &());
+                }
+                if list.len() == 1 {
+                    *self = Self::One(list[0].lease.clone());
+                }
+            }
+        }
+    }
+
+    /// Drops the leases that are older than `version`. Takes time in proportion to the others.
+    pub(super) fn erase_before(&mut self, version: WriteId) {
+        let all = std::mem::take(self);
+        for lease in all.written_since(0, Some(version.timestamp.previous())) {
+            if lease.id > version {
+                self.set(lease.clone());
+            }
+        }
+    }
+}
+
+/// Queries.
+impl Leases {
+    pub(super) fn len(&self) -> usize {
+        self.list().map_or(1, LeaseList::len)
     }
 
     pub(super) fn get(&self, life: Life) -> Option<&Lease> {
-        self.search(life).ok().map(|at| &self.as_slice()[at])
-    }
-
-    pub(super) fn get_mut(&mut self, life: Life) -> Option<&mut Lease> {
-        self.search(life)
-            .ok()
-            .map(|at| &mut self.as_mut_slice()[at])
-    }
-
-    /// Stores a lease in place of any other of its life.
-    pub(super) fn set(&mut self, lease: Lease) {
-        match self.search(lease.life) {
-            Ok(at) => self.as_mut_slice()[at] = lease,
-            Err(_) if self.as_slice().is_empty() => *self = Self::One(lease),
-            Err(at) => self.edit(|leases| leases.insert(at, lease)),
+        match self {
+            Self::One(only) => Some(only).filter(|it| it.life == life),
+            Self::Other(list) => search(list, life).ok().map(|at| &list[at].lease),
         }
     }
 
-    /// Adds or removes leases.
-    pub(super) fn edit(&mut self, change: impl FnOnce(&mut Vec<Lease>)) {
-        let mut leases = match std::mem::take(self) {
-            Self::One(lease) => vec![lease],
-            Self::Other(leases) => leases,
-        };
-        change(&mut leases);
-        leases.shrink_to_fit();
-        *self = match <[Lease; 1]>::try_from(leases) {
-            Ok([lease]) => Self::One(lease),
-            Err(leases) => Self::Other(leases),
-        };
+    pub(super) fn iter(&self) -> impl Iterator<Item = &Lease> {
+        self.written_since(0, None)
+    }
+
+    /// Returns the number of leases up to this name.
+    pub(super) fn count_upto(&self, name: NameRef<'_>) -> usize {
+        match self {
+            Self::One(only) => (only.header().name <= name).into(),
+            Self::Other(list) => list.partition_point(|it| it.lease.header().name <= name),
+        }
+    }
+
+    /// Iterates from the index `start` on, but may omit the leases that are not later than `since`.
+    pub(super) fn written_since(
+        &self,
+        start: usize,
+        since: Option<Timestamp>,
+    ) -> impl Iterator<Item = &Lease> {
+        let listed = self.listed(start, move |it| Some(it.writes.highest()) > since);
+        listed
+            .map(|it| &it.lease)
+            .chain(self.only().filter(|_| start == 0))
+    }
+
+    /// Iterates over the leases that hold a copy of a value.
+    pub(super) fn with_copies(&self) -> impl Iterator<Item = &Lease> {
+        let listed = self.listed(0, |it| it.has_copy).map(|it| &it.lease);
+        listed.chain(self.only()).filter(|it| it.held().is_some())
+    }
+
+    /// Passes some of the leases' writes to `visit`, including the latest of each writer.
+    pub(super) fn visit_ids(&self, mut visit: impl FnMut(WriteId)) {
+        match self {
+            Self::One(only) => visit(only.id),
+            Self::Other(list) => match list.summary() {
+                Some(summary) => summary.writes.write_ids().for_each(visit),
+                None => list.unsummarized().iter().for_each(|it| visit(it.lease.id)),
+            },
+        }
+    }
+
+    /// `is_used` decides for a key's only lease.
+    pub(super) fn unused(&self, is_used: impl Fn(Life) -> bool) -> UnusedLeases {
+        let mut unused = UnusedLeases::default();
+        match self {
+            Self::One(only) if is_used(only.life) => {}
+            Self::One(only) => unused.include(only),
+            Self::Other(list) => {
+                for item in list.unsummarized() {
+                    debug_assert_eq!(item.is_used, is_used(item.lease.life));
+                    if !item.is_used {
+                        unused.include(&item.lease);
+                    }
+                }
+                return list.summary().map_or(unused, |it| it.unused);
+            }
+        }
+        unused
+    }
+
+    /// Iterates over the [unused](Self::unused) leases that were written by `upto`.
+    pub(super) fn unused_upto(
+        &self,
+        upto: Timestamp,
+        is_used: impl Fn(Life) -> bool,
+    ) -> impl Iterator<Item = &Lease> {
+        let listed = self.listed(0, move |it| it.unused.written.first <= upto);
+        listed
+            .filter(|it| !it.is_used)
+            .map(|it| &it.lease)
+            .chain(self.only().filter(|it| !is_used(it.life)))
+            .filter(move |it| it.id.timestamp <= upto)
+    }
+
+    /// Returns the memory of the list.
+    pub(super) fn weight(&self) -> usize {
+        self.list().map_or(0, LeaseList::len) * size_of::<ListedLease>()
+    }
+
+    fn listed(
+        &self,
+        start: usize,
+        wanted: impl Fn(&LeaseSummary) -> bool,
+    ) -> impl Iterator<Item = &ListedLease> {
+        let found = self.list().map(|it| it.search_in(start..it.len(), wanted));
+        found.into_iter().flatten()
+    }
+
+    fn only(&self) -> Option<&Lease> {
+        match self {
+            Self::One(only) => Some(only),
+            Self::Other(_) => None,
+        }
+    }
+
+    fn list(&self) -> Option<&LeaseList> {
+        match self {
+            Self::One(_) => None,
+            Self::Other(list) => Some(list),
+        }
     }
 }

@@ -2,6 +2,7 @@
 //! this.
 
 use super::groups::Group;
+use super::list::LifeFilter;
 use super::lives::Lives;
 use super::parts::Parts;
 use super::stored::StoredCell;
@@ -14,17 +15,21 @@ pub(super) struct LiveParts<'a> {
     pub(super) parts: &'a Parts,
     pub(super) lives: &'a Lives,
     pub(super) now: Timestamp,
+    /// Passes the lives that have a value.
+    filter: LifeFilter,
     are_all_live: bool,
 }
 
 impl<'a> LiveParts<'a> {
     pub(super) fn at(now: Timestamp, parts: &'a Parts, lives: &'a Lives) -> Self {
-        let are_all_live = parts.groups().iter().all(|it| now < it.live_until());
+        let mut count = 0;
+        let groups = parts.groups().live_at(now).inspect(|_| count += 1);
         Self {
             parts,
             lives,
             now,
-            are_all_live,
+            filter: LifeFilter::of(groups.map(|it| it.key.life)),
+            are_all_live: count == parts.groups().len(),
         }
     }
 
@@ -32,7 +37,9 @@ impl<'a> LiveParts<'a> {
     pub(super) fn includes(self, cell: &StoredCell) -> bool {
         let is_live = |group: &Group| self.now < group.live_until();
         !cell.is_tombstone()
-            && (self.are_all_live || self.parts.group_of(cell, self.lives).is_some_and(is_live))
+            && (self.are_all_live
+                || self.filter.passes(cell)
+                    && self.parts.group_of(cell, self.lives).is_some_and(is_live))
     }
 
     /// Returns the cell with this name, if it has a value.
@@ -42,8 +49,7 @@ impl<'a> LiveParts<'a> {
 
     /// Returns the cells that have a value, in the order of their names.
     pub(super) fn cells(self) -> impl Iterator<Item = &'a StoredCell> {
-        self.parts
-            .effective_cells()
+        self.effective(None, None)
             .filter(move |it| self.includes(it))
     }
 
@@ -51,26 +57,37 @@ impl<'a> LiveParts<'a> {
     pub(super) fn between(
         self,
         after: NameRef<'a>,
-        upto: NameRef<'a>,
+        upto: Option<NameRef<'a>>,
     ) -> impl Iterator<Item = &'a StoredCell> {
-        let cells = self
-            .parts
-            .cells()
-            .effective(Some(after), Some(upto), self.parts.base());
+        let cells = self.effective(Some(after), upto);
         cells.filter(move |it| self.includes(it))
+    }
+
+    /// Returns the cells in a range of names that have a value or hide a part of the version, and
+    /// perhaps some expired ones.
+    pub(super) fn effective(
+        self,
+        after: Option<NameRef<'a>>,
+        upto: Option<NameRef<'a>>,
+    ) -> impl Iterator<Item = &'a StoredCell> {
+        self.parts
+            .cells()
+            .effective(after, upto, self.filter, self.parts.base())
+    }
+
+    /// Returns the [effective](Self::effective) cells for one field, and perhaps a few others of it.
+    pub(super) fn copies_of(self, label: &[u8]) -> impl Iterator<Item = &'a StoredCell> {
+        self.parts.cells().copies_of(label, self.filter)
     }
 
     /// Returns the cells of one type that have a value or hide a part of the version.
     pub(super) fn overrides(self, value_type: ValueType) -> impl Iterator<Item = &'a StoredCell> {
-        let cells = self.parts.effective_cells();
+        let cells = self.effective(None, None);
         cells.filter(move |cell| cell.name().value_type() == value_type)
     }
 
     pub(super) fn groups(self) -> impl Iterator<Item = &'a Group> {
-        self.parts
-            .groups()
-            .iter()
-            .filter(move |it| self.now < it.live_until())
+        self.parts.groups().live_at(self.now)
     }
 
     /// Returns the value on which the cells build, unless it has expired.

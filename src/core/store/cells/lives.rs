@@ -16,7 +16,7 @@ use super::strings::{Leader, StringLife, Strings};
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::WriteId;
 use crate::core::store::weights;
-use crate::core::write::cell::{Cell, CellContent, CellName};
+use crate::core::write::cell::{Cell, CellContent, CellName, NameRef};
 use crate::core::write::life::Life;
 use crate::core::write::value::OptionalValue;
 use crate::core::write::{Content, Value, Version};
@@ -111,11 +111,11 @@ impl Lives {
             },
             value: OptionalValue::new(version.content.value().cloned()),
         });
-        if let Some(version) = version.filter(|_| !self.leases().is_empty()) {
-            (self.leases).edit(|leases| leases.retain(|lease| lease.id > version.id));
+        if let Some(version) = version.filter(|_| self.leases.len() > 0) {
+            self.leases.erase_before(version.id);
         }
         if let Some(mut strings) = self.strings.take() {
-            strings.retain(|cell| self.admits(cell));
+            strings.retain_admitted(|cell| self.admits(cell));
             self.strings = Some(strings);
             self.review_strings();
         }
@@ -133,23 +133,27 @@ impl Lives {
     /// Removes a lease or a string.
     pub(super) fn remove(&mut self, name: &CellName) {
         if let CellName::Lease(life) = name {
-            (self.leases).edit(|leases| leases.retain(|lease| lease.life != *life));
+            self.leases.remove(*life);
         } else if let Some(strings) = &mut self.strings {
-            strings.retain(|cell| cell.name != *name);
+            strings.remove(name);
         }
         self.review_strings();
     }
 
+    /// See [`Leases::set_used`].
+    pub(super) fn set_lease_used(&mut self, life: Life, is_used: bool) {
+        self.leases.set_used(life, is_used);
+    }
+
     /// Frees the value that a rewrite has replaced, and finds the leader.
     fn review_strings(&mut self) {
-        let Some(mut strings) = self.strings.take().filter(|it| !it.cells().is_empty()) else {
+        let Some(mut strings) = self.strings.take().filter(|it| it.len() > 0) else {
             return;
         };
         if let Some(version) = self.version.as_mut().filter(|_| strings.has_rewrite()) {
             *version = OwnVersion::rewritten(version.id);
-            if let Some(lease) = self.leases.get_mut(Life::begun_by(version.id)) {
-                lease.copy = ValueCopy::Missing;
-            }
+            self.leases
+                .set_copy(Life::begun_by(version.id), ValueCopy::Missing);
         }
         strings.elect(&self.leases, self.version_lease().map(|it| it.id));
         self.strings = Some(strings);
@@ -184,10 +188,9 @@ impl Lives {
         if let Some(strings) = &mut self.strings {
             strings.expire(is_due);
         }
-        for lease in self.leases.as_mut_slice() {
-            if is_due(lease.deadline) && lease.held().is_some() {
-                lease.copy = ValueCopy::Removed;
-            }
+        let due = self.leases.with_copies().filter(|it| is_due(it.deadline));
+        for life in due.map(|it| it.life).collect::<Vec<_>>() {
+            self.leases.set_copy(life, ValueCopy::Removed);
         }
     }
 }
@@ -222,8 +225,8 @@ impl Lives {
         }
     }
 
-    pub(super) fn leases(&self) -> &[Lease] {
-        self.leases.as_slice()
+    pub(super) fn leases(&self) -> &Leases {
+        &self.leases
     }
 
     pub(super) fn lease(&self, life: Life) -> Option<&Lease> {
@@ -347,11 +350,7 @@ impl Lives {
 
     /// Returns the memory of the further leases and of the strings, without any value.
     pub(super) fn structure_weight(&self) -> usize {
-        let list = match &self.leases {
-            Leases::One(_) => 0,
-            Leases::Other(leases) => size_of_val(&**leases),
-        };
-        list + self.strings.as_deref().map_or(0, Strings::weight)
+        self.leases.weight() + self.strings.as_deref().map_or(0, Strings::weight)
     }
 
     /// Returns the memory of the values that the version's record lacks.
@@ -360,14 +359,14 @@ impl Lives {
         let own = self.version.as_ref().and_then(|it| it.value.get());
         let mut sum = self.version_value().or(own).map_or(0, weight);
         for lease in self
-            .leases()
-            .iter()
+            .leases
+            .with_copies()
             .filter(|it| Some(it.life) != self.version_life())
         {
             sum += lease.held().map_or(0, weight);
         }
-        for string in self.strings() {
-            sum += string.value().map_or(0, weight);
+        for string in self.string_lives() {
+            sum += string.cell.value().map_or(0, weight);
         }
         sum - self.record_content().and_then(|it| it.0).map_or(0, weight)
     }
@@ -375,8 +374,8 @@ impl Lives {
 
 /// The strings.
 impl Lives {
-    pub(super) fn strings(&self) -> &[Arc<Cell>] {
-        self.strings.as_deref().map_or(&[], Strings::cells)
+    pub(super) fn strings(&self) -> Option<&Strings> {
+        self.strings.as_deref()
     }
 
     pub(super) fn string_lives(&self) -> impl Iterator<Item = StringLife<'_>> {
@@ -420,32 +419,55 @@ impl Lives {
 /// The leases and the strings as cells, in the order of their names.
 impl Lives {
     pub(super) fn cell_count(&self) -> usize {
-        self.leases().len() + self.strings().len()
+        self.leases.len() + self.strings().map_or(0, Strings::len)
     }
 
-    pub(super) fn cells(&self) -> impl Iterator<Item = Arc<Cell>> {
-        let leases = self.leases().iter().map(Lease::to_cell);
-        leases.chain(self.strings().iter().cloned())
+    /// Iterates over the cells beyond `after`, but may omit those that are not later than `since`.
+    pub(super) fn written_since<'a>(
+        &'a self,
+        after: Option<NameRef<'a>>,
+        since: Option<Timestamp>,
+    ) -> impl Iterator<Item = Arc<Cell>> {
+        let start = after.map_or(0, |it| self.leases.count_upto(it));
+        let strings = self
+            .strings
+            .iter()
+            .flat_map(move |it| it.written_since(after, since));
+        let leases = self.leases.written_since(start, since);
+        leases.map(Lease::to_cell).chain(strings.cloned())
     }
 
-    pub(super) fn headers(&self) -> impl Iterator<Item = CellHeader<'_>> {
-        let strings = self.strings().iter().map(|it| CellHeader {
+    pub(super) fn headers_after<'a>(
+        &'a self,
+        after: Option<NameRef<'a>>,
+    ) -> impl Iterator<Item = CellHeader<'a>> {
+        let start = after.map_or(0, |it| self.leases.count_upto(it));
+        let strings = self
+            .strings
+            .iter()
+            .flat_map(move |it| it.written_since(after, None));
+        let strings = strings.map(|it| CellHeader {
             name: (&it.name).into(),
             first_id: it.first_id(),
         });
-        self.leases().iter().map(Lease::header).chain(strings)
+        self.leases
+            .written_since(start, None)
+            .map(Lease::header)
+            .chain(strings)
     }
 
-    /// Returns the latest write of each cell.
-    pub(super) fn ids(&self) -> impl Iterator<Item = WriteId> {
-        let leases = self.leases().iter().map(|it| it.id);
-        leases.chain(self.strings().iter().map(|it| it.id))
+    /// Passes some of the cells' writes to `visit`, including the latest of each writer.
+    pub(super) fn visit_ids(&self, mut visit: impl FnMut(WriteId)) {
+        self.leases.visit_ids(&mut visit);
+        if let Some(strings) = &self.strings {
+            strings.visit_ids(visit);
+        }
     }
 
     pub(super) fn get(&self, name: &CellName) -> Option<Arc<Cell>> {
         match name {
             CellName::Lease(life) => Some(self.lease(*life)?.to_cell()),
-            _ => self.strings().iter().find(|it| it.name == *name).cloned(),
+            _ => self.strings()?.get(name).cloned(),
         }
     }
 

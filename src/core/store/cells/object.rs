@@ -19,7 +19,7 @@ impl<'a> Object<'a> {
     pub(super) fn end_other_copies(self, patch: &Patch, plan: &mut PatchPlan) {
         for (name, _) in patch.parts() {
             let written = plan.name_of(name);
-            let copies = self.0.parts.cells().copies_of(written.label().as_bytes());
+            let copies = self.0.copies_of(written.label().as_bytes());
             let others = copies.filter(|it| it.name() != (&written).into() && self.0.includes(it));
             plan.ended.extend(others.map(StoredCell::to_name));
         }

@@ -1,7 +1,23 @@
 //! Counts the fields that have a value in several lives, so that HLEN visits no cell.
+//!
+//! The combinations of lives grow with their number, so a key with many groups keeps no counts.
+//! Nearly all of those lives have ended, and a reader examines the fields of the others.
 
 use super::groups::GroupKey;
 use super::lives::Lives;
+
+/// Beyond so many groups, a key drops its counts. It makes them again at half as many.
+pub(super) const COUNTED_GROUPS_MAX: usize = 32;
+
+/// A key's knowledge of its overlaps.
+#[derive(Debug, Clone, Default)]
+pub(super) enum OverlapState {
+    /// No field is named after its life, so none has two copies.
+    #[default]
+    Impossible,
+    Counted(Box<Overlaps>),
+    Uncounted,
+}
 
 /// The holder of one copy of a field.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

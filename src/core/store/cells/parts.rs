@@ -10,16 +10,17 @@ use super::base::Base;
 use super::causes::Causes;
 use super::codec::{Packer, Unpacker};
 use super::groups::{Group, GroupKey, Groups};
-use super::list::CellList;
+use super::list::{CellList, LifeFilter};
 use super::lives::{Lives, Ruler, Term};
-use super::overlaps::{Holder, Overlaps};
+use super::overlaps::{COUNTED_GROUPS_MAX, Holder, OverlapState, Overlaps};
 use super::stored::StoredCell;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::WriteId;
 use crate::core::request::PARTS_PER_STEP;
 use crate::core::store::schedule::{ByCleanup, Cleanup};
 use crate::core::store::weights;
-use crate::core::write::cell::{CellName, FIXED_BYTES, NameRef, WRITE_ID_BYTES};
+use crate::core::write::cell::{CellName, FIXED_BYTES, NameRef, ValueType, WRITE_ID_BYTES};
+use crate::core::write::life::Life;
 
 /// A key with more cells or bytes is never packed, because each request would unpack all of it.
 pub(in crate::core::store) const SMALL_CELLS_MAX: usize = 16;
@@ -80,8 +81,7 @@ pub(super) struct Parts {
     base: Base,
     cells: CellList,
     groups: Groups,
-    /// `None` until a field is named after its life. No field has two copies before that.
-    overlaps: Option<Box<Overlaps>>,
+    overlaps: OverlapState,
     hidden: Hidden,
     tombstones: Tombstones,
     bounds: RulerBounds,
@@ -112,39 +112,64 @@ impl Parts {
         }
     }
 
-    /// Stores a cell in place of any with its name.
-    pub(super) fn insert(&mut self, cell: StoredCell, lives: &Lives) {
+    /// Stores a cell in place of any with its name, and returns that one.
+    pub(super) fn insert(&mut self, cell: StoredCell, lives: &Lives) -> Option<StoredCell> {
         self.writes.add(cell.id());
         self.newest = self.newest.max(Some(cell.id()));
-        self.store(cell, lives);
+        self.store(cell, lives)
     }
 
-    fn store(&mut self, cell: StoredCell, lives: &Lives) {
-        if matches!(cell.name(), NameRef::Field(_, Some(_))) {
-            self.overlaps.get_or_insert_default();
+    fn store(&mut self, cell: StoredCell, lives: &Lives) -> Option<StoredCell> {
+        if let (NameRef::Field(_, Some(_)), OverlapState::Impossible) =
+            (cell.name(), &self.overlaps)
+        {
+            self.overlaps = OverlapState::Counted(Box::default());
         }
         let contested = self.contested_label(cell.name());
         self.count_overlap(contested.as_deref(), lives, false);
         self.count(&cell, lives, true);
-        if let Some(old) = self.cells.insert(cell, &self.base) {
-            self.count(&old, lives, false);
-        }
+        let old = self
+            .cells
+            .insert(cell, &self.base)
+            .inspect(|it| self.count(it, lives, false));
         self.count_overlap(contested.as_deref(), lives, true);
+        self.review_overlaps(lives);
+        old
     }
 
-    pub(super) fn remove(&mut self, name: NameRef<'_>, lives: &Lives) {
+    pub(super) fn remove(&mut self, name: NameRef<'_>, lives: &Lives) -> Option<StoredCell> {
         let contested = self.contested_label(name);
         self.count_overlap(contested.as_deref(), lives, false);
-        if let Some(old) = self.cells.remove(name, &self.base) {
-            self.count(&old, lives, false);
-        }
+        let old = self
+            .cells
+            .remove(name, &self.base)
+            .inspect(|it| self.count(it, lives, false));
         self.count_overlap(contested.as_deref(), lives, true);
+        self.review_overlaps(lives);
+        old
+    }
+
+    fn review_overlaps(&mut self, lives: &Lives) {
+        match self.overlaps {
+            OverlapState::Counted(_) if self.groups.len() > COUNTED_GROUPS_MAX => {
+                self.overlaps = OverlapState::Uncounted;
+            }
+            OverlapState::Uncounted if self.groups.len() <= COUNTED_GROUPS_MAX / 2 => {
+                let has_version = self.base.value_type == ValueType::Object;
+                let overlaps = self.find_overlaps(self.groups.iter().collect(), has_version, lives);
+                self.overlaps = OverlapState::Counted(overlaps.into());
+            }
+            _ => {}
+        }
     }
 
     fn count_overlap(&mut self, label: Option<&[u8]>, lives: &Lives, is_added: bool) {
-        match (label.map(|it| self.holders(it, lives)), &mut self.overlaps) {
-            (Some(holders), Some(overlaps)) if is_added => overlaps.add(holders),
-            (Some(holders), Some(overlaps)) => overlaps.subtract(&holders),
+        match (
+            label.map(|it| self.holders(it, LifeFilter::ALL, lives)),
+            &mut self.overlaps,
+        ) {
+            (Some(holders), OverlapState::Counted(overlaps)) if is_added => overlaps.add(holders),
+            (Some(holders), OverlapState::Counted(overlaps)) => overlaps.subtract(&holders),
             _ => {}
         }
     }
@@ -161,9 +186,7 @@ impl Parts {
                 new.store(cell.clone(), lives);
             }
         }
-        let expired = self.groups().iter().filter(|it| it.is_expired);
-        let passed: BTreeSet<_> = expired.map(|group| group.key.deadline).collect();
-        new.groups.expire(|deadline| passed.contains(&deadline));
+        new.groups.expire_like(&self.groups);
         new.expired_upto = self.expired_upto;
         new.writes = self.writes.clone();
         new.newest = self.newest;
@@ -175,9 +198,14 @@ impl Parts {
         self.base = Base::default();
     }
 
-    /// Adapts the sums to a new lease or to the removal of a value. `before` is the version's
-    /// earlier state. Returns the earliest time at which a reader can tell the change.
-    pub(super) fn follow(&mut self, before: Term, lives: &Lives) -> Timestamp {
+    /// Adapts the sums to a new lease of the `leased` life, or to the removal of a value. `before`
+    /// is the version's earlier state. Returns the earliest time at which a reader can tell.
+    pub(super) fn follow(
+        &mut self,
+        before: Term,
+        leased: Option<Life>,
+        lives: &Lives,
+    ) -> Timestamp {
         let term = lives.term();
         let RulerBounds { above, upto } = self.bounds;
         let keeps_rulers =
@@ -191,25 +219,25 @@ impl Parts {
             *self = self.recounted(lives);
             return Timestamp::ZERO;
         }
-        if let Some(overlaps) = &mut self.overlaps {
+        if let OverlapState::Counted(overlaps) = &mut self.overlaps {
             overlaps.retime(lives);
         }
-        let visible_from = self.groups.retime(lives);
+        let visible_from = self.groups.retime(leased, lives);
         if keeps_base {
             return visible_from;
         }
-        self.groups.expire(|deadline| deadline == term.deadline);
+        self.groups.expire_at(term.deadline);
         Timestamp::ZERO
     }
 
-    /// Makes the cells whose deadline is at most `upto` count as removed.
+    /// Makes the cells whose deadline is at most `upto` count as removed, as far as a step allows.
     pub(super) fn expire(&mut self, upto: Timestamp) {
-        (self.groups).expire(|deadline| deadline <= upto && deadline < Timestamp::MAX);
+        self.groups.expire(upto);
     }
 
     /// Makes the times of the next collections exact, after tombstones have gone.
     pub(super) fn refresh_collection_times(&mut self) {
-        self.tombstones.due = self.cells.collection_times();
+        self.tombstones.due = self.cells.collection_times(&self.base);
     }
 
     /// Adds a cell to all sums, or takes it out of them.
@@ -331,12 +359,10 @@ impl Parts {
     }
 
     fn packed_cells_weight(&self) -> usize {
-        // Totals sort last.
         let totals = self
             .cells
             .iter()
-            .rev()
-            .take_while(|it| matches!(it.name(), NameRef::Total(_)));
+            .filter(|it| matches!(it.shared.name, CellName::Total(_)));
         self.bytes
             - self.cells.len() * (FIXED_BYTES - weights::PACKED_CELL)
             - totals.count() * (WRITE_ID_BYTES - weights::PACKED_TOTAL)
@@ -353,8 +379,8 @@ impl Parts {
         &self.cells
     }
 
-    pub(super) fn groups(&self) -> &[Group] {
-        self.groups.as_slice()
+    pub(super) fn groups(&self) -> &Groups {
+        &self.groups
     }
 
     /// True if a visit of all cells would exceed a step.
@@ -365,11 +391,8 @@ impl Parts {
     /// True if no sum would change without the version.
     pub(super) fn is_independent_of_version(&self) -> bool {
         self.hidden.count == 0
-            && !self.groups().iter().any(|it| it.key.follows_version)
-            && !self
-                .overlaps
-                .as_ref()
-                .is_some_and(|it| it.involve_version())
+            && self.groups.followers().next().is_none()
+            && !matches!(&self.overlaps, OverlapState::Counted(it) if it.involve_version())
     }
 
     /// See [`Overlaps::surplus`].
@@ -378,16 +401,46 @@ impl Parts {
             Holder::Version => lives.value_at(now).is_some(),
             Holder::Group(key) => self.groups.get(key).is_some_and(|it| now < it.live_until()),
         };
-        self.overlaps.as_ref().map_or(0, |it| it.surplus(is_live))
+        match &self.overlaps {
+            OverlapState::Impossible => 0,
+            OverlapState::Counted(overlaps) => overlaps.surplus(is_live),
+            OverlapState::Uncounted => {
+                let groups = self.groups.live_at(now).collect();
+                self.find_overlaps(groups, is_live(Holder::Version), lives)
+                    .surplus(is_live)
+            }
+        }
     }
 
-    /// Returns the holders of the field `label`.
-    fn holders(&self, label: &[u8], lives: &Lives) -> Vec<Holder> {
+    /// Counts the overlaps among `groups`, and with the version if it `has_version`. Takes time in
+    /// proportion to the fields outside the largest group.
+    fn find_overlaps(&self, mut groups: Vec<&Group>, has_version: bool, lives: &Lives) -> Overlaps {
+        groups.retain(|it| it.key.value_type == ValueType::Object);
+        groups.sort_unstable_by_key(|it| it.sums.count);
+        let all = LifeFilter::of(groups.iter().map(|it| it.key.life));
+        // Such a group shares fields only with other groups, where the search finds them.
+        groups.pop_if(|it| it.sums.copies == 0 || it.sums.copies == it.sums.count && !has_version);
+        let mut labels = BTreeSet::new();
+        for group in groups {
+            let life = LifeFilter::of([group.key.life]);
+            let cells = self.cells.around(None, life).filter(|it| life.passes(it));
+            labels.extend(cells.map(|it| it.name().label()));
+        }
+        let mut overlaps = Overlaps::default();
+        for label in labels {
+            overlaps.add(self.holders(label, all, lives));
+        }
+        overlaps
+    }
+
+    /// Returns the holders of the field `label`, among the version and the lives that pass `filter`.
+    fn holders(&self, label: &[u8], filter: LifeFilter, lives: &Lives) -> Vec<Holder> {
         let shared = NameRef::Field(label, None);
         let is_visible = self.base.part(shared).is_some() && self.cells.get(shared).is_none();
         let groups = self
             .cells
-            .copies_of(label)
+            .copies_of(label, filter)
+            .filter(|it| filter.passes(it))
             .filter_map(|it| self.group_of(it, lives));
         let groups = groups.map(|it| Holder::Group(it.key));
         groups
@@ -397,11 +450,14 @@ impl Parts {
 
     /// Returns the label of a field, if a change of the cell `name` may change the overlaps.
     fn contested_label(&self, name: NameRef<'_>) -> Option<Vec<u8>> {
-        let (Some(_), NameRef::Field(label, _)) = (&self.overlaps, name) else {
+        let (OverlapState::Counted(_), NameRef::Field(label, _)) = (&self.overlaps, name) else {
             return None;
         };
         let is_contested = self.base.part(NameRef::Field(label, None)).is_some()
-            || self.cells.copies_of(label).any(|it| it.name() != name);
+            || self
+                .cells
+                .copies_of(label, LifeFilter::ALL)
+                .any(|it| it.name() != name);
         is_contested.then(|| label.to_vec())
     }
 
@@ -433,7 +489,8 @@ impl Parts {
 
     /// Returns all cells but the tombstones that hide no part of the version's value.
     pub(super) fn effective_cells(&self) -> impl Iterator<Item = &StoredCell> {
-        self.cells.effective(None, None, &self.base)
+        self.cells
+            .effective(None, None, LifeFilter::ALL, &self.base)
     }
 
     /// Returns the memory of all that this value owns.

@@ -14,6 +14,7 @@ use super::read::Lead;
 use super::save::Save;
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
+use crate::core::id::writer::WriteId;
 use crate::core::request::Expire;
 use crate::core::store::databases::is_redis_key;
 use crate::core::store::weights;
@@ -178,10 +179,14 @@ impl<'a> Planner<'a> {
     fn plan_life(&self, lead: Option<Lead>, plan: &mut PatchPlan) {
         let query = self.query;
         let PatchQuery { now, options, .. } = query;
-        let causes = self.lives.ids().chain(self.lives.version_id());
         // Every write follows the earlier ones of its writer.
-        let others = causes.filter(|id| id.writer != query.context.writer);
-        plan.causes = (others.filter(|id| id.timestamp > query.context.gc_horizon)).collect();
+        let mut add_cause = |id: WriteId| {
+            if id.writer != query.context.writer && id.timestamp > query.context.gc_horizon {
+                plan.causes.push(id);
+            }
+        };
+        self.lives.visit_ids(&mut add_cause);
+        self.lives.version_id().into_iter().for_each(add_cause);
         let term = self.lives.term();
         if term.live_until() <= now && term.deadline < Timestamp::MAX {
             plan.after = term.deadline;
@@ -208,8 +213,10 @@ impl<'a> Planner<'a> {
             return vec![(leader.life, None)];
         }
         let version = self.lives.version_life().zip(self.lives.value_at(now));
-        let groups = self.cells.groups().iter();
-        let groups = groups.filter(|it| now < it.live_until() && !it.key.follows_version);
+        let groups = self
+            .cells
+            .live_groups(now)
+            .filter(|it| !it.key.follows_version);
         let mut lives: Vec<_> = groups.map(|group| (group.key.life, None)).collect();
         lives.retain(|(life, _)| version.is_none_or(|it| it.0 != *life));
         lives.extend(version.map(|(life, value)| (life, Some(value.clone()))));
@@ -222,7 +229,7 @@ impl<'a> Planner<'a> {
         let parts = self.cells.live_parts(now);
         // The first cell of the life may lie behind a million of another.
         let large = parts.iter().filter(|it| it.parts.is_large());
-        let mut tags = large.flat_map(|it| it.parts.cells().templates().tags());
+        let mut tags = large.flat_map(|it| it.parts.cells().templates().latest_tags());
         let is_live =
             |basis: &Basis| *basis != Basis::Nothing && !basis.binds_to(self.lives.version_id());
         if let Some(tag) = tags.find(|it| it.life == life && is_live(&it.basis)) {

@@ -43,12 +43,12 @@ impl ScoreList {
         let index = self
             .0
             .partition_point(|it| !new.precedes(it.score, it.text.label()));
-        self.0.insert(index, new);
+        self.0.insert(index, new, &());
     }
 
     /// Removes a member that the list must have.
     pub(super) fn remove(&mut self, score: Score, member: &[u8]) {
-        self.0.remove(self.rank(score, member));
+        self.0.remove(self.rank(score, member), &());
     }
 
     /// Takes time in proportion to the shorter list.

@@ -5,11 +5,13 @@ use std::sync::Arc;
 
 use super::KeyCells;
 use super::counter::Counter;
+use super::groups::Group;
 use super::live::LiveParts;
 use super::object::Object;
 use super::parts::Parts;
 use super::set::Set;
 use super::stored::StoredCell;
+use super::time_bounds::TimeBounds;
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::WriteId;
@@ -69,8 +71,7 @@ impl KeyCells {
                 until,
             });
         }
-        let live = self.groups().iter().filter(|it| now < it.live_until());
-        let keys = live.map(|group| group.key);
+        let keys = self.live_groups(now).map(|group| group.key);
         let first = keys.min_by_key(|key| (key.value_type, Reverse(key.deadline), key.life))?;
         Some(Lead {
             cell_type: Some(first.value_type),
@@ -93,29 +94,29 @@ impl KeyCells {
     ) -> Version {
         let parts = self.parts.as_ref();
         let mut writes = parts.map_or_else(Dependencies::default, |it| it.writes.to_dependencies());
-        for id in self.lives.ids().chain(self.lives.version_id()) {
-            writes.clock.raise(id.writer, id.timestamp);
-        }
+        let mut observe = |id: WriteId| writes.clock.raise(id.writer, id.timestamp);
+        self.lives.visit_ids(&mut observe);
+        self.lives.version_id().into_iter().for_each(observe);
         let mut deps = self.deps();
         if let Some(version) = version {
             deps.merge(&version.deps);
         }
         deps.merge(&writes);
         let lead = self.lead(now);
-        let live_ends = || self.ends().filter(|end| now < *end);
+        let ends = self.ends_after(now);
         let saved = self
             .later_box_field(now)
             .map(StoredCell::id)
             .or(self.lives.value_id());
         let live_version = self.lives.value_at(now).and(saved);
-        let cells_hash = self.parts_hash_where(|end| now < end);
+        let cells_hash = self.parts_hash_of(now.next()..=Timestamp::MAX);
         let fingerprint = fingerprint(key, live_version).wrapping_add(cells_hash);
         let value =
             |lead| (self.ready_value(lead, now, detail)).unwrap_or_else(|| merge(fingerprint));
         let merged = Merged {
             value: lead.map(value),
             deadline: lead.map(|it| it.until).filter(|it| *it < Timestamp::MAX),
-            changes_at: (live_ends().min()).filter(|first| live_ends().any(|end| end > *first)),
+            changes_at: Some(ends.first).filter(|first| *first < ends.last),
             expired_upto: self.expired_upto(now),
             fingerprint,
             writes,
@@ -148,12 +149,26 @@ impl KeyCells {
     /// Returns the latest deadline of a part that a reader at `now` does not see, or zero.
     fn expired_upto(&self, now: Timestamp) -> Timestamp {
         let term = self.lives.term();
-        let groups = self.groups().iter();
-        let groups = groups.map(|group| (group.live_until(), group.key.deadline));
-        let all = groups.chain([(term.live_until(), term.deadline)]);
-        let passed = all.filter_map(|(until, deadline)| (until <= now).then_some(deadline));
-        let of_tombstones = self.parts.as_ref().map(|parts| parts.expired_upto());
-        passed.fold(of_tombstones.unwrap_or_default(), Timestamp::max)
+        let of_version = (term.live_until() <= now).then_some(term.deadline);
+        let of_parts = self
+            .parts
+            .as_ref()
+            .map(|it| it.expired_upto().max(it.groups().expired_upto(now)));
+        of_version.max(of_parts).unwrap_or_default()
+    }
+
+    /// Returns the bounds of the deadlines of the parts that a reader at `now` sees.
+    fn ends_after(&self, now: Timestamp) -> TimeBounds {
+        let mut ends = TimeBounds::default();
+        let of_version = Some(self.lives.term().live_until()).filter(|end| now < *end);
+        for end in self
+            .live_groups(now)
+            .map(Group::live_until)
+            .chain(of_version)
+        {
+            ends.include(end);
+        }
+        ends
     }
 
     /// Returns the patch of a box that is later than the box's rewrite. A node that was cut off
@@ -206,7 +221,12 @@ impl KeyCells {
         })
     }
 
-    /// Returns the bytes of the version and the cells that a merge reads.
+    /// Returns the bytes of the version and the cells that a merge at `now` reads.
+    pub(in crate::core::store) fn merge_bytes_at(&self, now: Timestamp) -> usize {
+        self.lives.value().map_or(0, Value::size) + self.cell_bytes(now)
+    }
+
+    /// Returns the bytes of the version and of all cells, including tombstones.
     pub(in crate::core::store) fn merge_bytes(&self) -> usize {
         self.lives.value().map_or(0, Value::size)
             + self.parts.as_ref().map_or(0, |parts| parts.bytes())

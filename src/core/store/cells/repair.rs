@@ -1,17 +1,25 @@
 //! Selects the cells that a repair sends, and those that a full repair removes.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
+use super::leases::Lease;
+use super::list::LifeFilter;
 use super::stored::StoredCell;
 use super::{CellHeader, KeyCells};
 use crate::core::clock::vector_clock::VectorClock;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::WriteId;
 use crate::core::write::Write;
-use crate::core::write::cell::{CellChange, CellName, NameRef};
+use crate::core::write::cell::{Cell, CellChange, CellName, NameRef};
 
 /// A cell that is examined and not sent counts as so many bytes of a page.
 const SKIPPED_CELL_BYTES: usize = 8;
+
+/// A page has so many of the leases that its fragments list. Without its lease, a life has a group
+/// for each deadline of its cells, and the latest lives may be large.
+const EARLY_LEASES: usize = 64;
 
 /// The state of a peer that asks for cells.
 #[derive(Debug, Clone, Copy)]
@@ -19,6 +27,8 @@ pub(in crate::core::store) struct CellQuery<'a> {
     pub(in crate::core::store) clock: &'a VectorClock,
     /// The peer has all cells up to this timestamp. `None` in a full repair, which lists them too.
     pub(in crate::core::store) complete_upto: Option<Timestamp>,
+    /// True if the ranges of names go on through the leases and strings.
+    pub(in crate::core::store) ranges_have_lives: bool,
 }
 
 impl CellQuery<'_> {
@@ -71,12 +81,27 @@ impl<'a> ListedCells<'a> {
 }
 
 impl KeyCells {
-    /// Returns the leases and strings that a peer needs.
+    /// Estimates the size of the leases and strings in a page, without their values.
+    pub(in crate::core::store) fn life_bytes(&self) -> usize {
+        self.lives.cell_count() * Write::CELL_WEIGHT
+    }
+
+    /// Returns the leases and strings that a peer needs ahead of the [ranges](Self::range_for).
     pub(in crate::core::store) fn lives_for(&self, peer: CellQuery) -> Vec<CellChange> {
-        let wanted = self.lives.cells().filter(|it| peer.wants(&it.id));
-        wanted
-            .map(|it| CellChange::storing(it, |id| peer.clock.covers(id)))
-            .collect()
+        let change = |cell: Arc<Cell>| {
+            peer.wants(&cell.id)
+                .then(|| CellChange::storing(cell, |id| peer.clock.covers(id)))
+        };
+        if !peer.ranges_have_lives {
+            return self
+                .lives
+                .written_since(None, peer.complete_upto)
+                .filter_map(change)
+                .collect();
+        }
+        let leases = self.lives.leases();
+        let latest = leases.written_since(leases.len().saturating_sub(EARLY_LEASES), None);
+        latest.map(Lease::to_cell).filter_map(change).collect()
     }
 
     /// Returns the other cells that a peer needs beyond the name `after`, until they reach
@@ -88,12 +113,19 @@ impl KeyCells {
         bytes_max: usize,
     ) -> CellRange {
         let mut range = CellRange::default();
-        let Some(parts) = &self.parts else {
-            return range;
-        };
-        let mut cells = parts
-            .cells()
-            .written_since(after.map(NameRef::from), peer.complete_upto);
+        let after = after.map(NameRef::from);
+        let parts = self
+            .parts
+            .iter()
+            .flat_map(|it| it.cells().written_since(after, peer.complete_upto));
+        let lives = peer
+            .ranges_have_lives
+            .then(|| self.lives.written_since(after, peer.complete_upto));
+        let lives = lives
+            .into_iter()
+            .flatten()
+            .map(|it| Cow::Owned(StoredCell::from(it)));
+        let mut cells = parts.map(Cow::Borrowed).chain(lives);
         let mut bytes = 0;
         while let Some(cell) = cells.next() {
             range.examined += 1;
@@ -112,9 +144,15 @@ impl KeyCells {
         range
     }
 
-    /// Returns the leases and strings that a full repair removes.
-    pub(in crate::core::store) fn unlisted_lives(&self, peer: &ListedCells) -> Vec<CellName> {
-        peer.omitted(self.lives.headers())
+    /// Returns the leases and strings that a full repair removes from a range of names.
+    pub(in crate::core::store) fn unlisted_lives(
+        &self,
+        peer: &ListedCells,
+        after: Option<&CellName>,
+        upto: Option<&CellName>,
+    ) -> Vec<CellName> {
+        let headers = self.lives.headers_after(after.map(NameRef::from));
+        peer.omitted(headers.take_while(|it| upto.is_none_or(|last| it.name <= last.into())))
     }
 
     /// Returns the other cells that it removes from a range of names. Tombstones that hide nothing
@@ -126,10 +164,10 @@ impl KeyCells {
         upto: Option<&CellName>,
     ) -> Vec<CellName> {
         let [after, upto] = [after, upto].map(|name| name.map(NameRef::from));
-        let cells = self
-            .parts
-            .iter()
-            .flat_map(|it| it.cells().effective(after, upto, it.base()));
+        let cells = self.parts.iter().flat_map(|it| {
+            it.cells()
+                .effective(after, upto, LifeFilter::ALL, it.base())
+        });
         peer.omitted(cells.map(StoredCell::header))
     }
 
@@ -146,7 +184,9 @@ impl KeyCells {
             .parts
             .iter()
             .flat_map(|it| it.cells().written_since(after, None));
-        let all = parts.map(StoredCell::header).chain(self.lives.headers());
+        let all = parts
+            .map(StoredCell::header)
+            .chain(self.lives.headers_after(after));
         let old = all.filter(|it| it.first_id.timestamp <= horizon && Some(it.name) > after);
         old.take(count_max)
             .map(|it| (it.name.to_name(), it.first_id))

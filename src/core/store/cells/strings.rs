@@ -9,10 +9,13 @@
 use std::sync::Arc;
 
 use super::leases::Leases;
+use super::sequence::{Sequence, Summary};
+use super::time_bounds::TimeBounds;
+use crate::core::clock::Clock;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::WriteId;
 use crate::core::store::weights;
-use crate::core::write::cell::{Cell, CellName};
+use crate::core::write::cell::{Cell, CellName, NameRef};
 use crate::core::write::life::Life;
 
 /// A string that is no tombstone, under its lease.
@@ -61,10 +64,52 @@ pub(super) struct Leader {
     pub(super) is_removed: bool,
 }
 
+/// The tombstones of the strings that a save has ended.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct EndedStrings {
+    pub(super) count: usize,
+    pub(super) written: TimeBounds,
+}
+
+impl EndedStrings {
+    fn include(&mut self, cell: &Cell) {
+        if cell.is_tombstone() {
+            self.count += 1;
+            self.written.include(cell.id.timestamp);
+        }
+    }
+}
+
+#[derive(Debug, Clone, Default)]
+struct StringSummary {
+    /// The latest write of each writer.
+    writes: Clock,
+    has_value: bool,
+    ended: EndedStrings,
+}
+
+impl Summary<Arc<Cell>> for StringSummary {
+    const ITEMS_MAX: usize = 16;
+    type Context = ();
+
+    fn add_item(&mut self, cell: &Arc<Cell>, (): &()) {
+        self.writes.raise(cell.id.writer, cell.id.timestamp);
+        self.has_value |= !cell.is_tombstone();
+        self.ended.include(cell);
+    }
+
+    fn add(&mut self, other: &Self) {
+        self.writes.merge(&other.writes);
+        self.has_value |= other.has_value;
+        self.ended.count += other.ended.count;
+        self.ended.written.add(other.ended.written);
+    }
+}
+
 #[derive(Debug, Clone, Default)]
 pub(super) struct Strings {
     /// In the order of their names: the oldest life first, and a rewrite last.
-    cells: Vec<Arc<Cell>>,
+    cells: Sequence<Arc<Cell>, StringSummary>,
     /// `None` if all are tombstones, or if the version leads.
     leader: Option<Leader>,
 }
@@ -73,17 +118,27 @@ pub(super) struct Strings {
 impl Strings {
     /// Stores a cell in place of any with its name.
     pub(super) fn insert(&mut self, cell: Arc<Cell>) {
-        match self.cells.binary_search_by(|it| it.name.cmp(&cell.name)) {
-            Ok(at) => self.cells[at] = cell,
-            Err(at) => {
-                self.cells.reserve_exact(1);
-                self.cells.insert(at, cell);
-            }
+        match self.search(&cell.name) {
+            Ok(at) => drop(self.cells.replace(at, cell, &())),
+            Err(at) => self.cells.insert(at, cell, &()),
         }
     }
 
-    pub(super) fn retain(&mut self, keeps: impl Fn(&Cell) -> bool) {
-        self.cells.retain(|cell| keeps(cell));
+    pub(super) fn remove(&mut self, name: &CellName) {
+        if let Ok(at) = self.search(name) {
+            self.cells.remove(at, &());
+        }
+    }
+
+    /// Drops the cells that cannot exist beside a version: the oldest strings, and perhaps a
+    /// rewrite.
+    pub(super) fn retain_admitted(&mut self, admits: impl Fn(&Cell) -> bool) {
+        if self.has_rewrite() && !admits(&self.cells[self.len() - 1]) {
+            self.cells.remove(self.len() - 1, &());
+        }
+        if let erased @ 1.. = self.cells.partition_point(|it| !admits(it)) {
+            self.cells = self.cells.range(erased..self.len()).cloned().collect();
+        }
     }
 
     /// Finds the leader. A PUT competes by its latest touch, which is `version_touch`.
@@ -115,8 +170,71 @@ impl Strings {
 
 /// Queries.
 impl Strings {
-    pub(super) fn cells(&self) -> &[Arc<Cell>] {
-        &self.cells
+    pub(super) fn len(&self) -> usize {
+        self.cells.len()
+    }
+
+    pub(super) fn get(&self, name: &CellName) -> Option<&Arc<Cell>> {
+        self.cells.get(self.search(name).ok()?)
+    }
+
+    fn search(&self, name: &CellName) -> Result<usize, usize> {
+        let at = self.cells.partition_point(|it| it.name < *name);
+        self.cells
+            .get(at)
+            .filter(|it| it.name == *name)
+            .map(|_| at)
+            .ok_or(at)
+    }
+
+    /// Iterates over the cells beyond `after`, but may omit those that are not later than `since`.
+    pub(super) fn written_since<'a>(
+        &'a self,
+        after: Option<NameRef<'a>>,
+        since: Option<Timestamp>,
+    ) -> impl Iterator<Item = &'a Arc<Cell>> {
+        let start = self
+            .cells
+            .partition_point(|it| Some(NameRef::from(&it.name)) <= after);
+        self.cells.search_in(start..self.len(), move |it| {
+            Some(it.writes.highest()) > since
+        })
+    }
+
+    /// Passes some of the cells' writes to `visit`, including the latest of each writer.
+    pub(super) fn visit_ids(&self, mut visit: impl FnMut(WriteId)) {
+        match self.cells.summary() {
+            Some(summary) => summary.writes.write_ids().for_each(visit),
+            None => self.cells.unsummarized().iter().for_each(|it| visit(it.id)),
+        }
+    }
+
+    /// True if a string or its tombstone belongs to `life`.
+    pub(super) fn has_life(&self, life: Life) -> bool {
+        let life_of = |cell: &Arc<Cell>| cell.name.string_origin().map(Life::begun_by);
+        self.cells.last().and_then(life_of) == Some(life) || {
+            let start = self.cells.partition_point(
+                |it| matches!(it.name, CellName::String(id) if id.timestamp < life.began()),
+            );
+            let lives = self.cells.range(start..self.len()).filter_map(life_of);
+            lives
+                .take_while(|it| it.began() == life.began())
+                .any(|it| it == life)
+        }
+    }
+
+    pub(super) fn ended(&self) -> EndedStrings {
+        let mut ended = self.cells.summary().map(|it| it.ended).unwrap_or_default();
+        for cell in self.cells.unsummarized() {
+            ended.include(cell);
+        }
+        ended
+    }
+
+    /// Iterates over the tombstones that were written by `upto`.
+    pub(super) fn ended_upto(&self, upto: Timestamp) -> impl Iterator<Item = &Arc<Cell>> {
+        let cells = self.cells.search(move |it| it.ended.written.first <= upto);
+        cells.filter(move |it| it.is_tombstone() && it.id.timestamp <= upto)
     }
 
     pub(super) fn leader(&self) -> Option<&Leader> {
@@ -131,7 +249,7 @@ impl Strings {
 
     pub(super) fn lives<'a>(&'a self, leases: &'a Leases) -> impl Iterator<Item = StringLife<'a>> {
         self.cells
-            .iter()
+            .search(|it| it.has_value)
             .filter_map(|cell| StringLife::of(cell, leases))
     }
 

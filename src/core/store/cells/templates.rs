@@ -45,21 +45,22 @@ impl Templates {
         let index = self.position(cell);
         let found = self.0.get(index);
         if found.is_none_or(|(it, _)| compare(it, cell).is_ne()) {
-            self.0.insert(index, (cell.to_template(), 0));
+            self.0.insert(index, (cell.to_template(), 0), &());
         }
-        let (template, users) = self.0.item_mut(index);
-        *users += 1;
-        cell.shared = template.clone();
+        cell.shared = self.0.update(index, |(template, users)| {
+            *users += 1;
+            template.clone()
+        });
     }
 
     /// Reverses [`Templates::share`].
     pub(super) fn release(&mut self, cell: &StoredCell) {
         if cell.takes_template() {
             let index = self.position(cell);
-            let (_, users) = self.0.item_mut(index);
-            *users -= 1;
-            if *users == 0 {
-                self.0.remove(index);
+            if self.0[index].1 == 1 {
+                self.0.remove(index, &());
+            } else {
+                self.0.update(index, |(_, users)| *users -= 1);
             }
         }
     }
@@ -68,9 +69,11 @@ impl Templates {
         self.0.partition_point(|(it, _)| compare(it, cell).is_lt())
     }
 
-    /// Iterates over the tags, beginning with the template that has the latest deadline.
-    pub(super) fn tags(&self) -> impl Iterator<Item = &LifeTag> {
-        self.0.iter().rev().filter_map(|(it, _)| it.tag.as_ref())
+    /// Iterates over the tags of the last few templates, beginning with the latest deadline.
+    pub(super) fn latest_tags(&self) -> impl Iterator<Item = &LifeTag> {
+        const COUNT: usize = 64;
+        let indexes = (0..self.0.len()).rev().take(COUNT);
+        indexes.filter_map(|index| self.0[index].0.tag.as_ref())
     }
 
     pub(super) fn weight(&self) -> usize {
