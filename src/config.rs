@@ -270,7 +270,7 @@ pub struct StorageSettings {
     pub cluster_name: Option<String>,
     /// How durable a write is when its client gets the response.
     pub sync: SyncMode,
-    /// The time between syncs to disk with [`SyncMode::Interval`].
+    /// The time between syncs to disk with [`SyncMode::Interval`] or [`SyncMode::Background`].
     pub sync_interval_ms: u64,
 }
 
@@ -291,7 +291,7 @@ impl StorageSettings {
         match self.sync {
             SyncMode::Always => SyncPolicy::Always,
             SyncMode::Interval => SyncPolicy::Interval(self.sync_interval_ms),
-            SyncMode::Never => SyncPolicy::Never,
+            SyncMode::Background => SyncPolicy::Background(self.sync_interval_ms), SyncMode::Never => SyncPolicy::Never,
         }
     }
 }
@@ -303,15 +303,16 @@ pub enum SyncMode {
     Always,
     /// The write survives a crash of the process, and is synced to disk within the sync interval.
     Interval,
+/// Like `Interval`, but the write does not wait for a sync that has run for less than 2 s.
+Background,
     /// The write survives a crash of the process; the operating system decides when to sync it.
     Never,
 }
 
 impl SyncMode {
     /// Every mode with its name in the `sync` setting.
-    pub const NAMED: [(&str, Self); 3] = [
-        ("always", Self::Always),
-        ("interval", Self::Interval),
+    pub const NAMED: [(&str, Self); 4] = [ ("always", Self::Always),
+        ("interval", Self::Interval), ("background", Self::Background),
         ("never", Self::Never),
     ];
 }

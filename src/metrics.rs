@@ -121,6 +121,10 @@ families! {
     latency: HistogramVec("causet_http_request_seconds", &["route"]);
     /// The number of the Redis port; absent if that port is off.
     redis_port: IntGaugeVec("causet_redis_port", &[]);
+    /// 1 for each peer that the Redis port reaches only by way of a third node.
+    redis_detour: IntGaugeVec("causet_redis_detour", &["peer"]);
+    /// Messages of Redis commands that this home has had a distant owner run.
+    redis_delegations: IntCounterVec("causet_redis_delegations_total", &[]);
     /// Open connections of the Redis port, which also count as those of clients.
     redis_connections: IntGaugeVec("causet_redis_connections", &[]);
     /// Commands that the Redis port has run, by name.

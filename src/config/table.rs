@@ -261,8 +261,8 @@ pub static SETTINGS: &[Setting] = &[
     text!("log-format", "CAUSET_LOG_FORMAT", LogFormat, "Form of the log on standard error: text, or json for one object on each line"),
     text!("data-dir", "CAUSET_DATA_DIR", Directory, "Directory in which this replica persists its data; created if missing"),
     text!("cluster-name", "CAUSET_CLUSTER_NAME", ClusterName, "Name of the cluster, such as staging; peers and data directories with another name are refused"),
-    text!("sync", "CAUSET_SYNC", Sync, "When writes are synced to disk: always (before the response), interval (within the sync interval), never (left to the operating system)"),
-    number!("sync-interval-ms", "SYNC_INTERVAL_MS", Millis, 1..=DAY_MS, U64 storage.sync_interval_ms, "Time between syncs with sync = interval; a power failure may lose the writes of this period"),
+    text!("sync", "CAUSET_SYNC", Sync, "When writes are synced to disk: always (before the response), interval (within the sync interval), background (likewise, but writes pass a running sync for up to 2 s), never (left to the operating system)"),
+    number!("sync-interval-ms", "SYNC_INTERVAL_MS", Millis, 1..=DAY_MS, U64 storage.sync_interval_ms, "Time between syncs with sync = interval or background; a power failure may lose the writes of this period"),
 
     file!("cluster-secret-file", "CLUSTER_SECRET_FILE", cluster_secret_file, "File with the secret from `causet secret`, which authenticates and encrypts all traffic between nodes; reloaded when it changes"),
     file!("tls-cert-file", "TLS_CERT_FILE", tls_cert_file, "PEM file with the certificate chain for HTTPS, which clients then use on the same port; reloaded when it changes"),

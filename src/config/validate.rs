@@ -314,7 +314,7 @@ fn sync_mode(given: &RawSetting) -> Result<SyncMode, SettingsError> {
         given.invalid(
             &given.text,
             "is not a sync mode",
-            "always, interval or never",
+            "always, interval, background or never",
         )
     })
 }

@@ -1,4 +1,4 @@
-//! Everything that this release does only for nodes of protocols 7 to 10.
+//! Everything that this release does only for nodes of protocols 7 to 11.
 //!
 //! Protocol 7 has no patches, batches or snapshots, and forwards every request as a call. Such a
 //! node lists a shard with a [`ListRequest`], and answers one with a [`ListPage`]. Those two shapes
@@ -22,7 +22,7 @@ use crate::core::wire::forward::{
     PartKind,
 };
 use crate::core::wire::link::Frame;
-use crate::core::wire::{LIVES_VERSION, PATCH_VERSION, PROTOCOL, STRINGS_VERSION};
+use crate::core::wire::{DETOUR_VERSION, LIVES_VERSION, PATCH_VERSION, PROTOCOL, STRINGS_VERSION};
 use crate::core::write::Dependencies;
 
 /// The first protocol version with [`ForwardedOperation::Examine`].
@@ -36,6 +36,9 @@ const CACHE_VERSION: u8 = 11;
 pub fn all_shrink_caches(topology: &Topology) -> bool {
     topology.versions.values().all(|it| *it >= CACHE_VERSION)
 }
+
+/// True if all peers can check the room for the replacement of a key that they delete.
+pub fn all_check_room(topology: &Topology) -> bool { topology.versions.values().all(|it| *it >= DETOUR_VERSION) }
 
 /// True if a link in this protocol version carries forwarded requests.
 pub fn has_forward_frames(version: u8) -> bool {

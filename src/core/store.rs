@@ -118,7 +118,7 @@ pub use self::staging::{Fragment, StagedPage, StagingStep};
 pub use self::summary::StoreSummary;
 use self::tombstones::Collector;
 pub use self::tombstones::{Collection, DeleteRetention};
-pub use self::weights::{put_weight_max, version_weight};
+pub use self::weights::{collection_weight, put_weight_max, version_weight};
 use crate::core::clock::Clock;
 use crate::core::clock::watermark::Watermark;
 use crate::core::id::Key;

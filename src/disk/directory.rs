@@ -10,7 +10,7 @@ use super::format_file::FormatFile;
 use super::log::Log;
 use super::record::{Record, Recovery};
 use super::scan::{ScannedLog, scan};
-use super::{DataDirectory, DiskError, RecoveredState, files};
+use super::{DataDirectory, DiskError, RecoveredState, files, provisional};
 use crate::core::id::writer::Generation;
 
 const LOCK_FILE: &str = "lock";
@@ -39,7 +39,8 @@ pub fn open(
     let directory_lock = lock_directory(path)?;
     let format_file = FormatFile::open_or_create(path, cluster, random)?;
     let locks = vec![directory_lock, lock_file(path)?];
-    let mut recovery = Recovery::start();
+    provisional::settle(path).map_err(|error| io_error(path, "write to", error))?;
+let mut recovery = Recovery::start();
     let scanned = scan(path, |record, superseded| {
         recovery.replay(record, superseded);
     });

@@ -6,6 +6,7 @@
 //! An open file accepts writes and syncs even after it has been deleted. A record therefore counts
 //! as written only once [`Log::commit`] has seen that the directory still holds the whole log.
 
+use std::sync::Arc;
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -14,6 +15,7 @@ use std::time::Duration;
 use rustix::io::Errno;
 use tokio::time::Instant;
 
+use super::background::BackgroundSyncer;
 use super::error::WriteError;
 use super::files::is_out_of_space;
 use super::log_end::LogEnd;
@@ -21,7 +23,7 @@ use super::record::Record;
 use super::scan::{ScannedLog, mark_rewritten};
 use super::segment::{OpenSegment, Segment};
 use super::space::Space;
-use super::{format_file, frame};
+use super::{format_file, frame, provisional};
 use crate::core::sharding::placement::{SLOTS, Slot};
 use crate::core::store::{LogUsage, SegmentUsage};
 
@@ -47,9 +49,11 @@ const REUSED_BUFFER_MAX: usize = 4 << 20;
 pub(super) struct Log {
     directory: PathBuf,
     /// The open directory, so that syncing it needs no new file descriptor.
-    directory_file: File,
+    directory_file: Arc<File>,
     /// The `log-end` file; `None` while the disk has no room to create it.
-    end_file: Option<File>,
+    end_file: Option<Arc<File>>,
+/// `None` until the first sync in the background. From then on, it also changes the segments.
+pub(super) syncer: Option<BackgroundSyncer>,
     /// The segments before the current one, oldest first.
     finished: Vec<Segment>,
     current: OpenSegment,
@@ -79,7 +83,7 @@ impl Log {
             None => OpenSegment::create(&directory, 1, 1)?,
         };
         let mut log = Self {
-            directory_file: File::open(&directory)?,
+            directory_file: File::open(&directory)?.into(), syncer: None,
             end_file: None,
             finished,
             current,
@@ -90,7 +94,7 @@ impl Log {
             buffer: Vec::new(),
             directory,
         };
-        log.publish_current()?;
+        log.prepare_publication()?()?;
         let needed = log.finished.len() - log.obsolete_count() + 1;
         if !is_new && needed < SEGMENTS_PER_RUN_MAX {
             log.rotate()?;
@@ -156,7 +160,7 @@ impl Log {
     /// After an error for lack of space, the log is unchanged and the call may be repeated.
     pub(super) fn append(&mut self, record: &Record) -> io::Result<()> {
         let buffer = std::mem::take(&mut self.buffer);
-        self.buffer = frame::encode(record, self.current.synced, buffer)?;
+        self.buffer = frame::encode(record, self.current.synced(), buffer)?;
         while let Err(error) = self.current.append(&self.buffer) {
             if !(is_out_of_space(&error) && self.space.release_step()) {
                 return Err(error);
@@ -190,7 +194,7 @@ impl Log {
     /// Starts a new segment if the current one has reached its target size.
     pub(super) fn commit(&mut self, sync: bool) -> Result<(), WriteError> {
         if sync {
-            self.current.sync()?;
+            self.sync()?;
         }
         let (min, max) = SEGMENT_BYTES;
         let target = (self.bytes() / 16).clamp(min, max);
@@ -201,7 +205,7 @@ impl Log {
         let checks_all = sync || is_large || is_due || bytes >= target;
         if let Err(error) = self.check_files(checks_all) {
             // A later start must notice if the segment has lost committed records.
-            let _ = self.current.sync().and_then(|()| self.record_end());
+            let _ = self.sync().and_then(|()| self.record_end());
             return Err(error);
         }
         self.current.committed = bytes;
@@ -214,10 +218,22 @@ impl Log {
         Ok(())
     }
 
-    /// Checks that the current segment is still in the directory. With `all`, also checks the other
+    fn sync(&self) -> io::Result<()> {
+ self.syncer.iter().try_for_each(BackgroundSyncer::drain)?;
+ self.current.prepare_sync()()
+}
+
+/// Has the syncer sync the committed records, and then call `on_success`.
+pub(super) fn sync_in_background(&self, on_success: impl FnOnce() + Send + 'static) -> io::Result<()> {
+ let sync = self.current.prepare_sync();
+ let job = move || sync().map(|()| on_success());
+ match &self.syncer { Some(syncer) => syncer.submit(job), None => job() }
+}
+
+/// Checks that the current segment is still in the directory. With `all`, also checks the other
     /// files that a restart needs.
     fn check_files(&mut self, all: bool) -> Result<(), WriteError> {
-        require(&self.current.segment.path, self.current.is_intact())?;
+        let is_intact = self.current.is_intact(); require(&self.current.segment.path, is_intact)?;
         if all {
             for segment in &mut self.finished {
                 let is_intact = segment.is_intact();
@@ -231,17 +247,9 @@ impl Log {
     }
 
     /// Records how far the committed records reach. They must have been synced.
-    pub(super) fn record_end(&mut self) -> io::Result<()> {
-        let end = LogEnd {
-            segment: self.current_segment(),
-            bytes: self.current.committed,
-        };
-        match self.end_file.as_ref().map(|file| end.write(file)) {
-            // The file then keeps an earlier position, which is still true.
-            Some(Err(error)) if is_out_of_space(&error) => Ok(()),
-            written => written.unwrap_or(Ok(())),
-        }
-    }
+pub(super) fn record_end(&self) -> io::Result<()> { write_end(self.end(), self.end_file.as_deref()) }
+
+fn end(&self) -> LogEnd { LogEnd { segment: self.current_segment(), bytes: self.current.committed } }
 
     /// Deletes the obsolete segments without waiting for the current one to fill, unless they are
     /// too small to be worth the syncs.
@@ -256,18 +264,42 @@ impl Log {
 
     /// Starts a new segment and deletes the segments that are no longer needed. If no file can be
     /// created at present, the log continues the current segment.
-    fn rotate(&mut self) -> io::Result<()> {
-        self.current.sync()?;
-        let Some(next) = self.create_next(self.oldest_needed())? else {
-            return Ok(());
-        };
-        let mut previous = std::mem::replace(&mut self.current, next);
-        previous.segment.stamp(&previous.file.metadata()?);
-        self.finished.push(previous.segment);
-        self.publish_current()?;
-        let mut obsolete = self.finished.drain(..self.obsolete_count());
-        obsolete.try_for_each(|segment| remove_if_exists(&segment.path).map(drop))
-    }
+fn rotate(&mut self) -> io::Result<()> {
+ // A disk that is short of room needs the obsolete segments gone before the next record.
+ if !self.space.is_short() && self.rotate_in_background()? { return Ok(()); }
+ self.sync()?;
+ let Some(next) = self.create_next(self.oldest_needed())? else { return Ok(()); };
+ self.switch_to(next)?()
+}
+
+/// Returns false if the writer must change the segment itself.
+fn rotate_in_background(&mut self) -> io::Result<bool> {
+ if self.syncer.as_ref().is_none_or(BackgroundSyncer::is_rotating) { return Ok(self.syncer.is_some()); }
+ let next = Segment::new(&self.directory, self.current_segment() + 1);
+ let final_path = next.path.clone();
+ let path = provisional::path_after(&self.current.segment);
+ let next = match OpenSegment::create_at(next, Some(path.clone()), self.oldest_needed()) {
+   Err(error) if is_temporary(&error) => return remove_if_exists(&path).map(|_| false),
+   created => created?,
+ };
+ let sync_previous = self.current.prepare_sync();
+ let complete = self.switch_to(next)?;
+ if let Some(syncer) = &self.syncer {
+  syncer.submit_rotation(move || { sync_previous()?; fs::rename(path, final_path)?; complete() })?;
+ }
+ Ok(true)
+}
+
+/// Appends to `next` from now on. Returns a function that publishes it, and then deletes the
+/// obsolete segments.
+fn switch_to(&mut self, next: OpenSegment) -> io::Result<impl FnOnce() -> io::Result<()> + Send + use<>> {
+ let mut previous = std::mem::replace(&mut self.current, next);
+ previous.segment.stamp(&previous.file.metadata()?);
+ self.finished.push(previous.segment);
+ let publish = self.prepare_publication()?;
+ let obsolete: Vec<_> = self.finished.drain(..self.obsolete_count()).collect();
+ Ok(move || { publish()?; obsolete.iter().try_for_each(|segment| remove_if_exists(&segment.path).map(drop)) })
+}
 
     /// Creates the next segment. Returns `None` for lack of space, inodes or file descriptors.
     fn create_next(&mut self, first: u64) -> io::Result<Option<OpenSegment>> {
@@ -293,17 +325,25 @@ impl Log {
         }
     }
 
-    /// Makes the current segment and its name durable, and then records it as the end of the log.
-    fn publish_current(&mut self) -> io::Result<()> {
-        self.current.sync()?;
-        // The file is opened again, because it may have been deleted.
-        match LogEnd::open(&self.directory) {
-            Err(error) if is_temporary(&error) => {}
-            file => self.end_file = Some(file?),
-        }
-        self.directory_file.sync_all()?;
-        self.record_end()
-    }
+/// Returns a function that makes the current segment and its name durable, and then records it
+/// as the end of the log.
+fn prepare_publication(&mut self) -> io::Result<impl FnOnce() -> io::Result<()> + Send + use<>> {
+ // The file is opened again, because it may have been deleted.
+ match LogEnd::open(&self.directory) { Err(error) if is_temporary(&error) => {} file => self.end_file = Some(file?.into()), }
+ let sync = self.current.prepare_sync();
+ let directory = self.directory_file.clone();
+ let end_file = self.end_file.clone();
+ let end = self.end();
+ Ok(move || { sync()?; directory.sync_all()?; write_end(end, end_file.as_deref()) })
+}
+}
+
+fn write_end(end: LogEnd, file: Option<&File>) -> io::Result<()> {
+ match file.map(|file| end.write(file)) {
+  // The file then keeps an earlier position, which is still true.
+  Some(Err(error)) if is_out_of_space(&error) => Ok(()),
+  written => written.unwrap_or(Ok(())),
+ }
 }
 
 /// Turns the result of checking the file at `path` into an error, unless the file is intact.

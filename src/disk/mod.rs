@@ -4,6 +4,7 @@
 //! The actors see only the [`Disk`] trait, so the simulator can substitute a disk that loses
 //! unsynced data. docs/internals/storage.md describes the files.
 
+mod background;
 mod directory;
 mod error;
 mod files;
@@ -14,6 +15,7 @@ mod log;
 mod log_end;
 mod loss_record;
 mod progress;
+mod provisional;
 mod record;
 mod replay_pool;
 mod scan;
@@ -68,7 +70,11 @@ pub trait Disk: fmt::Debug {
     /// Submits a batch. The future resolves when the batch is persisted or has failed.
     fn persist(&self, batch: PersistBatch) -> LocalBoxFuture<'static, PersistOutcome>;
 
-    /// True while the disk has no room for clients' values. The result is also current before the
+    /// Syncs the batches so far, without holding up later ones. The result is false if that has
+/// failed, and the node must then stop.
+fn sync(&self) -> LocalBoxFuture<'static, bool>;
+
+/// True while the disk has no room for clients' values. The result is also current before the
     /// first batch, and while a batch waits for room.
     fn is_full(&self) -> bool;
 

@@ -8,13 +8,14 @@ use std::fs::File;
 use std::io;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, mpsc};
+use std::sync::{Arc, Mutex, PoisonError, mpsc};
 use std::thread;
 use std::time::Duration;
 
 use futures::future::LocalBoxFuture;
 use tokio::sync::oneshot;
 
+use super::background::BackgroundSyncer;
 use super::error::WriteError;
 use super::files::is_out_of_space;
 use super::format_file::FormatFile;
@@ -30,6 +31,8 @@ const RETRY_EVERY: Duration = Duration::from_millis(100);
 #[derive(Debug)]
 enum Command {
     Persist(Box<PersistBatch>),
+/// Begins a sync in the background. The signal follows its success.
+Sync(oneshot::Sender<()>),
     Finish,
 }
 
@@ -40,6 +43,17 @@ struct Flags {
     is_full: AtomicBool,
     /// [`Disk::finish`] sets this, so that the writer thread stops waiting for room.
     is_stopping: AtomicBool,
+}
+
+/// Reports the first failure of the writer or the syncer.
+#[derive(Debug)]
+struct FailureReport { directory: PathBuf, receiver: Mutex<Option<oneshot::Sender<DiskError>>>, }
+
+impl FailureReport {
+ fn send(&self, error: WriteError) {
+  let mut receiver = self.receiver.lock().unwrap_or_else(PoisonError::into_inner);
+  if let Some(receiver) = receiver.take() { let _ = receiver.send(error.in_directory(&self.directory)); }
+ }
 }
 
 /// A [`Disk`] that appends to the log of a data directory from a dedicated thread.
@@ -64,7 +78,7 @@ impl DataDirectory {
         let flags = Arc::<Flags>::default();
         let mut writer = LogWriter {
             encoder: (log.current_segment(), CheckpointEncoder::default()),
-            flags: flags.clone(),
+            flags: flags.clone(), failure: Arc::new(FailureReport { directory: path.clone(), receiver: Some(failed).into() }),
             log,
             format_file,
             path,
@@ -77,7 +91,7 @@ impl DataDirectory {
             for (command, reply) in &receiver {
                 match writer.execute(command) {
                     Ok(outcome) => drop(reply.send(outcome)),
-                    Err(error) => return drop(failed.send(error.in_directory(&writer.path))),
+                    Err(error) => return writer.failure.send(error),
                 }
             }
         })?;
@@ -96,7 +110,13 @@ impl Disk for DataDirectory {
         Box::pin(self.submit(Command::Persist(Box::new(batch))))
     }
 
-    fn is_full(&self) -> bool {
+    fn sync(&self) -> LocalBoxFuture<'static, bool> {
+ let (signal, synced) = oneshot::channel();
+ drop(self.submit(Command::Sync(signal)));
+ Box::pin(async move { synced.await.is_ok() })
+}
+
+fn is_full(&self) -> bool {
         self.flags.is_full.load(Ordering::Relaxed)
     }
 
@@ -115,7 +135,7 @@ struct LogWriter {
     path: PathBuf,
     generation: Generation,
     /// The number of a segment, and the encoder for its checkpoints.
-    encoder: (u64, CheckpointEncoder),
+    encoder: (u64, CheckpointEncoder), failure: Arc<FailureReport>,
     flags: Arc<Flags>,
 }
 
@@ -123,7 +143,7 @@ impl LogWriter {
     fn execute(&mut self, command: Command) -> Result<PersistOutcome, WriteError> {
         let needs_compaction = match command {
             Command::Persist(batch) => self.persist(*batch)?,
-            Command::Finish => self.finish().map(|()| false)?,
+            Command::Sync(signal) => self.begin_sync(signal).map(|()| false)?, Command::Finish => self.finish().map(|()| false)?,
         };
         self.report_room();
         Ok(PersistOutcome::Persisted {
@@ -156,7 +176,16 @@ impl LogWriter {
         Ok(needs_compaction)
     }
 
-    fn finish(&mut self) -> Result<(), WriteError> {
+    fn begin_sync(&mut self, signal: oneshot::Sender<()>) -> io::Result<()> {
+ if self.log.syncer.is_none() {
+  let failure = self.failure.clone();
+  // Without a thread, the writer makes this sync itself.
+  self.log.syncer = BackgroundSyncer::start(move |error| failure.send(error.into())).ok();
+ }
+ self.log.sync_in_background(move || _ = signal.send(()))
+}
+
+fn finish(&mut self) -> Result<(), WriteError> {
         self.log.commit(true)?;
         self.log.record_end()?;
         // This record's header states that all earlier records were synced. Recovery can then

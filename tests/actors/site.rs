@@ -89,7 +89,7 @@ impl Rig {
                 unreachable: Vec::new(),
                 round_trips_ms: BTreeMap::new(),
                 versions: BTreeMap::new(),
-                zones: BTreeMap::new(),
+                zones: BTreeMap::new(), sites: BTreeMap::new(),
                 down_since: BTreeMap::new(),
             }),
             read_health,

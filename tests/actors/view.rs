@@ -111,7 +111,7 @@ impl Fixture {
             unreachable: Vec::new(),
             round_trips_ms: std::collections::BTreeMap::new(),
             versions: std::collections::BTreeMap::new(),
-            zones: std::collections::BTreeMap::new(),
+            zones: std::collections::BTreeMap::new(), sites: std::collections::BTreeMap::new(),
             down_since: std::collections::BTreeMap::new(),
         });
         let (links_changed, links) = probe();

@@ -120,8 +120,7 @@ impl Causality {
             ReplicaEffect::DeferCheckpoint => self.defer_checkpoint(ctx),
             ReplicaEffect::GatherChanges(delay_ms) => Self::start_gathering_timer(delay_ms, ctx),
             ReplicaEffect::Persist { checkpoint, sync } => {
-                edges.persist.tell(Persist { checkpoint, sync });
-            }
+                edges.persist.tell(Persist { checkpoint, sync, synced: None }); } ReplicaEffect::PersistThenSync(checkpoint) => self.persist_then_sync(checkpoint, ctx),
             ReplicaEffect::AnnounceDiskHung(is_hung) => self.announce_disk_state(is_hung),
             ReplicaEffect::AnnounceBootstrapped(bootstrapped) => {
                 edges

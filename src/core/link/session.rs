@@ -14,7 +14,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use crate::core::compat;
-use crate::core::id::Zone;
+
 use crate::core::id::writer::{Member, WriteId, Writer};
 use crate::core::link::Link;
 use crate::core::link::forwards::Forwards;
@@ -29,7 +29,7 @@ use crate::core::wire::link::{
 };
 use crate::core::wire::relay::RelayFrame;
 use crate::core::wire::{
-    ArrivingWrites, ForwardResponse, Heartbeat, MEMORY_VERSION, PushRefusal, STRINGS_VERSION,
+    ArrivingWrites, ForwardResponse, Heartbeat, MEMORY_VERSION, PushRefusal, 
     WireError, WriteBatch,
 };
 use crate::core::write::PushedWrite;
@@ -109,7 +109,8 @@ pub struct LinkSession {
     /// The cluster state and the report that the peer has been sent last.
     announced: Option<(ClusterTable, Arc<LivenessReport>)>,
     peer_table: Option<ClusterTable>,
-    peer_zone: Option<Zone>,
+    /// The peer's latest report, with its site.
+peer_liveness: Arc<LivenessReport>,
     /// The peer's uptime in its latest heartbeat, and this node's uptime at its arrival.
     unechoed_us: Option<(u64, u64)>,
     /// The writes in the peer's outbox, according to its latest heartbeat.
@@ -134,7 +135,7 @@ impl LinkSession {
             effects: VecDeque::new(),
             announced: None,
             peer_table: None,
-            peer_zone: None,
+            peer_liveness: Arc::default(),
             unechoed_us: None,
             peer_queued: None,
             reported_delayed: None,
@@ -187,7 +188,7 @@ impl LinkSession {
             let crosses_zones = self
                 .announced
                 .as_ref()
-                .is_some_and(|(_, own)| own.zone != self.peer_zone);
+                .is_some_and(|(_, own)| own.zone != self.peer_liveness.zone);
             let compression = compression.map(|it| it.for_version(self.version));
             self.outbox
                 .detach_last(compression.filter(|_| crosses_zones));
@@ -210,7 +211,7 @@ impl LinkSession {
 
     /// Sends a frame of the Redis port, if the peer understands it.
     pub fn send_relay(&mut self, frame: RelayFrame) {
-        if self.version >= STRINGS_VERSION {
+        if self.version >= frame.oldest_version() {
             self.send(&Frame::Relay(frame));
         }
     }
@@ -325,8 +326,7 @@ impl LinkSession {
                 self.peer_table = Some(ClusterTable::decode(bytes, reception.own_table)?);
             }
             Frame::Heartbeat(frame) => self.receive_heartbeat(&frame, link, reception.now_us)?,
-            Frame::Liveness(report) => {
-                self.peer_zone.clone_from(&report.zone);
+            Frame::Liveness(mut report) => { Arc::make_mut(&mut report).site.clone_from(&self.peer_liveness.site); self.peer_liveness = report.clone();
                 self.effects.push_back(LinkEffect::Liveness(report));
             }
             Frame::Push(batch) | Frame::CompactPush(batch) => {
@@ -337,7 +337,7 @@ impl LinkSession {
                 return Err(WireError::Inconsistent("too many reads"));
             }
             Frame::Reads(hashes) => self.effects.push_back(LinkEffect::Reads(hashes)),
-            Frame::Relay(frame) => self.effects.push_back(LinkEffect::Relay(frame)),
+            Frame::Relay(frame) => self.receive_relay(frame),
             Frame::LargeWrite(announced) => {
                 self.check_arriving(announced)?;
                 match reception.refusal {
@@ -368,7 +368,16 @@ impl LinkSession {
         Ok(())
     }
 
-    fn receive_push(
+    fn receive_relay(&mut self, frame: RelayFrame) {
+ // A reshard needs the sites, also at a node that has none.
+ if let RelayFrame::Report(report) = &frame && self.peer_liveness.site.is_none() {
+   Arc::make_mut(&mut self.peer_liveness).site = Some(report.member.site.clone());
+   self.effects.push_back(LinkEffect::Liveness(self.peer_liveness.clone()));
+ }
+ self.effects.push_back(LinkEffect::Relay(frame));
+}
+
+fn receive_push(
         &mut self,
         batch: WriteBatch,
         refusal: Option<PushRefusal>,

@@ -87,6 +87,8 @@ pub enum ReplicaEvent<R: Replies> {
     GatheringEnded,
     /// The checkpoint of a `Persist` is on the disk.
     Persisted(WrittenCheckpoint),
+/// The sync of a `PersistThenSync` has succeeded.
+Synced,
     /// The store has answered a `ComputeDigest`.
     DigestComputed(Digest),
     /// The store has this many keys, tombstones and cells in the owned slots.

@@ -14,6 +14,9 @@ pub enum SyncPolicy {
     /// The log is synced at this interval, in milliseconds. An acknowledged write always survives a
     /// process crash. It survives a power failure only once the next sync has completed.
     Interval(Millis),
+/// Like `Interval`, but a sync follows its checkpoint, and later checkpoints pass it for a
+/// limited time.
+Background(Millis),
     /// Syncing is left to the operating system. An acknowledged write survives a process crash, but
     /// may be lost in a power failure.
     Never,
@@ -34,6 +37,10 @@ const DEFERRAL_MS: Millis = 2;
 /// A larger one saves little more.
 const DEFERRED_WRITES_MAX: usize = 128;
 const DEFERRED_BYTES_MAX: u64 = 256 << 10;
+
+/// Checkpoints pass a sync in the background for this long, and then wait for it. That bounds the
+/// writes which a power failure can lose.
+const PASSING_MAX_MS: Millis = 2_000;
 
 /// A disk that spends this long on one checkpoint counts as hung.
 pub const DISK_HUNG_AFTER_MS: Millis = 10_000;
@@ -115,12 +122,21 @@ struct WriteGroup {
     deferred_at: Option<Millis>,
 }
 
+/// A sync that runs in the background.
+#[derive(Debug)]
+struct RunningSync {
+ /// The progress that heartbeats may report afterwards.
+ report: Arc<ProgressReport>,
+ /// For how long the running process has waited for it.
+ waited_ms: Millis,
+}
+
 /// Schedules checkpoints, one at a time. Changes made during a checkpoint go into the next one.
 #[derive(Debug)]
 pub(super) struct PersistSchedule {
     sync: SyncPolicy,
     /// `Some` while a checkpoint is being written; the flag is true if it will be synced.
-    in_progress: Option<bool>,
+    in_progress: Option<bool>, running_sync: Option<RunningSync>,
     /// True if the caller has been asked to begin a checkpoint and has not done so yet.
     is_requested: bool,
     changes: Changes,
@@ -150,7 +166,7 @@ impl PersistSchedule {
     pub(super) fn new(sync: SyncPolicy, now: Millis) -> Self {
         Self {
             sync,
-            in_progress: None,
+            in_progress: None, running_sync: None,
             is_requested: false,
             changes: Changes::Due,
             group: WriteGroup::default(),
@@ -274,13 +290,14 @@ impl PersistSchedule {
     /// be synced, `Some(false)` if not, and `None` if no checkpoint begins.
     pub(super) fn begin(&mut self, now: Millis) -> Option<bool> {
         self.is_requested = false;
-        if self.in_progress.is_some() {
+let is_sync_overdue = self.running_sync.is_some() && now - self.synced_at >= PASSING_MAX_MS;
+if self.in_progress.is_some() || is_sync_overdue {
             return None;
         }
         let sync = match self.sync {
             SyncPolicy::Always => true,
             SyncPolicy::Interval(every) => now - self.synced_at >= every,
-            SyncPolicy::Never => false,
+            SyncPolicy::Background(every) => self.running_sync.is_none() && now - self.synced_at >= every, SyncPolicy::Never => false,
         };
         let is_due = self.changes == Changes::Due || now - self.started_at >= PROGRESS_EVERY_MS;
         if !(is_due || sync && self.is_unsynced) {
@@ -295,22 +312,37 @@ impl PersistSchedule {
         Some(sync)
     }
 
-    /// Records a tick of a timer with this period. Ticks measure the wait for the disk, because a
+    /// Records the progress in a checkpoint that has just [begun](Self::begin) with a sync. Returns
+/// true if that sync runs in the background.
+pub(super) fn begin_sync(&mut self, report: &Arc<ProgressReport>) -> bool {
+ if let SyncPolicy::Background(_) = self.sync {
+   self.synced_at = self.started_at;
+   self.running_sync = Some(RunningSync { report: report.clone(), waited_ms: 0 });
+ }
+ self.running_sync.is_some()
+}
+
+/// Records the end of a sync in the background, and returns the progress that is now durable.
+pub(super) fn finish_sync(&mut self) -> Option<Arc<ProgressReport>> { self.running_sync.take().map(|it| it.report) }
+
+/// Records a tick of a timer with this period. Ticks measure the wait for the disk, because a
     /// clock would also count the time for which the process was paused.
     pub(super) fn tick(&mut self, period_ms: Millis, now: Millis) {
         if self.in_progress.is_some() {
             self.waited_ms = (self.waited_ms + period_ms).min(now - self.started_at);
-        }
+        } if let Some(sync) = &mut self.running_sync { sync.waited_ms = (sync.waited_ms + period_ms).min(now - self.synced_at); }
     }
 
-    pub(super) fn waited_ms(&self) -> Millis {
-        self.waited_ms
-    }
+/// Returns the time that the checkpoint in progress has taken, or the sync that holds one up.
+pub(super) fn waited_ms(&self) -> Millis {
+ let of_sync = self.running_sync.as_ref().map(|it| it.waited_ms);
+ self.waited_ms.max(of_sync.filter(|it| *it >= PASSING_MAX_MS).unwrap_or(0))
+}
 
     /// True while the checkpoint in progress is overdue. A full disk does not count: it waits for
     /// room, and its node already refuses values.
     pub(super) fn is_hung(&self) -> bool {
-        self.waited_ms >= DISK_HUNG_AFTER_MS && !self.room.is_full()
+        self.waited_ms() >= DISK_HUNG_AFTER_MS && !self.room.is_full()
     }
 
     /// Records that the checkpoint is written. Returns `(durable, dirty)`: whether the node may
@@ -324,10 +356,8 @@ impl PersistSchedule {
         if synced {
             self.synced_at = self.started_at;
         }
-        (
-            synced || self.sync == SyncPolicy::Never,
-            self.changes == Changes::Due,
-        )
+        let is_durable = match self.sync { SyncPolicy::Always | SyncPolicy::Interval(_) => synced, SyncPolicy::Background(_) => false, SyncPolicy::Never => true };
+(is_durable, self.changes == Changes::Due)
     }
 }
 

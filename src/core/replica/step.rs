@@ -70,7 +70,7 @@ impl<R: Replies> Step<'_, R> {
             ReplicaEvent::CheckpointTick => self.persist_or_defer(),
             ReplicaEvent::SyncTick => self.persist_if_due(),
             ReplicaEvent::GatheringEnded => self.end_gathering(),
-            ReplicaEvent::Persisted(written) => self.finish_checkpoint(written),
+            ReplicaEvent::Persisted(written) => self.finish_checkpoint(written), ReplicaEvent::Synced => self.finish_sync(),
             ReplicaEvent::DigestComputed(digest) => self.replica.set_digest(digest),
             ReplicaEvent::StoreCounted(entries) => self.replica.store_entries = entries,
             ReplicaEvent::TombstonesFull(is_full) => self.replica.garbage.set_over_budget(is_full),

@@ -1,4 +1,4 @@
-//! The writes by which RENAME replaces a key with a large collection (ADR 47).
+//! The writes by which RENAME or an import replaces a key with a large collection (ADR 47).
 //!
 //! A PUT writes the first parts, and the owner makes each further patch only over that version. A
 //! later PUT thus ends the copy, but merges with the patches that were made while it was on its way.
@@ -29,6 +29,11 @@ pub enum CopyStep {
         /// Adds further parts.
         patch: Arc<Patch>,
     },
+/// A forced DELETE, which is refused unless the value's replacement will fit. Only from
+/// protocol 12 on.
+Clear {
+/// The memory of the replacement.
+total_bytes: u64, },
 }
 
 impl CopyStep {
@@ -36,7 +41,7 @@ impl CopyStep {
     pub fn bytes(&self) -> usize {
         match self {
             Self::Begin { value, .. } => value.size(),
-            Self::Continue { patch, .. } => patch.bytes(),
+            Self::Continue { patch, .. } => patch.bytes(), Self::Clear { .. } => 0,
         }
     }
 }

@@ -122,6 +122,15 @@ pub struct TooFewNodes {
 #[error("invalid shard map")]
 pub struct InvalidShardMap;
 
+/// The place of a node. The nodes without a site count as one more site, and likewise for zones.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Location<'a> {
+ /// The site of its Redis port.
+ pub site: Option<&'a Zone>,
+ /// Its zone.
+ pub zone: Option<&'a Zone>,
+}
+
 /// The author and creation time of a new shard map.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct MapOrigin {
@@ -177,8 +186,8 @@ impl ShardMap {
             .then(|| Self { id, ..self.clone() })
     }
 
-    /// Returns the result of [`resharded_over_zones`](Self::resharded_over_zones) for nodes that
-    /// have no zones.
+    /// Returns the result of [`resharded_over`](Self::resharded_over) for nodes that
+    /// have neither sites nor zones.
     ///
     /// # Errors
     /// [`TooFewNodes`] as for [`initial`](Self::initial).
@@ -188,34 +197,32 @@ impl ShardMap {
         shards: usize,
         origin: MapOrigin,
     ) -> Result<Self, TooFewNodes> {
-        self.resharded_over_zones(nodes.into_iter().map(|node| (node, None)), shards, origin)
+        self.resharded_over(nodes.into_iter().map(|node| (node, Location::default())), shards, origin)
     }
 
     /// Returns a successor map that divides `nodes` evenly among `shards` shards, spreads each
-    /// shard over as many zones as possible, and moves no node that these two goals do not move.
-    /// The nodes without a zone count as one more zone. The assignment is deterministic.
+    /// shard over the sites and then over their zones, and moves no node that these goals do not
+/// move. The assignment is deterministic.
     ///
     /// # Errors
     /// [`TooFewNodes`] as for [`initial`](Self::initial).
-    pub fn resharded_over_zones<'a>(
+    pub fn resharded_over<'a>(
         &self,
-        nodes: impl IntoIterator<Item = (Member, Option<&'a Zone>)>,
+        nodes: impl IntoIterator<Item = (Member, Location<'a>)>,
         shards: usize,
         origin: MapOrigin,
     ) -> Result<Self, TooFewNodes> {
         let nodes = nodes.into_iter().collect_map();
         require_enough_nodes(nodes.keys().copied(), shards)?;
-        let mut zones: BTreeMap<Option<&Zone>, Vec<Candidate>> = BTreeMap::new();
-        for (member, zone) in nodes {
+        let mut sites: BTreeMap<_, BTreeMap<_, Vec<Candidate>>> = BTreeMap::new();
+        for (member, location) in nodes {
             let mut kept_shards = self.shards.iter().take(shards);
             let shard = kept_shards.position(|owners| owners.binary_search(&member).is_ok());
-            zones
-                .entry(zone)
+            let zones = sites.entry(location.site).or_default(); zones.entry(location.zone)
                 .or_default()
                 .push(Candidate { member, shard });
         }
-        let zones: Vec<Vec<Candidate>> = zones.into_values().collect();
-        let assignment = assignment::assign(&zones, shards);
+        let sites: Vec<_> = sites.into_values().map(|zones| zones.into_values().collect()).collect(); let assignment = assignment::assign(&sites, shards);
         let id = MapId {
             epoch: self.id.epoch.max(MapId::FIRST_EPOCH) + 1,
             timestamp: origin.wall_ms,

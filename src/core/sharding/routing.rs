@@ -6,7 +6,7 @@ use crate::core::Millis;
 use crate::core::id::writer::Member;
 use crate::core::id::{Address, ShardId, Zone};
 
-use super::map::ShardMap;
+use super::map::{Location, ShardMap};
 
 /// A snapshot of the shard map and of the live nodes, for routing requests. It never changes, so it
 /// becomes stale when the cluster changes.
@@ -27,6 +27,8 @@ pub struct Topology {
     pub versions: BTreeMap<Address, u8>,
     /// The last known zone of each member, also of those that are down or away.
     pub zones: BTreeMap<Address, Zone>,
+/// The same for the sites of their Redis ports.
+pub sites: BTreeMap<Address, Zone>,
     /// For each member that is down or away, this node's uptime when it went down, or 0 if this
     /// node has no record of that. A member whose dials have failed since the start counts as down,
     /// although its grace period keeps it in the view.
@@ -121,7 +123,12 @@ impl Topology {
         self.map.has_shard(shard).then(|| members.collect())
     }
 
-    /// True if this node has been removed from the view.
+    /// Returns the nodes that a reshard assigns, each with its place.
+pub fn located_view(&self) -> impl Iterator<Item = (Member, Location<'_>)> {
+ self.view.iter().map(|node| { let location = Location { site: self.sites.get(node), zone: self.zones.get(node) }; (Member::new(*node), location) })
+}
+
+/// True if this node has been removed from the view.
     pub fn is_removed(&self) -> bool {
         self.view.binary_search(&self.own_address).is_err()
     }
@@ -213,7 +220,7 @@ mod tests {
             unreachable: addresses(unreachable),
             round_trips_ms: BTreeMap::new(),
             versions: BTreeMap::new(),
-            zones: BTreeMap::new(),
+            zones: BTreeMap::new(), sites: BTreeMap::new(),
             down_since: BTreeMap::new(),
         }
     }

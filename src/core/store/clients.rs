@@ -32,7 +32,7 @@ pub struct WritePlan {
     pub fits_in_place: bool,
     /// True if no value grows, as in a touch. A full store takes such a write from its reserve.
     pub may_use_reserve: bool,
-    /// For [`CopyStep::Begin`], the bytes by which the following writes enlarge the key.
+    /// At the start of a copy, the bytes by which the following writes enlarge the key.
     pub room_afterwards: Option<u64>,
     /// The change that an edit or a copy becomes, or the PUT that a save becomes. A PUT has the
     /// deadline of `patch`.
@@ -216,7 +216,10 @@ fn plan_copy(
             });
             Ok(plan)
         }
-        CopyStep::Continue { version, patch } => {
+        CopyStep::Clear { total_bytes } => {
+ let is_at_risk = contents.has_value(key, query.now) && !contents.ledger.evictable.contains(key);
+ Ok(WritePlan { chosen: Some(Change::Delete), room_afterwards: is_at_risk.then(|| total_bytes.saturating_sub(contents.bytes_of(key))), ..plan_forced_delete(contents, key, query.now) })
+} CopyStep::Continue { version, patch } => {
             let current = contents.version_id(key).map(|it| it.timestamp);
             if current != Some(*version) {
                 return Err(KeyResult {

@@ -93,3 +93,14 @@ pub fn put_weight_max(key: &Key, value: &Value, dependency_entries: usize) -> us
 pub(super) fn tombstone_max(key: &Key) -> usize {
     record(key, None) + MARK + DEPENDENCIES + SHARED_DEPENDENCIES
 }
+
+/// Estimates the memory of a collection that patches write, from the size of its JSON.
+pub fn collection_weight(parts: usize, text_bytes: usize, is_sorted: bool) -> usize {
+ let beyond_entry = match text_bytes / parts.max(1) {
+   // A short text lies within its entry, and a long value keeps a cell of its own.
+   0..=24 => 0,
+   bytes @ 25..=192 => allocation(bytes),
+   bytes => allocation(bytes) + CELL,
+ };
+ KEY_CELLS + PARTS + parts * (CELL_ENTRY + beyond_entry + usize::from(is_sorted) * RANK)
+}

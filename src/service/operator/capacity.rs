@@ -100,16 +100,13 @@ async fn shrink_caches(source: &PeerSource<'_>, map: &ShardMap, share: CacheShar
 
 /// Returns the assignment that a reshard of the active map would make.
 fn plan(topology: &Topology, shards: usize) -> Option<ShardMap> {
-    let nodes = topology
-        .view
-        .iter()
-        .map(|node| (Member::new(*node), topology.zones.get(node)));
+    
     let origin = MapOrigin {
         author: Member::new(topology.own_address),
         wall_ms: 0,
     };
     topology
         .map
-        .resharded_over_zones(nodes, shards, origin)
+        .resharded_over(topology.located_view(), shards, origin)
         .ok()
 }

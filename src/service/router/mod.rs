@@ -6,6 +6,9 @@ pub mod examination;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use crate::core::compat;
+use crate::core::wire::Level;
+use crate::core::request::{Change, ClientWrite};
 use super::error::ServiceError;
 use super::handle::NodeHandle;
 use super::local;
@@ -48,7 +51,7 @@ const WRITE_CONCERN_TIMEOUT_MS: u64 = 1_000;
 
 /// Executes client requests for any key, whichever node owns it. Each thread has its own router,
 /// because the connections to peers belong to one thread.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct Router {
     handle: NodeHandle,
     pub(super) forwarder: Forwarder,
@@ -69,7 +72,16 @@ impl Router {
         }
     }
 
-    /// Returns the handle to this node's actors.
+    /// Makes plain deletes of those that ask for room, unless the cluster can check that.
+pub(crate) async fn adapt_room_checks(&self, writes: &mut [ClientWrite]) -> Result<(), ServiceError> {
+ let mut checked = writes.iter_mut().filter(|it| matches!(it.change, Change::Copy(_))).peekable();
+ if checked.peek().is_some() && (self.handle.node_status().await?.level < Level::Strings || !compat::all_check_room(&self.handle.topology())) {
+   checked.for_each(|it| it.change = Change::Delete);
+ }
+ Ok(())
+}
+
+/// Returns the handle to this node's actors.
     pub fn handle(&self) -> &NodeHandle {
         &self.handle
     }

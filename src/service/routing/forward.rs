@@ -110,7 +110,7 @@ enum Attempt {
 }
 
 /// Sends requests to the owners of other shards. Each thread has its own `Forwarder`.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(in crate::service) struct Forwarder {
     handle: NodeHandle,
     transport: Rc<dyn PeerTransport>,

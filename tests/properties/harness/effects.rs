@@ -117,7 +117,7 @@ impl Node {
             | ReplicaEffect::RequestCheckpoint
             | ReplicaEffect::DeferCheckpoint
             | ReplicaEffect::GatherChanges(_)
-            | ReplicaEffect::Persist { .. }
+            | ReplicaEffect::Persist { .. } | ReplicaEffect::PersistThenSync(_)
             | ReplicaEffect::AnnounceDiskHung(_)
             | ReplicaEffect::AnnounceBootstrapped(_)
             | ReplicaEffect::ForgetDownMembers(_)

@@ -260,7 +260,7 @@ impl ClusterConfig {
         }
         if self.disks == Some(Durability::Always) {
             settings.storage.sync = SyncMode::Always;
-        }
+        } else if self.disks == Some(Durability::Background) { settings.storage.sync = SyncMode::Background; }
         if let Some(ms) = self.forget_after_ms {
             settings.membership.forget_after_ms = ms;
         }

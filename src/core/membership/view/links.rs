@@ -63,6 +63,8 @@ impl Membership {
         self.peers.get(&address)?.zone.as_ref()
     }
 
+fn site_of(&self, address: Address) -> Option<&Zone> { if address == self.own_address { return self.config.site.as_ref(); } self.peers.get(&address)?.site.as_ref() }
+
     /// Returns the information that request routing needs.
     pub fn topology(&self) -> Topology {
         let view = self.view();
@@ -77,9 +79,8 @@ impl Membership {
         });
         let versions = self.known_peers();
         let versions = versions.filter_map(|(at, peer)| Some((at, peer.link()?.version?)));
-        let members = self.cluster.members().chain(self.cluster.away_members());
-        let zones = members
-            .map(Member::address)
+        let members = || self.cluster.members().chain(self.cluster.away_members()).map(Member::address);
+let sites = members().filter_map(|it| Some((it, self.site_of(it)?.clone()))); let zones = members()
             .filter_map(|it| Some((it, self.zone_of(it)?.clone())));
         let away = self.cluster.away_members().map(Member::address);
         let away = away.filter(|it| !view.contains(it)).map(|it| (it, 0));
@@ -93,7 +94,7 @@ impl Membership {
             view,
             round_trips_ms: round_trips.collect_map(),
             versions: versions.collect_map(),
-            zones: zones.collect_map(),
+            zones: zones.collect_map(), sites: sites.collect_map(),
         }
     }
 
@@ -118,7 +119,7 @@ impl Membership {
             listed.map(|(address, _)| Member::new(address)).collect()
         };
         let report = LivenessReport {
-            zone: self.config.zone.clone(),
+            zone: self.config.zone.clone(), site: None,
             heard: members(|peer| peer.contact().is_heard()),
             down: members(PeerRecord::is_lost),
         };

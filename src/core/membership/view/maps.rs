@@ -23,7 +23,7 @@ pub enum MapChange {
         /// The shard that the node is added to.
         shard: ShardId,
     },
-    /// Spreads the nodes in the view evenly over a number of shards, and each shard over the zones.
+    /// Spreads the nodes in the view evenly over the shards, and each shard over sites and zones.
     Reshard {
         /// The new number of shards.
         shards: usize,
@@ -78,9 +78,7 @@ impl Membership {
         match change {
             MapChange::AddMember { node, shard } => self.build_map_with_member(node, shard, origin),
             MapChange::Reshard { shards } => {
-                let view = self.view().into_iter();
-                let nodes = view.map(|node| (Member::new(node), self.zone_of(node)));
-                let map = newest.resharded_over_zones(nodes, shards, origin);
+                let topology = self.topology(); let map = newest.resharded_over(topology.located_view(), shards, origin);
                 let map = map.map_err(|_| MapOutcome::TooFewNodes)?;
                 self.require_owners(&SlotSet::all())?;
                 Ok(map)

@@ -1,11 +1,13 @@
 //! Chooses the owners of each shard in a reshard.
 //!
-//! The assignment has three goals, and pursues each only as far as the earlier ones allow:
+//! The assignment has four goals, and pursues each only as far as the earlier ones allow:
 //!
 //! 1. The sizes of the shards differ by at most one.
-//! 2. The shard with the fewest zones has as many as possible, then the next one, and so on. This
-//!    also maximizes the sum over all shards.
-//! 3. As many nodes as possible keep their shard, and with it most of their data.
+//! 2. Each site's nodes are dealt evenly. Those of a site that is too small for all shards go to
+//!    the shards with the fewest sites.
+//! 3. Within each site, the shard with the fewest zones has as many as possible, then the next one,
+//!    and so on. This also maximizes the sum over all shards.
+//! 4. As many nodes as possible keep their shard, and with it most of their data.
 //!
 //! The first step computes *quotas*: how many nodes of each zone each shard gets. The second step
 //! fills the quotas, first with the nodes that already own the shard.
@@ -26,13 +28,13 @@ pub(super) struct Candidate {
     pub(super) shard: Option<usize>,
 }
 
-/// Returns the sorted owners of each shard. `zones` holds the nodes of each zone, sorted by
-/// address.
-pub(super) fn assign(zones: &[Vec<Candidate>], shards: usize) -> Vec<Vec<Member>> {
-    let quotas = match zones {
-        [nodes] => vec![even_quotas(nodes, shards)],
-        _ => spread_quotas(zones, shards),
-    };
+/// The nodes of one site, by zone, and within each zone sorted by address.
+pub(super) type SiteNodes = Vec<Vec<Candidate>>;
+
+/// Returns the sorted owners of each shard.
+pub(super) fn assign(sites: &[SiteNodes], shards: usize) -> Vec<Vec<Member>> {
+let zones: Vec<_> = sites.iter().flatten().collect();
+let quotas = match zones[..] { [nodes] => vec![even_quotas(nodes, shards)], _ => spread_quotas(sites, shards), };
     let mut owners = vec![Vec::new(); shards];
     for (nodes, quotas) in zones.iter().zip(quotas) {
         fill_quotas(nodes, quotas, &mut owners);
@@ -85,10 +87,14 @@ fn fill_quotas(nodes: &[Candidate], mut quotas: Vec<usize>, owners: &mut [Vec<Me
 }
 
 /// Returns the quotas of each zone, from a minimum-cost flow in which each node is one unit.
-fn spread_quotas(zones: &[Vec<Candidate>], shards: usize) -> Vec<Vec<usize>> {
-    let mut model = FlowModel::new(zones.iter().map(Vec::len).sum(), shards);
-    let routes: Vec<_> = zones.iter().map(|nodes| model.add_zone(nodes)).collect();
-    let flow = |edges: &[EdgeId; 2]| edges.iter().map(|edge| model.network.flow(*edge)).sum();
+fn spread_quotas(sites: &[SiteNodes], shards: usize) -> Vec<Vec<usize>> {
+let mut model = FlowModel::new(sites.iter().flatten().map(Vec::len).sum(), shards);
+let mut routes = Vec::new();
+for zones in sites {
+ let shares = model.add_site(zones.iter().map(Vec::len).sum());
+ routes.extend(zones.iter().map(|nodes| model.add_zone(nodes, &shares)));
+}
+let flow = |edges: &[EdgeId; 2]| edges.iter().map(|edge| model.network.flow(*edge)).sum();
     let quotas = routes.iter().map(|zone| zone.iter().map(flow).collect());
     quotas.collect()
 }
@@ -96,62 +102,81 @@ fn spread_quotas(zones: &[Vec<Candidate>], shards: usize) -> Vec<Vec<usize>> {
 /// The goals of the assignment as a flow network.
 ///
 /// ```text
-/// zone ─ stay or move ─▶ cell ─▶ distinct ─▶ shard ─▶ spare ─▶ sink
-///                          └──── repeated ────▲ └───────────────▲
+/// zone ─ stay or move ─▶ cell ─▶ distinct ─▶ share ─▶ distinct ─▶ shard ─▶ spare ─▶ sink
+///                          └──── repeated ────▲ └──────────────────▲ └───────────────▲
 /// ```
 ///
-/// Each pair of a zone and a shard has a *cell*. Only one unit of a cell can pass the shard's
-/// `distinct` vertex. Each further zone of a shard costs one step more than the previous one, and a
-/// repeated zone costs most, so a scarce zone goes to the shard with the fewest zones. A move costs
-/// 1, and a step costs more than all moves together. The capacities into the sink add up to the
+/// Each pair of a zone and a shard has a *cell*, and each pair of a site and a shard a *share*.
+/// Only one unit of a cell can pass the share's `distinct` vertex. Each further zone of a share
+/// costs one step more than the previous one, and a repeated zone costs most, so a scarce zone goes
+/// to the share with the fewest zones. Scarce sites pass the shard's `distinct` vertex likewise.
+///
+/// A share takes its even part for free, and at most one more unit. A move costs 1, and a step of
+/// each goal costs more than all later goals together. The capacities into the sink add up to the
 /// number of nodes, which forces even sizes.
 struct FlowModel {
-    network: Network,
-    sink: Vertex,
-    /// The `distinct` and the `shard` vertex of each shard.
-    shards: Vec<(Vertex, Vertex)>,
-    size_max: usize,
-    repeat_cost: usize,
+ network: Network, sink: Vertex, shards: Vec<Spread>, size_max: usize,
+ zone_step: u128,
+ /// The cost of a share's unit beyond its even part.
+ surplus_cost: u128,
+}
+
+/// A vertex that prefers units from distinct origins.
+#[derive(Clone, Copy)]
+struct Spread { distinct: Vertex, all: Vertex, }
+
+impl Spread {
+ fn new(network: &mut Network, size_max: usize, step: u128) -> Self {
+  let distinct = network.add_vertex();
+  let all = network.add_vertex();
+  for earlier in 0..size_max as u128 { network.add_edge(distinct, all, 1, earlier * step); }
+  Self { distinct, all }
+ }
 }
 
 impl FlowModel {
-    fn new(nodes: usize, shards: usize) -> Self {
-        let size_max = nodes.div_ceil(shards);
-        let step = nodes + 1;
-        let mut network = Network::default();
-        let spare = network.add_vertex();
-        let sink = network.add_vertex();
-        network.add_edge(spare, sink, nodes % shards, 0);
-        let add_shard = |_| {
-            let distinct = network.add_vertex();
-            let shard = network.add_vertex();
-            for earlier_zones in 0..size_max {
-                network.add_edge(distinct, shard, 1, earlier_zones * step);
-            }
-            network.add_edge(shard, sink, nodes / shards, 0);
-            network.add_edge(shard, spare, 1, 0);
-            (distinct, shard)
-        };
-        Self {
-            shards: (0..shards).map(add_shard).collect(),
-            network,
-            sink,
-            size_max,
-            repeat_cost: size_max * step,
-        }
-    }
+fn new(nodes: usize, shards: usize) -> Self {
+ let size_max = nodes.div_ceil(shards);
+ let zone_step = nodes as u128 + 1;
+ let steps_max = (nodes * size_max + 1) as u128;
+ let site_step = zone_step * steps_max;
+ let mut network = Network::default();
+ let spare = network.add_vertex();
+ let sink = network.add_vertex();
+ network.add_edge(spare, sink, nodes % shards, 0);
+ let add_shard = |_| {
+   let shard = Spread::new(&mut network, size_max, site_step);
+   network.add_edge(shard.all, sink, nodes / shards, 0);
+   network.add_edge(shard.all, spare, 1, 0);
+   shard
+ };
+ Self { shards: (0..shards).map(add_shard).collect(), network, sink, size_max, zone_step, surplus_cost: site_step * steps_max }
+}
+
+/// Adds a site of so many nodes, and returns its share of each shard.
+fn add_site(&mut self, nodes: usize) -> Vec<Spread> {
+ let even = nodes / self.shards.len();
+ let add_share = |shard: &Spread| {
+   let share = Spread::new(&mut self.network, self.size_max.min(even + 1), self.zone_step);
+   let surplus = if even == 0 { shard.distinct } else { shard.all };
+   self.network.add_edge(share.all, shard.all, even, 0);
+   self.network.add_edge(share.all, surplus, 1, self.surplus_cost);
+   share
+ };
+ self.shards.iter().map(add_share).collect()
+}
 
     /// Adds a zone and routes its nodes, which may reroute those of earlier zones. Returns for each
     /// shard the two edges that carry the zone's nodes to it.
-    fn add_zone(&mut self, nodes: &[Candidate]) -> Vec<[EdgeId; 2]> {
+    fn add_zone(&mut self, nodes: &[Candidate], shares: &[Spread]) -> Vec<[EdgeId; 2]> {
         let network = &mut self.network;
         let zone = network.add_vertex();
         let mut routes = Vec::new();
         let counts = current_counts(nodes, self.shards.len());
-        for (&(distinct, shard), count) in self.shards.iter().zip(counts) {
+        for (share, count) in shares.iter().zip(counts) {
             let cell = network.add_vertex();
-            network.add_edge(cell, distinct, 1, 0);
-            network.add_edge(cell, shard, self.size_max, self.repeat_cost);
+            network.add_edge(cell, share.distinct, 1, 0);
+            network.add_edge(cell, share.all, self.size_max, self.size_max as u128 * self.zone_step);
             let stay = network.add_edge(zone, cell, count, 0);
             routes.push([stay, network.add_edge(zone, cell, self.size_max, 1)]);
         }
@@ -174,13 +199,15 @@ mod tests {
 
     use crate::core::id::Zone;
     use crate::core::id::writer::Member;
-    use crate::core::sharding::map::{MapId, MapOrigin, ShardMap};
+    use crate::core::sharding::map::{Location, MapId, MapOrigin, ShardMap};
     use crate::core::testing::member;
 
     /// The input of a reshard. Both lists have one entry for each node, in address order.
     #[derive(Debug)]
     struct Case {
         zones: Vec<Option<Zone>>,
+/// Empty without sites.
+sites: Vec<Zone>,
         before: Vec<Option<usize>>,
         shards: usize,
     }
@@ -198,7 +225,7 @@ mod tests {
         fn parse(zones: &str, before: &str, shards: usize) -> Self {
             let shard = |digit: char| digit.to_digit(10).map(|shard| shard as usize);
             Self {
-                zones: zones.chars().map(zone).collect(),
+                zones: zones.chars().map(zone).collect(), sites: Vec::new(),
                 before: before.chars().map(shard).collect(),
                 shards,
             }
@@ -214,9 +241,7 @@ mod tests {
             let zones = (0..nodes).map(zone).collect();
             let old_shards = rng.random_range(0..=shards + 1);
             let shard = |_| rng.random_range(0..=old_shards).checked_sub(1);
-            Self {
-                zones,
-                before: (0..nodes).map(shard).collect(),
+            Self { zones, sites: Vec::new(), before: (0..nodes).map(shard).collect(),
                 shards,
             }
         }
@@ -236,9 +261,10 @@ mod tests {
                 author: member(1),
                 wall_ms: 9,
             };
-            let zoned = || nodes().zip(self.zones.iter().map(Option::as_ref));
-            let map = old.resharded_over_zones(zoned(), self.shards, origin);
-            let reversed = old.resharded_over_zones(zoned().rev(), self.shards, origin);
+            let location = |index: usize| Location { site: self.sites.get(index), zone: self.zones[index].as_ref() };
+let zoned = || nodes().zip((0..self.zones.len()).map(location));
+            let map = old.resharded_over(zoned(), self.shards, origin);
+            let reversed = old.resharded_over(zoned().rev(), self.shards, origin);
             assert_eq!(map, reversed, "the order of the input has no effect");
             let map = map.unwrap();
             assert!(map.shards.iter().all(|owners| owners.is_sorted()));
@@ -354,4 +380,41 @@ mod tests {
             assert_eq!(case.reshard(), after);
         }
     }
+
+fn with_sites(sites: &str, case: Case) -> Case { Case { sites: sites.chars().filter_map(zone).collect(), ..case } }
+
+#[test]
+fn sites_come_before_zones_and_zones_before_moves() {
+ let case = with_sites("eeww", Case::parse("abcd", "0011", 2));
+ let after = case.reshard();
+ assert!(after[0] != after[1] && after[2] != after[3] && case.moves(&after) == 2, "{after:?}");
+ let case = with_sites("eeeewwww", Case::parse("aabbccdd", "00110101", 2));
+ let after = case.reshard();
+ assert_eq!((case.spread(&after), case.moves(&after)), (vec![4, 4], 2));
+}
+
+#[test]
+fn scarce_sites_go_to_different_shards() {
+ let after = with_sites("eeenw", Case::parse("-----", "00111", 2)).reshard();
+ assert_ne!(after[3], after[4]);
+}
+
+#[test]
+fn each_site_is_dealt_evenly_and_a_second_reshard_moves_no_node() {
+ for seed in 0..200 {
+  let rng = &mut ChaCha8Rng::seed_from_u64(seed);
+  let nodes = rng.random_range(4..=24);
+  let shards = rng.random_range(1..=nodes / 2);
+  let sites: String = (0..nodes).map(|_| ['e', 'e', 'w', 'n'][rng.random_range(0..4)]).collect();
+  let mut case = with_sites(&sites, Case::random(rng, nodes, 4, shards));
+  let after = case.reshard();
+  assert!(case.is_even(&after), "{case:?}: {after:?}");
+  for site in &case.sites {
+    let own = (0..nodes).filter(|it| case.sites[*it] == *site).map(|it| after[it]);
+    assert!(case.is_even(&own.collect::<Vec<_>>()), "{case:?}: {after:?}");
+  }
+  case.before = after.iter().copied().map(Some).collect();
+  assert_eq!(case.reshard(), after);
+ }
+}
 }

@@ -24,7 +24,7 @@ struct Edge {
     to: Vertex,
     /// The capacity that is still unused.
     residual: usize,
-    cost: i64,
+    cost: i128,
 }
 
 /// A directed graph with capacities and costs, and a flow in it.
@@ -46,10 +46,10 @@ impl Network {
         from: Vertex,
         to: Vertex,
         capacity: usize,
-        cost: usize,
+        cost: u128,
     ) -> EdgeId {
         let id = EdgeId(self.edges.len());
-        let cost = i64::try_from(cost).expect("costs are far below 2^63");
+        let cost = i128::try_from(cost).expect("costs are far below 2^127");
         for (from, to, residual, cost) in [(from, to, capacity, cost), (to, from, 0, -cost)] {
             self.outgoing[from.0].push(EdgeId(self.edges.len()));
             self.edges.push(Edge { to, residual, cost });
@@ -78,7 +78,7 @@ impl Network {
     /// Returns for each vertex the last edge of a cheapest path from `source` (Bellman-Ford with a
     /// queue). The search ends, because a cheapest flow leaves no cycle of negative cost.
     fn cheapest_paths(&self, source: Vertex) -> Vec<Option<EdgeId>> {
-        let mut costs = vec![i64::MAX; self.outgoing.len()];
+        let mut costs = vec![i128::MAX; self.outgoing.len()];
         let mut last_edges = vec![None; self.outgoing.len()];
         let mut is_queued = vec![false; self.outgoing.len()];
         let mut queue = VecDeque::from([source]);

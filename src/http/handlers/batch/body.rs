@@ -10,7 +10,7 @@ use serde_json::value::RawValue;
 use crate::core::batch::{BATCH_MAX, ORDERED_BATCH_MAX};
 use crate::core::id::Key;
 use crate::core::metadata::Metadata;
-use crate::core::request::{Change, ClientWrite, PARTS_PER_STEP};
+use crate::core::request::{Change, ClientWrite, CopyStep, PARTS_PER_STEP};
 use crate::core::wire::forward::InvalidRequest;
 use crate::core::write::Value;
 use crate::http::error::ApiError;
@@ -20,14 +20,13 @@ use crate::http::request::{METADATA_MEMBER, Request};
 use crate::security::tokens::Grants;
 use crate::service::Batch;
 
-const WRITE_MEMBERS: [&str; 13] = [
+const WRITE_MEMBERS: [&str; 14] = [
     "key",
     "value",
     "ttl",
     "if-unchanged",
     "delete",
-    "force",
-    "expire",
+    "force", "room", "expire",
     "if-exists",
     "increment",
     "id",
@@ -77,7 +76,8 @@ impl BatchParser<'_> {
             self.members(["writes", "ordered", METADATA_MEMBER])?;
         let is_ordered =
             boolean("ordered", ordered).map_err(ApiError::MalformedBatch)? != Some(false);
-        let writes = self.parse_writes(writes, &mut metadata).await?;
+        let mut writes = self.parse_writes(writes, &mut metadata).await?;
+self.0.router().adapt_room_checks(&mut writes).await?;
         if is_ordered && writes.len() > ORDERED_BATCH_MAX {
             return Err(ApiError::MalformedBatch(format!(
                 "writes: there are more than {ORDERED_BATCH_MAX} entries; \
@@ -159,14 +159,14 @@ impl BatchParser<'_> {
     fn write(&self, json: &RawValue, metadata: &mut Metadata) -> Result<ClientWrite, String> {
         let members = json::members(json.get().as_bytes(), WRITE_MEMBERS);
         let members = members.map_err(|_| "expected an object, with each member once")?;
-        let [key, value, ttl, condition, delete, force, patch @ ..] =
+        let [key, value, ttl, condition, delete, force, room, patch @ ..] =
             members.only_known(&WRITE_MEMBERS)?;
         let (patch, options) = patch::parse(patch, ttl)?.unzip();
         let mut options = options.unwrap_or_default();
         let key = self.key(key.ok_or("there is no member \"key\"")?)?;
         let ttl = ttl.map(RawValue::get).filter(|it| *it != "null");
         let too_deep = || format!("the value is nested deeper than {}", Value::MAX_DEPTH);
-        let change = match (patch, value, boolean("delete", delete)? == Some(true)) {
+        let mut change = match (patch, value, boolean("delete", delete)? == Some(true)) {
             (Some(patch), None, false) => patch,
             (Some(_), ..) => return Err("a patch has neither \"value\" nor \"delete\"".to_owned()),
             (None, Some(json), false) => {
@@ -182,7 +182,11 @@ impl BatchParser<'_> {
         if options.force && change != Change::Delete {
             return Err("only a delete has \"force\"".to_owned());
         }
-        let ttl_ms = ttl.map(parse_ttl_ms).transpose();
+        if let Some(json) = room.map(RawValue::get).filter(|it| *it != "null") {
+ let total_bytes = json.parse().ok().filter(|_| options.force);
+ let total_bytes = total_bytes.ok_or("only a forced delete has \"room\", a whole number of bytes")?;
+ change = Change::Copy(CopyStep::Clear { total_bytes }.into());
+} let ttl_ms = ttl.map(parse_ttl_ms).transpose();
         let ttl_ms = ttl_ms.map_err(|detail| format!("ttl is malformed: {detail}"))?;
         let read = condition
             .map(|json| Metadata::from_json(json.get()))

@@ -77,7 +77,9 @@ impl ClusterSession {
         }
     }
 
-    /// True if one request can carry writes of this size to `key`.
+    pub(super) fn destination(&self) -> &Destination { &self.destination }
+
+/// True if one request can carry writes of this size to `key`.
     pub(super) async fn has_room_for(&self, key: &str, bytes: usize) -> Result<bool, String> {
         if bytes <= REQUEST_BYTES {
             return Ok(true);

@@ -1,8 +1,9 @@
 //! Writes a collection by patches alone, one slice after another.
 //!
-//! The first request deletes the key and creates it with its deadline. The others apply only while
-//! the key exists, so a key that ends meanwhile does not return with a part of its value. Each
-//! request depends on the one before, and is safe to repeat.
+//! The first request deletes the key if the store has room for the whole collection, and creates it
+//! with its deadline. The others apply only while the key exists, so a key that ends meanwhile does
+//! not return with a part of its value. Each request depends on the one before, and is safe to
+//! repeat.
 
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -12,7 +13,7 @@ use crate::terminal::ticker::Ticker;
 use crate::tools::admin::{AttemptError, DenialKind, Patience, RequestError};
 use crate::tools::import::destination::Destination;
 use crate::tools::import::entry::ImportEntry;
-use crate::tools::import::entry::collection::Collection;
+use crate::tools::import::entry::collection::{Collection, CollectionType};
 use crate::tools::import::entry::parts::quoted;
 use crate::tools::import::plan::pending::{has_expired, remaining_s};
 use crate::tools::import::report::ImportOutcome;
@@ -53,14 +54,14 @@ pub(super) async fn write(
     slice_bytes: usize,
 ) -> Result<ImportOutcome, String> {
     let key = &entry.key;
-    let mut ticker = Ticker::start();
+    let is_sorted = collection.kind == CollectionType::SortedSet; let room = to.room_members(key, collection.count, entry.value.len(), is_sorted).await; let mut ticker = Ticker::start();
     let mut previous = None;
     let mut written = 0;
     let mut is_new = true;
     let mut lacks_copies = false;
     for slice in collection.slices(slice_bytes) {
         let patch = collection.patch(&slice);
-        let attempt = async || send(to, entry, body(to, entry, &patch, previous.as_ref())).await;
+        let attempt = async || send(to, entry, body(to, entry, &patch, &room, previous.as_ref())).await;
         let sent = Patience::for_request().retry(attempt).await;
         let outcome = sent.map_err(|it| format!("key {key:?} may be only partly written: {it}"))?;
         let receipt = match outcome.into_receipt(to, entry, written) {
@@ -82,7 +83,7 @@ pub(super) async fn write(
     })
 }
 
-fn body(to: &Destination, entry: &ImportEntry, patch: &str, previous: Option<&Receipt>) -> String {
+fn body(to: &Destination, entry: &ImportEntry, patch: &str, room: &str, previous: Option<&Receipt>) -> String {
     let key = quoted(&entry.key);
     let Some(previous) = previous else {
         let expire = remaining_s(entry).map(|it| format!(r#","expire":{}"#, it.max(0.001)));
@@ -90,7 +91,7 @@ fn body(to: &Destination, entry: &ImportEntry, patch: &str, previous: Option<&Re
         return if to.only_missing {
             format!(r#"{{"writes":[{{{create},"if-unchanged":null}}]}}"#)
         } else {
-            format!(r#"{{"writes":[{{"key":{key},"delete":true,"force":true}},{{{create}}}]}}"#)
+            format!(r#"{{"writes":[{{"key":{key},"delete":true,{room}}},{{{create}}}]}}"#)
         };
     };
     // A merge must not replace a client's newer field. After a conflict, it compares the rest.
@@ -132,7 +133,7 @@ async fn send(
     };
     let error = failed.error.clone().unwrap_or_default();
     match failed.status {
-        404 => Ok(SliceOutcome::Absent),
+        507 if receipt.results.len() == 2 && receipt.results[0].status == 507 => Ok(SliceOutcome::Refused("the store has no room for the collection; the key is unchanged".to_owned())), 404 => Ok(SliceOutcome::Absent),
         409 => Ok(SliceOutcome::Conflict),
         status @ 500.. => Err(transient(format!("{status} {error}"))),
         _ => Ok(SliceOutcome::Refused(error)),

@@ -1,5 +1,6 @@
 //! The entries of a batch write, as JSON text. Each applies only to the version that was read.
 
+use crate::tools::import::destination::Destination;
 use crate::core::request::RedisType;
 use crate::redis::portable;
 use crate::time::{SystemClock, WallClock};
@@ -14,8 +15,9 @@ pub(super) fn delete(key: &str, found: KeyVersion) -> String {
     conditional(key, Some(found), r#""delete":true"#)
 }
 
-/// Returns the writes that give `key` the first page of `original`, and its deadline.
-pub(super) fn replace(
+/// Returns the writes that give `key` the first page of `original`, and its deadline. They
+/// delete no value unless the store has room for all pages.
+pub(super) async fn replace(to: &Destination,
     key: &str,
     found: Option<KeyVersion>,
     original: &SourceKey,
@@ -34,8 +36,11 @@ pub(super) fn replace(
         change.extend([format!(r#","{member}":{}.{:03}"#, ms / 1_000, ms % 1_000)]);
     }
     match (page, found) {
-        (Page::Parts(_), Some(version)) => {
-            vec![delete(key, version), conditional(key, None, &change)]
+        (Page::Parts(parts), Some(_)) => {
+let count = original.shape.length.max(parts.len());
+let text_bytes = change.len().saturating_mul(count) / parts.len().max(1);
+let room = to.room_members(key, count, text_bytes, original.shape.kind == RedisType::SortedSet).await;
+vec![conditional(key, found, &format!(r#""delete":true,{room}"#)), conditional(key, None, &change)]
         }
         _ => vec![conditional(key, found, &change)],
     }

@@ -1,0 +1,61 @@
+//! A segment that takes records before the previous one is synced (ADR 55).
+//!
+//! Only the last segment of the log may have an unsynced end. Until the previous one is synced, a
+//! new segment therefore has a *provisional* name, which states the length of the previous one.
+
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+
+use super::frame::frames;
+use super::segment::{Segment, segment_numbers, segment_path};
+
+const INFIX: &str = ".after-";
+
+/// Returns the provisional path of the segment that follows `previous`.
+pub(super) fn path_after(previous: &Segment) -> PathBuf {
+    let name = format!("{:012}{INFIX}{}", previous.number + 1, previous.bytes);
+    previous.path.with_file_name(name)
+}
+
+/// Makes a provisional segment part of the log if the previous one is whole, as after a crash of
+/// the process. Otherwise its records follow some that a power failure has lost, and it goes.
+pub(super) fn settle(directory: &Path) -> io::Result<()> {
+    for entry in fs::read_dir(directory)? {
+        let path = entry?.path();
+        let Some((number, previous_bytes)) = parse(&path) else {
+            continue;
+        };
+        let mut previous = Segment::new(directory, number - 1);
+        previous.bytes = previous_bytes;
+        if segment_numbers(directory)?.last() == Some(&previous.number) && sync_if_whole(&previous)? {
+            fs::rename(&path, segment_path(directory, number))?;
+        } else {
+            log::warn!("dropped {}, whose unsynced writes do not continue the log", path.display());
+            fs::remove_file(&path)?;
+        }
+        return File::open(directory)?.sync_all();
+    }
+    Ok(())
+}
+
+fn parse(path: &Path) -> Option<(u64, u64)> {
+    let (number, bytes) = path.file_name()?.to_str()?.split_once(INFIX)?;
+    Some((number.parse().ok().filter(|it| *it > 1)?, bytes.parse().ok()?))
+}
+
+/// Returns false unless the file has exactly the segment's length in intact records.
+fn sync_if_whole(segment: &Segment) -> io::Result<bool> {
+    let contents = fs::read(&segment.path)?;
+    let mut intact = 0;
+    let mut synced = 0;
+    for frame in frames(&contents) {
+        synced = usize::try_from(frame.synced).unwrap_or(0).min(intact);
+        intact += frame.length();
+    }
+    let is_whole = intact == contents.len() && intact as u64 == segment.bytes;
+    if is_whole {
+        segment.rewrite_tail(&contents[synced..])?;
+    }
+    Ok(is_whole)
+}
