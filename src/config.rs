@@ -57,6 +57,8 @@ pub struct Settings {
     pub evict: KeyPrefixes,
     /// The port for Redis clients, on the interface `listen`. `None` turns it off.
     pub redis_port: Option<u16>,
+    /// The port that is only a sentinel. It needs `redis_port` and `redis_site`.
+    pub redis_sentinel_port: Option<u16>,
     /// The keys for which Redis clients may use commands that each replica decides by itself.
     pub redis_local: KeyPrefixes,
     /// The site whose nodes relay their Redis commands to one of them, the home. It has no effect
@@ -99,6 +101,7 @@ impl Settings {
             limits: Limits::default(),
             evict: KeyPrefixes::default(),
             redis_port: None,
+            redis_sentinel_port: None,
             redis_local: KeyPrefixes::default(),
             redis_site: None,
             redis_global: KeyPrefixes::default(),
@@ -291,7 +294,8 @@ impl StorageSettings {
         match self.sync {
             SyncMode::Always => SyncPolicy::Always,
             SyncMode::Interval => SyncPolicy::Interval(self.sync_interval_ms),
-            SyncMode::Background => SyncPolicy::Background(self.sync_interval_ms), SyncMode::Never => SyncPolicy::Never,
+            SyncMode::Background => SyncPolicy::Background(self.sync_interval_ms),
+            SyncMode::Never => SyncPolicy::Never,
         }
     }
 }
@@ -303,18 +307,29 @@ pub enum SyncMode {
     Always,
     /// The write survives a crash of the process, and is synced to disk within the sync interval.
     Interval,
-/// Like `Interval`, but the write does not wait for a sync that has run for less than 2 s.
-Background,
+    /// Like `Interval`, but the write does not wait for a sync that has run for less than 2 s.
+    Background,
     /// The write survives a crash of the process; the operating system decides when to sync it.
     Never,
 }
 
 impl SyncMode {
     /// Every mode with its name in the `sync` setting.
-    pub const NAMED: [(&str, Self); 4] = [ ("always", Self::Always),
-        ("interval", Self::Interval), ("background", Self::Background),
+    pub const NAMED: [(&str, Self); 4] = [
+        ("always", Self::Always),
+        ("interval", Self::Interval),
+        ("background", Self::Background),
         ("never", Self::Never),
     ];
+}
+
+/// The default of `connections-max` with a Redis port. It admits as many clients as Redis does.
+pub(crate) const REDIS_CONNECTIONS_DEFAULT: usize = 10_752;
+
+/// Returns the number of connections from which the Redis port refuses more. The rest are for HTTP,
+/// so that `/health` still answers.
+pub(crate) fn redis_connections_max(connections_max: usize) -> usize {
+    connections_max - connections_max / 16
 }
 
 /// The limits on the resources that clients can use.

@@ -145,7 +145,8 @@ impl Node {
             unreachable: Vec::new(),
             round_trips_ms: BTreeMap::new(),
             versions: BTreeMap::new(),
-            zones: BTreeMap::new(), sites: BTreeMap::new(),
+            zones: BTreeMap::new(),
+            sites: BTreeMap::new(),
             down_since: BTreeMap::new(),
         });
         // Create the contexts first, so that every actor can get edges to all the others.

@@ -10,8 +10,10 @@
 
 mod assembly;
 mod connection;
+mod detours;
 mod gauges;
 mod handovers;
+mod transits;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,6 +26,7 @@ use futures::Stream;
 use tokio::sync::{mpsc, oneshot};
 
 use self::connection::{Connection, ConnectionEvent};
+use self::detours::Detours;
 use self::gauges::HomeGauges;
 use self::handovers::Handovers;
 use crate::core::Millis;
@@ -67,6 +70,7 @@ pub struct Site {
     homes: Homes,
     peers: BTreeMap<Address, Peer>,
     handovers: Handovers,
+    detours: Detours,
     gauges: HomeGauges,
     /// The links' connections wait here for the node's first health, which has the wall time that
     /// a report needs.
@@ -88,6 +92,7 @@ impl Site {
             homes: parts.view.get().homes.clone(),
             peers: BTreeMap::new(),
             handovers: Handovers::default(),
+            detours: Detours::new(parts.topology.clone(), parts.port.budget.clone()),
             gauges: HomeGauges::new(parts.metrics.clone()),
             unopened: Some(connections),
             parts,
@@ -99,6 +104,7 @@ impl Site {
         let now = self.parts.uptime.now();
         self.homes.detect_pause(now);
         event(self, now);
+        self.detours.review(&mut self.homes, now);
         self.settle(context, now);
     }
 
@@ -113,6 +119,7 @@ impl Site {
         }
         let mut view = SiteView::initial(self.homes.clone());
         view.permits = self.handovers.permits();
+        view.carries_detours = self.detours.has_transits();
         view.channels.extend(
             self.peers
                 .iter()
@@ -173,6 +180,31 @@ impl Site {
         }
     }
 
+    /// Serves a new connection, in place of any other to its peer.
+    fn open(&mut self, opened: RelayOpened, is_detour: bool, context: &mut Context<Self>) {
+        let channel = Arc::new(RelayChannel::new(opened.peer, opened.outgoing));
+        context.add_stream(stream_of(Connection::start(
+            channel.clone(),
+            opened.incoming,
+            &self.parts,
+        )));
+        self.step(context, |site, now| {
+            if is_detour {
+                site.homes.connect_by_detour(opened.peer, now);
+            } else {
+                site.homes.connect(opened.peer, now);
+                site.detours.add_link(channel.clone(), now);
+            }
+            site.peers.insert(
+                opened.peer,
+                Peer {
+                    channel,
+                    is_asked: [false; 2],
+                },
+            );
+        });
+    }
+
     /// Returns `None` if the connection has ended, or a later one has replaced it.
     fn current(&mut self, channel: &Arc<RelayChannel>) -> Option<&mut Peer> {
         self.peers
@@ -205,22 +237,7 @@ impl Actor for Site {
 
 impl StreamHandler<RelayOpened> for Site {
     fn handle(&mut self, opened: RelayOpened, context: &mut Context<Self>) {
-        let channel = Arc::new(RelayChannel::new(opened.peer, opened.outgoing));
-        context.add_stream(stream_of(Connection::start(
-            channel.clone(),
-            opened.incoming,
-            &self.parts,
-        )));
-        self.step(context, |site, now| {
-            site.peers.insert(
-                opened.peer,
-                Peer {
-                    channel,
-                    is_asked: [false; 2],
-                },
-            );
-            site.homes.connect(opened.peer, now);
-        });
+        self.open(opened, false, context);
     }
 }
 
@@ -238,7 +255,16 @@ impl StreamHandler<(Arc<RelayChannel>, ConnectionEvent)> for Site {
                     site.homes.receive(channel.peer, *report, now);
                 });
             }
-            ConnectionEvent::Reported(_) => {}
+            ConnectionEvent::Detour(id, step) if is_current => {
+                let now = self.parts.uptime.now();
+                if let Some(opened) =
+                    self.detours
+                        .receive(&channel, *id, step, &mut self.homes, now)
+                {
+                    self.open(opened, true, context);
+                }
+            }
+            ConnectionEvent::Reported(_) | ConnectionEvent::Detour(..) => {}
             ConnectionEvent::HandoverRequested(id, scope) => {
                 self.step(context, |site, now| {
                     site.handovers.add_request(channel, id, scope, now);

@@ -109,7 +109,7 @@ fn value_name(kind: &SettingKind) -> &'static str {
         SettingKind::Origins => "ORIGIN,…",
         SettingKind::Prefixes | SettingKind::RedisPrefixes | SettingKind::RedisGlobal => "PREFIX",
         SettingKind::RedisAnnounce => "HOST[:PORT]",
-        SettingKind::RedisPort => "PORT",
+        SettingKind::RedisPort | SettingKind::RedisSentinelPort => "PORT",
         SettingKind::Log => "FILTER",
         SettingKind::LogFormat => "text|json",
         SettingKind::Directory => "DIR",

@@ -3,10 +3,14 @@
 
 use super::error::SettingSource;
 use super::validate::{find, number_setting};
-use super::{RawSetting, SETTINGS, Setting, SettingKind, Settings, Unit};
+use super::{Limits, RawSetting, SETTINGS, Setting, SettingKind, Settings, Unit};
 
 /// The memory that an empty node with a thousand connections uses.
 const BASELINE_BYTES: u64 = 24 << 20;
+
+/// A default of `connections-max` that the Redis port has raised needs so much memory for each
+/// connection. Idle ones then take about an eighth, which the budgets for requests leave unused.
+const BYTES_PER_CONNECTION: u64 = 96 << 10;
 
 impl Setting {
     /// Returns a help text such as "at most 1/32 of memory", which describes the cap on this
@@ -69,6 +73,12 @@ impl Settings {
                 changed.push((flag, share));
             }
         };
+        let connections_min = Limits::default().connections_max as u64;
+        lower(
+            self,
+            "connections-max",
+            connections_min.max(memory / BYTES_PER_CONNECTION),
+        );
         lower(self, "body-max-bytes", memory / 32);
         lower(self, "batch-max-bytes", memory / 256);
         let body = self.bytes("body-max-bytes");

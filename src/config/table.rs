@@ -41,6 +41,8 @@ pub enum SettingKind {
     Prefixes,
     /// The Redis port. A blank value turns it off.
     RedisPort,
+    /// The port that is only a sentinel, likewise.
+    RedisSentinelPort,
     /// Like [`Prefixes`](Self::Prefixes), for keys of the Redis port.
     RedisPrefixes,
     /// The name of a site. A blank value means no site.
@@ -161,7 +163,7 @@ impl Setting {
             | SettingKind::File(_)
             | SettingKind::Obsolete(..) => "none".to_owned(),
             SettingKind::Directory => "none, data is kept in memory only".to_owned(),
-            SettingKind::RedisPort => "off".to_owned(),
+            SettingKind::RedisPort | SettingKind::RedisSentinelPort => "off".to_owned(),
             SettingKind::RedisAnnounce => "host of SOCKET_ADDRESS, and the Redis port".to_owned(),
             SettingKind::LogFormat => "text".to_owned(),
             SettingKind::PlainHttp => "refuse".to_owned(),
@@ -251,9 +253,10 @@ pub static SETTINGS: &[Setting] = &[
     text!("zone", "CAUSET_ZONE", Zone, "Region, data centre or rack of this node, such as eu-west-1a; a reshard spreads each shard's replicas over the zones"),
     number!("level", "LEVEL", Count("levels"), 1..=4, U64 level, "Least level of the cluster, which cannot be lowered; 2 allows PATCH, 3 touches, and 4 compact Redis strings. A node raises it once all members are up and upgraded, or if it starts empty and reaches no older node"),
     text!("listen", "CAUSET_LISTEN", Listen, "Interface to listen on, for clients and peers"),
-    text!("redis-port", "CAUSET_REDIS_PORT", RedisPort, "Port for the Redis clients of sessions, caches and counters, such as 6379; it raises the defaults of --level to 3 and of --key-max-chars to 1024"),
+    text!("redis-port", "CAUSET_REDIS_PORT", RedisPort, "Port for the Redis clients of sessions, caches and counters, such as 6379; it raises the defaults of --level to 3, of --key-max-chars to 1024 and of --connections-max to at most 10752"),
     text!("redis-site", "CAUSET_REDIS_SITE", RedisSite, "Name that the nodes of one region share, such as east; they run all Redis commands at one of them, which allows any load balancer, Sentinel clients and locks"),
     text!("redis-global", "CAUSET_REDIS_GLOBAL", RedisGlobal, "Prefixes of the keys, such as redis/0/global:, whose commands run at one node for all sites; comma-separated, or repeat the flag"),
+    text!("redis-sentinel-port", "CAUSET_REDIS_SENTINEL_PORT", RedisSentinelPort, "Further port that is only a sentinel, such as 26379, for clients that tell a sentinel from a server"),
     text!("redis-announce", "CAUSET_REDIS_ANNOUNCE", RedisAnnounce, "Address at which Sentinel clients reach this node's Redis port, if it is behind NAT"),
     text!("redis-local", "CAUSET_REDIS_LOCAL", RedisPrefixes, "Prefixes of the keys, such as redis/1/, that take SET with NX or GET, SETNX, GETSET and GETDEL without a site; each replica decides these by its own copy, so they are no locks; comma-separated, or repeat the flag"),
     text!("allowed-origins", "CAUSET_ALLOWED_ORIGINS", Origins, "Web origins whose scripts may call this replica, such as https://example.org, comma-separated; * allows all"),

@@ -211,6 +211,9 @@ fn apply(
         SettingKind::Origins => settings.allowed_origins = parse_origins(given)?,
         SettingKind::Prefixes => settings.evict = given.prefixes()?,
         SettingKind::RedisPort => settings.redis_port = redis::port(given, settings)?,
+        SettingKind::RedisSentinelPort => {
+            settings.redis_sentinel_port = redis::sentinel_port(given, settings)?;
+        }
         SettingKind::RedisPrefixes => settings.redis_local = redis::prefixes(given)?,
         SettingKind::RedisSite => settings.redis_site = redis::site(given)?,
         SettingKind::RedisGlobal => settings.redis_global = redis::global(given, settings)?,

@@ -38,7 +38,9 @@ pub fn all_shrink_caches(topology: &Topology) -> bool {
 }
 
 /// True if all peers can check the room for the replacement of a key that they delete.
-pub fn all_check_room(topology: &Topology) -> bool { topology.versions.values().all(|it| *it >= DETOUR_VERSION) }
+pub fn all_check_room(topology: &Topology) -> bool {
+    topology.versions.values().all(|it| *it >= DETOUR_VERSION)
+}
 
 /// True if a link in this protocol version carries forwarded requests.
 pub fn has_forward_frames(version: u8) -> bool {

@@ -2,15 +2,17 @@
 //!
 //! Each node takes the most senior of itself and its linked peers for the *home*. Nodes that hear
 //! the same reports agree, so there is no election. A node that recovers becomes the most junior,
-//! so there is no failback.
+//! so there is no failback. A peer also counts as linked by a *detour* through a third node.
 //!
 //! Invariant: a node runs decisions only after each linked peer has confirmed that it runs none, or
 //! has failed to do so for [`HANDOVER_MS`]. Two linked nodes thus never decide at once.
 
+mod detour_search;
 mod health;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+pub use self::detour_search::{CARRIER_AGE_MS, Carrier, DetourAttempt, DetourSearch};
 use self::health::HealthTracker;
 use crate::core::Millis;
 pub use crate::core::id::Scope;
@@ -37,6 +39,14 @@ const RECONNECT_MS: Millis = 250;
 const REPORT_MS: Millis = 1_000;
 /// Clients may give up during a stall of this length, even if the links outlast it.
 const STALL_MS: Millis = 1_000;
+/// A node gives way after this time on a detour within its site, and a home after twice as long.
+/// The other end of the detour therefore does not succeed it.
+const DETOUR_MS: Millis = 400;
+/// A balancer leaves a node that has reached its home by a detour for this long.
+const LONG_DETOUR_MS: Millis = 2_000;
+/// A home dates its isolation back by this much. If its only peer was isolated with it, the home
+/// then stays after the heal, and its clients need not wait for their writes to reach the other.
+const HOME_LEAD_MS: Millis = 500;
 
 /// The way that a command must take now.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -62,9 +72,12 @@ struct SitePeer {
     report: Option<SiteReport>,
     /// True if the report stems from the present connection.
     is_linked: bool,
-    unlinked_at: Millis,
+    /// The report outlasts its connection up to this time.
+    expected_until: Millis,
     /// `None` without a connection.
     connected_at: Option<Millis>,
+    /// True if the connection leads through a third node.
+    is_detour: bool,
     /// For each scope, the last of this node's tenures for which the peer has handed over.
     handed_over: [Tenure; 2],
 }
@@ -93,6 +106,11 @@ pub struct Homes {
     choices: [HomeChoice; 2],
     /// The time of the first [observation](Self::observe), before which there is no home.
     started_at: Option<Millis>,
+    /// Until the node has the other sites' writes from before its start, the last time at which it
+    /// has heard one of them, or else that start.
+    awaits_sites_since: Option<Millis>,
+    /// True from the loss of all links until the node has caught up again.
+    was_alone: bool,
     /// The end of the latest pause.
     woke_at: Option<Millis>,
     /// The same, or the end of a later stall that was too short to break a link.
@@ -124,6 +142,8 @@ impl Homes {
             peers: BTreeMap::new(),
             choices: Default::default(),
             started_at: None,
+            awaits_sites_since: None,
+            was_alone: false,
             woke_at: None,
             resumed_at: None,
             ticked_at: 0,
@@ -140,13 +160,26 @@ impl Homes {
         self.members = members;
         if self.started_at.is_none() {
             self.started_at = Some(now);
+            self.awaits_sites_since = Some(now);
             self.ticked_at = now;
             self.enter(Condition::Starting, now);
         }
         let is_home = self.home(Scope::Site) == Some(self.own);
+        if health.has_caught_up {
+            self.awaits_sites_since = None;
+        }
+        if self.should_give_way(is_home, now) {
+            self.health.fall_behind(now);
+        }
         let condition = self.health.observe(health, is_home, now);
+        self.was_alone = self.is_alone(now) || self.was_alone && self.health.is_behind();
         if let Some(condition) = condition.filter(|it| *it != self.report.seniority.condition) {
-            self.enter(condition, now);
+            let lead_ms = if is_home && health.is_isolated {
+                HOME_LEAD_MS
+            } else {
+                0
+            };
+            self.enter(condition, now.saturating_sub(lead_ms));
         }
         self.review(now);
     }
@@ -185,13 +218,38 @@ impl Homes {
         self.peers.entry(peer).or_default().connected_at = Some(now);
     }
 
+    /// Like [`Homes::connect`], for a detour. One that replaces another keeps its age.
+    pub fn connect_by_detour(&mut self, peer: Address, now: Millis) {
+        let earlier = self
+            .peers
+            .get(&peer)
+            .filter(|it| it.is_detour)
+            .and_then(|it| it.connected_at);
+        self.disconnect(peer, now);
+        let entry = self.peers.entry(peer).or_default();
+        entry.connected_at = earlier.or(Some(now));
+        entry.is_detour = true;
+    }
+
+    /// Keeps a peer that has just lost its link for as long as a detour with this round trip needs.
+    pub fn await_detour(&mut self, peer: Address, round_trip_ms: Millis, now: Millis) {
+        if let Some(entry) = self.peers.get_mut(&peer)
+            && entry
+                .current_report(now)
+                .is_some_and(|it| it.seniority.condition != Condition::Stopping)
+        {
+            entry.expected_until = now + RECONNECT_MS.max(round_trip_ms + TICK_MS);
+        }
+    }
+
     /// Records the end of the connection to `peer`.
     pub fn disconnect(&mut self, peer: Address, now: Millis) {
         if let Some(entry) = self.peers.get_mut(&peer) {
             if std::mem::take(&mut entry.is_linked) {
-                entry.unlinked_at = now;
+                entry.expected_until = now + RECONNECT_MS;
             }
             entry.connected_at = None;
+            entry.is_detour = false;
             entry.handed_over = [0; 2];
         }
         self.review(now);
@@ -231,7 +289,28 @@ impl Homes {
         }
     }
 
+    /// Ends the wait for the other sites if there are none, or if they have long been silent.
+    fn review_other_sites(&mut self, now: Millis) {
+        let Some(since) = self.awaits_sites_since else {
+            return;
+        };
+        let mut known = self.peers.values().filter_map(|it| it.report.as_ref());
+        let mut linked = self.members.iter().filter_map(|it| self.report_of(*it));
+        let is_only_site = known.all(|it| self.shares(Scope::Site, it))
+            && self.members.iter().all(|it| {
+                self.peers
+                    .get(it)
+                    .is_some_and(|it| it.report.is_some() || it.has_no_site(now))
+            });
+        if linked.any(|it| !self.shares(Scope::Site, it)) {
+            self.awaits_sites_since = Some(now);
+        } else if is_only_site || now >= since + FIRST_CONTACT_MS {
+            self.awaits_sites_since = None;
+        }
+    }
+
     fn review(&mut self, now: Millis) {
+        self.review_other_sites(now);
         for scope in Scope::ALL {
             let home = self.most_senior(scope, now);
             if home != self.home(scope) {
@@ -285,7 +364,8 @@ impl Homes {
         };
         let is_ready = self.role_of_home(scope) != HomeRole::Sender;
         let is_avoided = choice.avoided.is_some_and(|it| it.0 == home && now < it.1);
-        let is_overdue = !is_ready && now >= choice.trusted_at + PATIENCE_MS;
+        let is_overdue =
+            !is_ready && now >= choice.trusted_at + PATIENCE_MS && !self.expects_detours(now);
         if !is_decision && (is_avoided || is_overdue) {
             NextHop::Fallback
         } else if is_ready {
@@ -328,6 +408,55 @@ impl Homes {
         let mut within_reach = linked.chain([&self.report]);
         self.report_of(peer).is_none()
             && (within_reach.any(|it| it.member.site == *site) || !self.members.contains(&peer))
+    }
+
+    /// True if the node has no link at all while another of its site may run, or none to its home.
+    /// After a time without any link, it must also have caught up, or its commands would wait.
+    pub fn is_cut_off(&self, now: Millis) -> bool {
+        let choice = &self.choices[Scope::Site as usize];
+        let home = choice.home.and_then(|it| self.peers.get(&it));
+        self.was_alone
+            || self.is_alone(now)
+            || home.is_some_and(|it| {
+                it.has_detour_for(LONG_DETOUR_MS, now) || now >= choice.trusted_at + PATIENCE_MS
+            })
+    }
+
+    fn is_alone(&self, now: Millis) -> bool {
+        let may_serve_site = |member| {
+            let report = self.peers.get(member).and_then(|it| it.report.as_ref());
+            report.is_none_or(|it| {
+                self.shares(Scope::Site, it) && it.seniority.condition != Condition::Stopping
+            })
+        };
+        self.peers
+            .values()
+            .all(|it| it.connected_at.is_none() && now >= it.expected_until)
+            && self.members.iter().any(may_serve_site)
+    }
+
+    /// True if decisions here wait for those that a peer reports. A site's established home has
+    /// decided without them so far, and their writes are on a link that has yet to settle.
+    pub fn adopts_decisions(&self, scope: Scope) -> bool {
+        scope == Scope::Global || self.role(scope) != HomeRole::Home
+    }
+
+    /// Returns the condition that `peer` has reported on its present connection.
+    pub fn condition_of(&self, peer: Address) -> Option<Condition> {
+        Some(self.report_of(peer)?.seniority.condition)
+    }
+
+    /// True if `peer` has a link of its own, and reports no defect.
+    pub fn is_fit(&self, peer: Address) -> bool {
+        self.condition_of(peer) == Some(Condition::Healthy) && !self.peers[&peer].is_detour
+    }
+
+    /// Returns the peers that the node reaches by a detour.
+    pub fn detours(&self) -> impl Iterator<Item = Address> {
+        self.peers
+            .iter()
+            .filter(|(_, it)| it.is_detour)
+            .map(|(peer, _)| *peer)
     }
 
     /// Returns the report for the peers.
@@ -403,8 +532,17 @@ impl Homes {
         }
     }
 
+    /// True while the links of a started node are too young for a detour to an unheard member.
+    fn expects_detours(&self, now: Millis) -> bool {
+        self.started_at
+            .is_some_and(|it| now < it + CARRIER_AGE_MS + PATIENCE_MS)
+            && self.peers.values().any(|it| it.is_linked)
+            && self.members.iter().any(|it| !self.peers.contains_key(it))
+    }
+
     fn most_senior(&self, scope: Scope, now: Millis) -> Option<Address> {
-        let is_seeking = now < self.woke_at.or(self.started_at)? + SEEK_MS;
+        let is_seeking =
+            now < self.woke_at.or(self.started_at)? + SEEK_MS || self.expects_detours(now);
         let own = self.shares(scope, &self.report).then_some(self.own)?;
         let peers = self.peers_in(scope, now);
         let (_, home) = peers
@@ -417,7 +555,7 @@ impl Homes {
     fn hears_all(&self, scope: Scope, now: Millis) -> bool {
         let is_known = |peer: &SitePeer| match &peer.report {
             Some(report) => peer.is_linked || !self.shares(scope, report),
-            None => peer.connected_at.is_some_and(|it| now >= it + REPORT_MS),
+            None => peer.has_no_site(now),
         };
         let mut members = self.members.iter();
         members.all(|it| self.peers.get(it).is_some_and(is_known))
@@ -434,20 +572,50 @@ impl Homes {
             || self.hears_all(scope, now)
             || now >= self.started_at.unwrap_or(now) + FIRST_CONTACT_MS;
         let is_overdue = now >= self.choices[scope as usize].began_at + HANDOVER_MS;
-        has_had_contact && (is_overdue || self.awaited(scope, now).next().is_none())
+        has_had_contact
+            && !self.awaits_other_sites(scope)
+            && (is_overdue || self.awaited(scope, now).next().is_none())
+    }
+
+    /// True while another site may have used global keys without this node's knowledge.
+    fn awaits_other_sites(&self, scope: Scope) -> bool {
+        scope == Scope::Global && self.awaits_sites_since.is_some()
+    }
+
+    /// True if the node lacks a link within its site, and has one to a healthy node of it.
+    fn should_give_way(&self, is_home: bool, now: Millis) -> bool {
+        let patience_ms = if is_home { 2 * DETOUR_MS } else { DETOUR_MS };
+        let site = || {
+            self.peers_in(Scope::Site, now)
+                .map(|(address, report)| (&self.peers[&address], report))
+        };
+        site().any(|(peer, _)| peer.has_detour_for(patience_ms, now))
+            && site().any(|(peer, report)| {
+                !peer.is_detour && report.seniority.condition == Condition::Healthy
+            })
     }
 
     /// True while plain commands wait for the handover too.
     fn holds_plain(&self, scope: Scope, now: Millis) -> bool {
         let is_recent = now < self.choices[scope as usize].began_at + PATIENCE_MS;
-        self.awaited(scope, now)
-            .any(|it| is_recent || it.seniority.condition == Condition::Stopping)
+        self.awaits_other_sites(scope)
+            || self
+                .awaited(scope, now)
+                .any(|it| is_recent || it.seniority.condition == Condition::Stopping)
     }
 }
 
 impl SitePeer {
+    fn has_no_site(&self, now: Millis) -> bool {
+        self.report.is_none() && self.connected_at.is_some_and(|it| now >= it + REPORT_MS)
+    }
+
+    fn has_detour_for(&self, ms: Millis, now: Millis) -> bool {
+        self.is_detour && self.connected_at.is_some_and(|it| now >= it + ms)
+    }
+
     fn current_report(&self, now: Millis) -> Option<&SiteReport> {
-        let is_current = self.is_linked || now < self.unlinked_at + RECONNECT_MS;
+        let is_current = self.is_linked || now < self.expected_until;
         self.report.as_ref().filter(|_| is_current)
     }
 }
@@ -470,6 +638,7 @@ mod tests {
             site: site.parse().unwrap(),
             has_global_keys: true,
             endpoint: ("host".to_owned(), 6379),
+            sentinel_port: None,
         }
     }
 
@@ -644,5 +813,26 @@ mod tests {
         node.link(3, far);
         let homes = Scope::ALL.map(|it| node.homes.home(it).unwrap());
         assert_eq!(homes, [2, 3].map(address));
+    }
+
+    #[test]
+    fn a_node_without_links_is_cut_off_unless_its_peers_have_stopped_as_planned() {
+        for (condition, is_cut_off) in [(Condition::Healthy, true), (Condition::Stopping, false)] {
+            let mut node = Node::home();
+            for peer in [2, 3] {
+                assert!(!node.homes.is_cut_off(node.now));
+                node.link(peer, report(condition, 9_000_000, HomeRole::Sender));
+                node.homes.disconnect(address(peer), node.now);
+            }
+            node.health.is_isolated = true;
+            node.pass(RECONNECT_MS);
+            assert_eq!(node.homes.is_cut_off(node.now), is_cut_off);
+            node.link(2, report(Condition::Healthy, 1, HomeRole::Home));
+            node.pass(SEEK_MS);
+            assert_eq!(node.homes.is_cut_off(node.now), is_cut_off);
+            node.health.is_isolated = false;
+            node.pass(TICK_MS);
+            assert!(!node.homes.is_cut_off(node.now));
+        }
     }
 }

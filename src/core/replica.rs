@@ -99,7 +99,7 @@ use crate::core::membership::cluster::{ClusterState, NodeIdentity};
 use crate::core::membership::liveness::LinkStatus;
 use crate::core::memory::MemoryPressure;
 use crate::core::metadata::Metadata;
-use crate::core::metadata::waiver::WriterCaps;
+use crate::core::metadata::waiver::Backlog;
 use crate::core::sharding::map::MapId;
 use crate::core::sharding::placement::slot_of;
 use crate::core::sharding::slots::SlotSet;
@@ -544,8 +544,8 @@ impl Replica {
 
     /// Returns how far a shared client can depend on the writers of the shards that are far behind,
     /// without waiting for a repair.
-    pub fn backlog_caps(&mut self, now: Millis) -> WriterCaps {
-        self.backlogs.caps(&self.peers, &self.slots, now)
+    pub fn backlog(&mut self, now: Millis) -> Backlog {
+        self.backlogs.report(&self.peers, &self.slots, now)
     }
 
     /// Advances the replica's progress as far as the peers' reports allow, and returns the work

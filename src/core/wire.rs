@@ -345,7 +345,6 @@ pub enum RepairQuery {
     },
     /// Asks for further cells of an open page. The request repeats the number of that page's.
     Fragment(FragmentQuery),
-    
     /// Like `PagedWrites`, but the fragments may also have leases and strings. Only from protocol
     /// 12 on.
     PagedCells {

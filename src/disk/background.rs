@@ -2,17 +2,32 @@
 //!
 //! Invariants: jobs run in order, and none runs after one has failed. The writer makes no sync of
 //! its own while a job is left, because Linux reports a failure to only one of two syncs.
+//!
+//! A change of the segment takes several syncs. A request that meets one is deferred at the end of
+//! the next, so that its sender does not mistake them for a single slow sync.
 
-use std::sync::{Arc, mpsc};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
 use std::{io, thread};
 
-type Job = Box<dyn FnOnce() -> io::Result<()> + Send>;
+use tokio::sync::oneshot;
+
+/// A piece of work with at most one sync.
+pub(super) type Job = Box<dyn FnOnce() -> io::Result<()> + Send>;
+
+/// The latest change of the segment.
+#[derive(Debug, Default)]
+struct Rotation {
+    steps_left: usize,
+    /// The request that the end of the next step defers.
+    waiting: Option<oneshot::Sender<()>>,
+    /// True from a deferral until its request is repeated. No further change begins meanwhile.
+    owes_sync: bool,
+}
 
 #[derive(Debug)]
 pub(super) struct BackgroundSyncer {
     jobs: mpsc::Sender<Job>,
-    /// A change of the segment holds a clone until it is complete.
-    rotation: Arc<()>,
+    rotation: Arc<Mutex<Rotation>>,
 }
 
 impl BackgroundSyncer {
@@ -25,21 +40,44 @@ impl BackgroundSyncer {
                 on_failure(error);
             }
         })?;
-        Ok(Self { jobs, rotation: Arc::default() })
+        Ok(Self {
+            jobs,
+            rotation: Arc::default(),
+        })
     }
 
-    pub(super) fn submit(&self, job: impl FnOnce() -> io::Result<()> + Send + 'static) -> io::Result<()> {
+    fn submit(&self, job: impl FnOnce() -> io::Result<()> + Send + 'static) -> io::Result<()> {
         self.jobs.send(Box::new(job)).map_err(|_| earlier_failure())
     }
 
-    /// Like [`BackgroundSyncer::submit`], for a change of the segment.
-    pub(super) fn submit_rotation(&self, job: impl FnOnce() -> io::Result<()> + Send + 'static) -> io::Result<()> {
-        let running = self.rotation.clone();
-        self.submit(move || job().map(|()| drop(running)))
+    /// Sends `signal` after the success of `sync`, or drops it to defer the request.
+    pub(super) fn submit_sync(&self, sync: Job, signal: oneshot::Sender<()>) -> io::Result<()> {
+        let mut rotation = lock(&self.rotation);
+        rotation.owes_sync = rotation.steps_left > 0;
+        if rotation.owes_sync {
+            rotation.waiting = Some(signal);
+            return Ok(());
+        }
+        self.submit(move || sync().map(|()| _ = signal.send(())))
+    }
+
+    pub(super) fn submit_rotation(&self, steps: Vec<Job>) -> io::Result<()> {
+        lock(&self.rotation).steps_left = steps.len();
+        steps.into_iter().try_for_each(|step| {
+            let shared = self.rotation.clone();
+            self.submit(move || {
+                step()?;
+                let mut rotation = lock(&shared);
+                rotation.steps_left -= 1;
+                rotation.waiting = None;
+                Ok(())
+            })
+        })
     }
 
     pub(super) fn is_rotating(&self) -> bool {
-        Arc::strong_count(&self.rotation) > 1
+        let rotation = lock(&self.rotation);
+        rotation.steps_left > 0 || rotation.owes_sync
     }
 
     /// Waits until all jobs have succeeded.
@@ -52,4 +90,39 @@ impl BackgroundSyncer {
 
 fn earlier_failure() -> io::Error {
     io::Error::other("an earlier sync has failed")
+}
+
+fn lock(rotation: &Mutex<Rotation>) -> MutexGuard<'_, Rotation> {
+    rotation.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_step_of_a_rotation_defers_a_sync_which_then_precedes_the_next_rotation() {
+        let syncer = BackgroundSyncer::start(drop).unwrap();
+        let (gates, steps): (Vec<_>, Vec<_>) = (0..3)
+            .map(|_| {
+                let (gate, opened) = mpsc::channel();
+                (
+                    gate,
+                    Box::new(move || opened.recv().map_err(io::Error::other)) as Job,
+                )
+            })
+            .unzip();
+        syncer.submit_rotation(steps).unwrap();
+        let request = || {
+            let (signal, outcome) = oneshot::channel();
+            syncer.submit_sync(Box::new(|| Ok(())), signal).unwrap();
+            outcome
+        };
+        for gate in gates {
+            let outcome = request();
+            gate.send(()).unwrap();
+            assert!(outcome.blocking_recv().is_err() && syncer.is_rotating());
+        }
+        assert!(request().blocking_recv().is_ok() && !syncer.is_rotating());
+    }
 }

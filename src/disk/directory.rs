@@ -40,7 +40,7 @@ pub fn open(
     let format_file = FormatFile::open_or_create(path, cluster, random)?;
     let locks = vec![directory_lock, lock_file(path)?];
     provisional::settle(path).map_err(|error| io_error(path, "write to", error))?;
-let mut recovery = Recovery::start();
+    let mut recovery = Recovery::start();
     let scanned = scan(path, |record, superseded| {
         recovery.replay(record, superseded);
     });

@@ -6,16 +6,17 @@
 //! An open file accepts writes and syncs even after it has been deleted. A record therefore counts
 //! as written only once [`Log::commit`] has seen that the directory still holds the whole log.
 
-use std::sync::Arc;
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use rustix::io::Errno;
+use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use super::background::BackgroundSyncer;
+use super::background::{BackgroundSyncer, Job};
 use super::error::WriteError;
 use super::files::is_out_of_space;
 use super::log_end::LogEnd;
@@ -52,8 +53,8 @@ pub(super) struct Log {
     directory_file: Arc<File>,
     /// The `log-end` file; `None` while the disk has no room to create it.
     end_file: Option<Arc<File>>,
-/// `None` until the first sync in the background. From then on, it also changes the segments.
-pub(super) syncer: Option<BackgroundSyncer>,
+    /// `None` until the first sync in the background. From then on, it also changes the segments.
+    pub(super) syncer: Option<BackgroundSyncer>,
     /// The segments before the current one, oldest first.
     finished: Vec<Segment>,
     current: OpenSegment,
@@ -83,7 +84,8 @@ impl Log {
             None => OpenSegment::create(&directory, 1, 1)?,
         };
         let mut log = Self {
-            directory_file: File::open(&directory)?.into(), syncer: None,
+            directory_file: File::open(&directory)?.into(),
+            syncer: None,
             end_file: None,
             finished,
             current,
@@ -94,7 +96,7 @@ impl Log {
             buffer: Vec::new(),
             directory,
         };
-        log.prepare_publication()?()?;
+        run_all(log.prepare_publication()?)?;
         let needed = log.finished.len() - log.obsolete_count() + 1;
         if !is_new && needed < SEGMENTS_PER_RUN_MAX {
             log.rotate()?;
@@ -219,21 +221,24 @@ impl Log {
     }
 
     fn sync(&self) -> io::Result<()> {
- self.syncer.iter().try_for_each(BackgroundSyncer::drain)?;
- self.current.prepare_sync()()
-}
+        self.syncer.iter().try_for_each(BackgroundSyncer::drain)?;
+        self.current.prepare_sync()()
+    }
 
-/// Has the syncer sync the committed records, and then call `on_success`.
-pub(super) fn sync_in_background(&self, on_success: impl FnOnce() + Send + 'static) -> io::Result<()> {
- let sync = self.current.prepare_sync();
- let job = move || sync().map(|()| on_success());
- match &self.syncer { Some(syncer) => syncer.submit(job), None => job() }
-}
+    /// Has the syncer [sync](BackgroundSyncer::submit_sync) the committed records.
+    pub(super) fn sync_in_background(&self, signal: oneshot::Sender<()>) -> io::Result<()> {
+        let sync = self.current.prepare_sync();
+        match &self.syncer {
+            Some(syncer) => syncer.submit_sync(Box::new(sync), signal),
+            None => sync().map(|()| _ = signal.send(())),
+        }
+    }
 
-/// Checks that the current segment is still in the directory. With `all`, also checks the other
+    /// Checks that the current segment is still in the directory. With `all`, also checks the other
     /// files that a restart needs.
     fn check_files(&mut self, all: bool) -> Result<(), WriteError> {
-        let is_intact = self.current.is_intact(); require(&self.current.segment.path, is_intact)?;
+        let is_intact = self.current.is_intact();
+        require(&self.current.segment.path, is_intact)?;
         if all {
             for segment in &mut self.finished {
                 let is_intact = segment.is_intact();
@@ -247,9 +252,16 @@ pub(super) fn sync_in_background(&self, on_success: impl FnOnce() + Send + 'stat
     }
 
     /// Records how far the committed records reach. They must have been synced.
-pub(super) fn record_end(&self) -> io::Result<()> { write_end(self.end(), self.end_file.as_deref()) }
+    pub(super) fn record_end(&self) -> io::Result<()> {
+        write_end(self.end(), self.end_file.as_deref())
+    }
 
-fn end(&self) -> LogEnd { LogEnd { segment: self.current_segment(), bytes: self.current.committed } }
+    fn end(&self) -> LogEnd {
+        LogEnd {
+            segment: self.current_segment(),
+            bytes: self.current.committed,
+        }
+    }
 
     /// Deletes the obsolete segments without waiting for the current one to fill, unless they are
     /// too small to be worth the syncs.
@@ -264,42 +276,60 @@ fn end(&self) -> LogEnd { LogEnd { segment: self.current_segment(), bytes: self.
 
     /// Starts a new segment and deletes the segments that are no longer needed. If no file can be
     /// created at present, the log continues the current segment.
-fn rotate(&mut self) -> io::Result<()> {
- // A disk that is short of room needs the obsolete segments gone before the next record.
- if !self.space.is_short() && self.rotate_in_background()? { return Ok(()); }
- self.sync()?;
- let Some(next) = self.create_next(self.oldest_needed())? else { return Ok(()); };
- self.switch_to(next)?()
-}
+    fn rotate(&mut self) -> io::Result<()> {
+        // A disk that is short of room needs the obsolete segments gone before the next record.
+        if !self.space.is_short() && self.rotate_in_background()? {
+            return Ok(());
+        }
+        self.sync()?;
+        let Some(next) = self.create_next(self.oldest_needed())? else {
+            return Ok(());
+        };
+        run_all(self.switch_to(next)?)
+    }
 
-/// Returns false if the writer must change the segment itself.
-fn rotate_in_background(&mut self) -> io::Result<bool> {
- if self.syncer.as_ref().is_none_or(BackgroundSyncer::is_rotating) { return Ok(self.syncer.is_some()); }
- let next = Segment::new(&self.directory, self.current_segment() + 1);
- let final_path = next.path.clone();
- let path = provisional::path_after(&self.current.segment);
- let next = match OpenSegment::create_at(next, Some(path.clone()), self.oldest_needed()) {
-   Err(error) if is_temporary(&error) => return remove_if_exists(&path).map(|_| false),
-   created => created?,
- };
- let sync_previous = self.current.prepare_sync();
- let complete = self.switch_to(next)?;
- if let Some(syncer) = &self.syncer {
-  syncer.submit_rotation(move || { sync_previous()?; fs::rename(path, final_path)?; complete() })?;
- }
- Ok(true)
-}
+    /// Returns false if the writer must change the segment itself.
+    fn rotate_in_background(&mut self) -> io::Result<bool> {
+        if self
+            .syncer
+            .as_ref()
+            .is_none_or(BackgroundSyncer::is_rotating)
+        {
+            return Ok(self.syncer.is_some());
+        }
+        let next = Segment::new(&self.directory, self.current_segment() + 1);
+        let final_path = next.path.clone();
+        let path = provisional::path_after(&self.current.segment);
+        let next = match OpenSegment::create_at(next, Some(path.clone()), self.oldest_needed()) {
+            Err(error) if is_temporary(&error) => return remove_if_exists(&path).map(|_| false),
+            created => created?,
+        };
+        let sync_previous = self.current.prepare_sync();
+        let mut steps: Vec<Job> = vec![Box::new(move || {
+            sync_previous().and_then(|()| fs::rename(path, final_path))
+        })];
+        steps.extend(self.switch_to(next)?);
+        if let Some(syncer) = &self.syncer {
+            syncer.submit_rotation(steps)?;
+        }
+        Ok(true)
+    }
 
-/// Appends to `next` from now on. Returns a function that publishes it, and then deletes the
-/// obsolete segments.
-fn switch_to(&mut self, next: OpenSegment) -> io::Result<impl FnOnce() -> io::Result<()> + Send + use<>> {
- let mut previous = std::mem::replace(&mut self.current, next);
- previous.segment.stamp(&previous.file.metadata()?);
- self.finished.push(previous.segment);
- let publish = self.prepare_publication()?;
- let obsolete: Vec<_> = self.finished.drain(..self.obsolete_count()).collect();
- Ok(move || { publish()?; obsolete.iter().try_for_each(|segment| remove_if_exists(&segment.path).map(drop)) })
-}
+    /// Appends to `next` from now on. Returns the steps that publish it, and then delete the
+    /// obsolete segments.
+    fn switch_to(&mut self, next: OpenSegment) -> io::Result<Vec<Job>> {
+        let mut previous = std::mem::replace(&mut self.current, next);
+        previous.segment.stamp(&previous.file.metadata()?);
+        self.finished.push(previous.segment);
+        let mut steps = self.prepare_publication()?;
+        let obsolete: Vec<_> = self.finished.drain(..self.obsolete_count()).collect();
+        steps.push(Box::new(move || {
+            obsolete
+                .iter()
+                .try_for_each(|segment| remove_if_exists(&segment.path).map(drop))
+        }));
+        Ok(steps)
+    }
 
     /// Creates the next segment. Returns `None` for lack of space, inodes or file descriptors.
     fn create_next(&mut self, first: u64) -> io::Result<Option<OpenSegment>> {
@@ -325,25 +355,36 @@ fn switch_to(&mut self, next: OpenSegment) -> io::Result<impl FnOnce() -> io::Re
         }
     }
 
-/// Returns a function that makes the current segment and its name durable, and then records it
-/// as the end of the log.
-fn prepare_publication(&mut self) -> io::Result<impl FnOnce() -> io::Result<()> + Send + use<>> {
- // The file is opened again, because it may have been deleted.
- match LogEnd::open(&self.directory) { Err(error) if is_temporary(&error) => {} file => self.end_file = Some(file?.into()), }
- let sync = self.current.prepare_sync();
- let directory = self.directory_file.clone();
- let end_file = self.end_file.clone();
- let end = self.end();
- Ok(move || { sync()?; directory.sync_all()?; write_end(end, end_file.as_deref()) })
+    /// Returns the steps that make the current segment and its name durable, and then record it
+    /// as the end of the log.
+    fn prepare_publication(&mut self) -> io::Result<Vec<Job>> {
+        // The file is opened again, because it may have been deleted.
+        match LogEnd::open(&self.directory) {
+            Err(error) if is_temporary(&error) => {}
+            file => self.end_file = Some(file?.into()),
+        }
+        let sync = self.current.prepare_sync();
+        let directory = self.directory_file.clone();
+        let end_file = self.end_file.clone();
+        let end = self.end();
+        Ok(vec![
+            Box::new(sync),
+            Box::new(move || directory.sync_all()),
+            Box::new(move || write_end(end, end_file.as_deref())),
+        ])
+    }
 }
+
+fn run_all(steps: Vec<Job>) -> io::Result<()> {
+    steps.into_iter().try_for_each(|step| step())
 }
 
 fn write_end(end: LogEnd, file: Option<&File>) -> io::Result<()> {
- match file.map(|file| end.write(file)) {
-  // The file then keeps an earlier position, which is still true.
-  Some(Err(error)) if is_out_of_space(&error) => Ok(()),
-  written => written.unwrap_or(Ok(())),
- }
+    match file.map(|file| end.write(file)) {
+        // The file then keeps an earlier position, which is still true.
+        Some(Err(error)) if is_out_of_space(&error) => Ok(()),
+        written => written.unwrap_or(Ok(())),
+    }
 }
 
 /// Turns the result of checking the file at `path` into an error, unless the file is intact.
@@ -377,12 +418,10 @@ fn remove_if_exists(path: &Path) -> io::Result<bool> {
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeMap;
-    use std::sync::Arc;
 
     use rand::rngs::ChaCha8Rng;
     use rand::{RngExt, SeedableRng};
     use tempfile::TempDir;
-    use tokio::sync::oneshot;
 
     use super::super::error::LogError;
     use super::super::frame::HEADER_BYTES;
@@ -690,7 +729,7 @@ mod tests {
                 synced = if sync { persisted.len() - 1 } else { synced };
             }
             let file = directory.last_segment();
-            let synced_bytes = usize::try_from(log.current.synced).unwrap();
+            let synced_bytes = usize::try_from(log.current.synced()).unwrap();
             let mut bytes = fs::read(&file).unwrap();
             let from = rng.random_range(synced_bytes..=bytes.len());
             let to = bytes.len();
@@ -730,7 +769,7 @@ mod tests {
         let (_reader, writer) = io::pipe().unwrap();
         let segment = std::mem::replace(
             &mut log.current.file,
-            std::os::fd::OwnedFd::from(writer).into(),
+            Arc::new(std::os::fd::OwnedFd::from(writer).into()),
         );
         let (failed, failure) = oneshot::channel();
         let disk = DataDirectory::start(
@@ -738,7 +777,7 @@ mod tests {
             format_file::FormatFile::open_or_create(directory.path(), None, 0).unwrap(),
             directory.path().to_owned(),
             Generation::UNKNOWN,
-            vec![segment],
+            vec![Arc::into_inner(segment).unwrap()],
             failed,
         )
         .unwrap();
@@ -795,5 +834,27 @@ mod tests {
         assert_eq!(read, Some(persisted));
         store.start_change_log(0);
         assert_eq!(store.take_changes().collected, collected);
+    }
+
+    /// The literal name is that which released nodes leave behind.
+    #[test]
+    fn a_provisional_segment_counts_only_if_the_previous_one_is_whole() {
+        for (lost_bytes, expected) in [(0, &[1, 2, 3][..]), (1, &[1])] {
+            let directory = LogDirectory::new();
+            let (bytes, _) = write_generations(&directory, 2, 1);
+            let path = directory
+                .path()
+                .join(format!("000000000002.after-{}", bytes.len()));
+            let mut next =
+                OpenSegment::create_at(Segment::new(directory.path(), 2), Some(path.clone()), 1)
+                    .unwrap();
+            let record = Record::Generation(Generation::new(1_003, 0));
+            next.append(&frame::encode(&record, 0, Vec::new()).unwrap())
+                .unwrap();
+            fs::write(directory.last_segment(), &bytes[..bytes.len() - lost_bytes]).unwrap();
+            provisional::settle(directory.path()).unwrap();
+            assert_eq!(directory.read().unwrap(), expected);
+            assert!(!path.exists());
+        }
     }
 }

@@ -71,10 +71,10 @@ pub trait Disk: fmt::Debug {
     fn persist(&self, batch: PersistBatch) -> LocalBoxFuture<'static, PersistOutcome>;
 
     /// Syncs the batches so far, without holding up later ones. The result is false if that has
-/// failed, and the node must then stop.
-fn sync(&self) -> LocalBoxFuture<'static, bool>;
+    /// failed, or if the disk has made another sync instead, and the caller must ask again.
+    fn sync(&self) -> LocalBoxFuture<'static, bool>;
 
-/// True while the disk has no room for clients' values. The result is also current before the
+    /// True while the disk has no room for clients' values. The result is also current before the
     /// first batch, and while a batch waits for room.
     fn is_full(&self) -> bool;
 

@@ -28,10 +28,14 @@ pub(super) fn settle(directory: &Path) -> io::Result<()> {
         };
         let mut previous = Segment::new(directory, number - 1);
         previous.bytes = previous_bytes;
-        if segment_numbers(directory)?.last() == Some(&previous.number) && sync_if_whole(&previous)? {
+        if segment_numbers(directory)?.last() == Some(&previous.number) && sync_if_whole(&previous)?
+        {
             fs::rename(&path, segment_path(directory, number))?;
         } else {
-            log::warn!("dropped {}, whose unsynced writes do not continue the log", path.display());
+            log::warn!(
+                "dropped {}, whose unsynced writes do not continue the log",
+                path.display()
+            );
             fs::remove_file(&path)?;
         }
         return File::open(directory)?.sync_all();
@@ -41,7 +45,10 @@ pub(super) fn settle(directory: &Path) -> io::Result<()> {
 
 fn parse(path: &Path) -> Option<(u64, u64)> {
     let (number, bytes) = path.file_name()?.to_str()?.split_once(INFIX)?;
-    Some((number.parse().ok().filter(|it| *it > 1)?, bytes.parse().ok()?))
+    Some((
+        number.parse().ok().filter(|it| *it > 1)?,
+        bytes.parse().ok()?,
+    ))
 }
 
 /// Returns false unless the file has exactly the segment's length in intact records.

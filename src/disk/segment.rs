@@ -1,11 +1,11 @@
 //! The segment files of the log: their names, their writing, and checks that they are still intact.
 
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::Arc;
 use std::fs::{self, File, Metadata};
 use std::io::{self, Write};
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::files::{self, is_out_of_space};
 use super::frame::{self, frames};
@@ -78,8 +78,8 @@ impl Segment {
 pub(super) struct OpenSegment {
     pub(super) segment: Segment,
     pub(super) file: Arc<File>,
-/// The path that the file has until the previous segment is synced, if it has another.
-provisional_path: Option<PathBuf>,
+    /// The path that the file has until the previous segment is synced, if it has another.
+    provisional_path: Option<PathBuf>,
     /// The metadata of `file` when it was opened, which identifies the file.
     identity: Metadata,
     /// The number of bytes that have been synced.
@@ -90,24 +90,38 @@ provisional_path: Option<PathBuf>,
 
 impl OpenSegment {
     /// Opens a segment whose records are all synced, and creates its file if necessary.
-    pub(super) fn open(segment: Segment) -> io::Result<Self> { Self::open_at(segment, None) }
+    pub(super) fn open(segment: Segment) -> io::Result<Self> {
+        Self::open_at(segment, None)
+    }
 
-fn open_at(segment: Segment, provisional_path: Option<PathBuf>) -> io::Result<Self> {
+    fn open_at(segment: Segment, provisional_path: Option<PathBuf>) -> io::Result<Self> {
         let mut options = files::writable();
-        let file = options.append(true).create(true).open(provisional_path.as_ref().unwrap_or(&segment.path))?;
+        let file = options
+            .append(true)
+            .create(true)
+            .open(provisional_path.as_ref().unwrap_or(&segment.path))?;
         Ok(Self {
             identity: file.metadata()?,
-            file: file.into(), provisional_path, synced: Arc::new(segment.bytes.into()),
+            file: file.into(),
+            provisional_path,
+            synced: Arc::new(segment.bytes.into()),
             committed: segment.bytes,
             segment,
         })
     }
 
     /// Creates a segment that names `first` as the oldest one still needed. Does not sync it.
-    pub(super) fn create(directory: &Path, number: u64, first: u64) -> io::Result<Self> { Self::create_at(Segment::new(directory, number), None, first) }
+    pub(super) fn create(directory: &Path, number: u64, first: u64) -> io::Result<Self> {
+        Self::create_at(Segment::new(directory, number), None, first)
+    }
 
-/// Like [`OpenSegment::create`], perhaps under a provisional path.
-pub(super) fn create_at(segment: Segment, provisional_path: Option<PathBuf>, first: u64) -> io::Result<Self> { let mut created = Self::open_at(segment, provisional_path)?;
+    /// Like [`OpenSegment::create`], perhaps under a provisional path.
+    pub(super) fn create_at(
+        segment: Segment,
+        provisional_path: Option<PathBuf>,
+        first: u64,
+    ) -> io::Result<Self> {
+        let mut created = Self::open_at(segment, provisional_path)?;
         let start = frame::encode(&Record::SegmentStart { first }, 0, Vec::new())?;
         created.append(&start)?;
         created.committed = created.segment.bytes;
@@ -131,26 +145,37 @@ pub(super) fn create_at(segment: Segment, provisional_path: Option<PathBuf>, fir
 
     /// True if the segment's path still leads to the open file, and that file has all records.
     pub(super) fn is_intact(&mut self) -> io::Result<bool> {
-// In this order, a concurrent rename cannot hide the file.
-let found = match self.provisional_path.as_ref().map(fs::metadata) {
- Some(Err(error)) if error.kind() == io::ErrorKind::NotFound => { self.provisional_path = None; return self.is_intact(); }
- Some(found) => found?,
- None => fs::metadata(&self.segment.path)?,
-};
+        // In this order, a concurrent rename cannot hide the file.
+        let found = match self.provisional_path.as_ref().map(fs::metadata) {
+            Some(Err(error)) if error.kind() == io::ErrorKind::NotFound => {
+                self.provisional_path = None;
+                return self.is_intact();
+            }
+            Some(found) => found?,
+            None => fs::metadata(&self.segment.path)?,
+        };
         let open = &self.identity;
         let is_same = (found.dev(), found.ino()) == (open.dev(), open.ino());
         Ok(is_same && found.len() == self.segment.bytes)
     }
 
-pub(super) fn synced(&self) -> u64 { self.synced.load(Ordering::Acquire) }
+    pub(super) fn synced(&self) -> u64 {
+        self.synced.load(Ordering::Acquire)
+    }
 
-/// Returns a function that syncs the records so far, on any thread.
-pub(super) fn prepare_sync(&self) -> impl FnOnce() -> io::Result<()> + Send + use<> {
- let file = self.file.clone();
- let synced = self.synced.clone();
- let bytes = self.segment.bytes;
- move || { if synced.load(Ordering::Acquire) < bytes { file.sync_data()?; synced.store(bytes, Ordering::Release); } Ok(()) }
-}
+    /// Returns a function that syncs the records so far, on any thread.
+    pub(super) fn prepare_sync(&self) -> impl FnOnce() -> io::Result<()> + Send + use<> {
+        let file = self.file.clone();
+        let synced = self.synced.clone();
+        let bytes = self.segment.bytes;
+        move || {
+            if synced.load(Ordering::Acquire) < bytes {
+                file.sync_data()?;
+                synced.store(bytes, Ordering::Release);
+            }
+            Ok(())
+        }
+    }
 }
 
 /// Drops a file's clean pages from the cache. A page whose write has failed may carry a stale

@@ -31,8 +31,8 @@ const RETRY_EVERY: Duration = Duration::from_millis(100);
 #[derive(Debug)]
 enum Command {
     Persist(Box<PersistBatch>),
-/// Begins a sync in the background. The signal follows its success.
-Sync(oneshot::Sender<()>),
+    /// Begins a sync in the background. The signal follows its success.
+    Sync(oneshot::Sender<()>),
     Finish,
 }
 
@@ -47,13 +47,18 @@ struct Flags {
 
 /// Reports the first failure of the writer or the syncer.
 #[derive(Debug)]
-struct FailureReport { directory: PathBuf, receiver: Mutex<Option<oneshot::Sender<DiskError>>>, }
+struct FailureReport {
+    directory: PathBuf,
+    receiver: Mutex<Option<oneshot::Sender<DiskError>>>,
+}
 
 impl FailureReport {
- fn send(&self, error: WriteError) {
-  let mut receiver = self.receiver.lock().unwrap_or_else(PoisonError::into_inner);
-  if let Some(receiver) = receiver.take() { let _ = receiver.send(error.in_directory(&self.directory)); }
- }
+    fn send(&self, error: WriteError) {
+        let mut receiver = self.receiver.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(receiver) = receiver.take() {
+            let _ = receiver.send(error.in_directory(&self.directory));
+        }
+    }
 }
 
 /// A [`Disk`] that appends to the log of a data directory from a dedicated thread.
@@ -78,7 +83,11 @@ impl DataDirectory {
         let flags = Arc::<Flags>::default();
         let mut writer = LogWriter {
             encoder: (log.current_segment(), CheckpointEncoder::default()),
-            flags: flags.clone(), failure: Arc::new(FailureReport { directory: path.clone(), receiver: Some(failed).into() }),
+            flags: flags.clone(),
+            failure: Arc::new(FailureReport {
+                directory: path.clone(),
+                receiver: Some(failed).into(),
+            }),
             log,
             format_file,
             path,
@@ -111,12 +120,12 @@ impl Disk for DataDirectory {
     }
 
     fn sync(&self) -> LocalBoxFuture<'static, bool> {
- let (signal, synced) = oneshot::channel();
- drop(self.submit(Command::Sync(signal)));
- Box::pin(async move { synced.await.is_ok() })
-}
+        let (signal, synced) = oneshot::channel();
+        drop(self.submit(Command::Sync(signal)));
+        Box::pin(async move { synced.await.is_ok() })
+    }
 
-fn is_full(&self) -> bool {
+    fn is_full(&self) -> bool {
         self.flags.is_full.load(Ordering::Relaxed)
     }
 
@@ -135,7 +144,8 @@ struct LogWriter {
     path: PathBuf,
     generation: Generation,
     /// The number of a segment, and the encoder for its checkpoints.
-    encoder: (u64, CheckpointEncoder), failure: Arc<FailureReport>,
+    encoder: (u64, CheckpointEncoder),
+    failure: Arc<FailureReport>,
     flags: Arc<Flags>,
 }
 
@@ -143,7 +153,8 @@ impl LogWriter {
     fn execute(&mut self, command: Command) -> Result<PersistOutcome, WriteError> {
         let needs_compaction = match command {
             Command::Persist(batch) => self.persist(*batch)?,
-            Command::Sync(signal) => self.begin_sync(signal).map(|()| false)?, Command::Finish => self.finish().map(|()| false)?,
+            Command::Sync(signal) => self.begin_sync(signal).map(|()| false)?,
+            Command::Finish => self.finish().map(|()| false)?,
         };
         self.report_room();
         Ok(PersistOutcome::Persisted {
@@ -177,15 +188,15 @@ impl LogWriter {
     }
 
     fn begin_sync(&mut self, signal: oneshot::Sender<()>) -> io::Result<()> {
- if self.log.syncer.is_none() {
-  let failure = self.failure.clone();
-  // Without a thread, the writer makes this sync itself.
-  self.log.syncer = BackgroundSyncer::start(move |error| failure.send(error.into())).ok();
- }
- self.log.sync_in_background(move || _ = signal.send(()))
-}
+        if self.log.syncer.is_none() {
+            let failure = self.failure.clone();
+            // Without a thread, the writer makes this sync itself.
+            self.log.syncer = BackgroundSyncer::start(move |error| failure.send(error.into())).ok();
+        }
+        self.log.sync_in_background(signal)
+    }
 
-fn finish(&mut self) -> Result<(), WriteError> {
+    fn finish(&mut self) -> Result<(), WriteError> {
         self.log.commit(true)?;
         self.log.record_end()?;
         // This record's header states that all earlier records were synced. Recovery can then

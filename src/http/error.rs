@@ -74,6 +74,8 @@ pub(super) enum ApiError {
     /// The replica serves, but has not caught up since its start. Only `/ready?caught-up` uses
     /// this.
     CatchingUp(Option<String>),
+    /// The replica serves, but lacks links. Only `/ready?linked` uses this.
+    CutOff,
     Service(#[from] ServiceError),
 }
 
@@ -225,7 +227,8 @@ impl ApiError {
             | Self::BodyTimeout
             | Self::MalformedLevel
             | Self::LevelNotLowered
-            | Self::MalformedForget => {}
+            | Self::MalformedForget
+            | Self::CutOff => {}
         }
         let mut response = response::json(status, &body);
         if let Some((name, value)) = header {
@@ -270,6 +273,7 @@ impl ApiError {
             Self::CannotStart(_) => client_refusal_status_and_text(&ClientRefusal::Starting),
             Self::NoRoomForEvictable => client_refusal_status_and_text(&ClientRefusal::StoreFull),
             Self::CatchingUp(_) => (UNAVAILABLE, "Replica is catching up"),
+            Self::CutOff => (UNAVAILABLE, "Replica is cut off"),
             Self::Service(error) => service_status_and_text(error),
         }
     }

@@ -15,6 +15,7 @@ use crate::core::request::ClientRefusal;
 use crate::core::store::KeyPrefixes;
 use crate::metrics::Metrics;
 use crate::security::Security;
+use crate::service::site::SiteHandle;
 use crate::service::{LogLimiter, Router, ServiceError, SharedPoll, admin};
 use crate::time::Uptime;
 
@@ -43,6 +44,8 @@ pub struct SharedState {
     pub(super) events: ResponseBudget,
     /// `None` if requests arrive without a server.
     pub(super) connections: Option<Arc<dyn ConnectionGauges>>,
+    /// `None` without a site.
+    pub(crate) site: Option<SiteHandle>,
     pub(super) status_poll: SharedPoll,
     pub(super) usage_turns: Arc<Semaphore>,
     pub(super) misspelled_metadata_log: LogLimiter,
@@ -66,6 +69,7 @@ impl SharedState {
             responses: ResponseBudget::with_limit(limits.bodies_max_bytes),
             events: ResponseBudget::with_limit(limits.bodies_max_bytes),
             connections: None,
+            site: None,
             status_poll: SharedPoll::default(),
             usage_turns: Arc::new(Semaphore::new(USAGE_REQUESTS_MAX)),
             misspelled_metadata_log: LogLimiter::new(uptime),

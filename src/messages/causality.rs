@@ -14,7 +14,7 @@ use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{Generation, Member, WriteId, Writer};
 use crate::core::id::{Address, Key};
 use crate::core::metadata::Metadata;
-use crate::core::metadata::waiver::{Waiver, WriterCaps};
+use crate::core::metadata::waiver::{Backlog, Waiver};
 pub use crate::core::replica::ClusterCondition;
 use crate::core::replica::persistence::WrittenCheckpoint;
 use crate::core::replica::{CatchUpStatus, MemberProgress, ReplicaHealth, TimePin};
@@ -173,8 +173,8 @@ pub struct ReadWaiver {
 /// Service → `Causality`: asks which writes a shared client would have to await a repair for.
 #[derive(Debug)]
 pub struct ReadBacklog {
-    /// Receives a cap for each writer of the shards that are far behind.
-    pub reply: Reply<WriterCaps>,
+    /// Receives the writes for which the shared client should not wait.
+    pub reply: Reply<Backlog>,
 }
 
 /// Service → `Causality`: pins the present time for a transaction.

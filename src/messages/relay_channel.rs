@@ -10,7 +10,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::budget::Charge;
 use crate::core::id::{Address, Scope};
-use crate::core::wire::relay::{Chunk, RelayFrame, RelayId};
+use crate::core::wire::relay::{Chunk, DetourId, DetourStep, RelayFrame, RelayId};
 
 /// A whole request or response.
 #[derive(Debug)]
@@ -88,6 +88,17 @@ impl RelayChannel {
     pub async fn relay(&self, request: Bytes) -> RelayResult {
         self.call(|id| Chunk::split(id, request).map(RelayFrame::Request))
             .await
+    }
+
+    /// Like [`RelayChannel::relay`], to an owner of the commands' keys that is not their home.
+    pub(crate) async fn delegate(&self, request: Bytes) -> RelayResult {
+        self.call(|id| Chunk::split(id, request).map(RelayFrame::Delegation))
+            .await
+    }
+
+    /// A detour ends with this connection, so its caller need not know whether the step has left.
+    pub(crate) async fn send_detour(&self, id: DetourId, step: DetourStep) {
+        self.send([RelayFrame::Detour(id.into(), step)]).await;
     }
 
     pub(crate) async fn ask_for_handover(&self, scope: Scope) -> RelayResult {

@@ -59,6 +59,8 @@ impl HomePermit {
 pub struct SiteView {
     /// The choice of the homes.
     pub homes: Homes,
+    /// True if a detour of two other nodes leads through this one.
+    pub(crate) carries_detours: bool,
     /// The present connection to each peer.
     pub channels: BTreeMap<Address, Arc<RelayChannel>>,
     /// One for each scope in which this node takes itself for the home.
@@ -70,6 +72,7 @@ impl SiteView {
     pub fn initial(homes: Homes) -> Self {
         Self {
             homes,
+            carries_detours: false,
             channels: BTreeMap::new(),
             permits: [None, None],
         }
@@ -150,4 +153,6 @@ pub struct RelayedCommands {
     pub message: RelayMessage,
     /// A pause after this time ends the commands.
     pub received_at: Millis,
+    /// True if the peer is the commands' home, and this node an owner of their keys.
+    pub is_delegated: bool,
 }

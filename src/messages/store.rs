@@ -266,8 +266,9 @@ pub struct Persist {
     pub checkpoint: ReplicaCheckpoint,
     /// True if the data must be synced to the disk before the responses are sent.
     pub sync: bool,
-/// Asks for a sync in the background instead, and is signalled once that has succeeded.
-pub synced: Option<Reply<()>>,
+    /// Asks for a sync in the background instead, and is signalled once that has succeeded. It is
+    /// dropped if the disk defers the sync.
+    pub synced: Option<Reply<()>>,
 }
 
 /// `Causality` → `Store`: continues the report of the recovered checkpoint. It precedes the first

@@ -43,10 +43,12 @@ pub(super) fn cadence_rules(replication: &ReplicationSettings) -> CadenceRules {
 }
 
 pub(super) fn membership_config(settings: &Settings) -> MembershipConfig {
-    let zone = settings.zone.clone(); let site = settings.redis_port.and(settings.redis_site.clone());
+    let zone = settings.zone.clone();
+    let site = settings.redis_port.and(settings.redis_site.clone());
     let settings = settings.membership;
     MembershipConfig {
-        zone, site,
+        zone,
+        site,
         suspicion_ms: settings.suspicion_ms,
         grace_ms: settings.startup_grace_ms,
         forget_after_ms: settings.forget_after_ms,

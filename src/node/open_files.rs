@@ -27,6 +27,9 @@ const SPARE_LINK_FILES: usize = 512;
 /// The connections for repairs and for fetching large writes.
 const REPAIR_CALLS: usize = 512;
 
+/// With a Redis port, so many connections for forwarding come before those of further clients.
+const REDIS_FORWARDS: usize = 1_024;
+
 /// The least that the shares need in all. Six shares are rounded up to 1.
 const SHARED_FILES_MIN: usize = 16;
 const SHARES: usize = 6;
@@ -93,7 +96,12 @@ impl FileBudget {
         }
         let full = ConnectionLimits::new(settings.limits.connections_max, workers);
         // Every client may need a second connection, to its key's owner.
-        let shares = full.total() + full.clients + REPAIR_CALLS + SPARE_LINK_FILES;
+        // Most Redis commands travel on the links, and need none.
+        let forwards = match settings.redis_port {
+            Some(_) => full.clients.min(REDIS_FORWARDS),
+            None => full.clients,
+        };
+        let shares = full.total() + forwards + REPAIR_CALLS + SPARE_LINK_FILES;
         let available = (limit - reserved - SHARES).min(shares);
         let share = |full: usize| (full * available / shares).max(1);
         let inbound = ConnectionLimits {
@@ -108,7 +116,7 @@ impl FileBudget {
         let surplus = limit - reserved - SHARES - available;
         Ok(Self {
             inbound,
-            forwards: share(full.clients) + surplus / 2,
+            forwards: share(forwards) + surplus / 2,
             repairs: share(REPAIR_CALLS) + surplus / 2,
             wanted: reserved + SHARES + shares,
         })

@@ -21,7 +21,7 @@ use super::actor_config::{connect_timeout_ms, peer_message_max};
 use super::open_files::{FileBudget, TooFewFiles};
 use super::site::PendingSite;
 use super::{Environment, Node, listener, memory_watch, own_address};
-use crate::config::Settings;
+use crate::config::{Settings, redis_connections_max};
 use crate::core::id::Address;
 use crate::core::id::writer::Member;
 use crate::core::memory::store_ceiling;
@@ -46,6 +46,10 @@ use crate::transport::stream::Stream;
 
 /// How long a shutdown waits for the HTTP server to finish sending its responses.
 const LAST_RESPONSES: Duration = Duration::from_millis(300);
+
+/// A node of a site fails its probes for this long after it has closed its Redis port. A balancer
+/// then marks it down while it has no connection, and not after a quick restart has brought some.
+const BALANCER_NOTICE: Duration = Duration::from_millis(600);
 
 /// A Redis client may send a pipeline for so many client timeouts before it reads a reply.
 const PIPELINE_TIMEOUTS: u32 = 6;
@@ -125,6 +129,9 @@ pub async fn serve(
     if let Some(port) = settings.redis_port {
         log::info!("Redis clients connect to port {port}");
     }
+    if let Some(port) = settings.redis_sentinel_port {
+        log::info!("clients of Sentinel ask at port {port}");
+    }
     let server_handle = server.handle();
     let server = actix_rt::spawn(server);
     let mut ended = std::pin::pin!(async {
@@ -172,7 +179,11 @@ pub async fn serve(
     if let Some((redis, router)) = redis.zip(new_router()) {
         redis.stop(router).await;
     }
+    let closed_at = Instant::now();
     node.stop().await;
+    if settings.redis_site.is_some() {
+        sleep_until(closed_at + BALANCER_NOTICE).await;
+    }
     // Without a timeout, idle connections would hold up the graceful stop.
     let _ = tokio::time::timeout(LAST_RESPONSES, server_handle.stop(true)).await;
     // The last sync may have failed.
@@ -198,14 +209,12 @@ async fn listen(
     if is_used.map_err(|error| ServeError::Listen { address, error })? {
         return Err(ServeError::AddressInUse(settings.address));
     }
-    let redis = settings
-        .redis_port
-        .map(|port| bind(port, PIPELINE_TIMEOUTS * stall_timeout))
-        .transpose()?;
+    let bind_redis = |port| bind(port, PIPELINE_TIMEOUTS * stall_timeout);
     Ok((
         Listeners {
             http: listener,
-            redis,
+            redis: settings.redis_port.map(bind_redis).transpose()?,
+            sentinel: settings.redis_sentinel_port.map(bind_redis).transpose()?,
         },
         address,
     ))
@@ -220,13 +229,14 @@ fn start_http(
     site: Option<SiteHandle>,
     new_router: impl Fn() -> Option<Router> + Clone + Send + 'static,
 ) -> io::Result<(Server, Option<RedisServer>, mpsc::Receiver<Stream>)> {
-    let shared = SharedState::new(settings.limits, peer_message_max(settings))
+    let mut shared = SharedState::new(settings.limits, peer_message_max(settings))
         .with_security(security.clone())
         .with_evictable(settings.evict.clone());
+    shared.site = site;
     let (links, new_links) = mpsc::channel(NEW_LINKS_MAX);
     let request_timeout = Duration::from_millis(settings.limits.client_timeout_ms);
     let acceptor = Acceptor::new(budget.inbound, request_timeout, links, security);
-    let (server, redis) = server::serve(listeners, settings, acceptor, shared, site, new_router)?;
+    let (server, redis) = server::serve(listeners, settings, acceptor, shared, new_router)?;
     Ok((server, redis, new_links))
 }
 
@@ -281,6 +291,10 @@ fn start_server_metrics(
     http::start_request_series(metrics);
     if let Some(port) = settings.redis_port {
         redis::start_series(metrics, port);
+        metrics.set_limit(
+            "redis-connections-max",
+            redis_connections_max(budget.inbound.clients),
+        );
     }
     metrics.set_limit("peer-connections-max", budget.inbound.peers);
     metrics.set_limit("waiting-connections-max", budget.inbound.waiting);

@@ -95,9 +95,13 @@ fn member(settings: &Settings) -> Option<SiteMember> {
     let address = settings.address.to_string();
     let host = address.rsplit_once(':')?.0.trim_matches(['[', ']']);
     let own_endpoint = (host.to_owned(), settings.redis_port?);
+    let endpoint = settings.redis_announce.clone().unwrap_or(own_endpoint);
+    // Where NAT changes one port, the other is unknown.
+    let keeps_ports = Some(endpoint.1) == settings.redis_port;
     Some(SiteMember {
         site: settings.redis_site.clone()?,
         has_global_keys: !settings.redis_global.is_empty(),
-        endpoint: settings.redis_announce.clone().unwrap_or(own_endpoint),
+        endpoint,
+        sentinel_port: settings.redis_sentinel_port.filter(|_| keeps_ports),
     })
 }

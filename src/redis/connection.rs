@@ -28,7 +28,7 @@ use super::commands::call::{Outcome, ReplicaWait};
 use super::exec::Executor;
 use super::exec::origin::{Origin, SEND_BYTES, SendTimer};
 use super::resp::output::Output;
-use super::state::shutdown;
+use super::state::shutdown::{self, StopDelay};
 use crate::core::clock::Clock;
 use crate::core::id::timestamp::Timestamp;
 
@@ -38,14 +38,25 @@ const READER_PAUSE: Duration = Duration::from_millis(50);
 /// A client that reads nothing for this long at the end of the budgets is stuck in its sending.
 const DEADLOCK_TIME: Duration = Duration::from_secs(1);
 
+/// The facts about a connection that the server has accepted.
+#[derive(Debug)]
+pub(crate) struct Arrival {
+    pub(crate) address: SocketAddr,
+    /// A client that needs a token must send it within this time.
+    pub(crate) login_time: Duration,
+    pub(crate) is_at_sentinel: bool,
+    /// Held since before the handshake, so that the node still serves the first command.
+    pub(crate) delay: StopDelay,
+}
+
 /// Serves a connection until it ends, or is idle after the signal `closing`.
 pub(super) async fn serve(
     executor: &Executor,
     stream: &mut impl ClientStream,
-    address: SocketAddr,
-    login_time: Duration,
+    arrival: Arrival,
     closing: oneshot::Receiver<()>,
 ) {
+    let address = arrival.address;
     let open = executor
         .store
         .handle()
@@ -53,15 +64,18 @@ pub(super) async fn serve(
         .redis_connections
         .with_label_values::<&str>(&[]);
     open.inc();
-    let connection = Connection {
+    let mut connection = Connection {
         socket: Socket::new(&mut *stream),
         session: Session::new(executor, address),
-        login_deadline: Instant::now() + login_time,
+        login_deadline: Instant::now() + arrival.login_time,
         request_deadline: None,
         stop: Stop::Awaited(closing),
         flushed_upto: Timestamp::ZERO,
     };
-    match connection.run().await {
+    connection.session.context.client.is_at_sentinel = arrival.is_at_sentinel;
+    let result = connection.run().await;
+    drop((connection, arrival.delay));
+    match result {
         Ok(()) => socket::close(stream, b"").await,
         Err(error) => log::debug!("the Redis connection from {address} has ended: {error}"),
     }
@@ -109,8 +123,7 @@ struct Connection<'a, S> {
 }
 
 impl<S: ClientStream> Connection<'_, S> {
-    async fn run(mut self) -> io::Result<()> {
-        let _running = self.session.context.port.shutdown.delay();
+    async fn run(&mut self) -> io::Result<()> {
         loop {
             if self.session.mailbox().is_some() {
                 let bytes = self

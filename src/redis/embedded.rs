@@ -9,6 +9,7 @@ use tokio::io::{DuplexStream, duplex};
 use tokio::sync::{Semaphore, oneshot};
 use tokio::task::{JoinHandle, spawn_local};
 
+use super::connection::Arrival;
 use super::connection::socket::ClientStream;
 use super::exec::origin::SEND_BYTES;
 use super::port::{Port, Worker};
@@ -69,7 +70,12 @@ impl EmbeddedPort {
     pub fn connect(&self) -> Option<DuplexStream> {
         let (client, mut server) = self.is_open.get().then(|| duplex(SEND_BYTES))?;
         let worker = self.worker.clone();
-        let login_time = self.port.state.client_timeout();
+        let arrival = Arrival {
+            address: ([127, 0, 0, 1], 0).into(),
+            login_time: self.port.state.client_timeout(),
+            is_at_sentinel: false,
+            delay: self.port.delay_stop(),
+        };
         let mut tasks = self.tasks.borrow_mut();
         tasks.retain(|it| !it.is_finished());
         tasks.push(spawn_local(async move {
@@ -81,7 +87,7 @@ impl EmbeddedPort {
             };
             tokio::select! {
                 biased;
-                () = worker.serve(&mut server, ([127, 0, 0, 1], 0).into(), login_time, closing) => {}
+                () = worker.serve(&mut server, arrival, closing) => {}
                 () = signal => {}
             }
         }));
@@ -99,6 +105,12 @@ impl EmbeddedPort {
     pub fn halt(&self) {
         self.is_open.set(false);
         self.tasks.take().iter().for_each(JoinHandle::abort);
+    }
+
+    /// True if the node fails `/ready?linked` for lack of links.
+    pub fn is_cut_off(&self) -> bool {
+        let mut site = self.port.state.site.iter();
+        site.any(|it| it.handle.read(|view, now| view.homes.is_cut_off(now)))
     }
 
     /// Returns the node that this one takes for the home.

@@ -26,7 +26,7 @@ use self::origin::Origin;
 use self::queue::CommandQueue;
 use self::runs::Run;
 use self::transaction::Transaction;
-use self::turns::{KeyTurns, Turn};
+use self::turns::{KeyTurns, Turn, TurnKind};
 use super::commands::call::{Call, Outcome};
 use super::commands::context::Context;
 use super::commands::signature::Signature;
@@ -38,6 +38,7 @@ use super::state::PortState;
 use super::state::client::ClientState;
 use super::state::pace::Pace;
 use super::state::watches::Watches;
+use crate::core::id::{Address, Key};
 use crate::metrics::Metrics;
 use crate::service::{Caller, Router, SharedClient};
 
@@ -92,6 +93,17 @@ impl Answered {
     }
 }
 
+/// Names the node that should run commands which have had to wait for their turn, if any should.
+pub(crate) type Diversion = fn(&Context, &[Command]) -> Option<Address>;
+
+/// The result of [`Executor::execute`].
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Execution {
+    Done(Answered),
+    /// So many of the queue's commands have not run, because the [`Diversion`] names this node.
+    Diverted(usize, Address),
+}
+
 /// The commands that share one turn.
 #[derive(Debug, Clone, Copy)]
 enum Unit<'u> {
@@ -106,6 +118,10 @@ enum Unit<'u> {
 pub(crate) struct Executor {
     pub(crate) port: Arc<PortState>,
     pub(crate) store: SharedClient,
+    /// The same with [`PortState::global_metadata`].
+    pub(crate) global_store: SharedClient,
+    /// The same with [`PortState::delegated_metadata`].
+    pub(crate) delegated_store: SharedClient,
     turns: Arc<KeyTurns>,
     /// Those of the commands that this node serves.
     signatures: Vec<Signature>,
@@ -127,6 +143,8 @@ impl Executor {
             signatures: served.map(|it| it.spec.signature).collect(),
             long_work: Mutex::new(()),
             counters: command_counters(store.handle().metrics(), has_site),
+            global_store: store.with_history(port.global_metadata.clone()),
+            delegated_store: store.with_history(port.delegated_metadata.clone()),
             port,
             turns,
             store,
@@ -159,18 +177,19 @@ impl Executor {
         queue: &mut CommandQueue<'_>,
         transaction: Option<&Transaction<'_>>,
         origin: Origin<'_>,
-    ) -> CommandResult<Answered> {
+        diversion: Diversion,
+    ) -> CommandResult<Execution> {
         loop {
             let unit = match transaction {
                 Some(transaction) => Unit::Transaction(transaction, queue.first()),
                 None => Run::at_start_of(queue.together(), context)
                     .map_or(Unit::Command(queue.first()), Unit::Run),
             };
-            let result = self.execute_unit(context, unit, origin).await;
+            let result = self.execute_unit(context, unit, origin, diversion).await;
             context.caller.pin = None;
             match (unit, result) {
                 // One by one, the commands of a failed run get their own errors.
-                (Unit::Run(run), Err(_) | Ok(Answered { count: 0, .. })) => {
+                (Unit::Run(run), Err(_) | Ok(Execution::Done(Answered { count: 0, .. }))) => {
                     queue.separate(run.commands.len());
                 }
                 (_, result) => return result,
@@ -183,20 +202,31 @@ impl Executor {
         context: &mut Context<'_>,
         unit: Unit<'_>,
         origin: Origin<'_>,
-    ) -> CommandResult<Answered> {
-        let _turn = self.take_turn(context, unit).await?;
+        diversion: Diversion,
+    ) -> CommandResult<Execution> {
+        let turn = self.take_turn(context, unit).await?;
+        if turn.start().is_some() {
+            let (count, commands) = match unit {
+                Unit::Command(command) => (1, std::slice::from_ref(command)),
+                Unit::Run(run) => (run.commands.len(), run.commands),
+                Unit::Transaction(transaction, _) => (1, transaction.commands()),
+            };
+            if let Some(node) = diversion(context, commands) {
+                return Ok(Execution::Diverted(count, node));
+            }
+        }
         let outcome = match unit {
             Unit::Command(command) => self.call(context, command, true).await?,
             Unit::Run(run) => {
                 return Box::pin(run.execute(self, context))
                     .await
-                    .map(Answered::replies);
+                    .map(|count| Execution::Done(Answered::replies(count)));
             }
             Unit::Transaction(transaction, _) => {
                 Box::pin(transaction.execute(self, context, origin)).await?
             }
         };
-        Ok(Answered { count: 1, outcome })
+        Ok(Execution::Done(Answered { count: 1, outcome }))
     }
 
     /// Checks that the client may run `unit`, and waits for the turn at its keys.
@@ -206,22 +236,44 @@ impl Executor {
         unit: Unit<'_>,
     ) -> CommandResult<Turn<'_>> {
         let turns = &self.turns;
-        let turn = match unit {
+        let (keys, is_exclusive) = match unit {
             Unit::Command(command) => {
                 command.check(context).await?;
-                turns.join(turns.hashes(&command.keys), command.is_exclusive(context))
+                (turns.hashes(&command.keys), command.is_exclusive(context))
             }
             Unit::Run(run) => {
                 for command in run.commands {
                     command.check(context).await?;
                 }
-                turns.join(turns.hashes(run.keys()), run.is_exclusive(context))
+                (turns.hashes(run.keys()), run.is_exclusive(context))
             }
             Unit::Transaction(transaction, exec) => {
                 self.count(exec);
-                turns.join(turns.hashes(transaction.keys(&context.watches)?), true)
+                (turns.hashes(transaction.keys(&context.watches)?), true)
             }
         };
+        let kind = if is_exclusive {
+            TurnKind::Exclusive
+        } else {
+            TurnKind::Shared
+        };
+        self.await_turn(turns.join(keys, kind)).await
+    }
+
+    /// Waits for a turn at `keys` that only the other commands for `owner` share.
+    pub(crate) async fn share_turn(
+        &self,
+        keys: impl Iterator<Item = &Key>,
+        owner: Address,
+    ) -> CommandResult<Turn<'_>> {
+        self.await_turn(
+            self.turns
+                .join(self.turns.hashes(keys), TurnKind::DelegatedTo(owner)),
+        )
+        .await
+    }
+
+    async fn await_turn<'t>(&self, turn: Turn<'t>) -> CommandResult<Turn<'t>> {
         if let Some(start) = turn.start() {
             let wait = Box::pin(timeout(self.port.client_timeout(), start));
             wait.await.map_err(|_| CommandError::NoTurn)?;

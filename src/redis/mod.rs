@@ -33,6 +33,7 @@ mod site;
 mod state;
 
 pub(crate) use self::commands::support::CommandSupport;
+pub(crate) use self::connection::Arrival;
 pub(crate) use self::connection::socket::ClientStream;
 pub use self::embedded::EmbeddedPort;
 pub(crate) use self::exec::start_series;
@@ -43,3 +44,4 @@ pub(crate) use self::resp::error::{TLS_REQUIRED, TOO_MANY_CLIENTS};
 pub use self::resp::parser::{ParseError, Parser, RequestLimits};
 pub use self::resp::request::Request;
 pub(crate) use self::state::PortState;
+pub(crate) use self::state::shutdown::StopDelay;

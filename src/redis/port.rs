@@ -1,7 +1,6 @@
 //! Assembles a node's Redis port, and gives each thread its part.
 
 use std::cell::OnceCell;
-use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,13 +10,14 @@ use tokio::task::spawn_local;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::connection::socket::{self, ClientStream};
-use super::connection::{self};
+use super::connection::{self, Arrival};
 use super::exec::Executor;
 use super::exec::origin::SEND_BYTES;
 use super::exec::turns::KeyTurns;
 use super::site::events;
 use super::site::threads::RelayThreads;
 use super::state::PortState;
+use super::state::shutdown::StopDelay;
 use super::state::statistics::Counted;
 use crate::service::site::SitePort;
 use crate::service::{Router, SharedClient};
@@ -27,6 +27,10 @@ const SITE_STOP_TIME: Duration = Duration::from_secs(6);
 
 /// A connection waits this long for a node that is loading its data directory.
 const LOADING_WAIT: Duration = Duration::from_secs(3);
+
+/// A stopping node carries detours for this long beyond their round trips, up to the maximum.
+const DETOUR_RETRY_TIME: Duration = Duration::from_millis(300);
+const DETOUR_TIME_MAX: Duration = Duration::from_secs(2);
 const LOADING_POLL: Duration = Duration::from_millis(20);
 
 const LOADING: &[u8] = b"-LOADING the node is loading its data directory\r\n";
@@ -53,6 +57,15 @@ impl Port {
     pub(crate) fn count_connection(&self) -> Counted<'_> {
         self.state.statistics.accepted.increment();
         self.state.statistics.connected.hold()
+    }
+
+    pub(crate) fn delay_stop(&self) -> StopDelay {
+        self.state.shutdown.delay()
+    }
+
+    /// Ends when a connection that opens now must get the signal to close.
+    pub(crate) async fn closing(&self) {
+        self.state.shutdown.closing().await;
     }
 
     /// Starts the port's task for the events of the `Site` actor, which must be on this thread.
@@ -84,6 +97,15 @@ impl Port {
         };
         let steps = async {
             site.handle.leave().await;
+            let topology = store.handle().topology();
+            let round_trip = Duration::from_millis(topology.longest_distance().round_trip_ms());
+            if site.handle.read(|view, _| view.carries_detours) {
+                // The ends learn of the stop, open another detour, and get their last responses.
+                sleep((DETOUR_RETRY_TIME + 6 * round_trip).min(DETOUR_TIME_MAX)).await;
+            } else if topology.map.is_sharded() {
+                // A distant home delegates commands until it learns of the stop.
+                sleep(2 * round_trip).await;
+            }
             closing.await;
             site.publisher.drain().await;
         };
@@ -119,16 +141,14 @@ impl Worker {
 
     /// Ends when a connection that opens now must get the signal to close.
     pub(crate) async fn closing(&self) {
-        self.port.state.shutdown.closing().await;
+        self.port.closing().await;
     }
 
-    /// Serves a connection until it ends, or is idle after the signal `closing`. A client that
-    /// needs a token must send it within `login_time`.
+    /// Serves a connection until it ends, or is idle after the signal `closing`.
     pub(crate) async fn serve<S: ClientStream>(
         &self,
         stream: &mut S,
-        address: SocketAddr,
-        login_time: Duration,
+        arrival: Arrival,
         closing: oneshot::Receiver<()>,
     ) {
         let loading_deadline = Instant::now() + LOADING_WAIT;
@@ -137,7 +157,7 @@ impl Worker {
         }
         match self.executor() {
             Some(executor) => {
-                connection::serve(executor, stream, address, login_time, closing).await;
+                connection::serve(executor, stream, arrival, closing).await;
             }
             None => socket::close(stream, LOADING).await,
         }

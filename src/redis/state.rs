@@ -21,7 +21,10 @@ use super::resp::parser::RequestLimits;
 use super::resp::request::ARGUMENT_WEIGHT;
 use crate::budget::{BodyBudget, ResponseBudget};
 use crate::config::{Limits, Settings};
+use crate::core::clock::Clock;
+use crate::core::id::Scope;
 use crate::core::store::KeyPrefixes;
+use crate::core::wire::relay::RelayedHistory;
 use crate::security::Security;
 use crate::service::site::SiteHandle;
 use crate::service::{LogLimiter, SharedMetadata};
@@ -43,6 +46,11 @@ pub(crate) struct PortState {
     pub(crate) bodies: BodyBudget,
     pub(crate) responses: ResponseBudget,
     pub(crate) metadata: SharedMetadata,
+    /// The history of the commands that name global keys. It has other sites' writes, for which the
+    /// site's own commands must not wait.
+    pub(crate) global_metadata: SharedMetadata,
+    /// Likewise, that of the commands which other sites' homes have delegated.
+    pub(crate) delegated_metadata: SharedMetadata,
 
     pub(crate) uptime: Uptime,
     pub(crate) denial_log: LogLimiter,
@@ -74,6 +82,8 @@ impl PortState {
             bodies,
             responses,
             metadata: SharedMetadata::default(),
+            global_metadata: SharedMetadata::for_global_keys(),
+            delegated_metadata: SharedMetadata::default(),
 
             uptime,
             denial_log: LogLimiter::new(uptime),
@@ -83,6 +93,25 @@ impl PortState {
             cursors: Mutex::new(Cursors::new(rand::random())),
             latest_client_id: AtomicU64::new(0),
         }
+    }
+
+    pub(crate) fn metadata_of(&self, scope: Scope) -> &SharedMetadata {
+        match scope {
+            Scope::Site => &self.metadata,
+            Scope::Global => &self.global_metadata,
+        }
+    }
+
+    /// Adopts the history of a peer that takes this node for the home of `scope`.
+    pub(crate) fn import(&self, scope: Scope, mut history: RelayedHistory) {
+        let adopts = |site: &SiteState| {
+            site.handle
+                .read(|view, _| view.homes.adopts_decisions(scope))
+        };
+        if !history.decided.is_empty() && !self.site.iter().all(adopts) {
+            history.decided = Clock::default();
+        }
+        self.metadata_of(scope).import(scope, &history);
     }
 
     pub(crate) fn cursors(&self) -> MutexGuard<'_, Cursors> {

@@ -27,6 +27,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use self::refusals::Refusals;
 use super::connection::{ClientSocket, Timeouts};
 use super::fixed_responses::CONNECTION_REFUSED;
+use crate::config::redis_connections_max;
 use crate::http::{Channel, ConnectionGauges};
 use crate::metrics::{Metrics, as_gauge};
 use crate::redis;
@@ -52,9 +53,6 @@ const OVERFLOW_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The lower bound of [`ConnectionLimits::overflow_timeout`].
 const OVERFLOW_TIMEOUT_MIN: Duration = Duration::from_millis(50);
-
-/// The Redis port leaves one in this many client slots free, so that `/health` still answers.
-const HTTP_SHARE: usize = 16;
 
 /// The start of every call. A peer sends it in one segment.
 const CALL_PREFIX: &[u8] = b"POST /internal/";
@@ -130,6 +128,7 @@ impl ConnectionLimits {
 pub(super) enum Interface {
     Http,
     Redis,
+    Sentinel,
 }
 
 /// A connection that may be served. It can still move to another thread.
@@ -140,6 +139,8 @@ pub(super) struct Admitted {
     channel: Channel,
     pub(super) timeouts: Timeouts,
     slot: OwnedSemaphorePermit,
+    /// `None` at the HTTP port.
+    pub(super) stop_delay: Option<redis::StopDelay>,
 }
 
 impl From<Admitted> for ClientSocket<Stream> {
@@ -212,7 +213,8 @@ impl Acceptor {
     /// Like [`Acceptor::admit`], at the Redis port. Its clients keep idle connections for any time,
     /// so they do not queue for a slot, and leave some slots to HTTP.
     pub(super) async fn admit_redis(&self, socket: TcpStream, sender: IpAddr) -> Option<Admitted> {
-        let has_room = self.client_slots.available_permits() > self.limits.clients / HTTP_SHARE;
+        let has_room = self.limits.clients - self.client_slots.available_permits()
+            < redis_connections_max(self.limits.clients);
         let slot = has_room.then(|| self.client_slots.clone().try_acquire_owned().ok());
         let Some(slot) = slot.flatten() else {
             self.refused.fetch_add(1, Ordering::Relaxed);
@@ -258,6 +260,7 @@ impl Acceptor {
                 idle: CLIENT_IDLE_TIMEOUT,
             },
             slot,
+            stop_delay: None,
         })
     }
 
@@ -370,6 +373,7 @@ impl Acceptor {
             channel,
             timeouts: Timeouts { request, idle },
             slot,
+            stop_delay: None,
         })
     }
 

@@ -18,7 +18,7 @@ mod head;
 mod inline;
 
 use std::io;
-use std::net::{Shutdown, SocketAddr, TcpListener};
+use std::net::{IpAddr, Shutdown, SocketAddr, TcpListener};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -47,7 +47,6 @@ use crate::http::{self, ConnectionState, SharedState, cors};
 use crate::redis;
 use crate::security::tokens::TokenCache;
 use crate::service::Router;
-use crate::service::site::SiteHandle;
 use crate::transport::stream::Stream;
 
 /// Serves the requests of a connection on one thread, until the connection ends.
@@ -72,14 +71,16 @@ pub struct Listeners {
     pub http: TcpListener,
     /// The port for Redis clients, unless it is off.
     pub redis: Option<TcpListener>,
+    /// The port that is only a sentinel, unless it is off.
+    pub sentinel: Option<TcpListener>,
 }
 
 /// The Redis port of a running server. It stops first, while the node still serves.
 #[derive(Debug)]
 pub struct RedisServer {
     port: Arc<redis::Port>,
-    /// A second descriptor, because `actix-server` closes only all of its listeners together.
-    listener: TcpListener,
+    /// Second descriptors, because `actix-server` closes only all of its listeners together.
+    listeners: Vec<TcpListener>,
 }
 
 impl RedisServer {
@@ -90,7 +91,11 @@ impl RedisServer {
     /// Refuses new connections, and closes the others once their running commands have finished.
     pub async fn stop(self, router: Router) {
         // Outside Linux this fails, and new connections are served and closed like the others.
-        let refuse = || drop(SockRef::from(&self.listener).shutdown(Shutdown::Read));
+        let refuse = || {
+            for listener in &self.listeners {
+                drop(SockRef::from(listener).shutdown(Shutdown::Read));
+            }
+        };
         self.port.stop(router, refuse).await;
     }
 }
@@ -112,7 +117,6 @@ pub fn serve(
     settings: &Settings,
     acceptor: Acceptor,
     shared: SharedState,
-    site: Option<SiteHandle>,
     new_router: impl Fn() -> Option<Router> + Clone + Send + 'static,
 ) -> io::Result<(Server, Option<RedisServer>)> {
     let limits = *acceptor.limits();
@@ -129,7 +133,7 @@ pub fn serve(
             security,
             shared.client_bodies.clone(),
             shared.responses.clone(),
-            site,
+            shared.site.clone(),
         );
         Arc::new(redis::Port::new(state, inline.places()))
     });
@@ -161,10 +165,7 @@ pub fn serve(
                 let thread = Rc::new(WorkerThread {
                     interface,
                     stopping: parts.stopping.clone(),
-                    redis: parts
-                        .redis
-                        .clone()
-                        .filter(|_| interface == Interface::Redis),
+                    redis: parts.redis.clone().filter(|_| interface != Interface::Http),
                     service: parts.build(interface == Interface::Redis).await?,
                     acceptor,
                     inline,
@@ -173,15 +174,21 @@ pub fn serve(
             }
         })
     };
-    let mut redis_server = None;
-    if let Some((listener, port)) = listeners.redis.zip(redis) {
-        redis_server = Some(RedisServer {
-            port,
-            listener: listener.try_clone()?,
-        });
-        let worker = worker.clone();
-        server = server.listen("redis", listener, move || worker(Interface::Redis))?;
+    let mut copies = Vec::new();
+    for (interface, listener) in [
+        (Interface::Redis, listeners.redis),
+        (Interface::Sentinel, listeners.sentinel),
+    ] {
+        if let Some(listener) = listener {
+            copies.push(listener.try_clone()?);
+            let worker = worker.clone();
+            server = server.listen("redis", listener, move || worker(interface))?;
+        }
     }
+    let redis_server = redis.map(|port| RedisServer {
+        port,
+        listeners: copies,
+    });
     let server = server.listen("http", listeners.http, move || worker(Interface::Http))?;
     Ok((server.run(), redis_server))
 }
@@ -205,9 +212,9 @@ impl WorkerThread {
         peer.set_ip(peer.ip().to_canonical());
         let _counted = self.redis.as_ref().map(|port| port.count_connection());
         let admission = async {
-            match self.interface {
-                Interface::Http => self.acceptor.admit(socket, peer.ip()).await,
-                Interface::Redis => self.acceptor.admit_redis(socket, peer.ip()).await,
+            match &self.redis {
+                None => self.acceptor.admit(socket, peer.ip()).await,
+                Some(port) => self.admit_redis(port, socket, peer.ip()).await,
             }
         };
         let admitted = tokio::select! {
@@ -219,6 +226,24 @@ impl WorkerThread {
             (self.service)(admitted, peer).await;
         }
         Ok(())
+    }
+
+    /// A planned stop waits for the handshake, but not for a client that stays silent.
+    async fn admit_redis(
+        &self,
+        port: &redis::Port,
+        socket: TcpStream,
+        sender: IpAddr,
+    ) -> Option<Admitted> {
+        let delay = port.delay_stop();
+        let mut admitted = tokio::select! {
+            biased;
+            admitted = self.acceptor.admit_redis(socket, sender) => admitted?,
+            () = port.closing() => return None,
+        };
+        admitted.interface = self.interface;
+        admitted.stop_delay = Some(delay);
+        Some(admitted)
     }
 }
 
@@ -265,7 +290,7 @@ impl<R: Fn() -> Option<Router> + Clone + 'static> ServiceParts<R> {
         let http = http.new_service(()).await?;
         Ok(Rc::new(move |admitted: Admitted, peer| {
             match (admitted.interface, &redis) {
-                (Interface::Redis, Some(redis)) => redis(admitted, peer),
+                (Interface::Redis | Interface::Sentinel, Some(redis)) => redis(admitted, peer),
                 _ => http
                     .call((admitted.into(), Some(peer)))
                     .map(drop)
@@ -293,13 +318,17 @@ fn redis_service(worker: Rc<redis::Worker>, stopping: GracefulShutdownSignal) ->
         let worker = worker.clone();
         let stopping = stopping.clone();
         let (close, closing) = oneshot::channel();
+        let arrival = redis::Arrival {
+            address: peer,
+            login_time: admitted.timeouts.idle,
+            is_at_sentinel: admitted.interface == Interface::Sentinel,
+            delay: admitted.stop_delay.take().unwrap_or_default(),
+        };
         // With a task of its own, a command does not poll the signals that all connections share.
         let mut connection = actix_rt::spawn({
             let worker = worker.clone();
             async move {
-                worker
-                    .serve(&mut admitted.stream, peer, admitted.timeouts.idle, closing)
-                    .await;
+                worker.serve(&mut admitted.stream, arrival, closing).await;
                 drop(admitted);
             }
         });

@@ -340,7 +340,8 @@ mod tests {
                 unreachable: Vec::new(),
                 round_trips_ms: std::collections::BTreeMap::new(),
                 versions: std::collections::BTreeMap::new(),
-                zones: std::collections::BTreeMap::new(), sites: std::collections::BTreeMap::new(),
+                zones: std::collections::BTreeMap::new(),
+                sites: std::collections::BTreeMap::new(),
                 down_since: std::collections::BTreeMap::new(),
             });
             let actors = Rc::new(RefCell::new(Actors {

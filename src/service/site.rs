@@ -2,6 +2,7 @@
 
 use tokio::sync::oneshot;
 
+use super::handle::NodeHandle;
 use crate::core::Millis;
 use crate::core::id::{Address, Scope};
 use crate::messages::mailbox::Edge;
@@ -50,5 +51,13 @@ impl SiteHandle {
         let (reply, done) = oneshot::channel();
         self.leave_site.tell(LeaveSite { reply });
         let _ = done.await;
+    }
+}
+
+/// True if a load balancer should prefer the other nodes, because this one lacks links.
+pub(crate) fn is_cut_off(node: &NodeHandle, site: Option<&SiteHandle>) -> bool {
+    match site {
+        Some(site) => site.read(|view, now| view.homes.is_cut_off(now)),
+        None => node.topology().has_lost_all_links(),
     }
 }

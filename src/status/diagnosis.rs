@@ -58,7 +58,8 @@ impl Diagnosis {
         warnings.extend(prefixes::differing_evictable(cluster));
         warnings.extend(prefixes::differing_global(cluster));
         warnings.extend(sites::warnings(cluster));
-        warnings.extend(redis::refused_commands(cluster)); warnings.extend(redis::near_limits(cluster));
+        warnings.extend(redis::refused_commands(cluster));
+        warnings.extend(redis::near_limits(cluster));
         warnings.extend(replicas.iter().filter_map(large_clock));
         Self { problems, warnings }
     }

@@ -100,12 +100,12 @@ pub(crate) struct Gauges {
     pub(super) redis_home: Option<Address>,
     /// The same for the home of the global keys.
     pub(super) redis_global_home: Option<Address>,
-/// The peers that the Redis port reaches by way of a third node.
-pub(super) redis_detours: Vec<Address>,
-/// The client connections, and the number from which the Redis port refuses more.
-pub(super) redis_connections: Option<(u64, u64)>,
-/// The bytes of the subscriptions, and their limit.
-pub(super) redis_subscription_bytes: Option<(u64, u64)>,
+    /// The peers that the Redis port reaches by way of a third node.
+    pub(super) redis_detours: Vec<Address>,
+    /// The client connections, and the number from which the Redis port refuses more.
+    pub(super) redis_connections: Option<(u64, u64)>,
+    /// The bytes of the subscriptions, and their limit.
+    pub(super) redis_subscription_bytes: Option<(u64, u64)>,
     /// The Unix time, in seconds, at which the Redis port last refused each command.
     pub(super) redis_refused_s: BTreeMap<String, u64>,
     /// The same state for readers of version 0.1.
@@ -205,9 +205,14 @@ impl Gauges {
             redis_site: info("causet_redis_site", "site"),
             redis_global_prefixes: samples.labels("causet_redis_global_prefix", "prefix"),
             redis_home: redis_home(samples, "site"),
-            redis_global_home: redis_home(samples, "global"), redis_detours: samples.labels("causet_redis_detour", "peer"),
-redis_connections: by_label(samples, "causet_connections", "kind").remove("client").zip(setting("redis-connections-max")),
-redis_subscription_bytes: by_label(samples, "causet_redis_site_bytes", "use").remove("subscriptions").zip(setting("redis-subscriptions-max-bytes")),
+            redis_global_home: redis_home(samples, "global"),
+            redis_detours: samples.labels("causet_redis_detour", "peer"),
+            redis_connections: by_label(samples, "causet_connections", "kind")
+                .remove("client")
+                .zip(setting("redis-connections-max")),
+            redis_subscription_bytes: by_label(samples, "causet_redis_site_bytes", "use")
+                .remove("subscriptions")
+                .zip(setting("redis-subscriptions-max-bytes")),
             redis_refused_s: by_label(samples, "causet_redis_refused_timestamp_seconds", "command"),
             text,
         }

@@ -33,16 +33,22 @@ pub(super) fn refused_commands(cluster: &ClusterSnapshot) -> Option<Finding> {
 
 /// Warns of the ports that have used four fifths of a limit.
 pub(super) fn near_limits(cluster: &ClusterSnapshot) -> Vec<Finding> {
- let is_near = |(used, limit): &(u64, u64)| *used >= limit - limit / 5;
- let mut findings = Vec::new();
- for replica in &cluster.replicas {
-  let node = replica.address;
-  if let Some((used, limit)) = replica.gauges.redis_connections.filter(is_near) {
-   findings.push(Finding::new(format!("{node} has {used} connections, and refuses Redis clients beyond {limit}"), "raise --connections-max and the limit on open files, or shrink the clients' pools"));
-  }
-  if let Some((used, limit)) = replica.gauges.redis_subscription_bytes.filter(is_near) {
-   findings.push(Finding::new(format!("the Redis subscriptions of {node} take {used} of {limit} bytes"), "raise --bodies-max-bytes, of which they get an eighth"));
-  }
- }
- findings
+    let is_near = |(used, limit): &(u64, u64)| *used >= limit - limit / 5;
+    let mut findings = Vec::new();
+    for replica in &cluster.replicas {
+        let node = replica.address;
+        if let Some((used, limit)) = replica.gauges.redis_connections.filter(is_near) {
+            findings.push(Finding::new(
+                format!("{node} has {used} connections, and refuses Redis clients beyond {limit}"),
+                "raise --connections-max and the limit on open files, or shrink the clients' pools",
+            ));
+        }
+        if let Some((used, limit)) = replica.gauges.redis_subscription_bytes.filter(is_near) {
+            findings.push(Finding::new(
+                format!("the Redis subscriptions of {node} take {used} of {limit} bytes"),
+                "raise --bodies-max-bytes, of which they get an eighth",
+            ));
+        }
+    }
+    findings
 }

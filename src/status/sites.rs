@@ -29,7 +29,9 @@ pub(super) fn warnings(cluster: &ClusterSnapshot) -> Vec<Finding> {
     for (scope, group) in groups(cluster) {
         warnings.extend(group.is_split().then(|| several_homes(scope, &group)));
         if let HomeScope::Site(site) = scope {
-            warnings.extend(distant_nodes(cluster, site, &group.nodes)); warnings.extend(lacked_shards(cluster, site, &group.nodes)); warnings.extend(broken_link(cluster, site, &group.nodes));
+            warnings.extend(distant_nodes(cluster, site, &group.nodes));
+            warnings.extend(lacked_shards(cluster, site, &group.nodes));
+            warnings.extend(broken_link(cluster, site, &group.nodes));
         }
     }
     warnings
@@ -49,21 +51,51 @@ fn several_homes(scope: HomeScope<'_>, group: &HomeGroup) -> Finding {
 
 /// Reports the shards without an owner in a site. An owner that sends no report may belong to it.
 fn lacked_shards(cluster: &ClusterSnapshot, site: &str, nodes: &[Address]) -> Option<Finding> {
- let is_outside = |it: &&ReplicaSnapshot| !it.gauges.is_empty() && !nodes.contains(&it.address);
- let lacked = shards(cluster).filter(|(_, owners)| !owners.is_empty() && owners.iter().all(is_outside));
- let lacked: Vec<_> = lacked.map(|(shard, _)| shard).collect();
- (!lacked.is_empty()).then(|| {
-  let reshard = format!("run causet reshard {} while all replicas are up", cluster.shard_count);
-  let advice = match u64::from(cluster.shard_count).saturating_sub(nodes.len() as u64) { 0 => reshard, lacking => format!("add {} to the site, then {reshard}", pluralize(lacking, "node")) };
-  Finding::new(format!("site {site} has no owner of {}, so a cut hides those keys from it", short_list(lacked)), advice)
- })
+    let is_outside = |it: &&ReplicaSnapshot| !it.gauges.is_empty() && !nodes.contains(&it.address);
+    let lacked =
+        shards(cluster).filter(|(_, owners)| !owners.is_empty() && owners.iter().all(is_outside));
+    let lacked: Vec<_> = lacked.map(|(shard, _)| shard).collect();
+    (!lacked.is_empty()).then(|| {
+        let reshard = format!(
+            "run causet reshard {} while all replicas are up",
+            cluster.shard_count
+        );
+        let advice = match u64::from(cluster.shard_count).saturating_sub(nodes.len() as u64) {
+            0 => reshard,
+            lacking => format!(
+                "add {} to the site, then {reshard}",
+                pluralize(lacking, "node")
+            ),
+        };
+        Finding::new(
+            format!(
+                "site {site} has no owner of {}, so a cut hides those keys from it",
+                short_list(lacked)
+            ),
+            advice,
+        )
+    })
 }
 
 /// Reports two running nodes of a site that have no link.
 fn broken_link(cluster: &ClusterSnapshot, site: &str, nodes: &[Address]) -> Option<Finding> {
- let mut replicas = cluster.replicas.iter().filter(|it| nodes.contains(&it.address));
- let (one, other) = replicas.find_map(|it| Some((it.address, it.gauges.redis_detours.iter().find(|peer| nodes.contains(peer))?)))?;
- Some(Finding::new(format!("in site {site}, {one} reaches {other} only by way of a third node"), "check the network between them with causet status --links"))
+    let mut replicas = cluster
+        .replicas
+        .iter()
+        .filter(|it| nodes.contains(&it.address));
+    let (one, other) = replicas.find_map(|it| {
+        Some((
+            it.address,
+            it.gauges
+                .redis_detours
+                .iter()
+                .find(|peer| nodes.contains(peer))?,
+        ))
+    })?;
+    Some(Finding::new(
+        format!("in site {site}, {one} reaches {other} only by way of a third node"),
+        "check the network between them with causet status --links",
+    ))
 }
 
 /// Reports the two nodes of a site that are furthest apart, if they are distant.

@@ -44,6 +44,7 @@ fn site_member() -> SiteMember {
         site: "east".parse().unwrap(),
         has_global_keys: false,
         endpoint: ("host".into(), 6379),
+        sentinel_port: None,
     }
 }
 
@@ -89,7 +90,8 @@ impl Rig {
                 unreachable: Vec::new(),
                 round_trips_ms: BTreeMap::new(),
                 versions: BTreeMap::new(),
-                zones: BTreeMap::new(), sites: BTreeMap::new(),
+                zones: BTreeMap::new(),
+                sites: BTreeMap::new(),
                 down_since: BTreeMap::new(),
             }),
             read_health,

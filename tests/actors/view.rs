@@ -37,6 +37,7 @@ use crate::support::{Mailbox, Received, SetClock, pass, probe};
 
 const CONFIG: MembershipConfig = MembershipConfig {
     zone: None,
+    site: None,
     suspicion_ms: 1_000,
     grace_ms: 10_000,
     forget_after_ms: 0,
@@ -111,7 +112,8 @@ impl Fixture {
             unreachable: Vec::new(),
             round_trips_ms: std::collections::BTreeMap::new(),
             versions: std::collections::BTreeMap::new(),
-            zones: std::collections::BTreeMap::new(), sites: std::collections::BTreeMap::new(),
+            zones: std::collections::BTreeMap::new(),
+            sites: std::collections::BTreeMap::new(),
             down_since: std::collections::BTreeMap::new(),
         });
         let (links_changed, links) = probe();

@@ -47,6 +47,7 @@ const APPENDED: &[&str] = &[
     "OwnerError::Evicting",
     "Examination::Databases",
     "Examined::Databases",
+    "RepairQuery::PagedCells",
 ];
 
 /// Returns a PUT and a patch with a large value each.

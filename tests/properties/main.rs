@@ -6,6 +6,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a failed unwrap fails the test case")]
 
+mod ageing;
 mod checker;
 mod clocks;
 mod coverage;

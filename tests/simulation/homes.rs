@@ -5,6 +5,7 @@ mod decisions;
 mod fallback;
 mod global;
 mod handover;
+mod links;
 mod seeds;
 
 use std::ops::Deref;
@@ -83,6 +84,18 @@ impl Sites {
             self.is_settled().await
         })
         .await;
+    }
+
+    /// Returns two sites whose links form the chain 0, 3, 1, 4, 2. Node 2 then follows node 1, and
+    /// no detour takes it to their home.
+    async fn with_unreachable_home() -> Self {
+        let sites = Self::settled(layout(&[3, 2])).await;
+        sites.separate(&[0], &[1, 2, 4]);
+        sites.separate(&[2], &[1, 3]);
+        sites.separate(&[3], &[4]);
+        sleep_ms(5_000).await;
+        assert_eq!(sites.site_homes()[..3], [0, 0, 1]);
+        sites
     }
 
     fn site_homes(&self) -> Vec<usize> {

@@ -32,7 +32,7 @@ static int is_segment(int fd, char *path) {
     ssize_t length = readlink(link, path, PATH_MAX - 1);
     if (length < 4) return 0;
     path[length] = 0;
-    return strcmp(path + length - 4, ".log") == 0;
+    return strcmp(path + length - 4, ".log") == 0 || strstr(path, ".after-");
 }
 
 static void record(const char *event, long long offset, long long length, const char *segment) {
@@ -67,6 +67,7 @@ static int sync_segment(int fd, int (*real)(int)) {
     char path[PATH_MAX];
     if (!is_segment(fd, path)) return real(fd);
     while (is_on("SyncHangs")) usleep(10000);
+    if (is_on("SyncIsSlow")) usleep(120000);
     int is_new = lseek(fd, 0, SEEK_END) < 32;
     int fails = is_on("SyncFails") || (is_new && is_on("SyncOfNewSegmentFails"));
     record(fails ? "failed-sync" : "sync", 0, 0, path);

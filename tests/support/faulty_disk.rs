@@ -20,6 +20,8 @@ pub(crate) enum Fault {
     SyncFails,
     /// A sync returns only when the fault ends.
     SyncHangs,
+    /// Each sync takes 120 ms.
+    SyncIsSlow,
     /// Only the first sync of a segment fails.
     SyncOfNewSegmentFails,
     /// Writes fail, although the file system reports free space.
@@ -48,11 +50,25 @@ impl FaultyDisk {
 
     /// Prepares a replica whose data directory is on this disk.
     pub(crate) fn replica(&self) -> ReplicaBuilder {
-        let builder = Replica::builder().settings(&[("data-dir", &path_in(&self.dir, "data"))]);
+        self.holding(Replica::builder())
+    }
+
+    /// Like [`FaultyDisk::replica`], for a prepared one.
+    pub(crate) fn holding(&self, builder: ReplicaBuilder) -> ReplicaBuilder {
+        let builder = builder.settings(&[("data-dir", &self.data_dir())]);
         builder.variables(&[
             ("LD_PRELOAD", &self.library()),
-            ("TEST_FAULTY_DISK", &path_in(&self.dir, ".")),
+            ("TEST_FAULTY_DISK", &self.control_dir()),
         ])
+    }
+
+    pub(crate) fn data_dir(&self) -> String {
+        path_in(&self.dir, "data")
+    }
+
+    /// Returns the directory with the library and the present faults.
+    pub(crate) fn control_dir(&self) -> String {
+        path_in(&self.dir, "")
     }
 
     pub(crate) fn begin(&self, fault: Fault) {

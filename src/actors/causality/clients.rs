@@ -254,7 +254,7 @@ impl Handler<Mail<ReadBacklog>> for Causality {
 
     fn handle(&mut self, mail: Mail<ReadBacklog>, _: &mut Context<Self>) {
         let now = self.now();
-        let _ = mail.open().reply.send(self.replica.backlog_caps(now));
+        let _ = mail.open().reply.send(self.replica.backlog(now));
     }
 }
 

@@ -13,7 +13,7 @@ use crate::core::wire::PushResponse;
 use crate::messages::causality::PersistTick;
 use crate::messages::peers::{FetchRepair, SendHeartbeat};
 use crate::messages::store::{
-    AcknowledgePush, AdvanceFeeds, ComputeDigest, Persist, ReadFragment, ReadPage, ReleaseSlots,
+    AcknowledgePush, AdvanceFeeds, ComputeDigest, ReadFragment, ReadPage, ReleaseSlots,
 };
 use crate::messages::view::{BootstrapChanged, ForgetDownMembers, MapReady};
 
@@ -119,8 +119,8 @@ impl Causality {
             ReplicaEffect::RequestCheckpoint => edges.persist_tick.tell(PersistTick),
             ReplicaEffect::DeferCheckpoint => self.defer_checkpoint(ctx),
             ReplicaEffect::GatherChanges(delay_ms) => Self::start_gathering_timer(delay_ms, ctx),
-            ReplicaEffect::Persist { checkpoint, sync } => {
-                edges.persist.tell(Persist { checkpoint, sync, synced: None }); } ReplicaEffect::PersistThenSync(checkpoint) => self.persist_then_sync(checkpoint, ctx),
+            ReplicaEffect::Persist { checkpoint, sync } => self.persist(checkpoint, sync),
+            ReplicaEffect::PersistThenSync(checkpoint) => self.persist_then_sync(checkpoint, ctx),
             ReplicaEffect::AnnounceDiskHung(is_hung) => self.announce_disk_state(is_hung),
             ReplicaEffect::AnnounceBootstrapped(bootstrapped) => {
                 edges

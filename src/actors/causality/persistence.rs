@@ -2,17 +2,17 @@
 
 use std::time::Duration;
 
-use tokio::sync::oneshot;
 use actix::{ActorFutureExt, AsyncContext, Context, Handler, WrapFuture};
+use tokio::sync::oneshot;
 
-use crate::messages::store::Persist;
 use super::Causality;
 use crate::core::Millis;
-use crate::core::replica::{ReplicaCheckpoint, ReplicaEvent};
 use crate::core::replica::persistence::{DISK_HUNG_AFTER_MS, SyncPolicy};
+use crate::core::replica::{ReplicaCheckpoint, ReplicaEvent};
 use crate::messages::causality::{AcknowledgementRequested, PersistTick, Persisted};
 use crate::messages::lifecycle::DiskStateChanged;
 use crate::messages::mailbox::Mail;
+use crate::messages::store::Persist;
 use crate::messages::turn;
 
 impl Causality {
@@ -32,16 +32,28 @@ impl Causality {
         }
     }
 
-    pub(super) fn persist_then_sync(&self, checkpoint: ReplicaCheckpoint, ctx: &mut Context<Self>) {
- let (reply, synced) = oneshot::channel();
- self.parts.edges.persist.tell(Persist { checkpoint, sync: false, synced: Some(reply) });
- ctx.spawn(synced.into_actor(self).map(|result, causality, ctx| {
-   // After a failure the node stops.
-   if result.is_ok() { causality.pass_to_replica(ReplicaEvent::Synced, ctx); }
- }));
-}
+    pub(super) fn persist(&self, checkpoint: ReplicaCheckpoint, sync: bool) {
+        self.parts.edges.persist.tell(Persist {
+            checkpoint,
+            sync,
+            synced: None,
+        });
+    }
 
-pub(super) fn defer_checkpoint(&self, ctx: &mut Context<Self>) {
+    pub(super) fn persist_then_sync(&self, checkpoint: ReplicaCheckpoint, ctx: &mut Context<Self>) {
+        let (reply, synced) = oneshot::channel();
+        self.parts.edges.persist.tell(Persist {
+            checkpoint,
+            sync: false,
+            synced: Some(reply),
+        });
+        ctx.spawn(synced.into_actor(self).map(|result, causality, ctx| {
+            let is_durable = result.is_ok();
+            causality.pass_to_replica(ReplicaEvent::SyncEnded { is_durable }, ctx);
+        }));
+    }
+
+    pub(super) fn defer_checkpoint(&self, ctx: &mut Context<Self>) {
         let others_served = turn::pause(0).into_actor(self);
         ctx.spawn(others_served.map(|(), causality, ctx| {
             causality.pass_to_replica(ReplicaEvent::CheckpointTick, ctx);
@@ -57,7 +69,9 @@ pub(super) fn defer_checkpoint(&self, ctx: &mut Context<Self>) {
     /// Starts a periodic timer if the sync policy has an interval. It ensures that the latest
     /// writes are synced to disk even if no further write arrives.
     pub(super) fn start_sync_timer(&self, ctx: &mut Context<Self>) {
-        if let Some(SyncPolicy::Interval(interval_ms) | SyncPolicy::Background(interval_ms)) = self.parts.sync {
+        if let Some(SyncPolicy::Interval(interval_ms) | SyncPolicy::Background(interval_ms)) =
+            self.parts.sync
+        {
             // Checking four times per interval makes a sync at most a quarter of it late.
             let period = Duration::from_millis((interval_ms / 4).max(1));
             ctx.run_interval(period, |causality, ctx| {

@@ -118,7 +118,7 @@ impl PeerLink {
                 self.patience.begin(sent_at)
             }
             RepairQuery::PagedWrites { .. }
-            |  RepairQuery::PagedCells { .. }
+            | RepairQuery::PagedCells { .. }
             | RepairQuery::Fragment(_) => RepairAttempt::without_patience(sent_at),
         };
         let repair = PendingRepair {

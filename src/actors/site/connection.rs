@@ -1,17 +1,19 @@
 //! Serves one connection to a peer: sends this node's reports, and sorts the peer's frames.
 //!
 //! A response goes to its waiting command, and commands, scripts and messages go to the port. Only
-//! the frames that concern the homes go to the actor.
+//! the frames that concern the homes or a detour go to the actor.
 
 use std::sync::Arc;
 
 use tokio::sync::mpsc;
 
 use super::SiteParts;
-use super::assembly::{Assembly, Discarded};
+use super::assembly::Assembly;
 use crate::core::id::Scope;
-use crate::core::wire::relay::{Condition, RelayFrame, RelayId, SiteReport};
-use crate::messages::relay_channel::{RelayChannel, RelayFailure, RelayMessage};
+use crate::core::wire::relay::{
+    Chunk, Condition, DetourId, DetourStep, RelayFrame, RelayId, SiteReport,
+};
+use crate::messages::relay_channel::{RelayChannel, RelayFailure};
 use crate::messages::shared_value::SharedValue;
 use crate::messages::site::{RelayedCommands, SiteEvent, SitePort, SiteView};
 use crate::time::Uptime;
@@ -20,6 +22,7 @@ use crate::time::Uptime;
 pub(super) enum ConnectionEvent {
     Reported(Box<SiteReport>),
     HandoverRequested(RelayId, Scope),
+    Detour(Box<DetourId>, DetourStep),
     Ended,
 }
 
@@ -31,6 +34,7 @@ pub(super) struct Connection {
     uptime: Uptime,
     /// The peer's condition; `None` before its first report.
     condition: Option<Condition>,
+    sentinel_port: Option<u16>,
     requests: Assembly,
     responses: Assembly,
     scripts: Assembly,
@@ -55,6 +59,7 @@ impl Connection {
             view: parts.view.clone(),
             uptime: parts.uptime,
             condition: None,
+            sentinel_port: None,
             requests: Assembly::new(&port.budget, 0, port.relay_max_bytes),
             responses: Assembly::new(
                 &port.budget,
@@ -89,7 +94,10 @@ impl Connection {
     fn receive(&mut self, frame: RelayFrame) {
         let channel = &self.channel;
         match frame {
-            RelayFrame::Report(report) => {
+            RelayFrame::SentinelPort(port) => self.sentinel_port = Some(port),
+            RelayFrame::Detour(id, step) => self.tell_actor(ConnectionEvent::Detour(id, step)),
+            RelayFrame::Report(mut report) => {
+                report.member.sentinel_port = self.sentinel_port;
                 if self.condition.replace(report.seniority.condition).is_none() {
                     self.port.tell(SiteEvent::PeerLinked(
                         channel.clone(),
@@ -101,12 +109,8 @@ impl Connection {
             RelayFrame::Handover(id, scope) => {
                 self.tell_actor(ConnectionEvent::HandoverRequested(id, scope));
             }
-            RelayFrame::Request(chunk) => {
-                let id = chunk.id;
-                if let Some(message) = self.requests.add(chunk) {
-                    self.pass_commands(id, message);
-                }
-            }
+            RelayFrame::Request(chunk) => self.receive_commands(chunk, false),
+            RelayFrame::Delegation(chunk) => self.receive_commands(chunk, true),
             RelayFrame::Response(chunk) => {
                 let id = chunk.id;
                 if let Some(message) = self.responses.add(chunk) {
@@ -132,7 +136,11 @@ impl Connection {
         }
     }
 
-    fn pass_commands(&self, id: RelayId, message: Result<RelayMessage, Discarded>) {
+    fn receive_commands(&mut self, chunk: Chunk, is_delegated: bool) {
+        let id = chunk.id;
+        let Some(message) = self.requests.add(chunk) else {
+            return;
+        };
         let channel = self.channel.clone();
         let received_at = self.uptime.now();
         match message {
@@ -142,6 +150,7 @@ impl Connection {
                     id,
                     message,
                     received_at,
+                    is_delegated,
                 }));
             }
             _ => channel.decline(id),
@@ -155,6 +164,10 @@ impl Connection {
 }
 
 async fn send_reports(channel: Arc<RelayChannel>, view: SharedValue<SiteView>) {
+    let sentinel_port = view.get().homes.report().member.sentinel_port;
+    channel
+        .send(sentinel_port.map(RelayFrame::SentinelPort))
+        .await;
     loop {
         let report = view.get().homes.report().clone();
         if !channel

@@ -11,6 +11,7 @@ pub(super) struct HomeGauges {
     shown: [Option<Address>; 2],
     /// Unlike `shown`, these outlast the search for a home.
     latest: [Option<Address>; 2],
+    detours: Vec<Address>,
 }
 
 impl HomeGauges {
@@ -25,6 +26,7 @@ impl HomeGauges {
             metrics,
             shown: [None; 2],
             latest: [None; 2],
+            detours: Vec::new(),
         }
     }
 
@@ -32,6 +34,16 @@ impl HomeGauges {
         for scope in Scope::ALL {
             if homes.home(scope) != self.shown[scope as usize] {
                 self.show(scope, homes.home(scope));
+            }
+        }
+        if homes.detours().ne(self.detours.iter().copied()) {
+            self.detours = homes.detours().collect();
+            self.metrics.redis_detour.reset();
+            for peer in &self.detours {
+                self.metrics
+                    .redis_detour
+                    .with_label_values(&[peer.to_string()])
+                    .set(1);
             }
         }
         let is_healthy = homes.report().seniority.condition == Condition::Healthy;

@@ -92,7 +92,9 @@ impl Store {
     fn persist(&mut self, message: Persist, ctx: &mut Context<Self>) {
         let Persist {
             mut checkpoint,
-            sync, synced } = message;
+            sync,
+            synced,
+        } = message;
         let Some(disk) = self.parts.disk.clone() else {
             return;
         };
@@ -130,15 +132,19 @@ impl Store {
                 }
             });
         ctx.spawn(completion);
-if let Some(reply) = synced {
- ctx.spawn(disk.sync().into_actor(self).map(move |has_succeeded, store, _| {
-   if has_succeeded {
-     let durations = store.parts.metrics.saves.with_label_values(&["true"]);
-     durations.observe(started_at.elapsed().as_secs_f64());
-     let _ = reply.send(());
-   }
- }));
-}
+        if let Some(reply) = synced {
+            ctx.spawn(
+                disk.sync()
+                    .into_actor(self)
+                    .map(move |has_succeeded, store, _| {
+                        if has_succeeded {
+                            let durations = store.parts.metrics.saves.with_label_values(&["true"]);
+                            durations.observe(started_at.elapsed().as_secs_f64());
+                            let _ = reply.send(());
+                        }
+                    }),
+            );
+        }
         self.jobs.note_batch(&self.versions);
         self.end_message(ctx);
     }

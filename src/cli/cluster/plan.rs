@@ -17,8 +17,9 @@ use crate::node::is_volume_entry;
 
 /// The replica settings whose values `causet cluster` chooses itself. It passes the values as
 /// flags, which override the environment variables that the replicas inherit.
-const OVERRIDDEN_SETTINGS: [&str; 12] = [
+const OVERRIDDEN_SETTINGS: [&str; 13] = [
     "redis-port",
+    "redis-sentinel-port",
     "redis-site",
     "redis-global",
     "redis-local",
@@ -56,6 +57,8 @@ pub(crate) struct ClusterArgs {
     evict: Vec<RawSetting>,
     #[arg(long, value_name = "PORT", value_parser = RawParser("redis-port"), help = "Redis port of the first replica, such as 6379; each further replica uses the next higher port [env: CAUSET_REDIS_PORT] [default: off]")]
     redis_port: Option<RawSetting>,
+    #[arg(long, value_name = "PORT", value_parser = RawParser("redis-sentinel-port"), help = "Sentinel's port of the first replica, such as 26379; each further replica uses the next higher port [env: CAUSET_REDIS_SENTINEL_PORT] [default: off]")]
+    redis_sentinel_port: Option<RawSetting>,
     #[arg(long, value_name = "NAME", value_parser = RawParser("redis-site"), help = "Site of all replicas, whose Redis ports then behave like one Redis [env: CAUSET_REDIS_SITE] [default: none]")]
     redis_site: Option<RawSetting>,
     #[arg(long, value_name = "PREFIX", value_parser = RawParser("redis-global"), help = "Prefix of the keys, such as redis/0/global:, whose commands run at one node for all sites; may be repeated [env: CAUSET_REDIS_GLOBAL] [default: none]")]
@@ -85,6 +88,11 @@ impl ClusterArgs {
                 self.redis_port.as_ref(),
                 "redis-port",
                 "CAUSET_REDIS_PORT",
+            ),
+            redis_sentinel_port: variables.flag_or(
+                self.redis_sentinel_port.as_ref(),
+                "redis-sentinel-port",
+                "CAUSET_REDIS_SENTINEL_PORT",
             ),
             redis_site: variables.flag_or(
                 self.redis_site.as_ref(),
@@ -174,6 +182,8 @@ pub(super) struct ClusterPlan {
     pub(super) evictable: KeyPrefixes,
     /// The Redis port of each replica; empty if they have none.
     pub(super) redis_ports: Vec<u16>,
+    /// The same for their sentinels' ports.
+    pub(super) sentinel_ports: Vec<u16>,
     /// The site of all replicas.
     pub(super) redis_site: Option<Zone>,
     /// The replicas' `redis-global` setting.
@@ -259,6 +269,7 @@ impl ClusterPlan {
             data_dir: None,
             evictable: KeyPrefixes::default(),
             redis_ports: Vec::new(),
+            sentinel_ports: Vec::new(),
             redis_site: None,
             redis_global: KeyPrefixes::default(),
             redis_local: KeyPrefixes::default(),
@@ -280,6 +291,13 @@ impl ClusterPlan {
         plan.redis_local = settings.redis_local.clone();
         if let Some((raw, first)) = args.redis_port.as_ref().zip(settings.redis_port) {
             plan.redis_ports = redis_ports(raw, first, &args.ports()?)?;
+        }
+        if let Some((raw, first)) = args
+            .redis_sentinel_port
+            .as_ref()
+            .zip(settings.redis_sentinel_port)
+        {
+            plan.sentinel_ports = redis_ports(raw, first, &args.ports()?)?;
         }
         plan.data_dir.clone_from(&settings.storage.data_dir);
         if let Ok(map) = settings.shard_map() {
@@ -305,6 +323,7 @@ impl ClusterPlan {
                 data_dir: None,
                 evictable: KeyPrefixes::default(),
                 redis_ports: Vec::new(),
+                sentinel_ports: Vec::new(),
                 redis_site: None,
                 redis_global: KeyPrefixes::default(),
                 redis_local: KeyPrefixes::default(),
@@ -341,6 +360,7 @@ impl ClusterPlan {
         raw.extend(args.evict.clone());
         raw.extend(args.redis_port.clone());
         raw.extend(args.redis_site.clone());
+        raw.extend(args.redis_sentinel_port.clone());
         raw.extend(args.redis_global.clone());
         raw.extend(args.redis_local.clone());
         raw.extend(shards);
@@ -372,7 +392,11 @@ impl ClusterPlan {
         let mut held = Vec::new();
         let http = self.addresses.iter().map(|it| (it.port(), "base-port"));
         let redis = self.redis_ports.iter().map(|port| (*port, "redis-port"));
-        for (port, flag) in http.chain(redis) {
+        let sentinel = self
+            .sentinel_ports
+            .iter()
+            .map(|port| (*port, "redis-sentinel-port"));
+        for (port, flag) in http.chain(redis).chain(sentinel) {
             let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
             held.push(TcpListener::bind(address).map_err(|error| PortInUse {
                 address,

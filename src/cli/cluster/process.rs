@@ -130,10 +130,18 @@ fn command(plan: &ClusterPlan, address: Address) -> std::io::Result<Command> {
         command.args(["--shard-count", &plan.map.shard_count().to_string()]);
     }
     let index = plan.addresses.iter().position(|it| *it == address);
-    if let Some(port) = index.and_then(|index| plan.redis_ports.get(index)) {
-        command.args(["--redis-port", &port.to_string()]);
-    } else {
-        command.env_remove("CAUSET_REDIS_PORT");
+    for (ports, flag, variable) in [
+        (&plan.redis_ports, "--redis-port", "CAUSET_REDIS_PORT"),
+        (
+            &plan.sentinel_ports,
+            "--redis-sentinel-port",
+            "CAUSET_REDIS_SENTINEL_PORT",
+        ),
+    ] {
+        match index.and_then(|index| ports.get(index)) {
+            Some(port) => command.args([flag, &port.to_string()]),
+            None => command.env_remove(variable),
+        };
     }
     // A blank flag must override the variable too.
     command.env_remove("CAUSET_REDIS_SITE");

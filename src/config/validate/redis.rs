@@ -3,7 +3,9 @@
 use std::net::{IpAddr, Ipv6Addr};
 
 use super::{RawSetting, find};
-use crate::config::{REDIS_KEY_ROOT, SettingSource, Settings, SettingsError};
+use crate::config::{
+    REDIS_CONNECTIONS_DEFAULT, REDIS_KEY_ROOT, SettingSource, Settings, SettingsError,
+};
 use crate::core::id::{Key, Zone};
 use crate::core::store::KeyPrefixes;
 
@@ -26,6 +28,29 @@ pub(super) fn port(given: &RawSetting, settings: &Settings) -> Result<Option<u16
         return Err(given.invalid(&given.text, "is the port for HTTP and peers", expected));
     }
     Ok(Some(port))
+}
+
+pub(super) fn sentinel_port(
+    given: &RawSetting,
+    settings: &Settings,
+) -> Result<Option<u16>, SettingsError> {
+    let Some(port) = port(given, settings)? else {
+        return Ok(None);
+    };
+    require_site(given, settings, "only the nodes of sites answer SENTINEL")?;
+    match settings.redis_port {
+        None => Err(SettingsError::Incomplete {
+            from: given.source,
+            needed: "redis-port",
+            reason: "a sentinel sends its clients to that port",
+        }),
+        Some(used) if used == port => Err(given.invalid(
+            &given.text,
+            "is the Redis port",
+            "a port of its own, such as 26379",
+        )),
+        Some(_) => Ok(Some(port)),
+    }
 }
 
 pub(super) fn prefixes(given: &RawSetting) -> Result<KeyPrefixes, SettingsError> {
@@ -126,7 +151,7 @@ fn require_site(
     })
 }
 
-/// Gives a node with a Redis port the level and the key length that its clients need.
+/// Gives a node with a Redis port the level and the limits that its clients need.
 pub(super) fn raise_defaults(
     settings: &mut Settings,
     given: &[RawSetting],
@@ -142,6 +167,9 @@ pub(super) fn raise_defaults(
         ));
     }
     settings.level = settings.level.max(LEVEL);
+    if find(given, "connections-max").is_none() {
+        settings.limits.connections_max = REDIS_CONNECTIONS_DEFAULT;
+    }
     if find(given, "key-max-chars").is_none() {
         settings.limits.key_max_chars = Key::MAX_CHARS;
     }

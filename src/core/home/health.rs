@@ -25,6 +25,10 @@ impl HealthTracker {
         self.unfit_at = now;
     }
 
+    pub(super) fn is_behind(&self) -> bool {
+        self.behind_at.is_some()
+    }
+
     /// Returns the node's condition, or `None` if it keeps its present one.
     pub(super) fn observe(
         &mut self,

@@ -14,7 +14,6 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use crate::core::compat;
-
 use crate::core::id::writer::{Member, WriteId, Writer};
 use crate::core::link::Link;
 use crate::core::link::forwards::Forwards;
@@ -29,8 +28,7 @@ use crate::core::wire::link::{
 };
 use crate::core::wire::relay::RelayFrame;
 use crate::core::wire::{
-    ArrivingWrites, ForwardResponse, Heartbeat, MEMORY_VERSION, PushRefusal, 
-    WireError, WriteBatch,
+    ArrivingWrites, ForwardResponse, Heartbeat, MEMORY_VERSION, PushRefusal, WireError, WriteBatch,
 };
 use crate::core::write::PushedWrite;
 
@@ -110,7 +108,7 @@ pub struct LinkSession {
     announced: Option<(ClusterTable, Arc<LivenessReport>)>,
     peer_table: Option<ClusterTable>,
     /// The peer's latest report, with its site.
-peer_liveness: Arc<LivenessReport>,
+    peer_liveness: Arc<LivenessReport>,
     /// The peer's uptime in its latest heartbeat, and this node's uptime at its arrival.
     unechoed_us: Option<(u64, u64)>,
     /// The writes in the peer's outbox, according to its latest heartbeat.
@@ -326,7 +324,11 @@ impl LinkSession {
                 self.peer_table = Some(ClusterTable::decode(bytes, reception.own_table)?);
             }
             Frame::Heartbeat(frame) => self.receive_heartbeat(&frame, link, reception.now_us)?,
-            Frame::Liveness(mut report) => { Arc::make_mut(&mut report).site.clone_from(&self.peer_liveness.site); self.peer_liveness = report.clone();
+            Frame::Liveness(mut report) => {
+                Arc::make_mut(&mut report)
+                    .site
+                    .clone_from(&self.peer_liveness.site);
+                self.peer_liveness = report.clone();
                 self.effects.push_back(LinkEffect::Liveness(report));
             }
             Frame::Push(batch) | Frame::CompactPush(batch) => {
@@ -369,15 +371,18 @@ impl LinkSession {
     }
 
     fn receive_relay(&mut self, frame: RelayFrame) {
- // A reshard needs the sites, also at a node that has none.
- if let RelayFrame::Report(report) = &frame && self.peer_liveness.site.is_none() {
-   Arc::make_mut(&mut self.peer_liveness).site = Some(report.member.site.clone());
-   self.effects.push_back(LinkEffect::Liveness(self.peer_liveness.clone()));
- }
- self.effects.push_back(LinkEffect::Relay(frame));
-}
+        // A reshard needs the sites, also at a node that has none.
+        if let RelayFrame::Report(report) = &frame
+            && self.peer_liveness.site.is_none()
+        {
+            Arc::make_mut(&mut self.peer_liveness).site = Some(report.member.site.clone());
+            self.effects
+                .push_back(LinkEffect::Liveness(self.peer_liveness.clone()));
+        }
+        self.effects.push_back(LinkEffect::Relay(frame));
+    }
 
-fn receive_push(
+    fn receive_push(
         &mut self,
         batch: WriteBatch,
         refusal: Option<PushRefusal>,

@@ -73,9 +73,9 @@ impl LinkStatus {
 pub struct LivenessReport {
     /// The sender's zone, if it has one.
     pub zone: Option<Zone>,
-/// The sender's site. The receiver's link fills it in from the reports of the Redis port.
-#[serde(skip)]
-pub site: Option<Zone>,
+    /// The sender's site. The receiver's link fills it in from the reports of the Redis port.
+    #[serde(skip)]
+    pub site: Option<Zone>,
     /// The nodes that the sender hears on its own links.
     pub heard: BTreeSet<Member>,
     /// The members that the sender has seen up and now considers down.

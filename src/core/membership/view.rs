@@ -80,8 +80,8 @@ pub enum RemoveOutcome {
 pub struct MembershipConfig {
     /// This node's zone, if it has one.
     pub zone: Option<Zone>,
-/// The site of its Redis port, if it has one.
-pub site: Option<Zone>,
+    /// The site of its Redis port, if it has one.
+    pub site: Option<Zone>,
     /// How long a member stays up after the last evidence that it is, in milliseconds.
     pub suspicion_ms: u64,
     /// The grace period in milliseconds: how long a new node stays in the view without responding.
@@ -453,7 +453,8 @@ mod tests {
     use crate::core::sharding::map::ShardMap;
 
     const CONFIG: MembershipConfig = MembershipConfig {
-        zone: None, site: None,
+        zone: None,
+        site: None,
         suspicion_ms: 1_000,
         grace_ms: 10_000,
         forget_after_ms: 0,
@@ -566,7 +567,8 @@ mod tests {
     fn liveness(heard: &[u8], down: &[u8]) -> LivenessReport {
         let members = |numbers| view(numbers).into_iter().map(Member::new).collect();
         LivenessReport {
-            zone: None, site: None,
+            zone: None,
+            site: None,
             heard: members(heard),
             down: members(down),
         }

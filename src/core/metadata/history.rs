@@ -2,12 +2,12 @@
 
 use crate::core::Millis;
 use crate::core::clock::Clock;
-use crate::core::id::Scope;
 use crate::core::id::timestamp::Timestamp;
-use crate::core::id::writer::Writer;
+use crate::core::id::writer::{ShardRange, Writer};
+use crate::core::id::{Address, Scope};
 use crate::core::metadata::Metadata;
 use crate::core::metadata::overdue::OverdueWriters;
-use crate::core::metadata::waiver::WriterCaps;
+use crate::core::metadata::waiver::{Backlog, WriterCaps};
 use crate::core::write::Dependencies;
 
 /// The replica's report on its backlog is used for this long.
@@ -20,9 +20,13 @@ pub(crate) struct ClientHistory {
     /// The client's own writes, apart from those that it has given up.
     pub(crate) written: Clock,
     pub(crate) overdue: OverdueWriters,
+    /// The writers of another history that the client has waited for in vain, and not adopted.
+    pub(crate) unadopted: OverdueWriters,
+    /// True if the client waits for a link that withholds writes, as that of the global keys does.
+    pub(crate) awaits_withheld: bool,
     /// The writes of the decisions in each scope, apart from most stable ones.
     decided: [Clock; 2],
-    backlog: WriterCaps,
+    backlog: Backlog,
     backlog_valid_until: Millis,
 }
 
@@ -49,6 +53,13 @@ impl ClientHistory {
         decided.retain(|writer, _| self.metadata.deps.clock.get(writer) > Timestamp::ZERO);
     }
 
+    /// Records that a site's decision skips `missing`, whose writers are down. Later ones then do
+    /// not wait for those writes either, when their writers return.
+    pub(crate) fn forgo_decisions(&mut self, missing: &Dependencies) {
+        self.decided[Scope::Site as usize]
+            .retain(|writer, _| missing.clock.get(writer) == Timestamp::ZERO);
+    }
+
     pub(crate) fn decided(&self, scope: Scope) -> &Clock {
         &self.decided[scope as usize]
     }
@@ -67,31 +78,64 @@ impl ClientHistory {
         caps
     }
 
-    /// True if the latest report named a shard that is far behind.
+    /// True if the latest report named a shard that is far behind, or a link that withholds writes.
     pub(crate) fn has_backlog(&self) -> bool {
-        !self.backlog.is_empty()
+        !(self.backlog.caps.is_empty() && self.backlog.withholding.is_empty())
+    }
+
+    pub(crate) fn is_withholding(&self, peer: Address) -> bool {
+        self.backlog
+            .withholding
+            .iter()
+            .any(|it| it.address() == peer)
     }
 
     pub(crate) fn needs_backlog(&self, now: Millis) -> bool {
         now >= self.backlog_valid_until
     }
 
-    pub(crate) fn set_backlog(&mut self, backlog: WriterCaps, now: Millis) {
+    pub(crate) fn outdate_backlog(&mut self) {
+        self.backlog_valid_until = 0;
+    }
+
+    pub(crate) fn set_backlog(&mut self, backlog: Backlog, now: Millis) {
         self.backlog = backlog;
         self.backlog_valid_until = now + BACKLOG_VALID_MS;
     }
 
+    /// Returns the writer of the client's latest write in `shard`.
+    pub(crate) fn latest_writer(&self, shard: ShardRange) -> Option<Writer> {
+        let in_shard = self
+            .written
+            .write_ids()
+            .filter(|it| it.writer.range == shard);
+        in_shard.max().map(|it| it.writer)
+    }
+
     /// Returns the caps of the backlog. In a shard whose nearest owners lack the client's latest
-    /// write, only that write's writer is awaited, so its node goes on serving the client.
+    /// write, only that write's writer is awaited, so its node goes on serving the client. Of the
+    /// writes that a link withholds, only the client's own are awaited.
     pub(crate) fn caps(&self) -> WriterCaps {
-        let mut caps = self.backlog.clone();
-        for (writer, cap) in &self.backlog {
+        let mut caps = self.backlog.caps.clone();
+        for (writer, cap) in &self.backlog.caps {
             let in_shard = |it: &(Writer, Timestamp)| it.0.range == writer.range;
             let latest = self.written.iter().filter(in_shard).max_by_key(|it| it.1);
             if latest.is_some_and(|it| it.0 == *writer && it.1 > *cap) {
                 let entries = self.metadata.deps.clock.iter().filter(in_shard);
                 caps.extend(entries.map(|(other, _)| (other, Timestamp::ZERO)));
                 caps.remove(writer);
+            }
+        }
+        for (writer, _) in self.metadata.deps.clock.iter() {
+            if self.backlog.withholding.contains(&writer.member) && !self.awaits_withheld {
+                let had = self
+                    .backlog
+                    .withheld_caps
+                    .get(&writer)
+                    .copied()
+                    .unwrap_or_default();
+                caps.entry(writer)
+                    .or_insert(had.max(self.written.get(&writer)));
             }
         }
         caps
@@ -110,7 +154,13 @@ mod tests {
         let [near, far] = [1, 2].map(writer);
         let mut history = ClientHistory::default();
         let backlog = WriterCaps::from([(far, Timestamp::from_ms(1))]);
-        history.set_backlog(backlog.clone(), 0);
+        history.set_backlog(
+            Backlog {
+                caps: backlog.clone(),
+                ..Backlog::default()
+            },
+            0,
+        );
         let mut caps_after = |writer, ms| {
             let timestamp = Timestamp::from_ms(ms);
             history.written.raise(writer, timestamp);

@@ -4,16 +4,28 @@
 //! missing writes. The response's metadata gets the original entries back, so the client's
 //! guarantee resumes when those writes return. `stamp` stays, so a new write wins over them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::core::id::timestamp::Timestamp;
-use crate::core::id::writer::Writer;
+use crate::core::id::writer::{Member, Writer};
 use crate::core::metadata::Metadata;
 use crate::core::write::Dependencies;
 
 /// For some writers, the last write for which a request waits. Zero stands for none.
 pub type WriterCaps = BTreeMap<Writer, Timestamp>;
+
+/// The writes that a replica does not expect soon, although their writers are up.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Backlog {
+    /// The writers of the shards that are far behind, each with the last of its writes that all
+    /// slots of the nearest owners have.
+    pub caps: WriterCaps,
+    /// The peers whose links withhold writes, or have just done so.
+    pub withholding: BTreeSet<Member>,
+    /// Like `caps`, for the known writers of those peers.
+    pub withheld_caps: WriterCaps,
+}
 
 /// The dependencies of a request that no reachable owner can satisfy.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]

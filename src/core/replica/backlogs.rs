@@ -6,6 +6,9 @@
 //!
 //! An owner is *far behind* if it lacks a write that was known here [`LAG_MS`] before the owner's
 //! report. This node is also far behind if it lacks a write of a peer whose link is settling.
+//!
+//! A link *withholds* writes while it settles, and while it is broken to a distant peer that is up.
+//! This node cannot see the links of other shards' owners, and takes its own for theirs.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -19,7 +22,7 @@ use crate::core::id::ShardId;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{Member, ShardRange, WriteId, Writer};
 use crate::core::membership::liveness::Contact;
-use crate::core::metadata::waiver::WriterCaps;
+use crate::core::metadata::waiver::{Backlog, WriterCaps};
 use crate::core::sharding::routing::Distance;
 
 /// A healthy owner needs less than this to receive, persist and report a write.
@@ -34,6 +37,7 @@ pub(super) struct Backlogs {
     /// The latest writes that this node or a reachable peer had at each time, oldest first.
     samples: VecDeque<(Millis, Clock)>,
     behind_until: BTreeMap<ShardId, Millis>,
+    withheld_until: BTreeMap<Member, Millis>,
 }
 
 /// The latest known state of one owner of a shard.
@@ -45,6 +49,7 @@ struct OwnerState<'a> {
 
 impl Backlogs {
     pub(super) fn tick(&mut self, peers: &Peers, slots: &HeldSlots, now: Millis) {
+        self.review_links(peers, now);
         if self
             .samples
             .back()
@@ -58,14 +63,30 @@ impl Backlogs {
         }
     }
 
-    /// Returns the writers of the shards that are far behind, each with the last of its writes that
-    /// all slots of the nearest owners have.
-    pub(super) fn caps(&mut self, peers: &Peers, slots: &HeldSlots, now: Millis) -> WriterCaps {
+    fn review_links(&mut self, peers: &Peers, now: Millis) {
+        for peer in peers.others() {
+            let link = peers.link(peer);
+            let is_distant = Distance::of(link.round_trip_ms) > Distance::LOCAL;
+            if link.contact == Contact::Settling
+                || link.contact == Contact::Absent && is_distant && peers.is_up(peer)
+            {
+                self.withheld_until.insert(peer, now + LINGER_MS);
+            }
+        }
+        self.withheld_until
+            .retain(|peer, until| now < *until && peers.cluster().is_member(*peer));
+    }
+
+    pub(super) fn report(&mut self, peers: &Peers, slots: &HeldSlots, now: Millis) -> Backlog {
+        self.review_links(peers, now);
         let is_settling =
             |it: &&PeerReports| peers.link(it.latest.from.member).contact == Contact::Settling;
         let withheld = latest_writes(peers.reachable(now).filter(is_settling).flat_map(states_of));
         let map = peers.cluster().active_map();
-        let mut caps = WriterCaps::new();
+        let mut backlog = Backlog {
+            withholding: self.withheld_until.keys().copied().collect(),
+            ..Backlog::default()
+        };
         for range in map
             .shards()
             .filter_map(|it| ShardRange::new(it, map.shard_count()))
@@ -79,19 +100,20 @@ impl Backlogs {
             if !owners.is_empty() && owners.iter().all(is_behind) {
                 self.behind_until.insert(range.shard(), now + LINGER_MS);
             }
+            // This node serves its own shard itself.
+            if owners.first().is_some_and(|it| it.member == peers.own()) {
+                owners.truncate(1);
+            }
             if self.behind_until.get(&range.shard()) > Some(&now) {
-                // This node serves its own shard itself.
-                if owners.first().is_some_and(|it| it.member == peers.own()) {
-                    owners.truncate(1);
-                }
-                for (writer, _) in known_writes(peers, slots, now).iter() {
-                    let had = owners.iter().filter_map(|it| it.last_of(writer));
-                    let least = had.chain(caps.get(&writer).copied()).min();
-                    caps.extend(least.map(|it| (writer, it)));
-                }
+                lower_caps(&mut backlog.caps, &known_writes(peers, slots, now), &owners);
+            }
+            if !backlog.withholding.is_empty() {
+                let mut writes = known_writes(peers, slots, now);
+                writes.retain(|writer, _| backlog.withholding.contains(&writer.member));
+                lower_caps(&mut backlog.withheld_caps, &writes, &owners);
             }
         }
-        caps
+        backlog
     }
 
     /// Returns the age of the latest sample whose writes this node has.
@@ -173,6 +195,15 @@ fn nearest_owners<'a>(
     owners
 }
 
+/// Caps each writer of `writes` at the last write that all `owners` have.
+fn lower_caps(caps: &mut WriterCaps, writes: &Clock, owners: &[OwnerState]) {
+    for (writer, _) in writes.iter() {
+        let had = owners.iter().filter_map(|it| it.last_of(writer));
+        let least = had.chain(caps.get(&writer).copied()).min();
+        caps.extend(least.map(|it| (writer, it)));
+    }
+}
+
 fn states_of(reports: &PeerReports) -> &[RangeState] {
     &reports.latest.report.range_states
 }
@@ -222,7 +253,7 @@ mod tests {
             let now = 1_000 + elapsed;
             node.receive_heartbeat(heartbeat(peer, now), now);
             node.tick(now, wall(now));
-            node.backlog_caps(now) == [(writer(2), Timestamp::ZERO)].into()
+            node.backlog(now).caps == [(writer(2), Timestamp::ZERO)].into()
         })
     }
 

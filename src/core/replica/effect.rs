@@ -80,8 +80,8 @@ pub enum ReplicaEffect<R: Replies> {
         /// True if the log must be synced.
         sync: bool,
     },
-/// Like `Persist` without a sync. Then sync the log in the background, and report `Synced`.
-PersistThenSync(ReplicaCheckpoint),
+    /// Like `Persist` without a sync. Then sync the log in the background, and report `SyncEnded`.
+    PersistThenSync(ReplicaCheckpoint),
     /// Tells the membership and the links that the disk hangs (true), or responds again.
     AnnounceDiskHung(bool),
     /// Tells the membership that the bootstrap has ended (true), or has begun again.

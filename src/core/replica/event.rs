@@ -87,8 +87,11 @@ pub enum ReplicaEvent<R: Replies> {
     GatheringEnded,
     /// The checkpoint of a `Persist` is on the disk.
     Persisted(WrittenCheckpoint),
-/// The sync of a `PersistThenSync` has succeeded.
-Synced,
+    /// The sync of a `PersistThenSync` has ended.
+    SyncEnded {
+        /// False if the disk has deferred it, or has failed.
+        is_durable: bool,
+    },
     /// The store has answered a `ComputeDigest`.
     DigestComputed(Digest),
     /// The store has this many keys, tombstones and cells in the owned slots.

@@ -14,9 +14,9 @@ pub enum SyncPolicy {
     /// The log is synced at this interval, in milliseconds. An acknowledged write always survives a
     /// process crash. It survives a power failure only once the next sync has completed.
     Interval(Millis),
-/// Like `Interval`, but a sync follows its checkpoint, and later checkpoints pass it for a
-/// limited time.
-Background(Millis),
+    /// Like `Interval`, but a sync follows its checkpoint, and later checkpoints pass it for a
+    /// limited time.
+    Background(Millis),
     /// Syncing is left to the operating system. An acknowledged write survives a process crash, but
     /// may be lost in a power failure.
     Never,
@@ -125,10 +125,10 @@ struct WriteGroup {
 /// A sync that runs in the background.
 #[derive(Debug)]
 struct RunningSync {
- /// The progress that heartbeats may report afterwards.
- report: Arc<ProgressReport>,
- /// For how long the running process has waited for it.
- waited_ms: Millis,
+    /// The progress that heartbeats may report afterwards.
+    report: Arc<ProgressReport>,
+    /// For how long the running process has waited for it.
+    waited_ms: Millis,
 }
 
 /// Schedules checkpoints, one at a time. Changes made during a checkpoint go into the next one.
@@ -136,7 +136,8 @@ struct RunningSync {
 pub(super) struct PersistSchedule {
     sync: SyncPolicy,
     /// `Some` while a checkpoint is being written; the flag is true if it will be synced.
-    in_progress: Option<bool>, running_sync: Option<RunningSync>,
+    in_progress: Option<bool>,
+    running_sync: Option<RunningSync>,
     /// True if the caller has been asked to begin a checkpoint and has not done so yet.
     is_requested: bool,
     changes: Changes,
@@ -166,7 +167,8 @@ impl PersistSchedule {
     pub(super) fn new(sync: SyncPolicy, now: Millis) -> Self {
         Self {
             sync,
-            in_progress: None, running_sync: None,
+            in_progress: None,
+            running_sync: None,
             is_requested: false,
             changes: Changes::Due,
             group: WriteGroup::default(),
@@ -290,14 +292,17 @@ impl PersistSchedule {
     /// be synced, `Some(false)` if not, and `None` if no checkpoint begins.
     pub(super) fn begin(&mut self, now: Millis) -> Option<bool> {
         self.is_requested = false;
-let is_sync_overdue = self.running_sync.is_some() && now - self.synced_at >= PASSING_MAX_MS;
-if self.in_progress.is_some() || is_sync_overdue {
+        let is_sync_overdue = self.running_sync.is_some() && now - self.synced_at >= PASSING_MAX_MS;
+        if self.in_progress.is_some() || is_sync_overdue {
             return None;
         }
         let sync = match self.sync {
             SyncPolicy::Always => true,
             SyncPolicy::Interval(every) => now - self.synced_at >= every,
-            SyncPolicy::Background(every) => self.running_sync.is_none() && now - self.synced_at >= every, SyncPolicy::Never => false,
+            SyncPolicy::Background(every) => {
+                self.running_sync.is_none() && now - self.synced_at >= every
+            }
+            SyncPolicy::Never => false,
         };
         let is_due = self.changes == Changes::Due || now - self.started_at >= PROGRESS_EVERY_MS;
         if !(is_due || sync && self.is_unsynced) {
@@ -313,31 +318,47 @@ if self.in_progress.is_some() || is_sync_overdue {
     }
 
     /// Records the progress in a checkpoint that has just [begun](Self::begin) with a sync. Returns
-/// true if that sync runs in the background.
-pub(super) fn begin_sync(&mut self, report: &Arc<ProgressReport>) -> bool {
- if let SyncPolicy::Background(_) = self.sync {
-   self.synced_at = self.started_at;
-   self.running_sync = Some(RunningSync { report: report.clone(), waited_ms: 0 });
- }
- self.running_sync.is_some()
-}
+    /// true if that sync runs in the background.
+    pub(super) fn begin_sync(&mut self, report: &Arc<ProgressReport>) -> bool {
+        if let SyncPolicy::Background(_) = self.sync {
+            self.synced_at = self.started_at;
+            self.running_sync = Some(RunningSync {
+                report: report.clone(),
+                waited_ms: 0,
+            });
+        }
+        self.running_sync.is_some()
+    }
 
-/// Records the end of a sync in the background, and returns the progress that is now durable.
-pub(super) fn finish_sync(&mut self) -> Option<Arc<ProgressReport>> { self.running_sync.take().map(|it| it.report) }
+    /// Records the end of a sync in the background, and returns the progress that is now durable.
+    pub(super) fn finish_sync(&mut self, is_durable: bool) -> Option<Arc<ProgressReport>> {
+        if !is_durable {
+            self.is_unsynced = true;
+            self.in_progress = self.in_progress.map(|_| false);
+        }
+        self.running_sync
+            .take()
+            .map(|it| it.report)
+            .filter(|_| is_durable)
+    }
 
-/// Records a tick of a timer with this period. Ticks measure the wait for the disk, because a
+    /// Records a tick of a timer with this period. Ticks measure the wait for the disk, because a
     /// clock would also count the time for which the process was paused.
     pub(super) fn tick(&mut self, period_ms: Millis, now: Millis) {
         if self.in_progress.is_some() {
             self.waited_ms = (self.waited_ms + period_ms).min(now - self.started_at);
-        } if let Some(sync) = &mut self.running_sync { sync.waited_ms = (sync.waited_ms + period_ms).min(now - self.synced_at); }
+        }
+        if let Some(sync) = &mut self.running_sync {
+            sync.waited_ms = (sync.waited_ms + period_ms).min(now - self.synced_at);
+        }
     }
 
-/// Returns the time that the checkpoint in progress has taken, or the sync that holds one up.
-pub(super) fn waited_ms(&self) -> Millis {
- let of_sync = self.running_sync.as_ref().map(|it| it.waited_ms);
- self.waited_ms.max(of_sync.filter(|it| *it >= PASSING_MAX_MS).unwrap_or(0))
-}
+    /// Returns the time that the checkpoint in progress has taken, or the sync that holds one up.
+    pub(super) fn waited_ms(&self) -> Millis {
+        let of_sync = self.running_sync.as_ref().map(|it| it.waited_ms);
+        self.waited_ms
+            .max(of_sync.filter(|it| *it >= PASSING_MAX_MS).unwrap_or(0))
+    }
 
     /// True while the checkpoint in progress is overdue. A full disk does not count: it waits for
     /// room, and its node already refuses values.
@@ -356,14 +377,19 @@ pub(super) fn waited_ms(&self) -> Millis {
         if synced {
             self.synced_at = self.started_at;
         }
-        let is_durable = match self.sync { SyncPolicy::Always | SyncPolicy::Interval(_) => synced, SyncPolicy::Background(_) => false, SyncPolicy::Never => true };
-(is_durable, self.changes == Changes::Due)
+        let is_durable = match self.sync {
+            SyncPolicy::Always | SyncPolicy::Interval(_) => synced,
+            SyncPolicy::Background(_) => false,
+            SyncPolicy::Never => true,
+        };
+        (is_durable, self.changes == Changes::Due)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::core::testing::{heartbeat, replica};
 
     #[test]
     fn changes_during_a_checkpoint_go_into_the_next_one() {
@@ -502,6 +528,23 @@ mod tests {
             schedule.begin(0);
             (1..=ticks).for_each(|tick| schedule.tick(250, tick * 10_000 / ticks));
             assert_eq!(schedule.is_hung(), is_hung);
+        }
+    }
+
+    #[test]
+    fn checkpoints_pass_a_background_sync_for_2_s_and_only_its_success_makes_one_durable() {
+        let report = heartbeat(&replica(1, &[]), 0).report.clone();
+        for is_durable in [true, false] {
+            let mut schedule = PersistSchedule::new(SyncPolicy::Background(100), 0);
+            assert_eq!(schedule.begin(100), Some(true));
+            assert!(schedule.begin_sync(&report) && !schedule.finish().0);
+            schedule.mark_dirty();
+            assert_eq!(schedule.begin(2_099), Some(false));
+            assert!(!schedule.finish().0);
+            schedule.mark_dirty();
+            assert_eq!(schedule.begin(2_100), None);
+            assert_eq!(schedule.finish_sync(is_durable).is_some(), is_durable);
+            assert_eq!(schedule.begin(2_101), Some(true));
         }
     }
 }

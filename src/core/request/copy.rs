@@ -29,11 +29,12 @@ pub enum CopyStep {
         /// Adds further parts.
         patch: Arc<Patch>,
     },
-/// A forced DELETE, which is refused unless the value's replacement will fit. Only from
-/// protocol 12 on.
-Clear {
-/// The memory of the replacement.
-total_bytes: u64, },
+    /// A forced DELETE, which is refused unless the value's replacement will fit. Only from
+    /// protocol 12 on.
+    Clear {
+        /// The memory of the replacement.
+        total_bytes: u64,
+    },
 }
 
 impl CopyStep {
@@ -41,7 +42,8 @@ impl CopyStep {
     pub fn bytes(&self) -> usize {
         match self {
             Self::Begin { value, .. } => value.size(),
-            Self::Continue { patch, .. } => patch.bytes(), Self::Clear { .. } => 0,
+            Self::Continue { patch, .. } => patch.bytes(),
+            Self::Clear { .. } => 0,
         }
     }
 }

@@ -125,10 +125,10 @@ pub struct InvalidShardMap;
 /// The place of a node. The nodes without a site count as one more site, and likewise for zones.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Location<'a> {
- /// The site of its Redis port.
- pub site: Option<&'a Zone>,
- /// Its zone.
- pub zone: Option<&'a Zone>,
+    /// The site of its Redis port.
+    pub site: Option<&'a Zone>,
+    /// Its zone.
+    pub zone: Option<&'a Zone>,
 }
 
 /// The author and creation time of a new shard map.
@@ -197,12 +197,16 @@ impl ShardMap {
         shards: usize,
         origin: MapOrigin,
     ) -> Result<Self, TooFewNodes> {
-        self.resharded_over(nodes.into_iter().map(|node| (node, Location::default())), shards, origin)
+        self.resharded_over(
+            nodes.into_iter().map(|node| (node, Location::default())),
+            shards,
+            origin,
+        )
     }
 
     /// Returns a successor map that divides `nodes` evenly among `shards` shards, spreads each
     /// shard over the sites and then over their zones, and moves no node that these goals do not
-/// move. The assignment is deterministic.
+    /// move. The assignment is deterministic.
     ///
     /// # Errors
     /// [`TooFewNodes`] as for [`initial`](Self::initial).
@@ -218,11 +222,17 @@ impl ShardMap {
         for (member, location) in nodes {
             let mut kept_shards = self.shards.iter().take(shards);
             let shard = kept_shards.position(|owners| owners.binary_search(&member).is_ok());
-            let zones = sites.entry(location.site).or_default(); zones.entry(location.zone)
+            let zones = sites.entry(location.site).or_default();
+            zones
+                .entry(location.zone)
                 .or_default()
                 .push(Candidate { member, shard });
         }
-        let sites: Vec<_> = sites.into_values().map(|zones| zones.into_values().collect()).collect(); let assignment = assignment::assign(&sites, shards);
+        let sites: Vec<_> = sites
+            .into_values()
+            .map(|zones| zones.into_values().collect())
+            .collect();
+        let assignment = assignment::assign(&sites, shards);
         let id = MapId {
             epoch: self.id.epoch.max(MapId::FIRST_EPOCH) + 1,
             timestamp: origin.wall_ms,

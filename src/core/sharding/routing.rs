@@ -2,11 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::map::{Location, ShardMap};
 use crate::core::Millis;
 use crate::core::id::writer::Member;
 use crate::core::id::{Address, ShardId, Zone};
-
-use super::map::{Location, ShardMap};
 
 /// A snapshot of the shard map and of the live nodes, for routing requests. It never changes, so it
 /// becomes stale when the cluster changes.
@@ -27,8 +26,8 @@ pub struct Topology {
     pub versions: BTreeMap<Address, u8>,
     /// The last known zone of each member, also of those that are down or away.
     pub zones: BTreeMap<Address, Zone>,
-/// The same for the sites of their Redis ports.
-pub sites: BTreeMap<Address, Zone>,
+    /// The same for the sites of their Redis ports.
+    pub sites: BTreeMap<Address, Zone>,
     /// For each member that is down or away, this node's uptime when it went down, or 0 if this
     /// node has no record of that. A member whose dials have failed since the start counts as down,
     /// although its grace period keeps it in the view.
@@ -60,6 +59,11 @@ impl Distance {
 
     pub(in crate::core) fn of(round_trip_ms: u64) -> Self {
         Self { round_trip_ms }
+    }
+
+    /// Returns the round trip in milliseconds.
+    pub fn round_trip_ms(self) -> u64 {
+        self.round_trip_ms
     }
 
     /// Extends a time limit for one exchange on a fast network, so that it suits this distance.
@@ -124,13 +128,24 @@ impl Topology {
     }
 
     /// Returns the nodes that a reshard assigns, each with its place.
-pub fn located_view(&self) -> impl Iterator<Item = (Member, Location<'_>)> {
- self.view.iter().map(|node| { let location = Location { site: self.sites.get(node), zone: self.zones.get(node) }; (Member::new(*node), location) })
-}
+    pub fn located_view(&self) -> impl Iterator<Item = (Member, Location<'_>)> {
+        self.view.iter().map(|node| {
+            let location = Location {
+                site: self.sites.get(node),
+                zone: self.zones.get(node),
+            };
+            (Member::new(*node), location)
+        })
+    }
 
-/// True if this node has been removed from the view.
+    /// True if this node has been removed from the view.
     pub fn is_removed(&self) -> bool {
         self.view.binary_search(&self.own_address).is_err()
+    }
+
+    /// True if the cluster has other members, and this node hears none.
+    pub fn has_lost_all_links(&self) -> bool {
+        self.versions.is_empty() && (self.view.len() > 1 || !self.down_since.is_empty())
     }
 
     /// True if this node is an owner of `shard`.
@@ -220,7 +235,8 @@ mod tests {
             unreachable: addresses(unreachable),
             round_trips_ms: BTreeMap::new(),
             versions: BTreeMap::new(),
-            zones: BTreeMap::new(), sites: BTreeMap::new(),
+            zones: BTreeMap::new(),
+            sites: BTreeMap::new(),
             down_since: BTreeMap::new(),
         }
     }

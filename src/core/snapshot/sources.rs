@@ -53,7 +53,8 @@ mod tests {
             unreachable: Vec::new(),
             round_trips_ms: BTreeMap::new(),
             versions: BTreeMap::new(),
-            zones: BTreeMap::new(), sites: BTreeMap::new(),
+            zones: BTreeMap::new(),
+            sites: BTreeMap::new(),
             down_since: BTreeMap::new(),
         };
         let mut store = Store::default();

@@ -217,9 +217,16 @@ fn plan_copy(
             Ok(plan)
         }
         CopyStep::Clear { total_bytes } => {
- let is_at_risk = contents.has_value(key, query.now) && !contents.ledger.evictable.contains(key);
- Ok(WritePlan { chosen: Some(Change::Delete), room_afterwards: is_at_risk.then(|| total_bytes.saturating_sub(contents.bytes_of(key))), ..plan_forced_delete(contents, key, query.now) })
-} CopyStep::Continue { version, patch } => {
+            let is_at_risk =
+                contents.has_value(key, query.now) && !contents.ledger.evictable.contains(key);
+            Ok(WritePlan {
+                chosen: Some(Change::Delete),
+                room_afterwards: is_at_risk
+                    .then(|| total_bytes.saturating_sub(contents.bytes_of(key))),
+                ..plan_forced_delete(contents, key, query.now)
+            })
+        }
+        CopyStep::Continue { version, patch } => {
             let current = contents.version_id(key).map(|it| it.timestamp);
             if current != Some(*version) {
                 return Err(KeyResult {

@@ -64,6 +64,7 @@ enum Progress {
 }
 
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(super) struct StagedKey {
     number: u64,
     pub(super) key: Key,

@@ -172,7 +172,7 @@ fn collect_in(
     let count_max = count_max.min(allowance);
     let mut count = 0;
     let oldest = oldest_garbage(keyspace.contents(), slot, cleanup, rule, upto, count_max);
-    
+
     // The search alone can use up the budget in a crowded slot.
     let work_max = keyspace
         .contents()

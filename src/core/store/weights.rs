@@ -4,11 +4,10 @@
 //! hold it. `tests/memory` compares them with a counting allocator. The slots' own tables, up to
 //! 6 MiB, are left out. A small patched key counts as packed even while it is busy.
 
+use super::stored_deps::INLINE_ENTRIES;
 use crate::core::id::Key;
 use crate::core::id::text::INLINE_BYTES;
 use crate::core::write::{Value, Version};
-
-use super::stored_deps::INLINE_ENTRIES;
 
 /// A record, its place in the slot's hash table, and its entry in the key index.
 pub(super) const RECORD: usize = 88;
@@ -96,11 +95,11 @@ pub(super) fn tombstone_max(key: &Key) -> usize {
 
 /// Estimates the memory of a collection that patches write, from the size of its JSON.
 pub fn collection_weight(parts: usize, text_bytes: usize, is_sorted: bool) -> usize {
- let beyond_entry = match text_bytes / parts.max(1) {
-   // A short text lies within its entry, and a long value keeps a cell of its own.
-   0..=24 => 0,
-   bytes @ 25..=192 => allocation(bytes),
-   bytes => allocation(bytes) + CELL,
- };
- KEY_CELLS + PARTS + parts * (CELL_ENTRY + beyond_entry + usize::from(is_sorted) * RANK)
+    let beyond_entry = match text_bytes / parts.max(1) {
+        // A short text lies within its entry, and a long value keeps a cell of its own.
+        0..=24 => 0,
+        bytes @ 25..=512 => allocation(bytes),
+        bytes => allocation(bytes) + CELL,
+    };
+    KEY_CELLS + PARTS + parts * (CELL_ENTRY + beyond_entry + usize::from(is_sorted) * RANK)
 }

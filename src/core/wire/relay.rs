@@ -9,8 +9,9 @@ use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use super::{DETOUR_VERSION, STRINGS_VERSION};
 use crate::core::clock::Clock;
-use crate::core::id::{Key, Scope, Zone};
+use crate::core::id::{Address, Key, Scope, Zone};
 use crate::core::metadata::Metadata;
 use crate::core::metadata::binary::MetadataFields;
 
@@ -25,7 +26,7 @@ pub type RelayId = u64;
 pub enum Condition {
     /// None of the others applies.
     Healthy,
-    /// The node has not caught up since a pause, or since a time without any steady link.
+    /// The node has not caught up since a pause, or since a time in which it lacked links.
     Behind,
     /// A checkpoint is overdue.
     SlowDisk,
@@ -64,6 +65,9 @@ pub struct SiteMember {
     pub has_global_keys: bool,
     /// The host and the port at which Redis clients reach the node.
     pub endpoint: (String, u16),
+    /// The sentinel's port at that host. It travels as [`RelayFrame::SentinelPort`].
+    #[serde(skip)]
+    pub sentinel_port: Option<u16>,
 }
 
 /// A node's state. It is sent on each connection, and again whenever it has changed.
@@ -99,6 +103,60 @@ pub enum RelayFrame {
     /// A part of a [`Publication`] and its payload. A node of the same site responds with the number
     /// of its subscriptions that match.
     Publication(Chunk),
+    /// A step of a detour, which the sender or the receiver passes on. Only from protocol 12 on,
+    /// like all later frames.
+    Detour(Box<DetourId>, DetourStep),
+    /// Like `Request`, from a home to an owner of the commands' keys, which runs them itself.
+    Delegation(Chunk),
+    /// The port at which the sender is only a sentinel. It precedes the first report.
+    SentinelPort(u16),
+}
+
+impl RelayFrame {
+    /// Returns the first protocol version that has the frame.
+    pub fn oldest_version(&self) -> u8 {
+        match self {
+            Self::Detour(..) | Self::Delegation(_) | Self::SentinelPort(_) => DETOUR_VERSION,
+            _ => STRINGS_VERSION,
+        }
+    }
+}
+
+/// Names a connection between two Redis ports that leads through a third node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct DetourId {
+    /// The node that has asked for it.
+    pub opener: Address,
+    /// The other end.
+    pub target: Address,
+    /// Counts the opener's attempts.
+    pub number: u64,
+}
+
+impl DetourId {
+    /// Returns the end that is not `node`, or `None` if `node` is no end.
+    pub fn other_end(self, node: Address) -> Option<Address> {
+        if node == self.opener {
+            Some(self.target)
+        } else {
+            (node == self.target).then_some(self.opener)
+        }
+    }
+}
+
+/// One message of a detour.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum DetourStep {
+    /// The opener's first.
+    Open,
+    /// The target's first, if it agrees.
+    Accept,
+    /// The target runs, but still has another connection to the opener.
+    Decline,
+    /// A [`RelayFrame`] in postcard format.
+    Carry(Bytes),
+    /// Any of the three nodes has refused or ended the detour.
+    Close,
 }
 
 /// The way in which clients have used a script. Each has its share of a node's cache.

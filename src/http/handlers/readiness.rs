@@ -9,11 +9,12 @@ use crate::http::error::ApiError;
 use crate::http::request::Request;
 use crate::http::response;
 use crate::security::tokens::Grants;
-use crate::service::{ServiceError, admin, catch_up};
+use crate::service::{ServiceError, admin, catch_up, site};
 
 /// `GET /ready`: succeeds if the node is currently serving clients. With the query parameter
 /// `caught-up`, the node must also have caught up since its start. The reason for a delay names
-/// other members, so it needs the grant that `GET /view` needs.
+/// other members, so it needs the grant that `GET /view` needs. With `linked`, it must not be cut
+/// off from its peers.
 pub(in crate::http) async fn ready(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
     let readiness = admin::check_ready(request.handle()).await;
     if readiness == Err(ServiceError::Refused(ClientRefusal::Starting))
@@ -23,9 +24,13 @@ pub(in crate::http) async fn ready(request: &Request<'_>) -> Result<HttpResponse
         return Err(ApiError::CannotStart(reason));
     }
     readiness?;
-    let mut parameters = form_urlencoded::parse(request.http.query_string().as_bytes());
-    if parameters.any(|(name, _)| name == "caught-up") {
+    let parameters = || form_urlencoded::parse(request.http.query_string().as_bytes());
+    let asks_for = |wanted| parameters().any(|(name, _)| name == wanted);
+    if asks_for("caught-up") {
         check_caught_up(request).await?;
+    }
+    if asks_for("linked") && site::is_cut_off(request.handle(), request.shared().site.as_ref()) {
+        return Err(ApiError::CutOff);
     }
     Ok(response::json(
         StatusCode::OK,

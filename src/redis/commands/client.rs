@@ -58,14 +58,19 @@ pub(crate) fn hello(context: &mut Context, call: Call) -> CommandResult {
 
 fn describe_connection(context: &mut Context) -> CommandResult {
     let out = &mut context.out;
-    out.begin(Aggregate::Map, 7);
+    let kind: &[_] = if context.client.is_at_sentinel {
+        &["mode", "sentinel"]
+    } else {
+        &["mode", "standalone", "role", "master"]
+    };
+    out.begin(Aggregate::Map, 5 + kind.len() / 2);
     for text in ["server", "causet", "version", REDIS_VERSION, "proto"] {
         out.bulk(text)?;
     }
     out.integer(if out.is_resp3 { 3 } else { 2 });
     out.bulk("id")?;
     out.integer(context.client.id);
-    for text in ["mode", "standalone", "role", "master", "modules"] {
+    for text in kind.iter().chain(&["modules"]) {
         out.bulk(text)?;
     }
     out.begin(Aggregate::Array, 0);

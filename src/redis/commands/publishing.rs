@@ -5,7 +5,7 @@ use super::context::Context;
 use crate::core::write::label::escape;
 use crate::redis::keyspace::glob::Pattern;
 use crate::redis::keyspace::names::without_unfinished_character;
-use crate::redis::pubsub::channels::{NAME_MAX_BYTES, SWITCH_MASTER, Subscriber, Topic};
+use crate::redis::pubsub::channels::{Channels, NAME_MAX_BYTES, SWITCH_MASTER, Subscriber, Topic};
 use crate::redis::pubsub::publisher::Message;
 use crate::redis::resp::error::{CommandError, CommandResult};
 use crate::redis::resp::output::{Aggregate, Output};
@@ -102,7 +102,7 @@ pub(crate) async fn subscribe(
         check_length(name)?;
         check_grant(&context.client, topic, name)?;
     }
-    let channels = &context.site()?.channels;
+    let channels = channels_of(context)?;
     let subscriber = context
         .subscriber
         .get_or_insert_with(|| channels.new_subscriber());
@@ -121,7 +121,7 @@ pub(crate) async fn subscribe(
 }
 
 pub(crate) fn unsubscribe(context: &mut Context, call: Call, topic: Topic) -> CommandResult {
-    let channels = &context.site()?.channels;
+    let channels = channels_of(context)?;
     let subscriber = context
         .subscriber
         .get_or_insert_with(|| channels.new_subscriber());
@@ -132,6 +132,15 @@ pub(crate) fn unsubscribe(context: &mut Context, call: Call, topic: Topic) -> Co
         .subscriber
         .take_if(|it| it.count() == 0 && !it.mailbox.is_closed());
     Ok(())
+}
+
+fn channels_of<'a>(context: &Context<'a>) -> CommandResult<&'a Channels> {
+    let site = context.site()?;
+    Ok(if context.client.is_at_sentinel {
+        &site.sentinel_channels
+    } else {
+        &site.channels
+    })
 }
 
 fn leave(subscriber: &mut Subscriber, out: &mut Output, call: Call, topic: Topic) -> CommandResult {
@@ -183,6 +192,7 @@ pub(crate) fn review_grants(context: &mut Context) -> CommandResult {
 
 fn check_grant(client: &ClientState, topic: Topic, name: &[u8]) -> CommandResult {
     let start = match topic {
+        _ if client.is_at_sentinel => return Ok(()),
         Topic::Channel if SENTINEL_CHANNELS.contains(&name) => return Ok(()),
         Topic::Channel => grant_name(name),
         Topic::Pattern => grant_name(without_unfinished_character(

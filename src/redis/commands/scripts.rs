@@ -85,12 +85,7 @@ pub(crate) fn invocation(
     }
     let mut arguments = call.request.arguments(3).map(<[u8]>::to_vec);
     Ok(Invocation {
-        script: match usage {
-            ScriptUse::Called => {
-                by_hash(scripting, call.argument(1)).ok_or(CommandError::NoScript)?
-            }
-            _ => by_source(call.argument(1))?,
-        },
+        script: named_by(scripting, call.argument(1), usage)?,
         keys: arguments.by_ref().take(key_count).collect(),
         arguments: arguments.collect(),
         is_resp3: context.out.is_resp3,
@@ -113,6 +108,18 @@ pub(crate) fn result_of(event: ScriptEvent) -> CommandResult<Vec<u8>> {
         ScriptEvent::Invalid(text) => Err(CommandError::invalid(text)),
         ScriptEvent::Aborted(reason) => Err(CommandError::unsupported(reason)),
         ScriptEvent::Overdue | ScriptEvent::Call { .. } => Err(CommandError::ScriptOverdue),
+    }
+}
+
+/// Returns the script for the first argument of EVAL or EVALSHA.
+pub(crate) fn named_by(
+    scripting: &Scripting,
+    argument: &[u8],
+    usage: ScriptUse,
+) -> CommandResult<Arc<Script>> {
+    match usage {
+        ScriptUse::Called => by_hash(scripting, argument).ok_or(CommandError::NoScript),
+        _ => by_source(argument),
     }
 }
 

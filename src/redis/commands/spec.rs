@@ -75,6 +75,8 @@ impl Flags {
     pub(crate) const SERVED: Self = Self(1 << 12);
     /// The table lacks its name.
     pub(crate) const UNKNOWN: Self = Self(1 << 13);
+    /// The port that is only a sentinel serves it too.
+    pub(crate) const AT_SENTINEL: Self = Self(1 << 14);
 
     pub(crate) fn has(self, flag: Self) -> bool {
         self.0 & flag.0 != 0

@@ -350,14 +350,18 @@ const PUBLISHING: &[CommandSpec] = &[
         .sharing(Sharing::Message)
         .with_forms(&[(Flags::PROBE, &["__Booksleeve_MasterChanged"])]),
     command("SUBSCRIBE", -2, Keyless, Subscription, awaited!(publishing::subscribe, Topic::Channel))
+        .with(Flags::AT_SENTINEL)
         .only_in_site(reasons::CHANNELS)
         .with_forms(&[(Flags::PROBE, &["+sentinel", "+switch-master", "__Booksleeve_MasterChanged"])]),
     command("PSUBSCRIBE", -2, Keyless, Subscription, awaited!(publishing::subscribe, Topic::Pattern))
+        .with(Flags::AT_SENTINEL)
         .only_in_site(reasons::CHANNELS),
     command("UNSUBSCRIBE", -1, Keyless, Subscription, Immediate(|context, call| publishing::unsubscribe(context, call, Topic::Channel)))
+        .with(Flags::AT_SENTINEL)
         .only_in_site(reasons::CHANNELS)
         .with(Flags::PROBE),
     command("PUNSUBSCRIBE", -1, Keyless, Subscription, Immediate(|context, call| publishing::unsubscribe(context, call, Topic::Pattern)))
+        .with(Flags::AT_SENTINEL)
         .only_in_site(reasons::CHANNELS)
         .with(Flags::PROBE),
     refused("PUBSUB", reasons::OTHER_CHANNELS).with(Flags::OPERATIONAL),
@@ -368,9 +372,12 @@ const PUBLISHING: &[CommandSpec] = &[
 
 #[rustfmt::skip]
 const CONNECTION: &[CommandSpec] = &[
-    command("HELLO", -1, Keyless, Login, Immediate(client::hello)).with(Flags::SETTING),
-    command("AUTH", -2, Keyless, Login, Immediate(client::auth)).with(Flags::SETTING),
+    command("HELLO", -1, Keyless, Login, Immediate(client::hello)).with(Flags::SETTING)
+        .with(Flags::AT_SENTINEL),
+    command("AUTH", -2, Keyless, Login, Immediate(client::auth)).with(Flags::SETTING)
+        .with(Flags::AT_SENTINEL),
     command("QUIT", -1, Keyless, Login, Session(Control::Quit))
+        .with(Flags::AT_SENTINEL)
         .with(Flags::SETTING)
         .with(Flags::WHILE_SUBSCRIBED),
     command("SELECT", 2, Keyless, Nothing, Immediate(client::select))
@@ -378,10 +385,12 @@ const CONNECTION: &[CommandSpec] = &[
         .with(Flags::SELECTS)
         .with(Flags::IN_SCRIPTS),
     command("PING", -1, Keyless, Nothing, awaited!(client::ping))
+        .with(Flags::AT_SENTINEL)
         .with(Flags::IN_SCRIPTS)
         .with(Flags::WHILE_SUBSCRIBED),
     command("ECHO", 2, Keyless, Nothing, Immediate(client::echo)).with(Flags::IN_SCRIPTS),
     command("CLIENT", -2, Keyless, Nothing, Immediate(client::client))
+        .with(Flags::AT_SENTINEL)
         .with(Flags::OPERATIONAL)
         .with_forms(&[
             (Flags::SERVED, &["ID", "GETNAME", "SETNAME", "SETINFO"]),
@@ -402,8 +411,10 @@ const CONNECTION: &[CommandSpec] = &[
 #[rustfmt::skip]
 const SERVER: &[CommandSpec] = &[
     command("TIME", 1, Keyless, Nothing, Immediate(server::time)).with(Flags::IN_SCRIPTS),
-    command("INFO", -1, Keyless, Nothing, awaited!(info::info)).with(Flags::IN_SCRIPTS),
-    command("COMMAND", -1, Keyless, Nothing, awaited!(server::command)).with(Flags::PROBE),
+    command("INFO", -1, Keyless, Nothing, awaited!(info::info)).with(Flags::IN_SCRIPTS)
+        .with(Flags::AT_SENTINEL),
+    command("COMMAND", -1, Keyless, Nothing, awaited!(server::command)).with(Flags::PROBE)
+        .with(Flags::AT_SENTINEL),
     command("CONFIG", -2, Keyless, Nothing, awaited!(server::config))
         .with(Flags::OPERATIONAL)
         .with_forms(&[(Flags::SERVED, &["GET"])]),
@@ -412,12 +423,14 @@ const SERVER: &[CommandSpec] = &[
     command("READWRITE", 1, Keyless, Nothing, Immediate(server::cluster)),
     command("ASKING", 1, Keyless, Nothing, Immediate(server::cluster)),
     command("SENTINEL", -2, Keyless, Nothing, Immediate(sentinel::sentinel))
+        .with(Flags::AT_SENTINEL)
         .only_in_site(reasons::SENTINELS)
         .with_forms(&[
             (Flags::SERVED, &["GET-MASTER-ADDR-BY-NAME", "MASTER", "MASTERS", "SENTINELS", "REPLICAS", "SLAVES"]),
             (Flags::PROBE, &["MASTERS"]),
         ]),
     command("ROLE", 1, Keyless, Nothing, Immediate(sentinel::role))
+        .with(Flags::AT_SENTINEL)
         .only_in_site(reasons::SENTINELS)
         .with(Flags::PROBE),
     refused("ACL", reasons::ADMINISTRATION)

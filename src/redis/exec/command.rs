@@ -8,7 +8,7 @@ use crate::redis::commands::reasons;
 use crate::redis::commands::spec::{CommandSpec, Flags, Handler};
 use crate::redis::commands::table::{self, Row};
 use crate::redis::keyspace::names::{self, Database};
-use crate::redis::resp::error::{CommandError, CommandResult};
+use crate::redis::resp::error::{CommandError, CommandResult, shown};
 use crate::redis::resp::input::FREE_WEIGHT;
 use crate::redis::resp::request::Request;
 use crate::redis::state::usage::Usage;
@@ -20,7 +20,7 @@ pub(crate) struct Command {
     /// With the request's options.
     pub(crate) usage: Usage,
     /// The stored keys, in the order of the arguments.
-    pub(super) keys: Vec<Key>,
+    pub(crate) keys: Vec<Key>,
     /// `None` if the client's own node answers the command.
     pub(crate) route: Option<Route>,
     /// The reason why no client could run it. Only one that has logged in learns that.
@@ -39,11 +39,9 @@ impl Command {
             Ok(keys) => (keys, None),
             Err(defect) => (Vec::new(), Some(Box::new(defect))),
         };
-        let site = context
-            .port
-            .site
-            .as_ref()
-            .filter(|_| defect.is_none() && !usage.stays_at_node());
+        let site = context.port.site.as_ref().filter(|_| {
+            defect.is_none() && !usage.stays_at_node() && !context.client.is_at_sentinel
+        });
         let route = site.map(|it| Route::new(it.scope_of(&keys), usage));
         Self {
             request,
@@ -67,6 +65,12 @@ impl Command {
     /// Checks that this client may send the command here.
     pub(crate) async fn check(&self, context: &mut Context<'_>) -> CommandResult {
         self.check_login(context)?;
+        if context.client.is_at_sentinel && !self.spec().has(Flags::AT_SENTINEL) {
+            return Err(CommandError::invalid(format!(
+                "unknown command '{}': this port is only a sentinel",
+                shown(self.request.argument(0))
+            )));
+        }
         if let Some(defect) = &self.defect {
             return Err(*defect.clone());
         }

@@ -22,12 +22,14 @@ pub(crate) enum Origin<'a> {
     Client(&'a dyn Fn(&mut Output, &mut task::Context<'_>)),
     /// A peer that takes this node for the home of the scope.
     Peer(Scope),
+    /// The commands' home, for which this node runs them as an owner of their keys.
+    Home,
 }
 
 impl Origin<'_> {
     pub(crate) fn relayed_in(self) -> Option<Scope> {
         match self {
-            Self::Client(_) => None,
+            Self::Client(_) | Self::Home => None,
             Self::Peer(scope) => Some(scope),
         }
     }
@@ -37,7 +39,7 @@ impl Origin<'_> {
         // Only time can help a decision, because no other node may run it.
         let has_remedy =
             error.is_transient() || !is_decision && !matches!(error, CommandError::NotGranted(_));
-        self.relayed_in().is_some() && error.is_refusal() && has_remedy
+        !matches!(self, Self::Client(_)) && error.is_refusal() && has_remedy
     }
 }
 

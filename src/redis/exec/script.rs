@@ -44,6 +44,11 @@ pub(super) async fn evaluate(
     context.script = Some(ScriptState::default());
     let result = evaluation.serve(run, context).await;
     context.script = None;
+    if context.has_remote_owners_in_site(&command.keys) {
+        site.scripting
+            .undeclared
+            .record_run(script.hash(), evaluation.undeclared.is_some());
+    }
     context.out.end_script();
     context.out.is_resp3 = is_resp3;
     context.client.database = database;

@@ -1,7 +1,8 @@
 //! Makes a node's commands take turns for each key, in the order of their arrival.
 //!
 //! A command of several steps has its keys to itself. Commands of one step share a turn, because
-//! the key's owner executes each as a whole.
+//! the key's owner executes each as a whole. So do the commands that one other node runs, because
+//! they take turns there.
 //!
 //! A command joins the queues of all its keys at once. All queues therefore have the same order,
 //! and no commands can wait for each other in a cycle.
@@ -15,7 +16,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::Notify;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use crate::core::id::Key;
+use crate::core::id::{Address, Key};
 
 /// The table keeps no more unused places than this.
 const KEPT_PLACES: usize = 4_096;
@@ -42,16 +43,25 @@ impl Default for KeyTurns {
     }
 }
 
+/// Commands of the same kind share a turn, unless it is exclusive.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) enum TurnKind {
+    #[default]
+    Shared,
+    Exclusive,
+    DelegatedTo(Address),
+}
+
 #[derive(Debug, Default)]
 struct KeyQueue {
     holders: usize,
-    is_exclusive: bool,
+    kind: TurnKind,
     waiting: VecDeque<Arc<Waiter>>,
 }
 
 #[derive(Debug)]
 struct Waiter {
-    is_exclusive: bool,
+    kind: TurnKind,
     /// The number of queues in which it waits. It changes only under the table's lock.
     keys_left: AtomicUsize,
     ready: Notify,
@@ -73,17 +83,17 @@ impl KeyTurns {
             .collect()
     }
 
-    pub(crate) fn join(&self, mut keys: Vec<KeyHash>, is_exclusive: bool) -> Turn<'_> {
+    pub(crate) fn join(&self, mut keys: Vec<KeyHash>, kind: TurnKind) -> Turn<'_> {
         keys.sort_unstable();
         keys.dedup();
         let mut waiter = None;
         let mut queues = self.lock();
         for key in &keys {
             let queue = queues.entry(*key).or_default();
-            if !(queue.waiting.is_empty() && queue.admit(is_exclusive)) {
+            if !(queue.waiting.is_empty() && queue.admit(kind)) {
                 let waiter: &Arc<Waiter> = waiter.get_or_insert_with(|| {
                     Arc::new(Waiter {
-                        is_exclusive,
+                        kind,
                         keys_left: AtomicUsize::new(0),
                         ready: Notify::new(),
                     })
@@ -106,11 +116,11 @@ impl KeyTurns {
 
 impl KeyQueue {
     /// Adds a holder, unless it conflicts with the present ones.
-    fn admit(&mut self, is_exclusive: bool) -> bool {
-        let is_free = self.holders == 0 || !(self.is_exclusive || is_exclusive);
+    fn admit(&mut self, kind: TurnKind) -> bool {
+        let is_free = self.holders == 0 || self.kind == kind && kind != TurnKind::Exclusive;
         if is_free {
             self.holders += 1;
-            self.is_exclusive = is_exclusive;
+            self.kind = kind;
         }
         is_free
     }
@@ -121,8 +131,8 @@ impl KeyQueue {
             Some(place) => drop(self.waiting.remove(place)),
             None => self.holders -= 1,
         }
-        while let Some(is_exclusive) = self.waiting.front().map(|it| it.is_exclusive)
-            && self.admit(is_exclusive)
+        while let Some(kind) = self.waiting.front().map(|it| it.kind)
+            && self.admit(kind)
             && let Some(next) = self.waiting.pop_front()
         {
             if next.keys_left.fetch_sub(1, Ordering::Relaxed) == 1 {
@@ -188,10 +198,16 @@ mod tests {
     #[test]
     fn later_readers_do_not_overtake_a_transaction() {
         let turns = KeyTurns::default();
-        let readers = [turns.join(vec![1], false), turns.join(vec![1], false)];
-        let transaction = turns.join(vec![2, 1, 2], true);
-        let later = [turns.join(vec![1], false), turns.join(vec![2, 1], false)];
-        assert!(readers.iter().all(starts) && starts(&turns.join(vec![3], true)));
+        let readers = [
+            turns.join(vec![1], TurnKind::Shared),
+            turns.join(vec![1], TurnKind::Shared),
+        ];
+        let transaction = turns.join(vec![2, 1, 2], TurnKind::Exclusive);
+        let later = [
+            turns.join(vec![1], TurnKind::Shared),
+            turns.join(vec![2, 1], TurnKind::Shared),
+        ];
+        assert!(readers.iter().all(starts) && starts(&turns.join(vec![3], TurnKind::Exclusive)));
         assert!(!starts(&transaction) && !later.iter().any(starts));
 
         drop(readers);
@@ -205,9 +221,9 @@ mod tests {
     #[test]
     fn a_command_that_gives_up_frees_the_keys_that_it_held_and_awaited() {
         let turns = KeyTurns::default();
-        let reader = turns.join(vec![1], false);
-        let impatient = turns.join(vec![1, 2], true);
-        let later = turns.join(vec![1, 2], false);
+        let reader = turns.join(vec![1], TurnKind::Shared);
+        let impatient = turns.join(vec![1, 2], TurnKind::Exclusive);
+        let later = turns.join(vec![1, 2], TurnKind::Shared);
         drop(impatient);
         assert!(starts(&later));
         drop((reader, later));

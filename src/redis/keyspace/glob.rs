@@ -42,7 +42,7 @@ impl Pattern {
                 "the pattern exceeds {PATTERN_MAX_BYTES} bytes"
             )));
         }
-        let mut elements = Vec::new();
+        let mut elements = Vec::with_capacity(text.len());
         while let Some(byte) = text.split_off_first() {
             elements.push(match byte {
                 b'*' if elements.last() == Some(&Element::AnyBytes) => continue,
@@ -54,6 +54,14 @@ impl Pattern {
             });
         }
         Ok(Self(elements))
+    }
+
+    /// Returns a bound on the memory of the pattern with this text.
+    pub(crate) fn weight(text: &[u8]) -> usize {
+        const CLASS_BYTES: usize = 64;
+        text.iter()
+            .map(|byte| size_of::<Element>() + usize::from(*byte == b'[') * CLASS_BYTES)
+            .sum()
     }
 
     /// Returns the bytes with which every match begins.

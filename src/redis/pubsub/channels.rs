@@ -18,8 +18,9 @@ pub(crate) const SWITCH_MASTER: &[u8] = b"+switch-master";
 
 /// Each message is compared with all patterns in one step. These limits keep that step short.
 pub(crate) const NAME_MAX_BYTES: usize = 1_024;
-const PATTERNS_MAX: usize = 1_024;
 const MATCH_STEPS_MAX: usize = 8_192;
+/// The patterns share so many steps, but each may pass once over the channel's name.
+const MESSAGE_STEPS_MAX: usize = 1_024 * MATCH_STEPS_MAX;
 
 /// Later subscribers have larger numbers.
 pub(crate) type SubscriberId = u64;
@@ -38,7 +39,7 @@ impl Topic {
     fn weight(self, name: &[u8]) -> usize {
         match self {
             Self::Channel => 320 + 2 * name.len(),
-            Self::Pattern => 320 + 48 * name.len(),
+            Self::Pattern => 320 + 2 * name.len() + Pattern::weight(name),
         }
     }
 }
@@ -56,6 +57,7 @@ struct Subscriptions {
 pub(crate) struct Channels {
     subscriptions: Mutex<Subscriptions>,
     memory: SiteMemory,
+    is_sentinel: bool,
     pub(crate) deliveries: ResponseBudget,
     pub(crate) closed_slow: AtomicU64,
     pub(crate) closed_missed: AtomicU64,
@@ -66,9 +68,18 @@ impl Channels {
         Self {
             subscriptions: Mutex::default(),
             memory,
+            is_sentinel: false,
             deliveries: ResponseBudget::with_limit(memory.deliveries),
             closed_slow: AtomicU64::default(),
             closed_missed: AtomicU64::default(),
+        }
+    }
+
+    /// Returns the subscriptions at the sentinel's port, which get no message of a client.
+    pub(crate) fn of_sentinel(memory: SiteMemory) -> Self {
+        Self {
+            is_sentinel: true,
+            ..Self::new(memory)
         }
     }
 
@@ -150,12 +161,16 @@ impl Channels {
         subscriptions: &'s Subscriptions,
         channel: &[u8],
     ) -> impl Iterator<Item = (Option<&'s [u8]>, &'s Recipients)> {
+        let share = MESSAGE_STEPS_MAX / subscriptions.patterns.len().max(1);
+        let steps_max = (share + channel.len()).min(MATCH_STEPS_MAX);
+        // At the data port, the patterns of applications must not get a sentinel's messages.
+        let takes_patterns = self.is_sentinel || channel != SWITCH_MASTER;
         let patterns = subscriptions
             .patterns
             .iter()
-            .filter(move |_| channel != SWITCH_MASTER);
+            .filter(move |_| takes_patterns);
         let matching = patterns.filter_map(move |(text, (pattern, recipients))| {
-            let Ok(comparison) = pattern.compare_within(channel, MATCH_STEPS_MAX) else {
+            let Ok(comparison) = pattern.compare_within(channel, steps_max) else {
                 for mailbox in recipients.values() {
                     close(mailbox, &self.closed_slow);
                 }
@@ -222,13 +237,6 @@ impl Subscriber<'_> {
         }
         let recipients = match topic {
             Topic::Channel => table.channels.entry(name.to_vec()).or_default(),
-            Topic::Pattern
-                if table.patterns.len() == PATTERNS_MAX && !table.patterns.contains_key(name) =>
-            {
-                return Err(CommandError::unsupported(format!(
-                    "a node takes at most {PATTERNS_MAX} different patterns"
-                )));
-            }
             Topic::Pattern => {
                 let new = (Pattern::new(name)?, Recipients::new());
                 &mut table.patterns.entry(name.to_vec()).or_insert(new).1

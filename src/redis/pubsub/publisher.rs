@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::sync::{Notify, oneshot};
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::core::id::Zone;
 use crate::core::metadata::Metadata;
@@ -34,6 +34,8 @@ pub(crate) struct Message<'a> {
 struct PeerQueue {
     channel: Arc<RelayChannel>,
     is_in_site: bool,
+    /// True once a later connection to the peer takes the new messages.
+    is_replaced: bool,
     messages: VecDeque<(RelayId, Bytes)>,
     bytes: usize,
     filled: Arc<Notify>,
@@ -100,7 +102,8 @@ impl Publisher {
                 let is_last = messages[index + 1..]
                     .iter()
                     .all(|it| it.channel != message.channel);
-                for (peer, link) in queues.peers.iter_mut().zip(&links) {
+                let peers = queues.peers.iter_mut().zip(&links);
+                for (peer, link) in peers.filter(|(it, _)| !it.is_replaced) {
                     let mut id = 0;
                     if peer.is_in_site && is_last {
                         let (reply, count) = oneshot::channel();
@@ -128,7 +131,8 @@ impl Publisher {
         totals
     }
 
-    /// Tells a peer the number of the messages so far, and then sends each new one.
+    /// Tells a peer the number of the messages so far, and then sends each new one. Ends once a
+    /// later connection has taken over.
     pub(crate) async fn feed(
         &self,
         channel: &Arc<RelayChannel>,
@@ -139,24 +143,51 @@ impl Publisher {
         let mut queue = PeerQueue {
             channel: channel.clone(),
             is_in_site: *peer_site == self.site,
+            is_replaced: false,
             messages: VecDeque::new(),
             bytes: 0,
             filled: filled.clone(),
         };
+        // A link must not overtake a detour, whose last message therefore asks for a reply.
+        let former;
+        let mut registration = None;
+        let (reply, drained) = oneshot::channel();
         {
             let mut queues = self.lock();
-            queue.push(
-                0,
-                self.encode(queues.published, metadata, None, &[]),
-                self.bytes_max,
-            );
+            let count = self.encode(queues.published, metadata, None, &[]);
+            let earlier = queues
+                .peers
+                .iter_mut()
+                .rfind(|it| it.channel.peer == channel.peer);
+            if let Some(earlier) = earlier {
+                former = earlier.channel.clone();
+                registration = former.register(reply);
+                earlier.is_replaced = true;
+                earlier.push(
+                    registration.as_ref().map_or(0, |it| it.1),
+                    count.clone(),
+                    self.bytes_max,
+                );
+            }
+            queue.push(0, count, self.bytes_max);
             queues.peers.push(queue);
+        }
+        if registration.is_some() {
+            let _ = timeout(DRAIN_TIME, drained).await;
         }
         loop {
             while let Some((id, message)) = self.next_for(channel) {
                 channel
                     .send(Chunk::split(id, message).map(RelayFrame::Publication))
                     .await;
+            }
+            if self
+                .lock()
+                .peers
+                .iter()
+                .any(|it| it.is_replaced && Arc::ptr_eq(&it.channel, channel))
+            {
+                return;
             }
             filled.notified().await;
         }

@@ -1,11 +1,14 @@
 //! A script holds this mutex from its first undeclared key on. A turn at that key could deadlock.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::PoisonError;
 use std::time::Duration;
 
 use tokio::sync::{Mutex, MutexGuard};
 use tokio::time::{Instant, timeout};
 
+use crate::lua::ScriptHash;
 use crate::redis::resp::error::{CommandError, CommandResult};
 
 const WAIT_MAX: Duration = Duration::from_secs(3);
@@ -18,6 +21,8 @@ pub(crate) struct UndeclaredKeys {
     mutex: Mutex<()>,
     /// Each script that waits holds a clone.
     waiters: Arc<()>,
+    /// For recent scripts with keys in another shard, true if any run has used undeclared keys.
+    habits: std::sync::Mutex<BTreeMap<ScriptHash, bool>>,
 }
 
 pub(crate) struct UndeclaredTurn<'a> {
@@ -27,6 +32,21 @@ pub(crate) struct UndeclaredTurn<'a> {
 }
 
 impl UndeclaredKeys {
+    pub(crate) fn record_run(&self, script: ScriptHash, has_used_any: bool) {
+        const HABITS_MAX: usize = 4_096;
+        let mut habits = self.habits.lock().unwrap_or_else(PoisonError::into_inner);
+        if habits.len() == HABITS_MAX {
+            habits.clear();
+        }
+        *habits.entry(script).or_default() |= has_used_any;
+    }
+
+    /// True if the script has run here, and always with only its declared keys.
+    pub(crate) fn are_unused_by(&self, script: ScriptHash) -> bool {
+        let habits = self.habits.lock().unwrap_or_else(PoisonError::into_inner);
+        habits.get(&script) == Some(&false)
+    }
+
     pub(crate) async fn turn(&self) -> CommandResult<UndeclaredTurn<'_>> {
         let _waiting = Arc::clone(&self.waiters);
         let guard = timeout(WAIT_MAX, self.mutex.lock()).await;

@@ -1,21 +1,23 @@
 //! Decides where the next commands run, for a client's session and for a peer's message alike.
 
+use super::delegation;
 use super::relay::{self, Admission, Placement, RelayRequest};
+use crate::core::id::Scope;
 use crate::redis::commands::call::Outcome;
 use crate::redis::commands::context::Context;
 use crate::redis::exec::origin::Origin;
 use crate::redis::exec::queue::CommandQueue;
 use crate::redis::exec::route::Route;
 use crate::redis::exec::transaction::Transaction;
-use crate::redis::exec::{Answered, Executor};
+use crate::redis::exec::{Answered, Diversion, Execution, Executor};
 use crate::redis::resp::error::{CommandError, CommandResult};
 
 /// Answers the first commands of `queue`, here or at their home, and removes them. With a
 /// `transaction`, the first is its EXEC. After an error, the first command is still there, and has
 /// no reply. None is answered if a peer has relayed them to a node that is not their home.
-pub(crate) async fn dispatch(
-    executor: &Executor,
-    context: &mut Context<'_>,
+pub(crate) async fn dispatch<'e>(
+    executor: &'e Executor,
+    context: &mut Context<'e>,
     queue: &mut CommandQueue<'_>,
     transaction: Option<&Transaction<'_>>,
     origin: Origin<'_>,
@@ -23,7 +25,9 @@ pub(crate) async fn dispatch(
     let site = context.port.site.as_ref();
     let route = route_of(queue, transaction, context);
     let mut admission = Admission::default();
-    if let Some((site, route)) = site.zip(route) {
+    if let Some((site, route)) = site.zip(route)
+        && !matches!(origin, Origin::Home)
+    {
         admission = match Admission::at_once(site, origin, route).filter(|_| !queue.has_doubts()) {
             Some(admission) => admission,
             None => match Box::pin(seek_home(context, queue, transaction, route, origin)).await? {
@@ -36,9 +40,19 @@ pub(crate) async fn dispatch(
         };
     }
     context.caller.decides = route.and_then(Route::decides);
-    let answered = executor
-        .execute(context, queue, transaction, origin)
-        .await?;
+    // The global keys have their own history, which the site's commands join and leave here.
+    let joins_global = route.is_some_and(|it| it.scope == Scope::Global)
+        && matches!(origin, Origin::Client(_) | Origin::Peer(Scope::Site));
+    if joins_global {
+        context.port.global_metadata.follow(&context.port.metadata);
+        context.store = &executor.global_store;
+    }
+    let result = execute(executor, context, queue, transaction, route, origin).await;
+    if joins_global {
+        context.store = &executor.store;
+        Box::pin(context.store.catch_up_with(&context.port.global_metadata)).await;
+    }
+    let answered = result?;
     queue.advance(answered.count);
     match (site, answered.outcome) {
         (None, _) | (_, Outcome::Stopped) => {}
@@ -48,6 +62,52 @@ pub(crate) async fn dispatch(
         (Some(site), _) => admission.succeed(site).await,
     }
     Ok(answered)
+}
+
+/// Runs the first commands of `queue` here, or at a distant owner if they meet others at their
+/// keys.
+async fn execute(
+    executor: &Executor,
+    context: &mut Context<'_>,
+    queue: &mut CommandQueue<'_>,
+    transaction: Option<&Transaction<'_>>,
+    route: Option<Route>,
+    origin: Origin<'_>,
+) -> CommandResult<Answered> {
+    let mut may_delegate = !matches!(origin, Origin::Home);
+    loop {
+        let diversion: Diversion = if std::mem::take(&mut may_delegate) {
+            delegation::distant_owner
+        } else {
+            |_, _| None
+        };
+        let (count, owner) = match executor
+            .execute(context, queue, transaction, origin, diversion)
+            .await?
+        {
+            Execution::Done(answered) => return Ok(answered),
+            Execution::Diverted(count, owner) => (count, owner),
+        };
+        let commands = &queue.together()[..count];
+        let route = route.unwrap_or(Route::LEAST);
+        match Box::pin(delegation::delegate(
+            executor,
+            context,
+            commands,
+            transaction,
+            route,
+            owner,
+        ))
+        .await
+        {
+            Ok(0) => {}
+            Err(CommandError::Unanswered) => {
+                queue.doubt(count);
+                return Err(CommandError::Unanswered);
+            }
+            result => return result.map(Answered::replies),
+        }
+    }
 }
 
 /// Returns `None` if the next command needs no home: it concerns the connection, or is refused.

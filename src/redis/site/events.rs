@@ -45,6 +45,7 @@ fn handle(
     let site = site_of(executor);
     match event {
         SiteEvent::PeerLinked(channel, peer_site) => {
+            executor.port.metadata.note_new_link();
             site.scripting.begin_sharing(&channel);
             spawn_local(feed(executor.clone(), channel, peer_site));
         }
@@ -59,7 +60,7 @@ fn handle(
             spawn_local(hand_over(executor.clone(), channel, id, scope));
         }
         SiteEvent::HistoryReceived(scope, history, adopted) => {
-            executor.port.metadata.import(scope, &history);
+            executor.port.import(scope, history);
             let _ = adopted.send(());
         }
     }
@@ -85,7 +86,7 @@ async fn feed(executor: Rc<Executor>, channel: Arc<RelayChannel>, peer_site: Zon
 
 async fn hand_over(executor: Rc<Executor>, channel: Arc<RelayChannel>, id: RelayId, scope: Scope) {
     site_of(&executor).scripting.share(&channel).await;
-    let history = executor.port.metadata.export(Some(scope));
+    let history = executor.port.metadata_of(scope).export(Some(scope));
     channel.respond(id, encode_head(&history, 0).into()).await;
 }
 

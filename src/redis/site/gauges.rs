@@ -21,6 +21,8 @@ pub(super) fn start(site: &SiteState, metrics: &Metrics) {
     for outcome in ["answered", "refused", "unanswered"] {
         metrics.redis_relays.with_label_values(&[outcome]);
     }
+    metrics.set_limit("redis-subscriptions-max-bytes", site.memory.subscriptions);
+    metrics.redis_delegations.with_label_values::<&str>(&[]);
     metrics.redis_fallbacks.with_label_values::<&str>(&[]);
 }
 

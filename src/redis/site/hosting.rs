@@ -54,18 +54,36 @@ pub(super) async fn host(executor: &Executor, relayed: RelayedCommands) {
 async fn run(executor: &Executor, relayed: &RelayedCommands) -> Option<(Vec<u8>, Charge)> {
     let port = &*executor.port;
     let (head, commands) = decode_head::<RequestHead>(&relayed.message.bytes)?;
-    port.metadata.import(head.scope, &head.history);
+    let (origin, store) = match (relayed.is_delegated, head.scope) {
+        (true, _) => (Origin::Home, &executor.delegated_store),
+        (false, Scope::Site) => (Origin::Peer(Scope::Site), &executor.store),
+        (false, Scope::Global) => (Origin::Peer(Scope::Global), &executor.global_store),
+    };
+    let site = &port.site.as_ref()?.handle;
+    let sender = relayed.channel.peer;
+    if matches!(origin, Origin::Peer(Scope::Site))
+        && !site.read(|view, _| view.homes.is_fit(sender))
+    {
+        Box::pin(store.await_withheld(sender, &head.history.metadata)).await;
+    }
+    if relayed.is_delegated {
+        store.history().import(head.scope, &head.history);
+    } else {
+        port.import(head.scope, head.history);
+    }
     let is_resp3 = head.client.is_resp3;
     let mut run = HostedRun {
         executor,
-        site: &port.site.as_ref()?.handle,
+        site,
         relayed,
         scope: head.scope,
+        origin,
         context: executor.new_context(ClientState::of_relayed(head.client)?),
         unread: commands.chunks(READ_BYTES),
         queue: CommandQueue::new(port),
         answered: 0,
     };
+    run.context.store = store;
     run.context.out.is_resp3 = is_resp3;
     let end = match head.transaction {
         Some(watched) => run.answer_transaction(watched).await,
@@ -96,6 +114,7 @@ struct HostedRun<'a> {
     site: &'a SiteHandle,
     relayed: &'a RelayedCommands,
     scope: Scope,
+    origin: Origin<'static>,
     context: Context<'a>,
     unread: Chunks<'a, u8>,
     queue: CommandQueue<'a>,
@@ -129,7 +148,7 @@ impl HostedRun<'_> {
                 .take_from(&mut self.queue, &mut self.context)
                 .await;
             if let Err(error) = queued {
-                if Origin::Peer(self.scope).takes_back(&error, false) {
+                if self.origin.takes_back(&error, false) {
                     return Err(EarlyEnd::Refused(error));
                 }
                 report::record(&self.context, Some(&self.queue.pop()), &error);
@@ -168,8 +187,7 @@ impl HostedRun<'_> {
             Ok(Answered { count: 0, .. }) => return Err(EarlyEnd::Moved),
             Ok(answered) => self.answered += answered.count,
             Err(error)
-                if !self.queue.has_doubts()
-                    && Origin::Peer(self.scope).takes_back(&error, is_decision) =>
+                if !self.queue.has_doubts() && self.origin.takes_back(&error, is_decision) =>
             {
                 return Err(EarlyEnd::Refused(error));
             }
@@ -192,7 +210,7 @@ impl HostedRun<'_> {
         } = self.relayed;
         let is_script = matches!(self.queue.first().spec().handler, Handler::Evaluate(_));
         let must_finish = (is_script || transaction.is_some()) && !channel.has_ended();
-        let origin = Origin::Peer(self.scope);
+        let origin = self.origin;
         let mut work = pin!(dispatch(
             self.executor,
             &mut self.context,

@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use crate::core::home::{NextHop, Scope};
 use crate::core::id::Address;
 use crate::core::wire::relay::{
-    RelayRequest as RequestHead, RelayResponse, decode_head, encode_head,
+    RelayRequest as RequestHead, RelayResponse, RelayedHistory, decode_head, encode_head,
 };
 use crate::redis::commands::context::Context;
 use crate::redis::exec::command::Command;
@@ -97,6 +97,13 @@ pub(super) enum Placement {
     Answered(usize),
 }
 
+/// The node that gets a message.
+#[derive(Clone, Copy)]
+enum Recipient {
+    Home(Address),
+    Owner(Address),
+}
+
 /// The result of one message.
 enum Attempt {
     Answered(usize),
@@ -135,10 +142,17 @@ impl<'r> RelayRequest<'r> {
         let deadline = Instant::now() + SEARCH_TIME;
         let mut admission = Admission::default();
         for &scope in scopes(self.relayed_in, self.first) {
+            let joins_global = scope == Scope::Global && self.relayed_in != Some(scope);
+            if joins_global {
+                context.port.global_metadata.follow(&context.port.metadata);
+            }
             if let Some(count) = self
                 .pass(site, scope, &mut admission, context, deadline)
                 .await?
             {
+                if joins_global {
+                    Box::pin(context.store.catch_up_with(&context.port.global_metadata)).await;
+                }
                 return Ok(Placement::Answered(count));
             }
             if admission.permits[scope as usize].is_none() {
@@ -147,6 +161,27 @@ impl<'r> RelayRequest<'r> {
             }
         }
         Ok(Placement::Here(admission))
+    }
+
+    /// Has an owner of the commands' keys run them, and returns the number of the answered ones.
+    /// The others have had no effect, unless the result is [`CommandError::Unanswered`].
+    pub(super) async fn delegate(
+        &self,
+        site: &SiteState,
+        owner: Address,
+        context: &mut Context<'_>,
+    ) -> CommandResult<usize> {
+        self.hold_after_pause(site, context).await;
+        match self
+            .send(site, self.all.scope, Recipient::Owner(owner), context)
+            .await
+        {
+            Attempt::Answered(count) => Ok(count),
+            Attempt::Failed(RelayFailure::Unanswered) if self.all.writes => {
+                Err(CommandError::Unanswered)
+            }
+            Attempt::Failed(_) | Attempt::Refused(_) => Ok(0),
+        }
     }
 
     /// Returns the number of answered commands, or `None` if this node is the home of `scope` or
@@ -179,7 +214,7 @@ impl<'r> RelayRequest<'r> {
                     return if is_decision { Err(error) } else { Ok(None) };
                 }
                 Err(NextHop::To(home)) => {
-                    match self.send(site, scope, home, context).await {
+                    match self.send(site, scope, Recipient::Home(home), context).await {
                         Attempt::Answered(count) => return Ok(Some(count)),
                         Attempt::Failed(RelayFailure::Unanswered) if self.all.writes => {
                             return Err(CommandError::Unanswered);
@@ -221,13 +256,14 @@ impl<'r> RelayRequest<'r> {
         &self,
         site: &SiteState,
         scope: Scope,
-        home: Address,
+        recipient: Recipient,
         context: &mut Context<'_>,
     ) -> Attempt {
+        let (Recipient::Home(peer) | Recipient::Owner(peer)) = recipient;
         let bytes = self.requests().map(Request::encoded_size_max).sum();
         let Some(channel) = site
             .handle
-            .read(|view, _| view.channels.get(&home).cloned())
+            .read(|view, _| view.channels.get(&peer).cloned())
             .filter(|_| context.out.pin(bytes).is_ok())
         else {
             context.out.unpin();
@@ -238,21 +274,28 @@ impl<'r> RelayRequest<'r> {
             client: context.client.to_relayed(context.out.is_resp3),
             history: context
                 .port
-                .metadata
+                .metadata_of(scope)
                 .export(self.all.decides().filter(|it| *it == scope)),
             transaction: self.queued.map(|_| context.watches.to_vec()),
         };
         if self.all.is_decision {
             site.scripting.share(&channel).await;
         }
+        let message = self.encode(&head, bytes);
+        let exchange = async {
+            match recipient {
+                Recipient::Home(_) => channel.relay(message).await,
+                Recipient::Owner(_) => channel.delegate(message).await,
+            }
+        };
         let result = tokio::select! {
             biased;
-            result = channel.relay(self.encode(&head, bytes)) => result,
+            result = exchange => result,
             () = context.port.shutdown.overdue() => Err(RelayFailure::Unanswered),
         };
         context.out.unpin();
         let attempt = match result {
-            Ok(message) => self.receive(&head, &message.bytes, context),
+            Ok(message) => self.receive(&head, recipient, &message.bytes, context),
             Err(failure) => Attempt::Failed(failure),
         };
         let outcome = match attempt {
@@ -282,7 +325,13 @@ impl<'r> RelayRequest<'r> {
     }
 
     /// Gives the connection and the node's metadata the effects of the answered commands.
-    fn receive(&self, sent: &RequestHead, message: &[u8], context: &mut Context) -> Attempt {
+    fn receive(
+        &self,
+        sent: &RequestHead,
+        recipient: Recipient,
+        message: &[u8],
+        context: &mut Context,
+    ) -> Attempt {
         let decoded = decode_head::<RelayResponse>(message);
         let Some((response, replies)) = decoded.filter(|it| it.0.answered <= self.commands.len())
         else {
@@ -294,15 +343,29 @@ impl<'r> RelayRequest<'r> {
                 None => Attempt::Failed(RelayFailure::NotTaken),
             };
         }
-        let shared = &context.port.metadata;
+        let shared = context.port.metadata_of(sent.scope);
+        let deciding_in = self.all.decides().filter(|it| *it == sent.scope);
         shared.advance(
             &sent.history.metadata,
             &response.metadata,
             &response.written,
-            self.all.decides(),
+            deciding_in,
         );
-        if self.all.scope == Scope::Site {
+        if self.all.scope == Scope::Site || matches!(recipient, Recipient::Owner(_)) {
             shared.add_written(&response.written);
+        }
+        if self.all.scope != sent.scope {
+            // If the site's home is also the global one and crashes, its successor asks this node.
+            let decisions = self
+                .all
+                .decides()
+                .map(|_| response.written.clone())
+                .unwrap_or_default();
+            let history = RelayedHistory {
+                metadata: response.metadata,
+                decided: decisions,
+            };
+            context.port.global_metadata.import(Scope::Global, &history);
         }
         context.caller.written.merge(&response.written);
         context.watches.adopt(response.watched);

@@ -21,6 +21,8 @@ pub(crate) struct ClientState {
     pub(crate) name: Vec<u8>,
     /// True once the client has sent SENTINEL MASTERS.
     pub(crate) has_listed_masters: bool,
+    /// True at the port that is only a sentinel.
+    pub(crate) is_at_sentinel: bool,
     /// True if the token has changed since the subscriptions were last checked.
     pub(crate) has_new_token: bool,
     login: Login,
@@ -43,6 +45,7 @@ impl ClientState {
             database: Database::default(),
             name: Vec::new(),
             has_listed_masters: false,
+            is_at_sentinel: false,
             has_new_token: false,
             login: Login::Anonymous,
         }
@@ -60,6 +63,7 @@ impl ClientState {
             database: Database::new(client.database.into())?,
             name: client.name,
             has_listed_masters: false,
+            is_at_sentinel: false,
             has_new_token: false,
             login: Login::Relayed(grants),
         })

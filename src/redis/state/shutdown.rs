@@ -8,12 +8,12 @@
 //! 3. Each connection closes between two pipelines, so a client can safely repeat what is
 //!    unanswered.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use super::statistics::{Count, Counted};
 use crate::service::{SharedClient, SharedValue};
 
 /// This suffices for the owners to which clients fail over. A slow link holds no reply for longer.
@@ -37,12 +37,16 @@ const LAST_REPLIES_TIME: Duration = Duration::from_millis(300);
 /// An accepted connection has this long for its first command.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
+/// The shutdown waits until this is dropped.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct StopDelay(Arc<()>);
+
 #[derive(Debug, Default)]
 pub(crate) struct Shutdown {
     has_begun: AtomicBool,
     is_closing: SharedValue<bool>,
     is_overdue: SharedValue<bool>,
-    serving: Count,
+    delays: StopDelay,
 }
 
 impl Shutdown {
@@ -53,7 +57,7 @@ impl Shutdown {
         self.is_closing.set(true);
         let deadline = Instant::now() + CLOSING_TIME;
         sleep(POLL_INTERVAL).await;
-        while self.serving.get() > 0 && Instant::now() < deadline {
+        while self.is_delayed() && Instant::now() < deadline {
             sleep(POLL_INTERVAL).await;
         }
     }
@@ -62,7 +66,7 @@ impl Shutdown {
     pub(crate) async fn end_relays(&self) {
         self.is_overdue.set(true);
         let deadline = Instant::now() + LAST_REPLIES_TIME;
-        while self.serving.get() > 0 && Instant::now() < deadline {
+        while self.is_delayed() && Instant::now() < deadline {
             sleep(POLL_INTERVAL).await;
         }
     }
@@ -80,8 +84,12 @@ impl Shutdown {
     }
 
     /// Makes the shutdown wait until the result is dropped.
-    pub(crate) fn delay(&self) -> Counted<'_> {
-        self.serving.hold()
+    pub(crate) fn delay(&self) -> StopDelay {
+        self.delays.clone()
+    }
+
+    fn is_delayed(&self) -> bool {
+        Arc::strong_count(&self.delays.0) > 1
     }
 
     /// Ends when a connection that opens now must begin to close.

@@ -13,7 +13,7 @@ use crate::redis::scripts::Scripting;
 use crate::service::site::SiteHandle;
 
 /// The name of Sentinel's service in most examples.
-pub(crate) const USUAL_SERVICE: &str = "mymaster";
+const USUAL_SERVICE: &str = "mymaster";
 
 /// A new home is announced under at most so many names, of at most so many bytes.
 const SERVICES_MAX: usize = 64;
@@ -26,6 +26,8 @@ pub(crate) struct SiteState {
     pub(crate) memory: SiteMemory,
     pub(crate) scripting: Scripting,
     pub(crate) channels: Channels,
+    pub(crate) sentinel_channels: Channels,
+    pub(crate) sentinel_port: Option<u16>,
     pub(crate) publisher: Publisher,
     /// The names under which clients of Sentinel know the home.
     services: Mutex<BTreeSet<Vec<u8>>>,
@@ -39,6 +41,8 @@ pub(crate) struct SiteEndpoints {
     pub(crate) home: (String, u16),
     /// All other nodes that are up.
     pub(crate) others: Vec<(String, u16)>,
+    /// The sentinels' ports of those that have one.
+    pub(crate) other_sentinels: Vec<(String, u16)>,
 }
 
 impl SiteState {
@@ -50,6 +54,8 @@ impl SiteState {
             memory,
             scripting: Scripting::new(memory),
             channels: Channels::new(memory),
+            sentinel_channels: Channels::of_sentinel(memory),
+            sentinel_port: settings.redis_sentinel_port,
             publisher: Publisher::new(name.clone(), run, memory.transit),
             services: Mutex::new([name.to_string().into(), USUAL_SERVICE.into()].into()),
             name,
@@ -80,8 +86,20 @@ impl SiteState {
                 own: endpoint(homes.report()),
                 home: endpoint(home.map_or(homes.report(), |it| it.1)),
                 others: peers().map(|it| endpoint(it.1)).collect(),
+                other_sentinels: peers()
+                    .filter_map(|(_, it)| {
+                        Some((it.member.endpoint.0.clone(), it.member.sentinel_port?))
+                    })
+                    .collect(),
             }
         })
+    }
+
+    /// Returns the services that a sentinel lists. redis-py finds no other.
+    pub(crate) fn listed_services(&self) -> Vec<String> {
+        let mut services = vec![self.name.to_string(), USUAL_SERVICE.to_owned()];
+        services.dedup();
+        services
     }
 
     pub(crate) fn add_service(&self, name: &[u8]) {
@@ -99,8 +117,9 @@ impl SiteState {
         let addresses = format!(" {} {} {} {}", from.0, from.1, to.0, to.1);
         let services = self.services().clone();
         for service in services {
-            self.channels
-                .deliver(SWITCH_MASTER, &[&service, addresses.as_bytes()].concat());
+            let message = [&service, addresses.as_bytes()].concat();
+            self.channels.deliver(SWITCH_MASTER, &message);
+            self.sentinel_channels.deliver(SWITCH_MASTER, &message);
         }
     }
 

@@ -12,7 +12,7 @@ use crate::core::id::writer::{ShardRange, WriteId};
 use crate::core::id::{Address, Key};
 use crate::core::link::outbox::AnnouncedWrite;
 use crate::core::metadata::Metadata;
-use crate::core::metadata::waiver::{Waiver, WriterCaps};
+use crate::core::metadata::waiver::{Backlog, Waiver};
 use crate::core::replica::{CatchUpStatus, MemberProgress, TimePin};
 use crate::core::request::{ClientRefusal, ClientWrite};
 use crate::core::sharding::map::ShardMap;
@@ -180,7 +180,7 @@ impl NodeHandle {
         self.ask(&self.parts.edges.read_waiver, message).await
     }
 
-    pub(in crate::service) async fn backlog_caps(&self) -> Result<WriterCaps, ServiceError> {
+    pub(in crate::service) async fn backlog(&self) -> Result<Backlog, ServiceError> {
         let message = |reply| ReadBacklog { reply };
         self.ask(&self.parts.edges.read_backlog, message).await
     }

@@ -100,7 +100,6 @@ async fn shrink_caches(source: &PeerSource<'_>, map: &ShardMap, share: CacheShar
 
 /// Returns the assignment that a reshard of the active map would make.
 fn plan(topology: &Topology, shards: usize) -> Option<ShardMap> {
-    
     let origin = MapOrigin {
         author: Member::new(topology.own_address),
         wall_ms: 0,

@@ -6,9 +6,6 @@ pub mod examination;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use crate::core::compat;
-use crate::core::wire::Level;
-use crate::core::request::{Change, ClientWrite};
 use super::error::ServiceError;
 use super::handle::NodeHandle;
 use super::local;
@@ -25,9 +22,11 @@ use crate::core::compat;
 use crate::core::id::{Key, ShardId};
 use crate::core::replica::survey::Survey;
 use crate::core::request::ClientRefusal;
+use crate::core::request::{Change, ClientWrite};
 use crate::core::sharding::routing::OwnerChoice;
 use crate::core::snapshot::Snapshot;
 use crate::core::store::{KeyOrder, ListQuery, Selection};
+use crate::core::wire::Level;
 use crate::core::wire::ServingStatus;
 use crate::core::wire::forward::{
     ForwardResponse, ForwardedOperation, KvsRequest, KvsResponse, SHORT_WAIT_MAX_MS, Wait,
@@ -73,15 +72,24 @@ impl Router {
     }
 
     /// Makes plain deletes of those that ask for room, unless the cluster can check that.
-pub(crate) async fn adapt_room_checks(&self, writes: &mut [ClientWrite]) -> Result<(), ServiceError> {
- let mut checked = writes.iter_mut().filter(|it| matches!(it.change, Change::Copy(_))).peekable();
- if checked.peek().is_some() && (self.handle.node_status().await?.level < Level::Strings || !compat::all_check_room(&self.handle.topology())) {
-   checked.for_each(|it| it.change = Change::Delete);
- }
- Ok(())
-}
+    pub(crate) async fn adapt_room_checks(
+        &self,
+        writes: &mut [ClientWrite],
+    ) -> Result<(), ServiceError> {
+        let mut checked = writes
+            .iter_mut()
+            .filter(|it| matches!(it.change, Change::Copy(_)))
+            .peekable();
+        if checked.peek().is_some()
+            && (self.handle.node_status().await?.level < Level::Strings
+                || !compat::all_check_room(&self.handle.topology()))
+        {
+            checked.for_each(|it| it.change = Change::Delete);
+        }
+        Ok(())
+    }
 
-/// Returns the handle to this node's actors.
+    /// Returns the handle to this node's actors.
     pub fn handle(&self) -> &NodeHandle {
         &self.handle
     }

@@ -6,6 +6,7 @@
 //!   condition.
 //! - Any owner may execute any request, and another stands in while this node lacks a dependency.
 //! - No request waits for the repair of a shard whose nearest owners are all far behind.
+//! - A link that withholds writes holds up only requests for global keys, and those of its peer.
 //! - A refusal that ends by itself is retried for a limited time. The request then skips the writes
 //!   that are still missing, and further requests do not wait for those writers again.
 //! - A site's decision skips the write of an earlier decision only by the first rule.
@@ -13,18 +14,19 @@
 //! Invariant: the metadata names only writes that an owner has reported, or their dependencies. It
 //! includes a response before the caller gets that response.
 
+mod adoption;
 mod replicas;
 mod retries;
 pub(super) mod shared_metadata;
 
 use std::cell::Cell;
+use std::rc::Rc;
 
 use self::replicas::ReplicaCount;
 use self::retries::{ATTEMPT_WAIT_MS, AttemptFailure, Retries, is_transient, until_served};
 use self::shared_metadata::SharedMetadata;
 use super::error::ServiceError;
 use super::handle::NodeHandle;
-use super::local;
 use super::operator::admin;
 use super::reads::snapshot::{KeyCount, RequestContext};
 use super::router::{Router, examination};
@@ -38,7 +40,7 @@ use crate::core::clock::Clock;
 use crate::core::id::Key;
 use crate::core::id::Scope;
 use crate::core::id::timestamp::Timestamp;
-use crate::core::id::writer::{ShardRange, WriteId};
+use crate::core::id::writer::WriteId;
 use crate::core::metadata::Metadata;
 use crate::core::metadata::waiver::{Waiver, WriterCaps};
 use crate::core::replica::TimePin;
@@ -46,8 +48,7 @@ use crate::core::request::{ClientRefusal, ClientWrite, KeyOutcome};
 use crate::core::snapshot::Snapshot;
 use crate::core::store::{DatabaseSizes, KeyOrder, ListQuery, Selection};
 use crate::core::wire::forward::{
-    ForwardResponse, ForwardedOperation, KvsOperation, KvsRequest, KvsResponse, LossReport, Part,
-    PartRequest, Wait,
+    ForwardResponse, ForwardedOperation, KvsOperation, KvsRequest, KvsResponse, LossReport, Wait,
 };
 use crate::core::wire::{Level, ServingStatus};
 use crate::core::write::Dependencies;
@@ -85,13 +86,13 @@ impl Caller {
 }
 
 /// One thread's access to the node's shared causal client.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct SharedClient {
     router: Router,
     shared: SharedMetadata,
-    pause_refusals: Cell<u64>,
+    pause_refusals: Rc<Cell<u64>>,
     /// True once the node was seen at level 4, from which it never falls.
-    has_strings: Cell<bool>,
+    has_strings: Rc<Cell<bool>>,
 }
 
 impl SharedClient {
@@ -101,9 +102,21 @@ impl SharedClient {
         Self {
             router,
             shared,
-            pause_refusals: Cell::new(0),
-            has_strings: Cell::new(false),
+            pause_refusals: Rc::default(),
+            has_strings: Rc::default(),
         }
+    }
+
+    /// Returns a client like this one, for callers with another history.
+    pub(crate) fn with_history(&self, shared: SharedMetadata) -> Self {
+        Self {
+            shared,
+            ..self.clone()
+        }
+    }
+
+    pub(crate) fn history(&self) -> &SharedMetadata {
+        &self.shared
     }
 
     /// Adapts the routing to a node with a site.
@@ -192,10 +205,7 @@ impl SharedClient {
     fn record_write(&self, id: WriteId, caller: &mut Caller) {
         caller.written.raise(id.writer, id.timestamp);
         let mut history = self.shared.lock();
-        // A global decision may run at a far owner, to which the other callers must not follow it.
-        if caller.decides != Some(Scope::Global) {
-            history.written.raise(id.writer, id.timestamp);
-        }
+        history.written.raise(id.writer, id.timestamp);
         if let Some(scope) = caller.decides {
             history.add_decided(scope, [(id.writer, id.timestamp)]);
         }
@@ -456,53 +466,6 @@ impl SharedClient {
             .collect())
     }
 
-    /// Waits up to `wait_ms` until every shard has the writes of `token`, and then depends on them.
-    /// Returns false, and adopts nothing, if some of them are lost.
-    ///
-    /// A token may be forged, so its timestamp counts only up to `now` or to its latest write.
-    pub(crate) async fn adopt(
-        &self,
-        mut token: Metadata,
-        wait_ms: u64,
-        now: Timestamp,
-    ) -> Result<bool, ServiceError> {
-        token.timestamp = token.timestamp.min(now).max(token.deps.latest());
-        let deadline = Deadline::granted(Some(Wait::Stated(wait_ms)), self.handle());
-        let check = async |range| self.await_at_shard(range, &token, deadline).await;
-        let parts = scatter::for_all_shards(self.handle(), check).await?;
-        let is_whole = parts.iter().all(|part| part.lost.is_empty());
-        let checked = token.join(parts.iter().map(|part| &part.metadata));
-        if let Some(checked) = checked.filter(|_| is_whole) {
-            self.shared.lock().metadata.merge(&checked);
-        }
-        Ok(is_whole)
-    }
-
-    /// No other owner stands in for this node, or the token would send all callers there. Nor does
-    /// another site's owner count, because callers read at the nearest one even while it is behind.
-    async fn await_at_shard(
-        &self,
-        shard_range: ShardRange,
-        token: &Metadata,
-        deadline: Deadline,
-    ) -> Result<Box<Part>, ServiceError> {
-        let request =
-            PartRequest::without_keys(shard_range, token.clone(), Some(deadline.remaining()));
-        let operation = ForwardedOperation::ReadPart(request);
-        let response = if self.handle().topology().owns(shard_range.shard()) {
-            local::respond(self.handle(), operation).await?
-        } else {
-            self.router
-                .forwarder
-                .to_near_owner(&operation, deadline)
-                .await?
-        };
-        match response {
-            ForwardResponse::Part(part) => Ok(part),
-            other => Err(into_error(other)),
-        }
-    }
-
     /// Runs `attempt` with the present metadata and its waiver, and again after a transient refusal.
     async fn retry<T>(
         &self,
@@ -548,6 +511,15 @@ impl SharedClient {
             && self.handle().topology().down_since.is_empty()
     }
 
+    async fn refresh_backlog(&self) -> Result<(), ServiceError> {
+        let now = self.handle().uptime_ms();
+        if self.shared.lock().needs_backlog(now) {
+            let backlog = self.handle().backlog().await?;
+            self.shared.lock().set_backlog(backlog, now);
+        }
+        Ok(())
+    }
+
     /// Returns the metadata and the waiver for the next attempt.
     async fn context(
         &self,
@@ -559,11 +531,8 @@ impl SharedClient {
         if topology.is_removed() {
             return Err(ClientRefusal::Removed.into());
         }
+        self.refresh_backlog().await?;
         let now = self.handle().uptime_ms();
-        if self.shared.lock().needs_backlog(now) {
-            let backlog = self.handle().backlog_caps().await?;
-            self.shared.lock().set_backlog(backlog, now);
-        }
         let metadata = Metadata {
             as_of: terms.as_of,
             ..self.metadata()
@@ -575,6 +544,9 @@ impl SharedClient {
             waiver(self.handle(), &metadata).await?
         };
         let mut history = self.shared.lock();
+        if terms.decides == Some(Scope::Site) {
+            history.forgo_decisions(&waiver.missing);
+        }
         let given_up = history.sparing_decisions(terms.decides, given_up.clone());
         waiver.skip(&given_up, &metadata.deps);
         history.give_up(&waiver.missing, now);

@@ -4,7 +4,8 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::core::clock::Clock;
-use crate::core::id::Scope;
+use crate::core::id::writer::ShardRange;
+use crate::core::id::{Address, Scope};
 use crate::core::metadata::Metadata;
 use crate::core::metadata::history::ClientHistory;
 use crate::core::wire::relay::RelayedHistory;
@@ -18,6 +19,13 @@ pub(crate) struct SharedMetadata {
 }
 
 impl SharedMetadata {
+    /// Returns the history of the commands that name global keys.
+    pub(crate) fn for_global_keys() -> Self {
+        let shared = Self::default();
+        shared.lock().awaits_withheld = true;
+        shared
+    }
+
     pub(in crate::service) fn lock(&self) -> MutexGuard<'_, ClientHistory> {
         self.history.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -40,6 +48,21 @@ impl SharedMetadata {
         history.add_decided(scope, theirs.decided.iter());
     }
 
+    /// Makes these callers depend on all that those of `other` do.
+    pub(crate) fn follow(&self, other: &Self) {
+        self.import(Scope::Site, &other.export(None));
+    }
+
+    /// Records that a link has come up, which may withhold writes.
+    pub(crate) fn note_new_link(&self) {
+        self.lock().outdate_backlog();
+    }
+
+    /// Returns the node that has taken the callers' latest write in `shard`.
+    pub(crate) fn latest_owner(&self, shard: ShardRange) -> Option<Address> {
+        Some(self.lock().latest_writer(shard)?.member.address())
+    }
+
     /// Adds the metadata with which a home has responded to `sent`, and the commands' writes.
     pub(crate) fn advance(
         &self,
@@ -55,7 +78,7 @@ impl SharedMetadata {
         }
     }
 
-    /// Counts writes of the site's home as this node's own, which no backlog may hide.
+    /// Counts relayed writes as this node's own, which no backlog may hide.
     pub(crate) fn add_written(&self, written: &Clock) {
         if !written.is_empty() {
             self.lock().written.merge(written);

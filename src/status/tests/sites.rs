@@ -72,7 +72,7 @@ fn a_handover_gets_no_warning() {
 #[test]
 fn global_prefixes_are_compared_among_the_nodes_with_a_redis_port() {
     let expected = "different global prefixes (none at n3:1; redis/2/ at n1:1 and n2:1)";
-    assert_warnings(&[expected], |it| {
+    assert_warnings(&[expected, "site east has no owner of s0"], |it| {
         agree(it);
         *it.node(0) = healthy_report(0);
         it.node(3).gauges.redis_global_prefixes.clear();

@@ -48,7 +48,7 @@ fn only_writes_of_a_member_that_is_down_are_waived_down_to_what_an_owner_has() {
 fn a_writer_is_capped_once_every_owner_has_lacked_some_write_for_long() {
     in_virtual_time(async {
         let node = Harness::serving().await;
-        let caps = async || node.actor.ask(|reply| ReadBacklog { reply }).await;
+        let caps = async || node.actor.ask(|reply| ReadBacklog { reply }).await.caps;
         node.push(write(id(3, 1), &[])).await;
         assert!(caps().await.is_empty());
         let [near, far] = [id(2, 90_000), id(3, 90_000)];

@@ -36,6 +36,7 @@ const SUCCESS: PersistOutcome = PersistOutcome::Persisted {
 struct FakeDisk {
     pending: RefCell<VecDeque<(PersistBatch, oneshot::Sender<PersistOutcome>)>>,
     is_full: Cell<bool>,
+    syncs: RefCell<Vec<oneshot::Sender<bool>>>,
 }
 
 impl Disk for FakeDisk {
@@ -43,6 +44,12 @@ impl Disk for FakeDisk {
         let (sender, outcome) = oneshot::channel();
         self.pending.borrow_mut().push_back((batch, sender));
         Box::pin(async { outcome.await.unwrap_or(PersistOutcome::Failed) })
+    }
+
+    fn sync(&self) -> LocalBoxFuture<'static, bool> {
+        let (sender, outcome) = oneshot::channel();
+        self.syncs.borrow_mut().push(sender);
+        Box::pin(async { outcome.await.unwrap_or(false) })
     }
 
     fn is_full(&self) -> bool {
@@ -108,7 +115,11 @@ fn recovered_times(batch: &PersistBatch) -> Vec<u64> {
 impl Fixture {
     async fn persist(&self, number: u64, sync: bool) {
         let checkpoint = checkpoint(number);
-        self.actor.tell(Persist { checkpoint, sync });
+        self.actor.tell(Persist {
+            checkpoint,
+            sync,
+            synced: None,
+        });
         pass(1).await;
     }
 
@@ -296,7 +307,11 @@ fn dropped_deletes_are_in_every_checkpoint_until_their_dismissal() {
                 ..checkpoint(1)
             };
             let sync = true;
-            store.actor.tell(Persist { checkpoint, sync });
+            store.actor.tell(Persist {
+                checkpoint,
+                sync,
+                synced: None,
+            });
             pass(1).await;
             let batch = disk.complete(SUCCESS).await;
             batch.checkpoint.losses.unwrap().dropped
@@ -322,4 +337,24 @@ fn dropped_deletes_are_in_every_checkpoint_until_their_dismissal() {
         assert_eq!(answered(&mut done), Some(()));
         assert_eq!(store.metrics.deletes_dropped.get(), 0);
     });
+}
+
+#[test]
+fn a_write_does_not_await_a_sync_in_the_background_of_which_only_a_success_is_reported() {
+    for has_succeeded in [true, false] {
+        in_virtual_time(async move {
+            let (store, disk) = store_with_disk();
+            let mut response = store.begin_write(put("k", 1));
+            let mut synced = store.actor.request(|reply| Persist {
+                checkpoint: checkpoint(1),
+                sync: false,
+                synced: Some(reply),
+            });
+            pass(1).await;
+            disk.complete(SUCCESS).await;
+            assert!(answered(&mut response).is_some() && answered(&mut synced).is_none());
+            disk.syncs.take().remove(0).send(has_succeeded).unwrap();
+            assert_eq!(synced.await.is_ok(), has_succeeded);
+        });
+    }
 }

@@ -1,6 +1,7 @@
 //! The Redis port.
 
 mod access;
+mod background_sync;
 mod bad_input;
 mod bytes;
 mod cache_conflicts;

@@ -5,6 +5,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use crate::support::redis::{self, Client};
+use crate::support::shards::shard_of_node;
 use crate::support::{
     Cluster, Process, Replica, ReplicaBuilder, Signal, TIMEOUT, causet, eventually, ports,
     timeouts, tools,
@@ -123,4 +124,34 @@ fn a_local_cluster_forms_one_site_with_all_its_global_prefixes() {
     }
     cluster.signal(Signal::TERM);
     cluster.finish().expect_code(0);
+}
+
+#[test]
+fn a_reshard_gives_each_site_the_shard_of_whose_lack_the_status_warns() {
+    // The first map alternates between the addresses.
+    let nodes = ["east-a", "west-a", "east-b", "west-b"]
+        .map(|zone| node(&zone[..4]).settings(&[("zone", zone), ("shard-count", "2")]));
+    let cluster = Cluster::spawn(nodes.into());
+    cluster.await_connected();
+    await_warning(&cluster[0], "site east has no owner of s1");
+    cluster[0].cli(&["reshard", "2"]).expect_code(0);
+    eventually(TIMEOUT, "each site has both shards", || {
+        let shards: Vec<_> = cluster.iter().map(shard_of_node).collect();
+        (shards[0] != shards[2] && shards[1] != shards[3])
+            .then_some(())
+            .ok_or(shards)
+    });
+    assert!(!cluster[0].cli(&["status"]).stdout.contains("has no owner"));
+}
+
+#[test]
+fn the_status_at_a_peer_warns_before_a_port_refuses_clients() {
+    let cluster = redis::site(2, &[("connections-max", "100")]);
+    let _clients: Vec<_> = (0..82).map(|_| Client::of(&cluster[1])).collect();
+    eventually(TIMEOUT, "the status warns", || {
+        let text = cluster[0].fetch("/status").text().to_owned();
+        text.contains("and refuses Redis clients beyond")
+            .then_some(())
+            .ok_or(text)
+    });
 }

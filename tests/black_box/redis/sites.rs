@@ -1,6 +1,7 @@
 //! The nodes of a site relay their commands to its home, and so behave like one Redis.
 
 mod balancer;
+mod capacity;
 mod decisions;
 mod faults;
 mod publishing;

@@ -22,7 +22,7 @@ use causet::core::write::{Content, Value, Version, Write};
 
 use super::FIXTURES;
 use crate::samples::{self, at, forwarding, key, value, write_id};
-use crate::variants::every_variant;
+use crate::variants::{every_variant, every_variant_before};
 
 fn score() -> Score {
     1.5.try_into().unwrap()
@@ -93,16 +93,19 @@ fn queries_and_edits_keep_their_bytes() {
 
 #[test]
 fn the_steps_of_a_copy_keep_their_bytes() {
-    let steps = every_variant([
-        CopyStep::Begin {
-            value: value(),
-            total_bytes: 70_000,
-        },
-        CopyStep::Continue {
-            version: at(13),
-            patch: Patch::Members(vec![("m".into(), true)]).into(),
-        },
-    ]);
+    let steps = every_variant_before(
+        [
+            CopyStep::Begin {
+                value: value(),
+                total_bytes: 70_000,
+            },
+            CopyStep::Continue {
+                version: at(13),
+                patch: Patch::Members(vec![("m".into(), true)]).into(),
+            },
+        ],
+        &["Clear"],
+    );
     let changes = steps.map(|it| Change::Copy(it.into()));
     FIXTURES.assert_call("copy-steps", &[changes.collect::<Vec<_>>()]);
 }

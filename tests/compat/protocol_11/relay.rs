@@ -18,6 +18,7 @@ fn report((condition, role): (Condition, HomeRole)) -> RelayFrame {
             site: "east".parse().unwrap(),
             has_global_keys: true,
             endpoint: ("east-1".to_owned(), 6379),
+            sentinel_port: None,
         },
         seniority: Seniority {
             condition,

@@ -57,6 +57,7 @@ const APPENDED: &[&str] = &[
     "Frame::Relay",
     "RepairQuery::PagedWrites",
     "RepairQuery::Fragment",
+    "RepairQuery::PagedCells",
     "RepairResponse::OpenPage",
     "RepairResponse::Fragment",
 ];

@@ -50,7 +50,7 @@ pub(crate) fn repair_requests() -> Vec<RepairRequest> {
                 full: true,
             },
         ],
-        &["PagedWrites", "Fragment"],
+        &["PagedWrites", "Fragment", "PagedCells"],
     );
     let requests = queries.flat_map(|query| {
         [None, Some(262_144)].map(|page_bytes| RepairRequest {

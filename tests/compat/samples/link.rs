@@ -114,6 +114,7 @@ pub(crate) fn frames() -> Vec<Frame> {
         Frame::Liveness(Arc::default()),
         Frame::Liveness(Arc::new(LivenessReport {
             zone: Some("eu-west-1a".parse().unwrap()),
+            site: None,
             heard: [member(1), member(3)].into(),
             down: [member(2)].into(),
         })),

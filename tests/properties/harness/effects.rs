@@ -117,7 +117,8 @@ impl Node {
             | ReplicaEffect::RequestCheckpoint
             | ReplicaEffect::DeferCheckpoint
             | ReplicaEffect::GatherChanges(_)
-            | ReplicaEffect::Persist { .. } | ReplicaEffect::PersistThenSync(_)
+            | ReplicaEffect::Persist { .. }
+            | ReplicaEffect::PersistThenSync(_)
             | ReplicaEffect::AnnounceDiskHung(_)
             | ReplicaEffect::AnnounceBootstrapped(_)
             | ReplicaEffect::ForgetDownMembers(_)

@@ -9,9 +9,7 @@ use crate::cluster::run;
 #[test]
 fn a_node_without_a_link_to_the_home_refuses_each_kind_of_decision_after_5_s() {
     run(async {
-        let site = Sites::settled(layout(&[3])).await;
-        site.separate(&[0], &[2]);
-        sleep_ms(2_000).await;
+        let site = Sites::with_unreachable_home().await;
         for decision in [
             "SET k a NX",
             "SET k a GET",

@@ -26,9 +26,7 @@ fn a_node_runs_the_write_that_a_full_home_refuses_and_avoids_that_home_for_3_s()
 #[test]
 fn a_node_without_a_link_to_the_home_runs_plain_commands_at_once() {
     run(async {
-        let site = Sites::settled(layout(&[3])).await;
-        site.separate(&[0], &[2]);
-        sleep_ms(2_000).await;
+        let site = Sites::with_unreachable_home().await;
         let sent = Instant::now();
         assert_eq!(site.call(2, "SET k a; GET k").await, "OK; a");
         assert_eq!(sent.elapsed().as_secs(), 0);

@@ -64,3 +64,25 @@ fn other_keys_do_not_wait_for_the_global_home() {
         assert!(sent.elapsed().as_millis() < 40);
     });
 }
+
+#[test]
+fn a_site_that_starts_before_its_link_repeats_no_decision_and_waits_only_10_s() {
+    for (is_healed, expected) in [(true, "0"), (false, "1")] {
+        run(async move {
+            let sites = Sites::settled(layout(&[2, 2])).await;
+            for node in [1, 0] {
+                sites.stop(node).await;
+            }
+            assert_eq!(sites.call(2, "SETNX global:item a").await, "1");
+            sites.separate(&[0, 1], &[2, 3]);
+            sites.start(0);
+            sites.start(1);
+            assert_eq!(sites.call(0, "SETNX lock a").await, "1");
+            assert_eq!(sites.code(0, "SETNX global:item b").await, "-TRYAGAIN");
+            if is_healed {
+                sites.network.heal();
+            }
+            assert_eq!(sites.call(0, "SETNX global:item b").await, expected);
+        });
+    }
+}

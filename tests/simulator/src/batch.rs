@@ -118,7 +118,7 @@ const SITE_EVENTS: [&str; 8] = [
 ];
 
 /// Events that must occur in a batch of homes. A task is counted only if no fault could excuse it.
-const HOME_EVENTS: [&str; 20] = [
+const HOME_EVENTS: [&str; 23] = [
     "start: site claims",
     "start: global claims",
     "rolling restart: site locks granted",
@@ -134,7 +134,10 @@ const HOME_EVENTS: [&str; 20] = [
     "cut: excused second grant",
     "crash: excused INDOUBT",
     "pause: excused INDOUBT",
-    "broken link: excused TRYAGAIN",
+    "broken link: site locks granted",
+    "broken link: measured waits",
+    "lone node: measured waits",
+    "cut: measured waits",
     "hung disk: site numbers",
     "recovered: global locks granted",
     "redis_fallbacks",

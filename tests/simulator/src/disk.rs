@@ -248,26 +248,28 @@ impl Disk for SimulatedDisk {
     }
 
     fn sync(&self) -> LocalBoxFuture<'static, bool> {
- let image = self.image.clone();
- let process_number = self.process_number;
- let count = image.borrow().unsynced.len() + usize::from(image.borrow().in_flight.is_some());
- let latency_us = image.borrow_mut().rng.random_range(50..SLOW_SAVE_US / 2);
- Box::pin(async move {
-  loop {
-   tokio::time::sleep(Duration::from_micros(latency_us)).await;
-   let mut image = image.borrow_mut();
-   if image.process_number != process_number || image.state == DiskState::Failing { return false; }
-   if image.state != DiskState::Hung && image.unsynced.len() >= count {
-     let later = image.unsynced.split_off(count);
-     image.sync();
-     image.unsynced = later;
-     return true;
-   }
-  }
- })
-}
+        let image = self.image.clone();
+        let process_number = self.process_number;
+        let count = image.borrow().unsynced.len() + usize::from(image.borrow().in_flight.is_some());
+        let latency_us = image.borrow_mut().rng.random_range(50..SLOW_SAVE_US / 2);
+        Box::pin(async move {
+            loop {
+                tokio::time::sleep(Duration::from_micros(latency_us)).await;
+                let mut image = image.borrow_mut();
+                if image.process_number != process_number || image.state == DiskState::Failing {
+                    return false;
+                }
+                if image.state != DiskState::Hung && image.unsynced.len() >= count {
+                    let later = image.unsynced.split_off(count);
+                    image.sync();
+                    image.unsynced = later;
+                    return true;
+                }
+            }
+        })
+    }
 
-fn is_full(&self) -> bool {
+    fn is_full(&self) -> bool {
         self.image.borrow().room().is_full()
     }
 

@@ -3,7 +3,7 @@
 //! The real port and relay run over streams in memory. The clients (`workloads`) send each command
 //! to the next node of their site (`pool`), while an `operator` restarts and reshards the cluster,
 //! and injects one fault at a time. The `judge` allows no anomaly and no error, except those that
-//! the present fault can cause.
+//! the present fault can cause. It also limits the waits of the commands that the fault has spared.
 //!
 //! Scripted tests use the [`Deployment`] without these clients.
 
@@ -40,12 +40,16 @@ pub struct HomesPlan {
 }
 
 impl HomesPlan {
-    /// Draws a cluster, and one or two phases that follow its start.
+    /// Draws a cluster, and up to three phases that follow its start.
     pub fn from_seed(seed: u64) -> Self {
         let rng = &mut ChaCha8Rng::seed_from_u64(seed ^ 0x403E);
-        let layout = draw_layout(rng);
+        let mut layout = draw_layout(rng);
+        if layout.disks == Some(Durability::Interval) && seed % 3 == 1 {
+            layout.disks = Some(Durability::Background);
+        }
         let count = 1 + usize::from(rng.random_bool(0.3));
-        let phases = (0..count).map(|_| Phase::draw(rng, &layout)).collect();
+        let mut phases: Vec<_> = (0..count).map(|_| Phase::draw(rng, &layout)).collect();
+        phases.extend(rng.random_bool(0.5).then(|| Phase::draw_network_fault(rng)));
         Self {
             seed,
             layout,
@@ -58,7 +62,7 @@ impl HomesPlan {
         in_virtual_time(Box::pin(async {
             let deployment = Deployment::new(&self.layout, self.seed);
             deployment.nodes().for_each(|node| deployment.start(node));
-            let judge = Judge::new();
+            let judge = Judge::new(&self.layout);
             let result = self.execute(&deployment, &judge).await;
             let mut counts = judge.counts();
             deployment.cluster().add_counters(&mut counts);

@@ -125,6 +125,8 @@ pub enum Durability {
     Always,
     /// The write is safe after the next periodic sync.
     Interval,
+    /// Likewise, but later writes pass that sync.
+    Background,
 }
 
 /// The initial sharding of a cluster.
@@ -260,7 +262,9 @@ impl ClusterConfig {
         }
         if self.disks == Some(Durability::Always) {
             settings.storage.sync = SyncMode::Always;
-        } else if self.disks == Some(Durability::Background) { settings.storage.sync = SyncMode::Background; }
+        } else if self.disks == Some(Durability::Background) {
+            settings.storage.sync = SyncMode::Background;
+        }
         if let Some(ms) = self.forget_after_ms {
             settings.membership.forget_after_ms = ms;
         }

@@ -63,7 +63,12 @@ impl Membership {
         self.peers.get(&address)?.zone.as_ref()
     }
 
-fn site_of(&self, address: Address) -> Option<&Zone> { if address == self.own_address { return self.config.site.as_ref(); } self.peers.get(&address)?.site.as_ref() }
+    fn site_of(&self, address: Address) -> Option<&Zone> {
+        if address == self.own_address {
+            return self.config.site.as_ref();
+        }
+        self.peers.get(&address)?.site.as_ref()
+    }
 
     /// Returns the information that request routing needs.
     pub fn topology(&self) -> Topology {
@@ -79,9 +84,14 @@ fn site_of(&self, address: Address) -> Option<&Zone> { if address == self.own_ad
         });
         let versions = self.known_peers();
         let versions = versions.filter_map(|(at, peer)| Some((at, peer.link()?.version?)));
-        let members = || self.cluster.members().chain(self.cluster.away_members()).map(Member::address);
-let sites = members().filter_map(|it| Some((it, self.site_of(it)?.clone()))); let zones = members()
-            .filter_map(|it| Some((it, self.zone_of(it)?.clone())));
+        let members = || {
+            self.cluster
+                .members()
+                .chain(self.cluster.away_members())
+                .map(Member::address)
+        };
+        let sites = members().filter_map(|it| Some((it, self.site_of(it)?.clone())));
+        let zones = members().filter_map(|it| Some((it, self.zone_of(it)?.clone())));
         let away = self.cluster.away_members().map(Member::address);
         let away = away.filter(|it| !view.contains(it)).map(|it| (it, 0));
         let down = self.known_peers();
@@ -94,7 +104,8 @@ let sites = members().filter_map(|it| Some((it, self.site_of(it)?.clone()))); le
             view,
             round_trips_ms: round_trips.collect_map(),
             versions: versions.collect_map(),
-            zones: zones.collect_map(), sites: sites.collect_map(),
+            zones: zones.collect_map(),
+            sites: sites.collect_map(),
         }
     }
 
@@ -119,7 +130,8 @@ let sites = members().filter_map(|it| Some((it, self.site_of(it)?.clone()))); le
             listed.map(|(address, _)| Member::new(address)).collect()
         };
         let report = LivenessReport {
-            zone: self.config.zone.clone(), site: None,
+            zone: self.config.zone.clone(),
+            site: None,
             heard: members(|peer| peer.contact().is_heard()),
             down: members(PeerRecord::is_lost),
         };

@@ -78,7 +78,8 @@ impl Membership {
         match change {
             MapChange::AddMember { node, shard } => self.build_map_with_member(node, shard, origin),
             MapChange::Reshard { shards } => {
-                let topology = self.topology(); let map = newest.resharded_over(topology.located_view(), shards, origin);
+                let topology = self.topology();
+                let map = newest.resharded_over(topology.located_view(), shards, origin);
                 let map = map.map_err(|_| MapOutcome::TooFewNodes)?;
                 self.require_owners(&SlotSet::all())?;
                 Ok(map)

@@ -64,7 +64,8 @@ pub(super) struct PeerRecord {
     /// The peer's latest known generation (run); `UNKNOWN` until the peer is seen or reported.
     pub(super) generation: Generation,
     /// The zone in the peer's last report.
-    pub(super) zone: Option<Zone>, pub(super) site: Option<Zone>,
+    pub(super) zone: Option<Zone>,
+    pub(super) site: Option<Zone>,
     /// The status of this node's link to the peer; `None` before its first message and after its
     /// end.
     link: Option<LinkStatus>,
@@ -118,7 +119,8 @@ impl PeerRecord {
         *self = Self {
             link: self.link,
             report: self.report.take(),
-            zone: self.zone.take(), site: self.site.take(),
+            zone: self.zone.take(),
+            site: self.site.take(),
             ..Self::default()
         };
     }
@@ -167,7 +169,8 @@ impl PeerRecord {
     pub(super) fn set_report(&mut self, report: Arc<LivenessReport>) {
         // A report proves that a link exists, even if the link's first status is still to come.
         self.link.get_or_insert_default();
-        self.zone.clone_from(&report.zone); self.site.clone_from(&report.site);
+        self.zone.clone_from(&report.zone);
+        self.site.clone_from(&report.site);
         self.report = Some(report);
     }
 

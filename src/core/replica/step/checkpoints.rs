@@ -62,15 +62,26 @@ impl<R: Replies> Step<'_, R> {
         let wall_ms = self.wall_time().ms;
         let checkpoint = self.replica.checkpoint(self.replica.status(), wall_ms);
         let disk = self.replica.disk.as_mut().filter(|_| sync);
-if disk.is_some_and(|disk| disk.begin_sync(&checkpoint.report)) { self.emit(ReplicaEffect::PersistThenSync(checkpoint)); } else { self.emit(ReplicaEffect::Persist { checkpoint, sync });
-    } }
+        if disk.is_some_and(|disk| disk.begin_sync(&checkpoint.report)) {
+            self.emit(ReplicaEffect::PersistThenSync(checkpoint));
+        } else {
+            self.emit(ReplicaEffect::Persist { checkpoint, sync });
+        }
+    }
 
-pub(super) fn finish_sync(&mut self) {
- let was_hung = self.replica.is_disk_hung();
- if let Some(report) = self.replica.disk.as_mut().and_then(PersistSchedule::finish_sync) { self.replica.mark_persisted(report); }
- self.announce_disk_state(was_hung);
- self.persist_if_due();
-}
+    pub(super) fn finish_sync(&mut self, is_durable: bool) {
+        let was_hung = self.replica.is_disk_hung();
+        if let Some(report) = self
+            .replica
+            .disk
+            .as_mut()
+            .and_then(|it| it.finish_sync(is_durable))
+        {
+            self.replica.mark_persisted(report);
+        }
+        self.announce_disk_state(was_hung);
+        self.persist_if_due();
+    }
 
     pub(super) fn finish_checkpoint(&mut self, written: WrittenCheckpoint) {
         let Some(disk) = &mut self.replica.disk else {

@@ -33,8 +33,11 @@ pub(super) type SiteNodes = Vec<Vec<Candidate>>;
 
 /// Returns the sorted owners of each shard.
 pub(super) fn assign(sites: &[SiteNodes], shards: usize) -> Vec<Vec<Member>> {
-let zones: Vec<_> = sites.iter().flatten().collect();
-let quotas = match zones[..] { [nodes] => vec![even_quotas(nodes, shards)], _ => spread_quotas(sites, shards), };
+    let zones: Vec<_> = sites.iter().flatten().collect();
+    let quotas = match zones[..] {
+        [nodes] => vec![even_quotas(nodes, shards)],
+        _ => spread_quotas(sites, shards),
+    };
     let mut owners = vec![Vec::new(); shards];
     for (nodes, quotas) in zones.iter().zip(quotas) {
         fill_quotas(nodes, quotas, &mut owners);
@@ -88,13 +91,13 @@ fn fill_quotas(nodes: &[Candidate], mut quotas: Vec<usize>, owners: &mut [Vec<Me
 
 /// Returns the quotas of each zone, from a minimum-cost flow in which each node is one unit.
 fn spread_quotas(sites: &[SiteNodes], shards: usize) -> Vec<Vec<usize>> {
-let mut model = FlowModel::new(sites.iter().flatten().map(Vec::len).sum(), shards);
-let mut routes = Vec::new();
-for zones in sites {
- let shares = model.add_site(zones.iter().map(Vec::len).sum());
- routes.extend(zones.iter().map(|nodes| model.add_zone(nodes, &shares)));
-}
-let flow = |edges: &[EdgeId; 2]| edges.iter().map(|edge| model.network.flow(*edge)).sum();
+    let mut model = FlowModel::new(sites.iter().flatten().map(Vec::len).sum(), shards);
+    let mut routes = Vec::new();
+    for zones in sites {
+        let site = model.add_site(zones.iter().map(Vec::len).sum());
+        routes.extend(zones.iter().map(|nodes| model.add_zone(nodes, &site)));
+    }
+    let flow = |edges: &[EdgeId; 2]| edges.iter().map(|edge| model.network.flow(*edge)).sum();
     let quotas = routes.iter().map(|zone| zone.iter().map(flow).collect());
     quotas.collect()
 }
@@ -115,56 +118,76 @@ let flow = |edges: &[EdgeId; 2]| edges.iter().map(|edge| model.network.flow(*edg
 /// each goal costs more than all later goals together. The capacities into the sink add up to the
 /// number of nodes, which forces even sizes.
 struct FlowModel {
- network: Network, sink: Vertex, shards: Vec<Spread>, size_max: usize,
- zone_step: u128,
- /// The cost of a share's unit beyond its even part.
- surplus_cost: u128,
+    network: Network,
+    sink: Vertex,
+    shards: Vec<Spread>,
+    size_max: usize,
+    zone_step: u128,
+    /// The cost of a share's unit beyond its even part.
+    surplus_cost: u128,
 }
 
 /// A vertex that prefers units from distinct origins.
 #[derive(Clone, Copy)]
-struct Spread { distinct: Vertex, all: Vertex, }
+struct Spread {
+    distinct: Vertex,
+    all: Vertex,
+}
 
 impl Spread {
- fn new(network: &mut Network, size_max: usize, step: u128) -> Self {
-  let distinct = network.add_vertex();
-  let all = network.add_vertex();
-  for earlier in 0..size_max as u128 { network.add_edge(distinct, all, 1, earlier * step); }
-  Self { distinct, all }
- }
+    fn new(network: &mut Network, size_max: usize, step: u128) -> Self {
+        let distinct = network.add_vertex();
+        let all = network.add_vertex();
+        for earlier in 0..size_max as u128 {
+            network.add_edge(distinct, all, 1, earlier * step);
+        }
+        Self { distinct, all }
+    }
 }
 
 impl FlowModel {
-fn new(nodes: usize, shards: usize) -> Self {
- let size_max = nodes.div_ceil(shards);
- let zone_step = nodes as u128 + 1;
- let steps_max = (nodes * size_max + 1) as u128;
- let site_step = zone_step * steps_max;
- let mut network = Network::default();
- let spare = network.add_vertex();
- let sink = network.add_vertex();
- network.add_edge(spare, sink, nodes % shards, 0);
- let add_shard = |_| {
-   let shard = Spread::new(&mut network, size_max, site_step);
-   network.add_edge(shard.all, sink, nodes / shards, 0);
-   network.add_edge(shard.all, spare, 1, 0);
-   shard
- };
- Self { shards: (0..shards).map(add_shard).collect(), network, sink, size_max, zone_step, surplus_cost: site_step * steps_max }
-}
+    fn new(nodes: usize, shards: usize) -> Self {
+        let size_max = nodes.div_ceil(shards);
+        let zone_step = nodes as u128 + 1;
+        let steps_max = (nodes * size_max + 1) as u128;
+        let site_step = zone_step * steps_max;
+        let mut network = Network::default();
+        let spare = network.add_vertex();
+        let sink = network.add_vertex();
+        network.add_edge(spare, sink, nodes % shards, 0);
+        let add_shard = |_| {
+            let shard = Spread::new(&mut network, size_max, site_step);
+            network.add_edge(shard.all, sink, nodes / shards, 0);
+            network.add_edge(shard.all, spare, 1, 0);
+            shard
+        };
+        Self {
+            shards: (0..shards).map(add_shard).collect(),
+            network,
+            sink,
+            size_max,
+            zone_step,
+            surplus_cost: site_step * steps_max,
+        }
+    }
 
-/// Adds a site of so many nodes, and returns its share of each shard.
-fn add_site(&mut self, nodes: usize) -> Vec<Spread> {
- let even = nodes / self.shards.len();
- let add_share = |shard: &Spread| {
-   let share = Spread::new(&mut self.network, self.size_max.min(even + 1), self.zone_step);
-   let surplus = if even == 0 { shard.distinct } else { shard.all };
-   self.network.add_edge(share.all, shard.all, even, 0);
-   self.network.add_edge(share.all, surplus, 1, self.surplus_cost);
-   share
- };
- self.shards.iter().map(add_share).collect()
-}
+    /// Adds a site of so many nodes, and returns its share of each shard.
+    fn add_site(&mut self, nodes: usize) -> Vec<Spread> {
+        let even = nodes / self.shards.len();
+        let add_share = |shard: &Spread| {
+            let share = Spread::new(
+                &mut self.network,
+                self.size_max.min(even + 1),
+                self.zone_step,
+            );
+            let surplus = if even == 0 { shard.distinct } else { shard.all };
+            self.network.add_edge(share.all, shard.all, even, 0);
+            self.network
+                .add_edge(share.all, surplus, 1, self.surplus_cost);
+            share
+        };
+        self.shards.iter().map(add_share).collect()
+    }
 
     /// Adds a zone and routes its nodes, which may reroute those of earlier zones. Returns for each
     /// shard the two edges that carry the zone's nodes to it.
@@ -176,7 +199,12 @@ fn add_site(&mut self, nodes: usize) -> Vec<Spread> {
         for (share, count) in shares.iter().zip(counts) {
             let cell = network.add_vertex();
             network.add_edge(cell, share.distinct, 1, 0);
-            network.add_edge(cell, share.all, self.size_max, self.size_max as u128 * self.zone_step);
+            network.add_edge(
+                cell,
+                share.all,
+                self.size_max,
+                self.size_max as u128 * self.zone_step,
+            );
             let stay = network.add_edge(zone, cell, count, 0);
             routes.push([stay, network.add_edge(zone, cell, self.size_max, 1)]);
         }
@@ -206,8 +234,8 @@ mod tests {
     #[derive(Debug)]
     struct Case {
         zones: Vec<Option<Zone>>,
-/// Empty without sites.
-sites: Vec<Zone>,
+        /// Empty without sites.
+        sites: Vec<Zone>,
         before: Vec<Option<usize>>,
         shards: usize,
     }
@@ -225,7 +253,8 @@ sites: Vec<Zone>,
         fn parse(zones: &str, before: &str, shards: usize) -> Self {
             let shard = |digit: char| digit.to_digit(10).map(|shard| shard as usize);
             Self {
-                zones: zones.chars().map(zone).collect(), sites: Vec::new(),
+                zones: zones.chars().map(zone).collect(),
+                sites: Vec::new(),
                 before: before.chars().map(shard).collect(),
                 shards,
             }
@@ -241,7 +270,10 @@ sites: Vec<Zone>,
             let zones = (0..nodes).map(zone).collect();
             let old_shards = rng.random_range(0..=shards + 1);
             let shard = |_| rng.random_range(0..=old_shards).checked_sub(1);
-            Self { zones, sites: Vec::new(), before: (0..nodes).map(shard).collect(),
+            Self {
+                zones,
+                sites: Vec::new(),
+                before: (0..nodes).map(shard).collect(),
                 shards,
             }
         }
@@ -261,8 +293,11 @@ sites: Vec<Zone>,
                 author: member(1),
                 wall_ms: 9,
             };
-            let location = |index: usize| Location { site: self.sites.get(index), zone: self.zones[index].as_ref() };
-let zoned = || nodes().zip((0..self.zones.len()).map(location));
+            let location = |index: usize| Location {
+                site: self.sites.get(index),
+                zone: self.zones[index].as_ref(),
+            };
+            let zoned = || nodes().zip((0..self.zones.len()).map(location));
             let map = old.resharded_over(zoned(), self.shards, origin);
             let reversed = old.resharded_over(zoned().rev(), self.shards, origin);
             assert_eq!(map, reversed, "the order of the input has no effect");
@@ -381,40 +416,55 @@ let zoned = || nodes().zip((0..self.zones.len()).map(location));
         }
     }
 
-fn with_sites(sites: &str, case: Case) -> Case { Case { sites: sites.chars().filter_map(zone).collect(), ..case } }
+    fn with_sites(sites: &str, case: Case) -> Case {
+        Case {
+            sites: sites.chars().filter_map(zone).collect(),
+            ..case
+        }
+    }
 
-#[test]
-fn sites_come_before_zones_and_zones_before_moves() {
- let case = with_sites("eeww", Case::parse("abcd", "0011", 2));
- let after = case.reshard();
- assert!(after[0] != after[1] && after[2] != after[3] && case.moves(&after) == 2, "{after:?}");
- let case = with_sites("eeeewwww", Case::parse("aabbccdd", "00110101", 2));
- let after = case.reshard();
- assert_eq!((case.spread(&after), case.moves(&after)), (vec![4, 4], 2));
-}
+    #[test]
+    fn sites_come_before_zones_and_zones_before_moves() {
+        let case = with_sites("eeww", Case::parse("abcd", "0011", 2));
+        let after = case.reshard();
+        assert!(
+            after[0] != after[1] && after[2] != after[3] && case.moves(&after) == 2,
+            "{after:?}"
+        );
+        let case = with_sites("eeeewwww", Case::parse("aabbccdd", "00110101", 2));
+        let after = case.reshard();
+        assert_eq!((case.spread(&after), case.moves(&after)), (vec![4, 4], 2));
+    }
 
-#[test]
-fn scarce_sites_go_to_different_shards() {
- let after = with_sites("eeenw", Case::parse("-----", "00111", 2)).reshard();
- assert_ne!(after[3], after[4]);
-}
+    #[test]
+    fn scarce_sites_go_to_different_shards() {
+        let after = with_sites("eeenw", Case::parse("-----", "00111", 2)).reshard();
+        assert_ne!(after[3], after[4]);
+    }
 
-#[test]
-fn each_site_is_dealt_evenly_and_a_second_reshard_moves_no_node() {
- for seed in 0..200 {
-  let rng = &mut ChaCha8Rng::seed_from_u64(seed);
-  let nodes = rng.random_range(4..=24);
-  let shards = rng.random_range(1..=nodes / 2);
-  let sites: String = (0..nodes).map(|_| ['e', 'e', 'w', 'n'][rng.random_range(0..4)]).collect();
-  let mut case = with_sites(&sites, Case::random(rng, nodes, 4, shards));
-  let after = case.reshard();
-  assert!(case.is_even(&after), "{case:?}: {after:?}");
-  for site in &case.sites {
-    let own = (0..nodes).filter(|it| case.sites[*it] == *site).map(|it| after[it]);
-    assert!(case.is_even(&own.collect::<Vec<_>>()), "{case:?}: {after:?}");
-  }
-  case.before = after.iter().copied().map(Some).collect();
-  assert_eq!(case.reshard(), after);
- }
-}
+    #[test]
+    fn each_site_is_dealt_evenly_and_a_second_reshard_moves_no_node() {
+        for seed in 0..200 {
+            let rng = &mut ChaCha8Rng::seed_from_u64(seed);
+            let nodes = rng.random_range(4..=24);
+            let shards = rng.random_range(1..=nodes / 2);
+            let sites: String = (0..nodes)
+                .map(|_| ['e', 'e', 'w', 'n'][rng.random_range(0..4)])
+                .collect();
+            let mut case = with_sites(&sites, Case::random(rng, nodes, 4, shards));
+            let after = case.reshard();
+            assert!(case.is_even(&after), "{case:?}: {after:?}");
+            for site in &case.sites {
+                let own = (0..nodes)
+                    .filter(|it| case.sites[*it] == *site)
+                    .map(|it| after[it]);
+                assert!(
+                    case.is_even(&own.collect::<Vec<_>>()),
+                    "{case:?}: {after:?}"
+                );
+            }
+            case.before = after.iter().copied().map(Some).collect();
+            assert_eq!(case.reshard(), after);
+        }
+    }
 }

@@ -12,7 +12,6 @@
 
 use super::groups::{Group, Groups, last_time};
 use super::list::LifeFilter;
-
 use super::lives::{Lives, Ruler};
 use super::parts::Parts;
 use super::stored::StoredCell;

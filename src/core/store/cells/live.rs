@@ -75,7 +75,8 @@ impl<'a> LiveParts<'a> {
             .effective(after, upto, self.filter, self.parts.base())
     }
 
-    /// Returns the [effective](Self::effective) cells for one field, and perhaps a few others of it.
+    /// Returns the [effective](Self::effective) cells for one field, and perhaps a few others of
+    /// it.
     pub(super) fn copies_of(self, label: &[u8]) -> impl Iterator<Item = &'a StoredCell> {
         self.parts.cells().copies_of(label, self.filter)
     }

@@ -433,7 +433,8 @@ impl Parts {
         overlaps
     }
 
-    /// Returns the holders of the field `label`, among the version and the lives that pass `filter`.
+    /// Returns the holders of the field `label`, among the version and the lives that pass
+    /// `filter`.
     fn holders(&self, label: &[u8], filter: LifeFilter, lives: &Lives) -> Vec<Holder> {
         let shared = NameRef::Field(label, None);
         let is_visible = self.base.part(shared).is_some() && self.cells.get(shared).is_none();

@@ -490,33 +490,6 @@ fn shrink<T>(items: &mut Vec<T>) {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-
-    #[test]
-    fn a_sequence_agrees_with_a_vector_while_it_grows_and_shrinks() {
-        let mut sequence = Sequence::default();
-        let mut expected = Vec::new();
-        for step in 0..2 * 1_009 {
-            let number = step * 37 % 1_009;
-            let index = sequence.partition_point(|it| *it < number);
-            assert_eq!(index, expected.partition_point(|it| *it < number));
-            let copy = sequence.clone();
-            if sequence.get(index) == Some(&number) {
-                sequence.remove(index);
-                assert!(copy.iter().eq(&expected));
-                expected.remove(index);
-            } else {
-                sequence.insert(index, number);
-                expected.insert(index, number);
-            }
-            assert_eq!(sequence.len(), expected.len());
-        }
-        assert_eq!(sequence.len(), 0);
-    }
-}
-
-#[cfg(test)]
-mod tests {
     use rand::rngs::ChaCha8Rng;
     use rand::{RngExt, SeedableRng};
 

@@ -158,8 +158,10 @@ fn assert_consistent(store: &Store, ms: u64) {
         for cleanup in Cleanup::ALL {
             let keys: Vec<_> = data.cells.iter().map(|(_, it)| it.cells()).collect();
             let garbage = keys.iter();
-            let garbage =
-                garbage.flat_map(|it| it.garbage().due(cleanup, Timestamp::MAX, usize::MAX));
+            let garbage = garbage.flat_map(|it| {
+                it.garbage()
+                    .due(cleanup, Timestamp::MAX, |_| true, usize::MAX)
+            });
             let times = garbage.map(|(due_at, _)| due_at);
             let first = times.fold(data.next_due(cleanup), Timestamp::min);
             assert!(store.contents().ledger.queues[cleanup].time_of(slot) <= first);

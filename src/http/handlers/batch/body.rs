@@ -26,7 +26,9 @@ const WRITE_MEMBERS: [&str; 14] = [
     "ttl",
     "if-unchanged",
     "delete",
-    "force", "room", "expire",
+    "force",
+    "room",
+    "expire",
     "if-exists",
     "increment",
     "id",
@@ -77,7 +79,7 @@ impl BatchParser<'_> {
         let is_ordered =
             boolean("ordered", ordered).map_err(ApiError::MalformedBatch)? != Some(false);
         let mut writes = self.parse_writes(writes, &mut metadata).await?;
-self.0.router().adapt_room_checks(&mut writes).await?;
+        self.0.router().adapt_room_checks(&mut writes).await?;
         if is_ordered && writes.len() > ORDERED_BATCH_MAX {
             return Err(ApiError::MalformedBatch(format!(
                 "writes: there are more than {ORDERED_BATCH_MAX} entries; \
@@ -183,10 +185,12 @@ self.0.router().adapt_room_checks(&mut writes).await?;
             return Err("only a delete has \"force\"".to_owned());
         }
         if let Some(json) = room.map(RawValue::get).filter(|it| *it != "null") {
- let total_bytes = json.parse().ok().filter(|_| options.force);
- let total_bytes = total_bytes.ok_or("only a forced delete has \"room\", a whole number of bytes")?;
- change = Change::Copy(CopyStep::Clear { total_bytes }.into());
-} let ttl_ms = ttl.map(parse_ttl_ms).transpose();
+            let total_bytes = json.parse().ok().filter(|_| options.force);
+            let total_bytes =
+                total_bytes.ok_or("only a forced delete has \"room\", a whole number of bytes")?;
+            change = Change::Copy(CopyStep::Clear { total_bytes }.into());
+        }
+        let ttl_ms = ttl.map(parse_ttl_ms).transpose();
         let ttl_ms = ttl_ms.map_err(|detail| format!("ttl is malformed: {detail}"))?;
         let read = condition
             .map(|json| Metadata::from_json(json.get()))

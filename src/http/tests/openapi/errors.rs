@@ -97,7 +97,7 @@ fn public_errors() -> Vec<ApiError> {
         NoRoomForEvictable,
         MalformedQuery(String::new()), MalformedCursor(MalformedCursor), MalformedAddress(detail()),
         MalformedShardCount(detail()), MalformedForget, MalformedPeerMessage(String::new()),
-        CannotStart(String::new()), CatchingUp(detail()), Service(ServiceError::Refused(ClientRefusal::Starting)),
+        CannotStart(String::new()), CatchingUp(detail()), CutOff, Service(ServiceError::Refused(ClientRefusal::Starting)),
     ]);
     errors.extend(invalid_requests().into_iter().map(ApiError::from));
     errors.extend(service_errors().into_iter().map(ApiError::from));

@@ -34,6 +34,12 @@ const SECTIONS: [(&str, Section); 7] = [
     ("Cluster", |_, text| text.field("cluster_enabled", 0)),
 ];
 
+const SENTINEL_SECTIONS: [(&str, Section); 3] = [
+    ("Server", server),
+    ("Clients", clients),
+    ("Sentinel", sentinel),
+];
+
 #[derive(Debug, Default)]
 struct InfoText(String);
 
@@ -67,13 +73,19 @@ pub(crate) async fn info(context: &mut Context<'_>, call: Call<'_>) -> CommandRe
     let wants_all =
         call.request.count() == 1 || ["all", "default", "everything"].into_iter().any(is_named);
     let mut text = InfoText::default();
-    for (title, section) in SECTIONS {
+    let is_sentinel = context.client.is_at_sentinel;
+    let sections: &[_] = if is_sentinel {
+        &SENTINEL_SECTIONS
+    } else {
+        &SECTIONS
+    };
+    for &(title, section) in sections {
         if wants_all || is_named(title) {
             text.section(title);
             section(context, &mut text);
         }
     }
-    if wants_all || is_named("Keyspace") {
+    if !is_sentinel && (wants_all || is_named("Keyspace")) {
         keyspace(context, &mut text).await;
     }
     context.out.verbatim(&text.0)
@@ -81,24 +93,50 @@ pub(crate) async fn info(context: &mut Context<'_>, call: Call<'_>) -> CommandRe
 
 fn server(context: &Context, text: &mut InfoText) {
     let uptime_s = context.port.uptime.now() / 1_000;
-    let port = &context.store.handle().metrics().redis_port;
+    let data_port = &context.store.handle().metrics().redis_port;
+    let port = match context.port.site.as_ref().and_then(|it| it.sentinel_port) {
+        Some(port) if context.client.is_at_sentinel => port.into(),
+        _ => data_port.with_label_values::<&str>(&[]).get(),
+    };
     text.field("redis_version", REDIS_VERSION);
     text.field("redis_mode", mode(context));
     text.field("server_name", "causet");
     text.field("causet_version", env!("CARGO_PKG_VERSION"));
     text.field("process_id", std::process::id());
-    text.field("tcp_port", port.with_label_values::<&str>(&[]).get());
+    text.field("tcp_port", port);
     text.field("uptime_in_seconds", uptime_s);
     text.field("uptime_in_days", uptime_s / 86_400);
 }
 
-/// StackExchange.Redis requires one mode of a sentinel, and the other of its master. It lists the
-/// masters on both connections, but gives only that to the master a name.
+/// StackExchange.Redis 2 requires one mode of a sentinel, and the other of its master. At the data
+/// port, it lists the masters on both connections, but gives only that to the master a name.
 fn mode(context: &Context) -> &'static str {
-    if context.client.has_listed_masters && context.client.name.is_empty() {
+    if context.client.is_at_sentinel
+        || context.client.has_listed_masters && context.client.name.is_empty()
+    {
         "sentinel"
     } else {
         "standalone"
+    }
+}
+
+fn sentinel(context: &Context, text: &mut InfoText) {
+    let Some(site) = &context.port.site else {
+        return;
+    };
+    let services = site.listed_services();
+    let nodes = site.endpoints();
+    let (host, port) = nodes.home;
+    let sentinels = nodes.other_sentinels.len() + 1;
+    text.field("sentinel_masters", services.len());
+    text.field("sentinel_tilt", 0);
+    for (number, name) in services.iter().enumerate() {
+        text.field(
+            format_args!("master{number}"),
+            format_args!(
+                "name={name},status=ok,address={host}:{port},slaves=0,sentinels={sentinels}"
+            ),
+        );
     }
 }
 

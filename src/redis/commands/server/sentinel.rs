@@ -1,7 +1,8 @@
 //! SENTINEL and ROLE, with which a client finds its site's home (ADR 48).
 //!
 //! Every node is a sentinel, and names the home as the master of any service. Every node also takes
-//! the role of a master, because it relays its commands, so an outdated answer is harmless.
+//! the role of a master, because it relays its commands, so an outdated answer is harmless. At the
+//! sentinel's own port, the node is nothing else, and names only such ports as its fellows.
 //!
 //! No node is listed as a replica: Predis and Ruby would require its ROLE to be `slave`.
 
@@ -9,11 +10,14 @@ use crate::redis::commands::call::Call;
 use crate::redis::commands::context::Context;
 use crate::redis::resp::error::{CommandError, CommandResult};
 use crate::redis::resp::output::{Aggregate, Output};
-use crate::redis::state::site::USUAL_SERVICE;
 
 pub(crate) fn sentinel(context: &mut Context, call: Call) -> CommandResult {
     let site = context.site()?;
-    let nodes = site.endpoints();
+    let mut nodes = site.endpoints();
+    if let Some(port) = site.sentinel_port.filter(|_| context.client.is_at_sentinel) {
+        nodes.own.1 = port;
+        nodes.others = nodes.other_sentinels;
+    }
     let out = &mut context.out;
     let subcommand = call.argument(1).to_ascii_lowercase();
     match (&subcommand[..], call.request.count()) {
@@ -24,13 +28,13 @@ pub(crate) fn sentinel(context: &mut Context, call: Call) -> CommandResult {
             out.bulk(host)?;
             out.bulk(port.to_string())?;
         }
-        (b"master", 3) => describe_master(out, call.argument(2), &nodes.home, nodes.others.len())?,
+        (b"master", 3) => {
+            site.add_service(call.argument(2));
+            describe_master(out, call.argument(2), &nodes.home, nodes.others.len())?;
+        }
         (b"masters", 2) => {
             context.client.has_listed_masters = true;
-            let name = site.name().to_string();
-            // redis-py finds only the services in this list.
-            let mut services = vec![name.as_str(), USUAL_SERVICE];
-            services.dedup();
+            let services = site.listed_services();
             out.begin(Aggregate::Array, services.len());
             for service in services {
                 describe_master(out, service.as_bytes(), &nodes.home, nodes.others.len())?;
@@ -71,8 +75,16 @@ pub(crate) fn sentinel(context: &mut Context, call: Call) -> CommandResult {
     Ok(())
 }
 
-/// Replies with the role, the offset of the replication, and the replicas.
+/// Replies with the role, the offset of the replication, and the replicas. A sentinel replies with
+/// its role and its services.
 pub(crate) fn role(context: &mut Context, _: Call) -> CommandResult {
+    if context.client.is_at_sentinel {
+        let services = context.site()?.listed_services();
+        context.out.begin(Aggregate::Array, 2);
+        context.out.bulk("sentinel")?;
+        context.out.begin(Aggregate::Array, services.len());
+        return services.iter().try_for_each(|it| context.out.bulk(it));
+    }
     context.out.begin(Aggregate::Array, 3);
     context.out.bulk("master")?;
     context.out.integer(0);

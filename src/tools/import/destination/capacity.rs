@@ -11,15 +11,16 @@ pub(crate) const COLLECTION_LEVEL: u64 = 4;
 /// The facts about the target that all entries share. Each is asked for when it is first needed.
 pub(crate) struct Capacity {
     pub(crate) level: OnceCell<u64>,
-/// True if a delete can ask for room, as from 0.6.0 on.
-pub(crate) checks_room: OnceCell<bool>,
+    /// True if a delete can ask for room, as from 0.6.0 on.
+    pub(crate) checks_room: OnceCell<bool>,
     pub(crate) body_bytes: Mutex<Limit>,
 }
 
 impl Capacity {
     pub(crate) fn unknown() -> Self {
         Self {
-            level: OnceCell::new(), checks_room: OnceCell::new(),
+            level: OnceCell::new(),
+            checks_room: OnceCell::new(),
             body_bytes: Mutex::new(Limit::unknown(Quantity::BodyBytes)),
         }
     }
@@ -29,7 +30,8 @@ impl Capacity {
         let mut body_bytes = Limit::unknown(Quantity::BodyBytes);
         body_bytes.assume(Limits::default().body_max_bytes);
         Self {
-            level: COLLECTION_LEVEL.into(), checks_room: true.into(),
+            level: COLLECTION_LEVEL.into(),
+            checks_room: true.into(),
             body_bytes: Mutex::new(body_bytes),
         }
     }

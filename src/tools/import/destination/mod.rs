@@ -12,9 +12,9 @@ pub(super) mod probe;
 
 use std::rc::Rc;
 
-use crate::core::store::collection_weight;
 use self::capacity::{COLLECTION_LEVEL, Capacity};
 use self::probe::{ProbeError, Prober};
+use crate::core::store::collection_weight;
 use crate::tools::admin::{AdminClient, AdminError, Endpoint, Target};
 
 /// The node that takes the entries, and the condition of their writes.
@@ -43,16 +43,30 @@ impl Destination {
     }
 
     /// Returns the members that make the delete of `key` fail unless the store has room for a
-/// collection of so many `parts`, whose JSON has `text_bytes`.
-pub(super) async fn room_members(&self, key: &str, parts: usize, text_bytes: usize, is_sorted: bool) -> String {
- let prober = Prober::new(&self.node, self.client.credentials());
- let checks_room = self.capacity.checks_room.get_or_try_init(|| prober.checks_room(key));
- // After a failed probe, the write itself meets the failure or is refused.
- if checks_room.await.is_ok_and(|it| !it) { return r#""force":true"#.to_owned(); }
- format!(r#""force":true,"room":{}"#, collection_weight(parts, text_bytes, is_sorted))
-}
+    /// collection of so many `parts`, whose JSON has `text_bytes`.
+    pub(super) async fn room_members(
+        &self,
+        key: &str,
+        parts: usize,
+        text_bytes: usize,
+        is_sorted: bool,
+    ) -> String {
+        let prober = Prober::new(&self.node, self.client.credentials());
+        let checks_room = self
+            .capacity
+            .checks_room
+            .get_or_try_init(|| prober.checks_room(key));
+        // After a failed probe, the write itself meets the failure or is refused.
+        if checks_room.await.is_ok_and(|it| !it) {
+            return r#""force":true"#.to_owned();
+        }
+        format!(
+            r#""force":true,"room":{}"#,
+            collection_weight(parts, text_bytes, is_sorted)
+        )
+    }
 
-pub(super) async fn has_large_collections(&self) -> bool {
+    pub(super) async fn has_large_collections(&self) -> bool {
         self.level().await.is_ok_and(|it| it >= COLLECTION_LEVEL)
     }
 }

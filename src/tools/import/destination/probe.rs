@@ -94,16 +94,20 @@ impl<'a> Prober<'a> {
     }
 
     /// False if the replica refuses the member `room` of a delete as unknown.
-pub(super) async fn checks_room(&self, key: &str) -> Result<bool, ProbeError> {
- let key = serde_json::Value::from(key);
- let delete = format!(r#""key":{key},"delete":true,"force":true,"room":0"#);
- let body = format!(r#"{{"writes":[{{{delete},"if-unchanged":{NO_VERSION}}}]}}"#);
- let sent = self.client.send_batch(self.node, "/batch/write", body, None).await;
- let response = sent.map_err(|cause| ProbeError::Failed(AdminError::at(self.node, cause)))?;
- Ok(response.status != 400 || !response.body.contains("room"))
-}
+    pub(super) async fn checks_room(&self, key: &str) -> Result<bool, ProbeError> {
+        let key = serde_json::Value::from(key);
+        let delete = format!(r#""key":{key},"delete":true,"force":true,"room":0"#);
+        let body = format!(r#"{{"writes":[{{{delete},"if-unchanged":{NO_VERSION}}}]}}"#);
+        let sent = self
+            .client
+            .send_batch(self.node, "/batch/write", body, None)
+            .await;
+        let response =
+            sent.map_err(|cause| ProbeError::Failed(AdminError::at(self.node, cause)))?;
+        Ok(response.status != 400 || !response.body.contains("room"))
+    }
 
-/// Sends a probe, and returns what `interpret` makes of the status of the response.
+    /// Sends a probe, and returns what `interpret` makes of the status of the response.
     async fn send(
         &self,
         request: &KeyRequest<'_>,

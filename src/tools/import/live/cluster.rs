@@ -77,9 +77,11 @@ impl ClusterSession {
         }
     }
 
-    pub(super) fn destination(&self) -> &Destination { &self.destination }
+    pub(super) fn destination(&self) -> &Destination {
+        &self.destination
+    }
 
-/// True if one request can carry writes of this size to `key`.
+    /// True if one request can carry writes of this size to `key`.
     pub(super) async fn has_room_for(&self, key: &str, bytes: usize) -> Result<bool, String> {
         if bytes <= REQUEST_BYTES {
             return Ok(true);

@@ -54,14 +54,26 @@ pub(super) async fn write(
     slice_bytes: usize,
 ) -> Result<ImportOutcome, String> {
     let key = &entry.key;
-    let is_sorted = collection.kind == CollectionType::SortedSet; let room = to.room_members(key, collection.count, entry.value.len(), is_sorted).await; let mut ticker = Ticker::start();
+    let is_sorted = collection.kind == CollectionType::SortedSet;
+    let room = to
+        .room_members(key, collection.count, entry.value.len(), is_sorted)
+        .await;
+    let mut ticker = Ticker::start();
     let mut previous = None;
     let mut written = 0;
     let mut is_new = true;
     let mut lacks_copies = false;
     for slice in collection.slices(slice_bytes) {
         let patch = collection.patch(&slice);
-        let attempt = async || send(to, entry, body(to, entry, &patch, &room, previous.as_ref())).await;
+        let attempt = async || {
+            send(
+                to,
+                entry,
+                body(to, entry, &patch, &room, previous.as_ref()),
+                written == 0,
+            )
+            .await
+        };
         let sent = Patience::for_request().retry(attempt).await;
         let outcome = sent.map_err(|it| format!("key {key:?} may be only partly written: {it}"))?;
         let receipt = match outcome.into_receipt(to, entry, written) {
@@ -83,7 +95,13 @@ pub(super) async fn write(
     })
 }
 
-fn body(to: &Destination, entry: &ImportEntry, patch: &str, room: &str, previous: Option<&Receipt>) -> String {
+fn body(
+    to: &Destination,
+    entry: &ImportEntry,
+    patch: &str,
+    room: &str,
+    previous: Option<&Receipt>,
+) -> String {
     let key = quoted(&entry.key);
     let Some(previous) = previous else {
         let expire = remaining_s(entry).map(|it| format!(r#","expire":{}"#, it.max(0.001)));
@@ -107,6 +125,7 @@ async fn send(
     to: &Destination,
     entry: &ImportEntry,
     body: String,
+    is_first: bool,
 ) -> Result<SliceOutcome, AttemptError> {
     if has_expired(entry) {
         return Ok(SliceOutcome::Expired);
@@ -124,6 +143,10 @@ async fn send(
             400 if response.body.contains("Key is too long") => put::key_too_long(entry),
             400 => response.summary(),
             413 => put::value_too_large(entry),
+            507 if is_first => format!(
+                "no room for the collection ({}); the key is unchanged",
+                response.summary()
+            ),
             _ => return Err(transient(response.summary())),
         }));
     };
@@ -133,7 +156,7 @@ async fn send(
     };
     let error = failed.error.clone().unwrap_or_default();
     match failed.status {
-        507 if receipt.results.len() == 2 && receipt.results[0].status == 507 => Ok(SliceOutcome::Refused("the store has no room for the collection; the key is unchanged".to_owned())), 404 => Ok(SliceOutcome::Absent),
+        404 => Ok(SliceOutcome::Absent),
         409 => Ok(SliceOutcome::Conflict),
         status @ 500.. => Err(transient(format!("{status} {error}"))),
         _ => Ok(SliceOutcome::Refused(error)),

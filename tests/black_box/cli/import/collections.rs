@@ -255,3 +255,21 @@ fn a_batch_read_tells_which_parts_a_collection_has() {
         assert_eq!(read(keys)["error"], "Batch is malformed");
     }
 }
+
+#[test]
+fn a_collection_for_which_the_store_has_no_room_leaves_its_key_unchanged() {
+    let node = redis::node(&[("store-max-bytes", "2000000"), ("body-max-bytes", "200000")]).start();
+    let mut client = Client::of(&node);
+    client.expect("HSET wide a 1", "1");
+    client.fill("other", 10, 100_000);
+    assert_says(
+        &import(&node, &[], wide_hash(20)).expect_code(1),
+        "the key is unchanged",
+    );
+    client.expect("HGETALL wide", "[a 1]");
+    // The value that it replaces makes room.
+    for _ in 0..2 {
+        import(&node, &[], wide_hash(10)).expect_code(0);
+    }
+    client.expect("HLEN wide", "10");
+}

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::{GLOBAL, counted, home_first, move_home_to};
 use crate::support::faulty_disk::{Fault, FaultyDisk};
+use crate::support::files::{path_in, temp_dir};
 use crate::support::redis::{self, Client, await_home, await_home_among};
 use crate::support::waiting::sleep;
 use crate::support::{Cluster, TIMEOUT, eventually, ports, timeouts};
@@ -186,4 +187,30 @@ fn a_stopping_node_replies_to_the_writes_that_their_home_may_still_run() {
     }
     assert_eq!(transaction.receive().unwrap().code(), Some("INDOUBT"));
     home.thaw();
+}
+
+#[test]
+fn a_site_that_starts_before_its_link_hands_out_no_global_item_again() {
+    timeouts::detect_silence();
+    let dir = temp_dir();
+    let nodes = ["east1", "east2", "west1"].map(|name| {
+        redis::site_node(&name[..4], GLOBAL).settings(&[("data-dir", &path_in(&dir, name))])
+    });
+    let mut cluster = Cluster::spawn(nodes.into());
+    cluster.await_connected();
+    await_home_among(&cluster, &[0, 1, 2], "global");
+    let mut west = Client::of(&cluster[2]);
+    west.expect_all(&[("SET global:item a", "OK"), ("WAIT 2 0", "2")]);
+    (0..2).for_each(|it| cluster[it].stop());
+    expect_decision(&mut west, "GETDEL global:item", "a");
+    cluster[2].freeze();
+    (0..2).for_each(|it| cluster[it].restart());
+    cluster[0].await_ready();
+    let [mut local, mut global] = [(); 2].map(|()| Client::of(&cluster[0]));
+    expect_decision(&mut local, "SETNX lock a", "1");
+    global.send("GETDEL global:item\r\n").unwrap();
+    expect_service(&mut local, "k");
+    cluster[2].thaw();
+    assert_ne!(global.receive().unwrap().to_string(), "a");
+    expect_decision(&mut global, "GETDEL global:item", "nil");
 }

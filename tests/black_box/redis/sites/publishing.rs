@@ -202,7 +202,7 @@ fn a_subscription_beyond_a_limit_or_in_a_transaction_has_no_effect() {
     for command in [
         format!("SUBSCRIBE 0 {}", "x".repeat(1_025)),
         format!("SUBSCRIBE {}", names(10_000)),
-        format!("PSUBSCRIBE {}", names(1_025)),
+        format!("PSUBSCRIBE {}", names(10_000)),
     ] {
         client.expect(&command, "-UNSUPPORTED");
         client.expect("PUBLISH 0 x", "0");

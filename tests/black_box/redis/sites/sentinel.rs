@@ -1,8 +1,8 @@
 //! SENTINEL and ROLE, in the forms that the client libraries read.
 
 use super::{home_first, restart_home};
-use crate::support::Replica;
 use crate::support::redis::{self, Client, Reply};
+use crate::support::{Replica, TIMEOUT, ports};
 
 fn address_of(node: &Replica) -> String {
     let address = redis::endpoint(node).address;
@@ -96,4 +96,50 @@ fn info_shows_a_sentinel_only_to_a_nameless_client_that_has_listed_the_masters()
         let info = client.call("INFO server").to_string();
         assert!(info.contains(&format!("redis_mode:{mode}")), "{greeting}");
     }
+}
+
+#[test]
+fn the_sentinels_own_port_is_nothing_else_and_tells_patterns_of_a_new_home() {
+    let sentinels = [(); 2].map(|()| ports::take());
+    let mut cluster = redis::site_of(
+        sentinels.map(|it| redis::site_node("east", &[("redis-sentinel-port", &it.to_string())])),
+    );
+    let [home, other] = home_first(&cluster);
+    let [mut client, mut subscriber] =
+        [(); 2].map(|()| Client::open(&ports::loopback(sentinels[other]).into(), TIMEOUT).unwrap());
+    assert!(
+        client
+            .call("HELLO 3 SETNAME app")
+            .to_string()
+            .contains("mode sentinel")
+    );
+    assert!(
+        client
+            .call("INFO")
+            .to_string()
+            .contains("redis_mode:sentinel")
+    );
+    client.expect_all(&[
+        (
+            "SENTINEL GET-MASTER-ADDR-BY-NAME east",
+            &address_of(&cluster[home]),
+        ),
+        ("ROLE", "[sentinel [east mymaster]]"),
+        ("GET k", "-ERR"),
+    ]);
+    let fellows = instances(&client.call("SENTINEL SENTINELS east"));
+    assert!(
+        fellows[0].ends_with(&format!(" {}] sentinel", sentinels[home])),
+        "{fellows:?}"
+    );
+
+    subscriber.run_all(["PSUBSCRIBE *"]);
+    Client::of(&cluster[other]).expect("PUBLISH news hello", "0");
+    cluster[home].stop();
+    let message = subscriber.receive().unwrap().to_string();
+    assert!(
+        message.starts_with("[pmessage * +switch-master ")
+            && message.ends_with(&address_of(&cluster[other])[1..]),
+        "{message}"
+    );
 }

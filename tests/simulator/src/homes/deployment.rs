@@ -152,6 +152,17 @@ impl Deployment {
         }
     }
 
+    /// Like [`Deployment::separate`], between one node and all others.
+    pub fn isolate(&self, node: usize) {
+        let others: Vec<_> = self.nodes().filter(|it| *it != node).collect();
+        self.separate(&[node], &others);
+    }
+
+    /// True if a running node fails `/ready?linked` for lack of links.
+    pub fn is_cut_off(&self, node: usize) -> bool {
+        self.port(node).is_some_and(|it| it.is_cut_off())
+    }
+
     /// Connects to a node, unless it is down or refuses connections.
     pub fn connect(&self, node: usize) -> Option<RedisConnection> {
         self.port(node)?.connect().map(RedisConnection::new)

@@ -1,4 +1,4 @@
-//! Decides whether a fault excuses an anomaly or an error. Planned changes excuse nothing.
+//! Decides whether a fault excuses an anomaly, an error or a wait. Planned changes excuse nothing.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -6,9 +6,16 @@ use std::fmt;
 
 use tokio::time::Instant;
 
-use super::GLOBAL_PREFIX;
+use super::{GLOBAL_PREFIX, Layout};
 use crate::clock::elapsed_ms;
+use crate::disk::SLOW_SAVE_US;
 use crate::violation::Violation;
+
+/// A spared command takes at most this long, apart from its disks and distant owners.
+const WAIT_MAX_MS: u64 = 100;
+
+/// A command may need a distant owner for two steps, and wait for its turn behind two such others.
+const DISTANT_ROUND_TRIPS: u64 = 8;
 
 /// The keys that share a home.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -35,7 +42,7 @@ pub(super) struct Period {
 }
 
 /// The consequences that one fault may have until the cluster has recovered.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct Excuse {
     /// The sites that need not behave like one Redis. Global keys never need to in a fault.
     pub(super) sites: Vec<usize>,
@@ -43,6 +50,11 @@ pub(super) struct Excuse {
     pub(super) nodes: Vec<usize>,
     /// At the other nodes of those sites, a plain write sent before this time may get INDOUBT.
     pub(super) noticed_ms: u64,
+    /// For each node, the time from which its commands must not wait, unless they name a global
+    /// key.
+    pub(super) spared_from_ms: Vec<u64>,
+    /// The nodes whose home may have to use the owners in the other site.
+    pub(super) distant: Vec<usize>,
 }
 
 impl Excuse {
@@ -58,6 +70,8 @@ impl Excuse {
 #[derive(Debug)]
 pub(super) struct Judge {
     started: Instant,
+    wait_max_ms: u64,
+    round_trip_ms: u64,
     /// Each fault so far, with the time of its recovery.
     faults: RefCell<Vec<(Excuse, Option<u64>)>>,
     phase: RefCell<&'static str>,
@@ -65,8 +79,12 @@ pub(super) struct Judge {
 }
 
 impl Judge {
-    pub(super) fn new() -> Self {
+    pub(super) fn new(layout: &Layout) -> Self {
+        // A write waits for the save in progress, and then for its own.
+        let disk_ms = layout.disks.map_or(0, |_| 2 * SLOW_SAVE_US / 1_000);
         Self {
+            wait_max_ms: WAIT_MAX_MS + disk_ms,
+            round_trip_ms: layout.round_trip_ms,
             started: Instant::now(),
             faults: RefCell::default(),
             phase: RefCell::new("start"),
@@ -129,6 +147,26 @@ impl Judge {
         Ok(())
     }
 
+    /// Judges the wait of a command without a global key, which `node` has got at `sent_ms` and has
+    /// just answered. It counts from the beginning of a fault until the cluster has recovered.
+    pub(super) fn wait(&self, node: usize, sent_ms: u64, text: &str) -> Result<(), Violation> {
+        let faults = self.faults.borrow();
+        let Some((excuse, None)) = faults.last() else {
+            return Ok(());
+        };
+        if sent_ms < excuse.spared_from_ms[node] {
+            self.count("excused waits");
+            return Ok(());
+        }
+        self.count("measured waits");
+        let distance_ms =
+            u64::from(excuse.distant.contains(&node)) * DISTANT_ROUND_TRIPS * self.round_trip_ms;
+        if self.now_ms() > sent_ms + self.wait_max_ms + distance_ms {
+            return Err(self.violation("spared command waited", text));
+        }
+        Ok(())
+    }
+
     /// True if a plain command may fail that `node` got at `sent_ms`.
     pub(super) fn excuses_plain(&self, node: usize, sent_ms: u64, is_write_in_doubt: bool) -> bool {
         self.faults.borrow().iter().any(|(excuse, recovered_ms)| {
@@ -144,8 +182,10 @@ mod tests {
     use super::*;
 
     fn judge_in_a_fault() -> Judge {
-        let judge = Judge::new();
+        let judge = Judge::new(&Layout::default());
         judge.begin_fault(Excuse {
+            spared_from_ms: Vec::new(),
+            distant: Vec::new(),
             sites: vec![0],
             nodes: vec![1],
             noticed_ms: 2_000,

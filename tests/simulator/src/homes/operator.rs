@@ -17,6 +17,9 @@ use crate::violation::Violation;
 
 /// A node must stop sending commands to a silent or slow home within this time.
 const NOTICE_MS: u64 = 2_000;
+/// A site that a fault has hit is one Redis again after this time, and none of its commands waits.
+const MENDING_MS: u64 = 5_000;
+
 /// A link may still break this long after the end of a short fault.
 const LATE_BREAK_MS: u64 = 500;
 /// A node avoids a home, or skips the writes of a backlog, for this long after the cause has ended.
@@ -47,6 +50,8 @@ pub(super) enum HomeFault {
     /// The two sites lose contact.
     Cut,
     BrokenLink,
+    /// A node that is no home loses all its links, and its clients still reach it.
+    LoneNode,
     HungDisk,
 }
 
@@ -74,6 +79,18 @@ impl Phase {
         Self::Fault { fault, lasts_ms }
     }
 
+    /// Draws a fault of single links, which mostly lasts until the site has adapted.
+    pub(super) fn draw_network_fault(rng: &mut ChaCha8Rng) -> Self {
+        Self::Fault {
+            fault: if rng.random() {
+                HomeFault::BrokenLink
+            } else {
+                HomeFault::LoneNode
+            },
+            lasts_ms: rng.random_range(2_000..10_000),
+        }
+    }
+
     fn name(self) -> &'static str {
         match self {
             Self::RollingRestart => "rolling restart",
@@ -83,6 +100,7 @@ impl Phase {
                 HomeFault::Pause => "pause",
                 HomeFault::Cut => "cut",
                 HomeFault::BrokenLink => "broken link",
+                HomeFault::LoneNode => "lone node",
                 HomeFault::HungDisk => "hung disk",
             },
         }
@@ -192,12 +210,13 @@ impl<'a> Operator<'a> {
     async fn suffer(&self, fault: HomeFault, lasts_ms: u64) -> Result<(), Violation> {
         let deployment = self.deployment;
         self.pace.burst().await;
-        let (node, peer) = self.draw_victims();
+        let (node, peer) = self.draw_victims(fault);
         log::warn!(
             "{} ms: {fault:?} of n{node}, with peer n{peer}",
             self.judge.now_ms()
         );
-        self.judge.begin_fault(self.excuse(fault, node, peer));
+        let excuse = self.excuse(fault, node, peer);
+        self.judge.begin_fault(excuse.clone());
         match fault {
             HomeFault::Crash { power_cut } => deployment.crash(node, power_cut),
             HomeFault::Pause => {
@@ -206,18 +225,34 @@ impl<'a> Operator<'a> {
             }
             HomeFault::Cut => deployment.separate(&deployment.nodes_of(0), &deployment.nodes_of(1)),
             HomeFault::BrokenLink => deployment.separate(&[node], &[peer]),
+            HomeFault::LoneNode => deployment.isolate(node),
             HomeFault::HungDisk => deployment.cluster().set_disk(node, DiskState::Hung),
         }
-        sleep_ms(lasts_ms).await;
-        self.pace.burst().await;
+        if matches!(fault, HomeFault::BrokenLink)
+            && lasts_ms > MENDING_MS
+            && deployment.nodes().len() > 2
+        {
+            sleep_ms(MENDING_MS).await;
+            self.require_mended_site(excuse, lasts_ms - MENDING_MS)
+                .await;
+        } else {
+            sleep_ms(lasts_ms).await;
+            self.pace.burst().await;
+        }
+        if matches!(fault, HomeFault::LoneNode) && lasts_ms > MENDING_MS {
+            self.check_probes(node)?;
+        }
         log::warn!("{} ms: the fault ends", self.judge.now_ms());
         match fault {
             HomeFault::Crash { .. } => deployment.start(node),
             HomeFault::Pause => {}
-            HomeFault::Cut | HomeFault::BrokenLink => deployment.network.heal(),
+            HomeFault::Cut | HomeFault::BrokenLink | HomeFault::LoneNode => {
+                deployment.network.heal();
+            }
             HomeFault::HungDisk => deployment.cluster().end_disk_hangs(),
         }
         sleep_ms(LATE_BREAK_MS).await;
+        self.pace.burst().await;
         self.until("steady links", async || deployment.has_steady_links())
             .await?;
         sleep_ms(AFTERMATH_MS).await;
@@ -227,9 +262,34 @@ impl<'a> Operator<'a> {
         Ok(())
     }
 
+    /// Withdraws the `excuse` of a broken link from each site that has all shards.
+    async fn require_mended_site(&self, mut excuse: Excuse, rest_ms: u64) {
+        excuse.sites.retain(|it| !self.has_all_shards(*it));
+        self.judge.end_fault();
+        self.judge.begin_fault(excuse);
+        self.pace.burst().await;
+        sleep_ms(rest_ms).await;
+        self.pace.burst().await;
+    }
+
+    /// Requires that a balancer leaves the `lone` node, and no node that has a peer.
+    fn check_probes(&self, lone: usize) -> Result<(), Violation> {
+        let nodes = self.deployment.nodes();
+        let is_wrong =
+            |it: &usize| self.deployment.is_cut_off(*it) != (*it == lone || nodes.len() == 2);
+        match nodes.clone().find(is_wrong) {
+            Some(node) => Err(self.judge.violation("wrong probe", &format!("n{node}"))),
+            None => Ok(()),
+        }
+    }
+
     /// Returns the node that a fault hits, and the other end of its broken link.
-    fn draw_victims(&self) -> (usize, usize) {
-        let nodes = self.shuffled_nodes();
+    fn draw_victims(&self, fault: HomeFault) -> (usize, usize) {
+        let mut nodes = self.shuffled_nodes();
+        if matches!(fault, HomeFault::LoneNode) {
+            nodes.sort_by_key(|it| self.is_home(*it));
+            return (nodes[0], nodes[1]);
+        }
         let home = match self.rng.borrow_mut().random_range(0..3) {
             0 => self.deployment.home(nodes[0], Scope::Site),
             1 => self.deployment.home(nodes[0], Scope::Global),
@@ -247,15 +307,47 @@ impl<'a> Operator<'a> {
         dependent.retain(|it| !self.has_all_shards(deployment.site_of(*it)));
         let (hit, failing) = match fault {
             HomeFault::Cut => (Vec::new(), dependent.clone()),
+            HomeFault::BrokenLink if deployment.site_of(node) != deployment.site_of(peer) => {
+                (Vec::new(), Vec::new())
+            }
             HomeFault::BrokenLink => (vec![node, peer], Vec::new()),
             _ => (vec![node], vec![node]),
         };
         let sites = hit.iter().chain(&dependent);
+        let is_sharded = deployment.cluster().shards().len() > 1;
+        let is_beside =
+            |it: usize, victim: &usize| deployment.site_of(*victim) == deployment.site_of(it);
+        let spared_from_ms = |it: usize| {
+            // Of two nodes, neither can tell which one has the fault.
+            if failing.contains(&it)
+                || dependent.contains(&it)
+                || deployment.nodes().len() == 2 && !matches!(fault, HomeFault::Crash { .. })
+            {
+                u64::MAX
+            } else if hit
+                .iter()
+                .any(|victim| is_beside(it, victim) && (is_sharded || self.is_home(*victim)))
+            {
+                self.judge.now_ms() + MENDING_MS
+            } else {
+                self.judge.now_ms()
+            }
+        };
+        let may_go_far = is_sharded || matches!(fault, HomeFault::BrokenLink);
         Excuse {
+            spared_from_ms: deployment.nodes().map(spared_from_ms).collect(),
+            distant: deployment
+                .nodes()
+                .filter(|it| may_go_far && hit.iter().any(|victim| is_beside(*it, victim)))
+                .collect(),
             sites: sites.map(|it| deployment.site_of(*it)).collect(),
             nodes: failing,
             noticed_ms: self.judge.now_ms() + NOTICE_MS,
         }
+    }
+
+    fn is_home(&self, node: usize) -> bool {
+        self.deployment.home(node, Scope::Site) == Some(node)
     }
 
     fn has_all_shards(&self, site: usize) -> bool {

@@ -80,6 +80,10 @@ impl<'a> Pool<'a> {
         let reply = self.exchange(node, pipeline).await?;
         let text = format!("n{node} got `{pipeline}` at {sent_ms} ms, and replied `{reply}`");
         log::debug!("{} ms: {text}", self.judge.now_ms());
+        // An EXEC is global if its WATCH was, and both name the same key.
+        if !pipeline.contains(GLOBAL_PREFIX) {
+            self.judge.wait(node, sent_ms, &text)?;
+        }
         let Some(code) = reply.split([' ', '[']).find_map(|it| it.strip_prefix('-')) else {
             return Ok(reply);
         };

@@ -183,7 +183,9 @@ impl Run {
     fn judge_disks(&mut self, writes: &[RecordedWrite]) {
         let excuses: &[Damage] = match self.plan.cluster.disks {
             Some(Durability::Always) => &[Damage::Disk],
-            Some(Durability::Interval | Durability::Background) => &[Damage::Disk, Damage::UnsyncedLog],
+            Some(Durability::Interval | Durability::Background) => {
+                &[Damage::Disk, Damage::UnsyncedLog]
+            }
             None => return,
         };
         let lost = writes.iter().find(|write| {

@@ -195,7 +195,8 @@ fn flags(info: &ServerInfo, keys: &KeySurvey, commands: &UsedCommands) -> Vec<St
     let mut flags = vec![
         "--redis-port 6379".to_owned(),
         "--redis-site NAME, with one name for each region".to_owned(),
-        "--data-dir DIR, so that the keys outlast a restart of all nodes".to_owned(),
+        "--data-dir DIR --sync background, so that the keys outlast a restart of all nodes"
+            .to_owned(),
     ];
     let policy = info.text("maxmemory_policy");
     if info.number("maxmemory") > 0 && policy != "noeviction" {

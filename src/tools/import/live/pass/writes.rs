@@ -1,9 +1,9 @@
 //! The entries of a batch write, as JSON text. Each applies only to the version that was read.
 
-use crate::tools::import::destination::Destination;
 use crate::core::request::RedisType;
 use crate::redis::portable;
 use crate::time::{SystemClock, WallClock};
+use crate::tools::import::destination::Destination;
 use crate::tools::import::entry::parts::quoted;
 use crate::tools::import::live::record::KeyVersion;
 use crate::tools::import::live::source::keys::{Page, SourceKey};
@@ -17,7 +17,8 @@ pub(super) fn delete(key: &str, found: KeyVersion) -> String {
 
 /// Returns the writes that give `key` the first page of `original`, and its deadline. They
 /// delete no value unless the store has room for all pages.
-pub(super) async fn replace(to: &Destination,
+pub(super) async fn replace(
+    to: &Destination,
     key: &str,
     found: Option<KeyVersion>,
     original: &SourceKey,
@@ -37,10 +38,20 @@ pub(super) async fn replace(to: &Destination,
     }
     match (page, found) {
         (Page::Parts(parts), Some(_)) => {
-let count = original.shape.length.max(parts.len());
-let text_bytes = change.len().saturating_mul(count) / parts.len().max(1);
-let room = to.room_members(key, count, text_bytes, original.shape.kind == RedisType::SortedSet).await;
-vec![conditional(key, found, &format!(r#""delete":true,{room}"#)), conditional(key, None, &change)]
+            let count = original.shape.length.max(parts.len());
+            let text_bytes = change.len().saturating_mul(count) / parts.len().max(1);
+            let room = to
+                .room_members(
+                    key,
+                    count,
+                    text_bytes,
+                    original.shape.kind == RedisType::SortedSet,
+                )
+                .await;
+            vec![
+                conditional(key, found, &format!(r#""delete":true,{room}"#)),
+                conditional(key, None, &change),
+            ]
         }
         _ => vec![conditional(key, found, &change)],
     }

@@ -1,0 +1,266 @@
+//! Connects this node's port to a peer's through a third node, while their own link is broken
+//! (ADR 54). A detour then takes the place of the link's connection, and carries the same frames.
+//!
+//! Invariant: one connection to a peer takes new commands. A link replaces a detour, and so does
+//! another detour if the third node stops. The former stays open for the responses and messages
+//! that are under way.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::sync::Arc;
+
+use tokio::sync::{mpsc, oneshot};
+
+use super::transits::Transits;
+use crate::budget::ResponseBudget;
+use crate::core::Millis;
+use crate::core::home::{CARRIER_AGE_MS, Carrier, DetourSearch, Homes, TICK_MS};
+use crate::core::id::Address;
+use crate::core::sharding::routing::Topology;
+use crate::core::wire::DETOUR_VERSION;
+use crate::core::wire::relay::{
+    Condition, DetourId, DetourStep, RelayFrame, decode_head, encode_head,
+};
+use crate::messages::peers::RelayOpened;
+use crate::messages::relay_channel::RelayChannel;
+use crate::messages::shared_value::SharedValue;
+
+/// Beyond so many unsent frames, the port's commands wait.
+const QUEUED_FRAMES_MAX: usize = 16;
+
+/// A replaced detour stays open for this long, within which a home answers.
+const DRAIN_MS: Millis = 15_000;
+
+/// This node's end of a detour. Dropping it ends the connection at both ends.
+#[derive(Debug)]
+struct DetourEnd {
+    peer: Address,
+    via: Arc<RelayChannel>,
+    incoming: mpsc::UnboundedSender<RelayFrame>,
+    /// The time at which another connection has replaced it.
+    replaced_at: Option<Millis>,
+    _open: oneshot::Sender<Infallible>,
+}
+
+#[derive(Debug)]
+pub(super) struct Detours {
+    topology: SharedValue<Topology>,
+    /// The connection of each link, and the time at which it began.
+    links: BTreeMap<Address, (Arc<RelayChannel>, Millis)>,
+    ends: BTreeMap<DetourId, DetourEnd>,
+    search: DetourSearch,
+    transits: Transits,
+}
+
+impl Detours {
+    pub(super) fn new(topology: SharedValue<Topology>, budget: ResponseBudget) -> Self {
+        let own = topology.get().own_address;
+        Self {
+            topology,
+            links: BTreeMap::new(),
+            ends: BTreeMap::new(),
+            search: DetourSearch::new(own),
+            transits: Transits::new(budget),
+        }
+    }
+
+    pub(super) fn add_link(&mut self, link: Arc<RelayChannel>, now: Millis) {
+        self.replace(link.peer, now);
+        self.links.insert(link.peer, (link, now));
+    }
+
+    pub(super) fn has_transits(&self) -> bool {
+        !self.transits.is_empty()
+    }
+
+    fn replace(&mut self, peer: Address, now: Millis) {
+        for end in self.ends.values_mut().filter(|it| it.peer == peer) {
+            end.replaced_at.get_or_insert(now);
+        }
+    }
+
+    /// Ends the detours that have lost a link, and asks for those that are due.
+    pub(super) fn review(&mut self, homes: &mut Homes, now: Millis) {
+        self.links
+            .retain(|peer, (link, _)| !link.has_ended() || homes.report_of(*peer).is_some());
+        self.ends.retain(|_, it| {
+            let is_draining = |since| {
+                now < since + DRAIN_MS
+                    && (self.links.contains_key(&it.peer)
+                        || homes.detours().any(|peer| peer == it.peer))
+            };
+            !it.via.has_ended() && it.replaced_at.is_none_or(is_draining)
+        });
+        self.transits.prune();
+        let topology = self.topology.get();
+        let mut targets = topology.view.clone();
+        targets.retain(|it| *it != topology.own_address && !self.is_connected(*it, homes));
+        let peers = self.links.keys().filter(|_| !targets.is_empty());
+        let carriers = peers
+            .filter_map(|it| self.carrier(*it, homes, now))
+            .collect();
+        for attempt in self.search.advance(&targets, carriers, now) {
+            signal(
+                &self.links[&attempt.via.address].0,
+                attempt.id,
+                DetourStep::Open,
+            );
+            if attempt.is_first {
+                homes.await_detour(attempt.id.target, attempt.via.round_trip_ms, now);
+            }
+        }
+    }
+
+    /// Handles a step that the link `via` has brought. Returns any connection that it opens.
+    pub(super) fn receive(
+        &mut self,
+        via: &Arc<RelayChannel>,
+        id: DetourId,
+        step: DetourStep,
+        homes: &mut Homes,
+        now: Millis,
+    ) -> Option<RelayOpened> {
+        let Some(peer) = id.other_end(self.topology.get().own_address) else {
+            self.pass_on(via, id, step, homes, now);
+            return None;
+        };
+        let end = self.ends.get(&id);
+        match step {
+            DetourStep::Open => match self.carrier(via.peer, homes, now) {
+                None => signal(via, id, DetourStep::Close),
+                Some(carrier) => {
+                    homes.await_detour(peer, carrier.round_trip_ms, now);
+                    if !self.is_connected(peer, homes) && !self.search.prevails_over(peer) {
+                        return Some(self.attach(peer, id, via.clone(), now));
+                    }
+                    signal(via, id, DetourStep::Decline);
+                }
+            },
+            DetourStep::Accept => {
+                if self.search.finish(id, true, now) && !self.is_connected(peer, homes) {
+                    return Some(self.attach(peer, id, via.clone(), now));
+                }
+                signal(via, id, DetourStep::Close);
+            }
+            DetourStep::Decline => {
+                self.search.finish(id, true, now);
+                let carrier = self.carrier(via.peer, homes, now)?;
+                // The next attempt follows within two ticks.
+                homes.await_detour(peer, 2 * TICK_MS + carrier.round_trip_ms, now);
+            }
+            DetourStep::Carry(bytes) => match decode_head(&bytes) {
+                Some((frame, _)) => _ = end?.incoming.send(frame),
+                None => drop(self.ends.remove(&id)),
+            },
+            DetourStep::Close => {
+                self.search.finish(id, false, now);
+                self.ends.remove(&id);
+            }
+        }
+        None
+    }
+
+    fn pass_on(
+        &mut self,
+        from: &Arc<RelayChannel>,
+        id: DetourId,
+        step: DetourStep,
+        homes: &Homes,
+        now: Millis,
+    ) {
+        if step != DetourStep::Open {
+            self.transits.pass(from.peer, id, step);
+        } else if from.peer == id.opener && self.carrier(id.target, homes, now).is_some() {
+            self.transits.open(id, [from, &self.links[&id.target].0]);
+        } else {
+            signal(from, id, DetourStep::Close);
+        }
+    }
+
+    fn attach(
+        &mut self,
+        peer: Address,
+        id: DetourId,
+        via: Arc<RelayChannel>,
+        now: Millis,
+    ) -> RelayOpened {
+        self.replace(peer, now);
+        log::warn!(
+            "the Redis port has no link to {peer}, and reaches it by way of {}",
+            via.peer
+        );
+        let (outgoing, frames) = mpsc::channel(QUEUED_FRAMES_MAX);
+        let (incoming, received) = mpsc::unbounded_channel();
+        let (open, closed) = oneshot::channel();
+        let link = via.clone();
+        actix_rt::spawn(async move {
+            tokio::select! {
+                biased;
+                _ = closed => {}
+                () = carry(&link, id, peer == id.opener, frames) => {}
+            }
+            link.send_detour(id, DetourStep::Close).await;
+        });
+        self.ends.insert(
+            id,
+            DetourEnd {
+                peer,
+                via,
+                incoming,
+                replaced_at: None,
+                _open: open,
+            },
+        );
+        RelayOpened {
+            peer,
+            outgoing,
+            incoming: received,
+        }
+    }
+
+    fn is_connected(&self, peer: Address, homes: &Homes) -> bool {
+        let lasts = |it: &DetourEnd| it.replaced_at.is_none() && stays(it.via.peer, homes);
+        self.links.contains_key(&peer) || self.ends.values().any(|it| it.peer == peer && lasts(it))
+    }
+
+    /// Returns `None` unless the link to `peer` can carry a detour.
+    fn carrier(&self, peer: Address, homes: &Homes, now: Millis) -> Option<Carrier> {
+        let (_, began_at) = self.links.get(&peer)?;
+        let topology = self.topology.get();
+        let is_able = now >= began_at + CARRIER_AGE_MS
+            && stays(peer, homes)
+            && topology.version_for(peer) >= Some(DETOUR_VERSION);
+        is_able.then(|| Carrier {
+            round_trip_ms: 2 * topology.distance_to(peer).round_trip_ms(),
+            address: peer,
+        })
+    }
+}
+
+/// True if `peer` has reported, and is not stopping.
+fn stays(peer: Address, homes: &Homes) -> bool {
+    homes
+        .condition_of(peer)
+        .is_some_and(|it| it != Condition::Stopping)
+}
+
+async fn carry(
+    link: &RelayChannel,
+    id: DetourId,
+    is_target: bool,
+    mut frames: mpsc::Receiver<RelayFrame>,
+) {
+    if is_target {
+        link.send_detour(id, DetourStep::Accept).await;
+    }
+    while let Some(frame) = frames.recv().await {
+        link.send_detour(id, DetourStep::Carry(encode_head(&frame, 0).into()))
+            .await;
+    }
+}
+
+/// Sends a step without waiting for room.
+fn signal(link: &Arc<RelayChannel>, id: DetourId, step: DetourStep) {
+    let link = link.clone();
+    actix_rt::spawn(async move { link.send_detour(id, step).await });
+}

@@ -1,0 +1,154 @@
+//! Makes a shared client depend on foreign writes, once its nearest owners have them. Until then,
+//! only the caller that has brought them waits.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+
+use super::SharedClient;
+use super::retries::{ATTEMPT_WAIT_MS, is_transient};
+use super::shared_metadata::SharedMetadata;
+use crate::core::id::Address;
+use crate::core::id::timestamp::Timestamp;
+use crate::core::id::writer::ShardRange;
+use crate::core::metadata::Metadata;
+use crate::core::request::ClientRefusal;
+use crate::core::wire::forward::{ForwardResponse, ForwardedOperation, Part, PartRequest, Wait};
+use crate::service::error::ServiceError;
+use crate::service::local;
+use crate::service::routing::forward::{Deadline, into_error};
+use crate::service::routing::scatter;
+
+/// A link settles and makes a short repair within this time.
+const ADOPTION_TIME: Duration = Duration::from_millis(3_500);
+
+const PAUSE: Duration = Duration::from_millis(5);
+
+impl SharedClient {
+    /// Adopts the writes on which the callers of `other` depend, apart from those that only members
+    /// which are down have. If they take too long, the next calls do not wait for their writers.
+    pub(crate) async fn catch_up_with(&self, other: &SharedMetadata) {
+        let mut news = other.lock().metadata.clone();
+        let own = self.metadata();
+        Arc::make_mut(&mut news.deps)
+            .clock
+            .retain(|writer, timestamp| timestamp > own.deps.clock.get(writer));
+        let address = self.handle().topology().own_address;
+        if news
+            .deps
+            .clock
+            .iter()
+            .all(|(writer, _)| writer.member.address() == address)
+        {
+            return self.shared.lock().metadata.merge(&news);
+        }
+        self.await_and_adopt(news).await;
+    }
+
+    /// Waits likewise for the writes of `peer` itself among `theirs`, if its link withholds them.
+    /// Other callers skip those writes, but the peer's clients must read their own.
+    pub(crate) async fn await_withheld(&self, peer: Address, theirs: &Metadata) {
+        if self.refresh_backlog().await.is_err() || !self.shared.lock().is_withholding(peer) {
+            return;
+        }
+        let mut own = theirs.clone();
+        Arc::make_mut(&mut own.deps)
+            .clock
+            .retain(|writer, _| writer.member.address() == peer);
+        if !own.deps.clock.is_empty() {
+            self.await_and_adopt(own).await;
+        }
+    }
+
+    async fn await_and_adopt(&self, news: Metadata) {
+        let deadline = Instant::now() + ADOPTION_TIME;
+        let mut wait_ms = 0;
+        loop {
+            let attempt = async {
+                self.adopt(
+                    self.available_part(news.clone()).await?,
+                    wait_ms,
+                    news.timestamp,
+                )
+                .await
+            };
+            match attempt.await {
+                Ok(true) => return,
+                Err(error) if is_transient(&error) => {
+                    if self.gives_up(&error, Instant::now() >= deadline) {
+                        return;
+                    }
+                }
+                // No command waits for a lost write, or for one in a shard without an owner.
+                Ok(false) | Err(_) => return self.shared.lock().metadata.merge(&news),
+            }
+            if std::mem::replace(&mut wait_ms, ATTEMPT_WAIT_MS) > 0 {
+                sleep(PAUSE).await;
+            }
+        }
+    }
+
+    fn gives_up(&self, error: &ServiceError, is_late: bool) -> bool {
+        let ServiceError::Refused(ClientRefusal::UnmetDependencies { missing, .. }) = error else {
+            return is_late;
+        };
+        let now = self.handle().uptime_ms();
+        let unadopted = &mut self.shared.lock().unadopted;
+        if is_late {
+            unadopted.record(missing, now);
+        }
+        is_late
+            || missing
+                .clock
+                .iter()
+                .any(|(writer, _)| unadopted.contains(writer, now))
+    }
+
+    /// Waits up to `wait_ms` until every shard has the writes of `token`, and then depends on them.
+    /// Returns false, and adopts nothing, if some of them are lost.
+    ///
+    /// A token may be forged, so its timestamp counts only up to `now` or to its latest write.
+    pub(crate) async fn adopt(
+        &self,
+        mut token: Metadata,
+        wait_ms: u64,
+        now: Timestamp,
+    ) -> Result<bool, ServiceError> {
+        token.timestamp = token.timestamp.min(now).max(token.deps.latest());
+        let deadline = Deadline::granted(Some(Wait::Stated(wait_ms)), self.handle());
+        let check = async |range| self.await_at_shard(range, &token, deadline).await;
+        let parts = scatter::for_all_shards(self.handle(), check).await?;
+        let is_whole = parts.iter().all(|part| part.lost.is_empty());
+        let checked = token.join(parts.iter().map(|part| &part.metadata));
+        if let Some(checked) = checked.filter(|_| is_whole) {
+            self.shared.lock().metadata.merge(&checked);
+        }
+        Ok(is_whole)
+    }
+
+    /// No other owner stands in for this node, or the token would send all callers there. Nor does
+    /// another site's owner count, because callers read at the nearest one even while it is behind.
+    async fn await_at_shard(
+        &self,
+        shard_range: ShardRange,
+        token: &Metadata,
+        deadline: Deadline,
+    ) -> Result<Box<Part>, ServiceError> {
+        let request =
+            PartRequest::without_keys(shard_range, token.clone(), Some(deadline.remaining()));
+        let operation = ForwardedOperation::ReadPart(request);
+        let response = if self.handle().topology().owns(shard_range.shard()) {
+            local::respond(self.handle(), operation).await?
+        } else {
+            self.router
+                .forwarder
+                .to_near_owner(&operation, deadline)
+                .await?
+        };
+        match response {
+            ForwardResponse::Part(part) => Ok(part),
+            other => Err(into_error(other)),
+        }
+    }
+}

@@ -1,0 +1,63 @@
+//! A home takes as many clients and patterns as Redis does, and an old key costs it little.
+
+use std::time::Duration;
+
+use crate::support::redis::{self, Client};
+use crate::support::waiting::sleep;
+use crate::support::{slots, tools};
+
+#[test]
+fn the_defaults_take_ten_thousand_clients() {
+    let files = rlimit::increase_nofile_limit(16_384).ok();
+    if tools::require("16,384 open files", files.filter(|it| *it >= 16_384)).is_none() {
+        return;
+    }
+    slots::HEAVY.take_slot();
+    let cluster = redis::site(1, &[]);
+    let before = cluster[0].memory();
+    let connect = |_| {
+        let mut client = Client::of(&cluster[0]);
+        client.expect("GET k", "nil");
+        client
+    };
+    let _clients: Vec<_> = (0..10_000).map(connect).collect();
+    println!(
+        "{} bytes for each client",
+        cluster[0].memory().saturating_sub(before) / 10_000
+    );
+    let status = cluster[0].cli(&["status"]).stdout;
+    assert!(
+        status.contains("and refuses Redis clients beyond"),
+        "{status}"
+    );
+}
+
+#[test]
+fn two_thousand_patterns_get_their_messages() {
+    let cluster = redis::site(1, &[]);
+    let [mut publisher, mut subscriber] = [(); 2].map(|()| Client::of(&cluster[0]));
+    subscriber.run_all((0..2_000).map(|it| format!("PSUBSCRIBE room:{it}:*")));
+    publisher.expect("PUBLISH room:1999:a hello", "1");
+    subscriber.expect_next("[pmessage room:1999:* room:1999:a hello]");
+}
+
+/// `properties::ageing` counts this work exactly. Visiting the lives would cost a hundred times the
+/// CPU time of a new key.
+#[test]
+fn the_ended_lives_of_a_limiter_do_not_multiply_the_cost_of_its_commands() {
+    let mut cluster = redis::site(2, &[]);
+    cluster[1].stop();
+    let mut client = Client::of(&cluster[0]);
+    for _ in 0..1_500 {
+        client.run_all(["INCR old", "PEXPIRE old 1"]);
+        sleep(Duration::from_millis(2));
+    }
+    let [new, old] = ["new", "old"].map(|key| {
+        let before = cluster[0].cpu_time();
+        for _ in 0..2_000 {
+            client.run_all([format!("INCR {key}"), format!("EXPIRE {key} 900")]);
+        }
+        cluster[0].cpu_time().saturating_sub(before)
+    });
+    assert!(old < 8 * new, "{old:?} against {new:?}");
+}

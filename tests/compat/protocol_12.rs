@@ -1,0 +1,65 @@
+//! Pins the bytes that peer protocol 12 adds.
+
+use causet::core::request::{Change, CopyStep};
+use causet::core::wire::link::Frame;
+use causet::core::wire::relay::{Chunk, DetourId, DetourStep, RelayFrame, encode_head};
+use causet::core::wire::{RepairQuery, RequestedRange};
+
+use crate::fixture::Fixtures;
+use crate::samples::{self, address};
+use crate::variants::every_variant;
+
+const FIXTURES: Fixtures = Fixtures { version: 12 };
+
+#[test]
+fn the_frames_between_ports_keep_their_bytes_and_reach_no_earlier_release() {
+    let id = DetourId {
+        opener: address(1),
+        target: address(2),
+        number: 300,
+    };
+    let steps = every_variant([
+        DetourStep::Open,
+        DetourStep::Accept,
+        DetourStep::Decline,
+        DetourStep::Carry(encode_head(&RelayFrame::Busy(5), 0).into()),
+        DetourStep::Close,
+    ]);
+    let chunk = Chunk {
+        id: 1,
+        offset: 2,
+        rest: 3,
+        bytes: "INCR".into(),
+    };
+    let frames = steps
+        .map(|step| RelayFrame::Detour(id.into(), step))
+        .chain([
+            RelayFrame::Delegation(chunk),
+            RelayFrame::SentinelPort(26_379),
+        ])
+        .inspect(|it| assert_eq!(it.oldest_version(), 12));
+    FIXTURES.assert_call(
+        "relay-frames",
+        &[frames.map(Frame::Relay).collect::<Vec<_>>()],
+    );
+}
+
+#[test]
+fn the_query_for_all_cells_in_fragments_keeps_its_bytes() {
+    let ranges = vec![RequestedRange {
+        slots: samples::slots(),
+        clock: samples::vector_clock(),
+    }];
+    FIXTURES.assert_call(
+        "repair-query",
+        &[RepairQuery::PagedCells { ranges, full: true }],
+    );
+}
+
+#[test]
+fn the_delete_that_needs_room_keeps_its_bytes() {
+    let step = CopyStep::Clear {
+        total_bytes: 70_000,
+    };
+    FIXTURES.assert_call("copy-steps", &[Change::Copy(step.into())]);
+}

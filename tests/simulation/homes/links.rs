@@ -1,0 +1,176 @@
+//! A broken link does not split a site, and the end of a fault stalls nobody whom it has spared.
+
+use std::time::Duration;
+
+use futures::future::join_all;
+use tokio::time::Instant;
+
+use super::{Layout, Sites, layout, sharded, sleep_ms};
+use crate::cluster::run;
+
+fn without_disks(layout: Layout) -> Layout {
+    Layout {
+        disks: None,
+        ..layout
+    }
+}
+
+impl Sites {
+    /// Asserts for 8 s that the commands at `nodes` wait for no other site.
+    async fn assert_no_stall(&self, nodes: &[usize]) {
+        for round in 0..80 {
+            for &node in nodes {
+                let sent = Instant::now();
+                let replies = self
+                    .call(node, &format!("SETNX s{node}:{round} a; INCR n{node}"))
+                    .await;
+                assert_eq!(replies, format!("1; {}", round + 1));
+                assert!(
+                    sent.elapsed() < Duration::from_millis(80),
+                    "n{node} in round {round}: {:?}",
+                    sent.elapsed()
+                );
+            }
+            sleep_ms(100).await;
+        }
+    }
+}
+
+#[test]
+fn a_site_is_one_redis_whichever_of_its_links_breaks() {
+    for (sizes, ends) in [
+        (&[3][..], [0, 1]),
+        (&[3], [0, 2]),
+        (&[3], [1, 2]),
+        (&[2, 2], [0, 1]),
+    ] {
+        run(async move {
+            let sites = Sites::settled(layout(sizes)).await;
+            sites.separate(&ends[..1], &ends[1..]);
+            sleep_ms(5_000).await;
+            let nodes = sites.nodes_of(0);
+            for round in 0..20 {
+                let lock = format!("SETNX lock{round} a");
+                let replies = join_all(nodes.iter().map(|it| sites.call(*it, &lock))).await;
+                assert_eq!(replies.concat().replace('0', ""), "1", "{ends:?}");
+                let number = sites.call(nodes[round % nodes.len()], "INCR n").await;
+                assert_eq!(number, (round + 1).to_string());
+            }
+        });
+    }
+}
+
+#[test]
+fn the_home_does_not_flap_with_a_link() {
+    run(async {
+        let site = Sites::settled(layout(&[3])).await;
+        for _ in 0..4 {
+            site.separate(&[0], &[1]);
+            sleep_ms(5_000).await;
+            assert_eq!(site.site_homes(), [2; 3]);
+            site.network.heal();
+            sleep_ms(5_000).await;
+            assert_eq!(site.site_homes(), [2; 3]);
+        }
+    });
+}
+
+#[test]
+fn the_return_of_a_node_with_writes_stalls_only_its_own_clients_which_keep_reading_them() {
+    for layout in [layout(&[2]), layout(&[3]), layout(&[3, 2])] {
+        run(async move {
+            let sites = Sites::settled(without_disks(layout)).await;
+            let mut spared = sites.nodes_of(0);
+            let lone = spared.pop().unwrap();
+            sites.isolate(lone);
+            sleep_ms(4_000).await;
+            assert_eq!(sites.call(lone, "SETNX alone a; INCR other").await, "1; 1");
+            sites.network.heal();
+            let returned = async {
+                for number in 2..=21 {
+                    assert_eq!(sites.call(lone, "INCR other").await, number.to_string());
+                    sleep_ms(100).await;
+                }
+            };
+            futures::join!(sites.assert_no_stall(&spared), returned);
+            assert_eq!(sites.call(0, "MGET alone other").await, "[a 21]");
+        });
+    }
+}
+
+#[test]
+fn a_heal_stalls_only_the_commands_for_global_keys() {
+    run(async {
+        let sites = Sites::settled(without_disks(layout(&[2, 2]))).await;
+        sites.separate(&[0, 1], &[2, 3]);
+        sleep_ms(4_000).await;
+        let use_global_key = async |node| {
+            for _ in 0..20 {
+                sites.call(node, "INCR plain; INCR global:n").await;
+                sleep_ms(100).await;
+            }
+        };
+        join_all(sites.nodes().map(&use_global_key)).await;
+        sites.network.heal();
+        futures::join!(
+            sites.assert_no_stall(&[0, 1, 2, 3]),
+            join_all(sites.nodes().map(&use_global_key))
+        );
+    });
+}
+
+#[test]
+fn the_commands_of_a_hot_key_share_their_round_trips_to_a_distant_owner() {
+    run(async {
+        let sites = Sites::settled(without_disks(sharded(&[2, 2]))).await;
+        sites.stop(1).await;
+        sleep_ms(3_000).await;
+        // Both shards have some of the keys.
+        for key in 0..6 {
+            let increment = async |at: u64| {
+                sleep_ms(at * 10).await;
+                let sent = Instant::now();
+                let pipeline = match at % 3 {
+                    0 => format!("MULTI; INCR n{key}; EXPIRE n{key} 900; EXEC"),
+                    _ => format!("INCR n{key}"),
+                };
+                let reply = sites.call(0, &pipeline).await;
+                assert!(sent.elapsed().as_millis() < 600, "{:?}", sent.elapsed());
+                reply
+                    .split([' ', '['])
+                    .find_map(|it| it.parse::<u64>().ok())
+                    .expect(&reply)
+            };
+            let mut numbers = join_all((0..100).map(increment)).await;
+            numbers.sort_unstable();
+            assert_eq!(numbers, (1..=100).collect::<Vec<_>>());
+        }
+        assert!(sites.sample(0, "causet_redis_delegations_total") > Some(0));
+    });
+}
+
+#[test]
+fn a_detour_outlasts_the_planned_restarts_of_its_third_nodes_and_of_its_end() {
+    run(async {
+        let sites = Sites::settled(layout(&[2, 2])).await;
+        sites.separate(&[0], &[1]);
+        sleep_ms(5_000).await;
+        let restarts = async {
+            for node in [2, 3] {
+                sites.stop(node).await;
+                sites.start(node);
+                sleep_ms(5_000).await;
+            }
+        };
+        let counts = async {
+            for number in 1..=70 {
+                assert_eq!(sites.call(1, "INCR n").await, number.to_string());
+            }
+        };
+        futures::join!(restarts, counts);
+        sites.stop(1).await;
+        sites.start(1);
+        assert_eq!(sites.call(1, "INCR n").await, "71");
+        assert_eq!(sites.call(0, "INCR n").await, "72");
+    });
+}
