@@ -7,10 +7,11 @@ use std::collections::BTreeMap;
 
 use causet::core::id::timestamp::Timestamp;
 use causet::core::id::writer::{Generation, WriteId};
-use causet::core::store::{KeyPrefixes, StoreLimits};
+use causet::core::store::{CacheShare, KeyPrefixes, StoreLimits};
 
 use super::super::clock::EPOCH_MS;
 use super::super::ledger::RecordedWrite;
+use super::super::plan::{Fault, Timed};
 use super::super::strings::is_string_key;
 use super::super::violation::Violation;
 use super::Run;
@@ -69,7 +70,12 @@ impl Run {
                 self.count("evictions for a conflict");
             }
         }
-        (self.violations).extend(unjustified_eviction(writes, &evictable, limits));
+        (self.violations).extend(unjustified_eviction(
+            writes,
+            &evictable,
+            limits,
+            &self.plan.faults,
+        ));
         for node in 0..self.cluster.addresses.len() {
             let summary = self.cluster.digest(node).await.map(|it| it.summary);
             if let Some(summary) = summary.filter(|it| it.evictable_keys > 0)
@@ -87,6 +93,7 @@ fn unjustified_eviction(
     writes: &[RecordedWrite],
     evictable: &KeyPrefixes,
     limits: StoreLimits,
+    faults: &[Timed<Fault>],
 ) -> Option<Violation> {
     let mut sizes = SizeBound::default();
     for (index, write) in writes.iter().enumerate() {
@@ -95,7 +102,7 @@ fn unjustified_eviction(
             continue;
         } else if !evictable.contains(&write.key) {
             "evicted a lasting key"
-        } else if sizes.total() <= limits.eviction_target()
+        } else if sizes.total() <= limits_for(write, limits, faults).eviction_target()
             && !resolves_conflict(write, &writes[..index])
         {
             "evicted despite room"
@@ -108,6 +115,27 @@ fn unjustified_eviction(
         return Some(Violation::new(name, text));
     }
     None
+}
+
+/// Returns the limits at an eviction. They are lower if the operator has asked for fewer shards
+/// than its writer has (protocol §25, rule 6).
+fn limits_for(
+    eviction: &RecordedWrite,
+    limits: StoreLimits,
+    faults: &[Timed<Fault>],
+) -> StoreLimits {
+    let earlier = faults.iter().filter(|it| it.at_ms <= eviction.at_ms);
+    let shares = earlier.filter_map(|it| match it.event {
+        Fault::Reshard(_, shards) => CacheShare::of_reshard(
+            eviction.id.writer.range.shard_count(),
+            shards.try_into().ok()?,
+        ),
+        _ => None,
+    });
+    let bytes = shares
+        .map(|it| it.of(limits.bytes))
+        .fold(limits.bytes, u64::min);
+    StoreLimits { bytes, ..limits }
 }
 
 fn describe(write: &RecordedWrite) -> String {
@@ -161,6 +189,7 @@ fn seen_by(write: &RecordedWrite, versions: &[&RecordedWrite]) -> Vec<WriteId> {
 #[cfg(test)]
 mod tests {
     use causet::core::id::Key;
+    use causet::core::id::writer::ShardRange;
 
     use super::*;
     use crate::testing::write_id;
@@ -179,10 +208,28 @@ mod tests {
                 tombstones: 1,
             };
             let evictable = KeyPrefixes::new(["k1"]);
-            unjustified_eviction(&[put, eviction], &evictable, limits).map(|it| it.name)
+            unjustified_eviction(&[put, eviction], &evictable, limits, &[]).map(|it| it.name)
         };
         assert_eq!(verdict("k1", 901), None);
         assert_eq!(verdict("k1", 890).unwrap(), "evicted despite room");
         assert_eq!(verdict("k2", 901).unwrap(), "evicted a lasting key");
+    }
+
+    #[test]
+    fn only_an_earlier_request_for_fewer_shards_lowers_the_limit() {
+        let mut eviction = RecordedWrite::blank(write_id(1, 1), Key::new("k").unwrap());
+        eviction.at_ms = 5;
+        eviction.id.writer.range = ShardRange::new(ShardRange::ALL.shard(), 2).unwrap();
+        let limits = StoreLimits {
+            bytes: 1_000,
+            tombstones: 1,
+        };
+        for (at_ms, shards, expected) in [(5, 1, 500), (6, 1, 1_000), (5, 2, 1_000)] {
+            let event = Fault::Reshard(0, shards);
+            assert_eq!(
+                limits_for(&eviction, limits, &[Timed { at_ms, event }]).bytes,
+                expected
+            );
+        }
     }
 }
