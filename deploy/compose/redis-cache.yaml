@@ -14,6 +14,7 @@ services:
       CAUSET_REDIS_PORT: "6379"
       CAUSET_EVICT: redis/1/
       CAUSET_REDIS_SITE: main
+      CAUSET_SYNC: background
     ports: ["127.0.0.1:6379:6379"]
   bob:
     environment: *redis

@@ -10,6 +10,7 @@ x-settings: &settings
   # Each node has its own port, by which the link tells them apart.
   VIEW: east-1:8091,east-2:8092,west-1:8093,west-2:8094
   CAUSET_DATA_DIR: /data
+  CAUSET_SYNC: background
   CAUSET_REDIS_PORT: "6379"
   CAUSET_EVICT: redis/1/
 
