@@ -1,7 +1,8 @@
 //! The drill: a web site on 2 + 2 containers of 256 MiB, with disks and TLS, goes through cuts, the
-//! loss of each region and restarts. The load and the oracle are those of the simulator's sites.
-//! One of the sites uses the Redis port. There, each region has a `--redis-site` and a plain
-//! balancer, and further clients take [`locks`].
+//! isolation of a node, the loss of each region and restarts. In the east, each sync takes 120 ms.
+//! The load and the oracle are those of the simulator's sites. One of the sites uses the Redis
+//! port. There, each region has a `--redis-site` and a balancer, and further clients take [`locks`]
+//! and count in [`limiters`].
 //!
 //! The short form has small stores. The long form has the default ones, and lasts at least
 //! the given time:
@@ -12,6 +13,7 @@
 
 mod connections;
 mod faults;
+mod limiters;
 mod locks;
 mod machines;
 mod redis;
@@ -121,6 +123,15 @@ fn a_site_in_two_regions_outlasts_cuts_losses_and_restarts() {
                 block_on(drill.operator.machines.has_caught_up(node))
             });
         }
+        drill.operator.machines.await_balancer(East, [true; 2]);
+        for region in Region::BOTH {
+            let pool = drill.operator.machines.redis_connections();
+            let epoch = faults.kills(region);
+            scope.spawn(move || {
+                let _guard = EndOnDrop(situation);
+                limiters::work(pool, region, epoch, situation);
+            });
+        }
         serve(scope, &mut sites, situation);
         serve(scope, &mut redis_site, situation);
         for (lock, regions) in locks {
@@ -148,6 +159,7 @@ fn a_site_in_two_regions_outlasts_cuts_losses_and_restarts() {
     }
     audit(&mut sites);
     audit(&mut redis_site);
+    drill.operator.machines.assert_slow_disk();
     drill.operator.machines.assert_alive();
 }
 
@@ -189,6 +201,10 @@ struct Drill<'a> {
 
 impl Drill<'_> {
     fn run_incidents(&mut self) {
+        let lone = self.operator.machines.isolate_node();
+        self.perform(&[Wait(self.alone_ms / 4)]);
+        self.operator.machines.set_isolated(lone, false);
+        self.perform(&[Settle]);
         self.heal_slowly();
         self.perform(&[Cut, AwaitForgetting(East), AwaitForgetting(West)]);
         self.perform(&[Wait(self.alone_ms / 2), Heal, Settle]);

@@ -27,7 +27,7 @@ impl Site {
         let wan = Wan::new(&[(0, 1, path), (0, WEB, path), (1, WEB, path)])?;
         let cluster = Cluster::spawn(vec![wan.redis_node(0), wan.redis_node(1)]);
         cluster.await_connected();
-        let recipe = haproxy::recipe("stick-table", cluster.iter());
+        let recipe = haproxy::recipe("balance first", cluster.iter());
         let proxy = Haproxy::spawn(&recipe, |command| wan.launch(WEB, command));
         let site = Self {
             proxy,

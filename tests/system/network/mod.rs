@@ -8,5 +8,6 @@ mod haproxy;
 mod redis_heal;
 mod redis_messages;
 mod redis_sites;
+mod site_faults;
 mod status;
 mod two_sites;

@@ -6,6 +6,7 @@
 
 mod locked_sessions;
 mod sentinel;
+mod tls_requests;
 
 use std::process::Command;
 use std::time::Duration;

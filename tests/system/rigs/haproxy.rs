@@ -13,13 +13,17 @@ pub(crate) fn require() -> Option<()> {
     tools::require_program("haproxy", &["-v"]).map(drop)
 }
 
-/// Returns the guide's configuration that contains `directive`, for two `nodes`.
-/// Waits until they pass its health check.
-pub(crate) fn recipe<'a>(directive: &str, nodes: impl IntoIterator<Item = &'a Replica>) -> String {
+/// Returns the guide's configuration that contains `directive`.
+pub(crate) fn template(directive: &str) -> &'static str {
     let mut blocks = GUIDE
         .split("```")
         .filter_map(|it| it.strip_prefix("text\n"));
-    let mut recipe = blocks.find(|it| it.contains(directive)).unwrap().to_owned();
+    blocks.find(|it| it.contains(directive)).unwrap()
+}
+
+/// Fills a [`template`] in for two `nodes`, and waits until they pass its health check.
+pub(crate) fn recipe<'a>(directive: &str, nodes: impl IntoIterator<Item = &'a Replica>) -> String {
+    let mut recipe = template(directive).to_owned();
     for (name, node) in ["east-1:6379", "east-2:6379"].iter().zip(nodes) {
         assert!(recipe.contains(name), "{recipe}");
         let server = format!(
@@ -41,6 +45,13 @@ pub(crate) struct Haproxy {
 }
 
 impl Haproxy {
+    /// False while the health check has taken this server of the recipe out.
+    pub(crate) fn is_up(&self, server: &str) -> bool {
+        let log = self.process.stderr();
+        let latest = log.rsplit_once(&format!("causet/{server} is "));
+        latest.is_none_or(|(_, state)| state.starts_with("UP"))
+    }
+
     /// Starts the proxy without waiting. `launch` can move its command to another namespace.
     pub(crate) fn spawn(configuration: &str, launch: impl FnOnce(Command) -> Command) -> Self {
         let dir = temp_dir();

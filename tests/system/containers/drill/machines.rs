@@ -1,10 +1,11 @@
 //! The drill's four containers, their balancers, and the network between them.
 
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
+use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 use std::sync::Arc;
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{fs, thread};
 
 use causet_simulator::site::{CACHE_PREFIX, Machines, Region, Timer};
 
@@ -16,6 +17,8 @@ use super::faults::Faults;
 use super::locks::GLOBAL_PREFIX;
 use super::redis::{self, Resp};
 use crate::rigs::haproxy::{self, Haproxy};
+use crate::support::faulty_disk::{Fault, FaultyDisk};
+use crate::support::metrics::Metrics;
 use crate::support::waiting::{now, sleep};
 use crate::support::{Endpoint, Request, TIMEOUT, http, until};
 
@@ -27,9 +30,22 @@ pub(super) fn region_of(node: usize) -> Region {
     Region::BOTH[node / 2]
 }
 
+/// Returns the flags of `docker run` that give a container's own volume the faults of `disk`.
+fn flags_for(disk: &FaultyDisk) -> [String; 3] {
+    let path = disk.control_dir();
+    fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).unwrap();
+    [
+        format!("--volume={path}:/faults:ro"),
+        "--env=LD_PRELOAD=/faults/faulty_disk.so".to_owned(),
+        "--env=TEST_FAULTY_DISK=/faults".to_owned(),
+    ]
+}
+
 pub(super) struct Containers {
     balancers: [(Haproxy, SocketAddr); 2],
     project: Project,
+    /// The disks of the east.
+    _disk: FaultyDisk,
     ips: [Ipv4Addr; 4],
     endpoints: [Endpoint; 4],
     should_run: [bool; 4],
@@ -41,6 +57,8 @@ impl Containers {
     pub(super) fn launch(variables: &[(&str, &str)]) -> Option<Self> {
         haproxy::require()?;
         let project = Project::create("drill", &SERVICES)?;
+        let disk = FaultyDisk::new()?;
+        disk.begin(Fault::SyncIsSlow);
         let ips = [11, 12, 21, 22].map(|host| Ipv4Addr::new(10, 231, project.subnet, host));
         let hosts = ips.map(|ip| ip.to_string()).join(",");
         project.admin(&format!("credentials /credentials --host {hosts}"));
@@ -65,6 +83,10 @@ impl Containers {
             ]);
             flags.extend(docker::env_flags(variables));
             flags.extend(memory_options());
+            if service.starts_with("east") {
+                flags.extend(flags_for(&disk));
+                flags.extend(docker::env_flags(&[("CAUSET_SYNC", "background")]));
+            }
             flags.push("--no-healthcheck".to_owned());
             flags.push(format!("--ip={ip}"));
             project.start(service, &flags);
@@ -78,8 +100,9 @@ impl Containers {
         };
         Some(Self {
             balancers: Region::BOTH
-                .map(|it| redis::start_balancer(it.nodes().map(|node| ips[node]))),
+                .map(|it| redis::start_balancer(it, it.nodes().map(|node| ips[node]))),
             project,
+            _disk: disk,
             ips,
             endpoints: ips.map(endpoint),
             should_run: [true; 4],
@@ -122,6 +145,44 @@ impl Containers {
         self.project.container(SERVICES[node])
     }
 
+    /// Waits until a balancer uses exactly these nodes of its region.
+    pub(super) fn await_balancer(&self, region: Region, expected: [bool; 2]) {
+        let (proxy, _) = &self.balancers[region as usize];
+        until(20 * TIMEOUT, "the balancer follows its checks", || {
+            ["first", "second"].map(|it| proxy.is_up(it)) == expected
+        });
+    }
+
+    /// Cuts the node of the east that is not its home off from all peers, and returns it.
+    pub(super) fn isolate_node(&self) -> usize {
+        let first_is_home = format!(
+            r#"causet_redis_home{{home="{}:8090",scope="site"}} 1"#,
+            self.ips[0]
+        );
+        let lone = usize::from(self.metrics(0).contains(&first_is_home));
+        self.faults.anywhere.set_faulty(true);
+        self.faults.kills(Region::East).set_faulty(true);
+        self.set_isolated(lone, true);
+        self.await_balancer(Region::East, [lone != 0, lone != 1]);
+        self.faults.kills(Region::East).set_faulty(false);
+        lone
+    }
+
+    pub(super) fn set_isolated(&self, node: usize, is_isolated: bool) {
+        for peer in (0..4).filter(|it| *it != node) {
+            self.set_blocked(node, [peer], is_isolated);
+            self.set_blocked(peer, [node], is_isolated);
+        }
+    }
+
+    /// Asserts that the east's syncs have been slow.
+    pub(super) fn assert_slow_disk(&self) {
+        let metrics = Metrics::parse(&self.metrics(0));
+        let [seconds, syncs] =
+            ["_sum", "_count"].map(|it| metrics.sum(&["causet_save_seconds", it, "true"]));
+        assert!(seconds / syncs > 0.1, "{syncs} syncs in {seconds} s");
+    }
+
     /// Limits what each node sends to the other region, or ends that limit.
     pub(super) fn set_bandwidth(&self, megabits: Option<u32>) {
         for region in Region::BOTH {
@@ -147,9 +208,9 @@ format!("tc qdisc add dev eth0 parent 1:1 tbf rate {rate}mbit burst 10k latency 
         }
     }
 
-    /// Drops or passes the packets that a node sends to a region.
-    fn set_blocked(&self, node: usize, region: Region, is_blocked: bool) {
-        let commands = region.nodes().map(|peer| self.ips[peer]).map(|ip| {
+    /// Drops or passes the packets that a node sends to `peers`.
+    fn set_blocked<const N: usize>(&self, node: usize, peers: [usize; N], is_blocked: bool) {
+        let commands = peers.map(|peer| self.ips[peer]).map(|ip| {
             if is_blocked {
                 format!("ip neighbour replace {ip} lladdr {NOWHERE} nud permanent dev eth0")
             } else {
@@ -190,7 +251,7 @@ impl Machines for Containers {
         self.faults.anywhere.set_faulty(true);
         for region in Region::BOTH {
             for node in region.nodes() {
-                self.set_blocked(node, region.other(), is_cut);
+                self.set_blocked(node, region.other().nodes(), is_cut);
             }
         }
     }
@@ -219,7 +280,10 @@ impl Machines for Containers {
             until(TIMEOUT, "the node listens", || {
                 TcpStream::connect_timeout(&port, CONNECT_TIMEOUT).is_ok()
             });
-            kills.set_faulty(region.nodes().iter().any(|it| !self.should_run[*it]));
+            if region.nodes().iter().all(|it| self.should_run[*it]) {
+                self.await_balancer(region, [true; 2]);
+                kills.set_faulty(false);
+            }
         }
     }
 

@@ -18,7 +18,7 @@ use causet_simulator::site::{
 use super::connections::CONNECT_TIMEOUT;
 use super::faults::Faults;
 use super::machines::region_of;
-use crate::rigs::haproxy::Haproxy;
+use crate::rigs::haproxy::{self, Haproxy};
 use crate::support::redis::{COMPRESSED_MIN_BYTES, Client, Reply, encode, incompressible};
 use crate::support::waiting::sleep;
 use crate::support::{Endpoint, TIMEOUT, eventually, ports};
@@ -28,10 +28,14 @@ pub(super) const PORT: u16 = 6379;
 /// A pool replaces a connection after this many uses, so that a restarted node gets clients again.
 const USES_MAX: u32 = 100;
 
-/// Starts a round-robin balancer. It has no health check, so a node gets clients once it listens.
-pub(super) fn start_balancer([first, second]: [Ipv4Addr; 2]) -> (Haproxy, SocketAddr) {
+/// Starts a round-robin balancer. East has that of the guide. West's has no health check, so a node
+/// gets clients once it listens.
+pub(super) fn start_balancer(
+    region: Region,
+    [first, second]: [Ipv4Addr; 2],
+) -> (Haproxy, SocketAddr) {
     let address = ports::loopback(ports::take());
-    let configuration = format!(
+    let plain = format!(
         "global
             maxconn 100
         listen causet
@@ -45,6 +49,13 @@ pub(super) fn start_balancer([first, second]: [Ipv4Addr; 2]) -> (Haproxy, Socket
             server second {second}:{PORT}\n",
         CONNECT_TIMEOUT.as_millis()
     );
+    let configuration = match region {
+        Region::East => haproxy::template("balance roundrobin")
+            .replace("127.0.0.1:6379", &address.to_string())
+            .replace("east-1", &first.to_string())
+            .replace("east-2", &second.to_string()),
+        Region::West => plain,
+    };
     let proxy = Haproxy::spawn(&configuration, identity);
     eventually(TIMEOUT, "the balancer listens", || {
         TcpStream::connect(address)
@@ -86,6 +97,23 @@ impl Resp {
         match self.run(region, &[command.to_owned()]).as_deref() {
             Ok([reply]) if reply.code().is_none() => Ok(reply.clone()),
             failure => Err(format!("{command}: {failure:?}")),
+        }
+    }
+
+    /// Like [`Resp::call`], for the commands of a transaction.
+    pub(super) fn transact(
+        &mut self,
+        region: Region,
+        commands: &[String],
+    ) -> Result<Vec<Reply>, String> {
+        let pipeline = [&["MULTI".to_owned()], commands, &["EXEC".to_owned()]].concat();
+        match self.run(region, &pipeline).as_deref() {
+            Ok([.., Reply::Aggregate(_, replies)])
+                if replies.iter().all(|it| it.code().is_none()) =>
+            {
+                Ok(replies.clone())
+            }
+            failure => Err(format!("{commands:?}: {failure:?}")),
         }
     }
 
