@@ -172,7 +172,9 @@ impl Homes {
             self.health.fall_behind(now);
         }
         let condition = self.health.observe(health, is_home, now);
-        self.was_alone = self.is_alone(now) || self.was_alone && self.health.is_behind();
+        // A lone node that forgets its peers has nothing to catch up with, but is still alone.
+        let has_returned = !self.health.is_behind() && self.peers.values().any(|it| it.is_linked);
+        self.was_alone = self.is_alone(now) || self.was_alone && !has_returned;
         if let Some(condition) = condition.filter(|it| *it != self.report.seniority.condition) {
             let lead_ms = if is_home && health.is_isolated {
                 HOME_LEAD_MS
@@ -834,5 +836,16 @@ mod tests {
             node.pass(TICK_MS);
             assert!(!node.homes.is_cut_off(node.now));
         }
+    }
+
+    #[test]
+    fn a_lone_node_stays_cut_off_when_it_forgets_its_peers() {
+        let mut node = Node::second();
+        for peer in [2, 3] {
+            node.homes.disconnect(address(peer), node.now);
+        }
+        node.pass(RECONNECT_MS);
+        node.homes.observe(node.health, BTreeSet::new(), node.now);
+        assert!(node.homes.is_cut_off(node.now));
     }
 }

@@ -178,8 +178,11 @@ impl Containers {
     /// Asserts that the east's syncs have been slow.
     pub(super) fn assert_slow_disk(&self) {
         let metrics = Metrics::parse(&self.metrics(0));
-        let [seconds, syncs] =
-            ["_sum", "_count"].map(|it| metrics.sum(&["causet_save_seconds", it, "true"]));
+        let [seconds, syncs] = ["_sum", "_count"].map(|it| {
+            metrics
+                .value(&format!(r#"causet_save_seconds{it}{{synced="true"}}"#))
+                .unwrap()
+        });
         assert!(seconds / syncs > 0.1, "{syncs} syncs in {seconds} s");
     }
 
