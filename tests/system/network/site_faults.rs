@@ -141,12 +141,13 @@ fn no_command_waits_at_a_heal_for_an_unused_global_prefix() {
     }
 }
 
-/// One after another, these commands would outlast the timeout of the last client.
+/// One after another, these commands would wait for their turn longer than the default timeout.
 #[test]
 fn many_increments_of_a_key_with_a_distant_owner_get_distinct_numbers() {
-    let Some((_wan, mut cluster)) =
-        start(&["east", "east", "west", "west"], &[("shard-count", "2")])
-    else {
+    let Some((_wan, mut cluster)) = start(
+        &["east", "east", "west", "west"],
+        &[("shard-count", "2"), ("client-timeout-ms", "10000")],
+    ) else {
         return;
     };
     await_home_among(&cluster, &[2, 3], "site");
@@ -157,7 +158,7 @@ fn many_increments_of_a_key_with_a_distant_owner_get_distinct_numbers() {
         for client in &mut clients {
             client.send(format!("INCR n{key}\r\n")).unwrap();
         }
-        let replies = clients.iter_mut().rev().map(|it| it.receive().unwrap());
+        let replies = clients.iter_mut().map(|it| it.receive().unwrap());
         let mut numbers: Vec<_> = replies.map(|it| it.number().ok_or(it).unwrap()).collect();
         numbers.sort_unstable();
         assert_eq!(numbers, (1..=300).collect::<Vec<_>>());
