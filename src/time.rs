@@ -17,14 +17,21 @@ pub trait WallClock: Send + Sync + fmt::Debug {
 pub struct SystemClock;
 
 impl WallClock for SystemClock {
+    fn now_ms(&self) -> u64 {
+        Self::now_us() / 1_000
+    }
+}
+
+impl SystemClock {
+    /// Returns the Unix time in microseconds.
     #[expect(
         clippy::disallowed_methods,
         reason = "the only place that reads the system's wall clock"
     )]
-    fn now_ms(&self) -> u64 {
+    pub(crate) fn now_us() -> u64 {
         let since_epoch = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
         // A clock set before 1970 reads as 0; timestamps then advance by their counter alone.
-        since_epoch.map_or(0, |d| u64::try_from(d.as_millis()).unwrap_or(0))
+        since_epoch.map_or(0, |d| u64::try_from(d.as_micros()).unwrap_or(0))
     }
 }
 

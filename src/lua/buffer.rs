@@ -1,5 +1,7 @@
 //! Memory outside the Lua state that counts against a script's allowance.
 
+use std::ops::Range;
+
 use mlua::{Lua, Result};
 
 use super::host::Host;
@@ -64,6 +66,29 @@ impl<'a> Buffer<'a> {
             self.bytes.reserve_exact(additional);
         }
         self.bytes.extend_from_slice(bytes);
+        Ok(())
+    }
+
+    pub(super) fn new_charge(&self) -> Charge<'a> {
+        Charge::new(self.charge.host, self.charge.lua)
+    }
+
+    /// Sorts the `items` at the end of the output, between which there is one `separator` each.
+    pub(super) fn sort_last(&mut self, mut items: Vec<Range<usize>>, separator: u8) -> Result<()> {
+        let [Range { start, .. }, _, ..] = items[..] else {
+            return Ok(());
+        };
+        let length = self.bytes.len() - start;
+        let mut charge = self.new_charge();
+        charge.add(length)?;
+        self.charge.host.spend(self.charge.lua, length)?;
+        items.sort_unstable_by_key(|it| &self.bytes[it.clone()]);
+        let mut sorted = Vec::with_capacity(length + 1);
+        for item in items {
+            sorted.extend_from_slice(&self.bytes[item]);
+            sorted.push(separator);
+        }
+        self.bytes[start..].copy_from_slice(&sorted[..length]);
         Ok(())
     }
 

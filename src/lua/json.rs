@@ -53,10 +53,16 @@ fn write_table(output: &mut Buffer, table: &Table, depth: usize) -> Result<()> {
         return output.push(b"]");
     }
     output.push(b"{")?;
-    let mut separator: &[u8] = b"";
+    let mut members = Vec::new();
+    let mut charge = output.new_charge();
     table.for_each(|key: Value, value: Value| {
-        output.push(separator)?;
-        separator = b",";
+        if !members.is_empty() {
+            output.push(b",")?;
+        }
+        if members.len() == members.capacity() {
+            charge.add(size_of_val(&members[..]))?;
+        }
+        let start = output.as_bytes().len();
         match (&key, number::from_value(&key)) {
             (Value::String(string), _) => write_string(output, &string.as_bytes())?,
             (_, Some(float)) => write_string(output, number::format(float, 14).as_bytes())?,
@@ -68,8 +74,12 @@ fn write_table(output: &mut Buffer, table: &Table, depth: usize) -> Result<()> {
             }
         }
         output.push(b":")?;
-        write_value(output, &value, depth)
+        write_value(output, &value, depth)?;
+        members.push(start..output.as_bytes().len());
+        Ok(())
     })?;
+    // Lua's order differs between states, and one table must always give the same text.
+    output.sort_last(members, b',')?;
     output.push(b"}")
 }
 

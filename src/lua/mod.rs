@@ -14,10 +14,10 @@
 mod admission;
 mod buffer;
 mod command;
+mod concatenation;
 mod host;
 mod json;
 mod limits;
-mod loops;
 mod memory;
 mod natives;
 mod number;
@@ -28,6 +28,7 @@ mod resp;
 mod run;
 mod sandbox;
 mod script;
+mod tokens;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -260,5 +261,26 @@ mod tests {
         assert!(admission.admit([2; 20]).await.is_ok());
         drop(ticket);
         assert!(admission.admit([1; 20]).await.is_ok());
+    }
+
+    #[tokio::test]
+    async fn each_state_draws_its_own_numbers_and_encodes_a_table_alike() {
+        let pool = ScriptPool::new(MEMORY_BYTES);
+        let encode = "local t = {d = 1, b = {y = 1, x = 2}, c = 3, a = 4, [9] = 5}
+            return cjson.encode(t) .. cmsgpack.pack(t):gsub('%A', '')";
+        let text = r#"{"9":5,"a":4,"b":{"x":2,"y":1},"c":3,"d":1}abxycd"#;
+        let mut drawn = Vec::new();
+        for _ in 0..10 {
+            let number = outcome(&pool, "return math.random(2^62)").await;
+            assert!(!drawn.contains(&number));
+            drawn.push(number);
+            assert_eq!(
+                outcome(&pool, encode).await,
+                done(&format!("${}\r\n{text}\r\n", text.len()))
+            );
+            // A limit ends the state.
+            outcome(&pool, "string.rep('x', 2^30)").await;
+            until_idle(&pool).await;
+        }
     }
 }

@@ -3,12 +3,13 @@
 -- This file and those in library/ see Lua's real globals. A script sees only `exposed`, through
 -- read-only proxies. Inside this file and library/, strings' methods are the sandbox's versions.
 
-local native = ...
+local native, seed = ...
 local type, error, pcall, xpcall, select = type, error, pcall, xpcall, select
 local tonumber, math_type, tointeger = tonumber, math.type, math.tointeger
 
 -- What the libraries share. `is_resp3` and `next_seed` belong to the current run.
-local support = { is_resp3 = false }
+-- Lua's own seed is the second and the state's address, which the next state often repeats.
+local support = { is_resp3 = false, next_seed = seed }
 
 local function fail(message)
   error("user_script:" .. native.line() .. ": " .. message, 0)
@@ -204,13 +205,31 @@ function exposed.tostring(value)
   return type(value) == "number" and support.text(value) or tostring(value)
 end
 
-local INFINITIES = { inf = math.huge, ["+inf"] = math.huge, ["-inf"] = -math.huge }
+-- Converts an operand of `..`. Integers keep all their digits.
+function exposed.__text(value)
+  if math_type(value) == "float" then return string.format("%.14g", value) end
+  return value
+end
+
+local NAMED_NUMBERS = { inf = math.huge, infinity = math.huge, nan = math.abs(0 / 0) }
+
+-- The limit on the length keeps the match short, which the hook cannot interrupt.
+local function split_numeral(text, pattern)
+  if type(text) == "string" and #text < 64 then return string.match(string.lower(text), pattern) end
+end
 
 function exposed.tonumber(value, base)
-  if base and base ~= 10 then return tonumber(support.text(value, 1, "tonumber"), base) end
+  base = base and support.integer(base, 2, "tonumber") or 10
+  if base ~= 10 then
+    value = support.text(value, 1, "tonumber")
+    return tonumber(base == 16 and split_numeral(value, "^%s*0x(%x+)%s*$") or value, base)
+  end
   local number = tonumber(value)
   if math_type(number) == "float" then return whole(number) end
-  return number or INFINITIES[value]
+  if number then return number end
+  local sign, name = split_numeral(value, "^%s*([-+]?)(%a+)%s*$")
+  number = NAMED_NUMBERS[name]
+  return number and (sign == "-" and -number or number)
 end
 
 function exposed.collectgarbage(option)

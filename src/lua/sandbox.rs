@@ -9,7 +9,7 @@ use mlua::{Error, Function, HookTriggers, Lua, LuaOptions, Result, StdLib, Table
 use super::buffer::{Buffer, Charge};
 use super::host::{Host, NESTING_MAX};
 use super::resp::ReplyEncoder;
-use super::{Invocation, Script, ScriptEvent, ScriptHash, loops, natives};
+use super::{Invocation, Script, ScriptEvent, ScriptHash, concatenation, natives};
 
 const INSTRUCTIONS_PER_CHECK: u32 = 200;
 /// A longer script is heavy from the start, because the hook does not see the compiler.
@@ -19,8 +19,8 @@ const COMPILED_MAX: usize = 64;
 /// The most values that Rust refers to at once.
 const REFERENCES_MAX: usize = 4 * NESTING_MAX + COMPILED_MAX + 64;
 /// A local `_ENV` keeps an assignment to it from outliving the run. The variable to be closed
-/// prevents tail calls, after which an error would have no line. [`loops`] uses `_number`.
-const PREFIX: &[u8] = b"local _ENV, _number = _ENV, tonumber; local _no_tail_calls <close> = nil; ";
+/// prevents tail calls, after which an error would have no line. [`concatenation`] uses `__text`.
+const PREFIX: &[u8] = b"local _ENV, __text = _ENV, __text; local _no_tail_calls <close> = nil; ";
 
 pub(super) struct Sandbox {
     compiled: HashMap<ScriptHash, Function>,
@@ -43,7 +43,7 @@ impl Sandbox {
         let (environment, runner) = lua
             .load(include_str!("prelude.lua"))
             .set_name("=library")
-            .call(natives::create(host, &lua)?)?;
+            .call((natives::create(host, &lua)?, rand::random::<i64>()))?;
         let hook_host = Rc::clone(host);
         lua.set_global_hook(
             HookTriggers::new().every_nth_instruction(INSTRUCTIONS_PER_CHECK),
@@ -104,10 +104,24 @@ impl Sandbox {
         if let Some(function) = self.compiled.get(&script.hash()) {
             return Ok(Ok(function.clone()));
         }
-        let source = match script.body() {
-            Ok(body) => [PREFIX, &loops::with_whole_counters(body)].concat(),
+        let body = match script.body() {
+            Ok(body) => body,
             Err(reason) => return Ok(Err(reason)),
         };
+        let converted = concatenation::with_converted_operands(body);
+        let outcome = match converted.map(|it| self.load(&it)).transpose()? {
+            Some(Ok(function)) => Ok(function),
+            // An error must quote the user's own text.
+            Some(Err(_)) | None => self.load(body)?,
+        };
+        if let Ok(function) = &outcome {
+            self.compiled.insert(script.hash(), function.clone());
+        }
+        Ok(outcome)
+    }
+
+    fn load(&mut self, body: &[u8]) -> Result<std::result::Result<Function, String>> {
+        let source = [PREFIX, body].concat();
         if source.len() > LIGHT_SOURCE_MAX_BYTES {
             self.host.become_heavy()?;
         }
@@ -128,10 +142,7 @@ impl Sandbox {
             .into_function();
         self.host.check(&self.lua)?;
         match outcome {
-            Ok(function) => {
-                self.compiled.insert(script.hash(), function.clone());
-                Ok(Ok(function))
-            }
+            Ok(function) => Ok(Ok(function)),
             Err(Error::SyntaxError { message, .. } | Error::RuntimeError(message)) => {
                 let message = message
                     .replace(['\r', '\n'], " ")

@@ -5,6 +5,7 @@ pub(crate) mod pace;
 pub(crate) mod shutdown;
 pub(crate) mod site;
 pub(crate) mod statistics;
+mod times;
 pub(crate) mod usage;
 pub(crate) mod watches;
 
@@ -15,6 +16,7 @@ use std::time::Duration;
 use self::shutdown::Shutdown;
 use self::site::SiteState;
 use self::statistics::Statistics;
+use self::times::DistinctTimes;
 use super::keyspace::cursors::Cursors;
 use super::resp::input::Overdraft;
 use super::resp::parser::RequestLimits;
@@ -51,7 +53,7 @@ pub(crate) struct PortState {
     pub(crate) global_metadata: SharedMetadata,
     /// Likewise, that of the commands which other sites' homes have delegated.
     pub(crate) delegated_metadata: SharedMetadata,
-
+    pub(crate) times: DistinctTimes,
     pub(crate) uptime: Uptime,
     pub(crate) denial_log: LogLimiter,
     pub(crate) overdraft: Overdraft,
@@ -84,7 +86,7 @@ impl PortState {
             metadata: SharedMetadata::default(),
             global_metadata: SharedMetadata::for_global_keys(),
             delegated_metadata: SharedMetadata::default(),
-
+            times: DistinctTimes::default(),
             uptime,
             denial_log: LogLimiter::new(uptime),
             overdraft: Overdraft::new(settings.limits.body_max_bytes / 2),

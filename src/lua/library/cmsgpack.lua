@@ -28,6 +28,21 @@ local function header(count, short_tag, short_max, long_tag)
   return count <= 0xffff and pack(">BI2", long_tag, count) or pack(">BI4", long_tag + 1, count)
 end
 
+local function precedes(left, right)
+  local kind = type(left)
+  if kind ~= type(right) then return kind < type(right) end
+  if kind == "string" or kind == "number" then return left < right end
+  return not left and right
+end
+
+-- The order of `next` differs between states, and one table must always give the same bytes.
+local function sorted_keys(map)
+  local keys = {}
+  for key in next, map do keys[#keys + 1] = key end
+  table.sort(keys, precedes)
+  return keys
+end
+
 local function write(emit, value, depth)
   local kind = type(value)
   if kind == "string" then
@@ -49,9 +64,9 @@ local function write(emit, value, depth)
       for index = 1, count do write(emit, value[index], depth + 1) end
     else
       emit(header(count, 0x80, 15, 0xde))
-      for key, element in next, value do
+      for _, key in ipairs(sorted_keys(value)) do
         write(emit, key, depth + 1)
-        write(emit, element, depth + 1)
+        write(emit, value[key], depth + 1)
       end
     end
   else

@@ -4,7 +4,7 @@ local native, support = ...
 local text, integer, checked = support.text, support.integer, support.checked
 local sub = string.sub
 
-local library = { byte = string.byte, char = string.char }
+local library = {}
 
 -- Lua builds a string in a buffer, and then copies it.
 local function announce(length)
@@ -26,6 +26,17 @@ end
 
 function library.sub(subject, first, last)
   return sub(text(subject, 1, "sub"), integer(first, 2, "sub"), integer(last or -1, 3, "sub"))
+end
+
+function library.byte(subject, first, last)
+  first = integer(first or 1, 2, "byte")
+  return string.byte(text(subject, 1, "byte"), first, integer(last or first, 3, "byte"))
+end
+
+function library.char(...)
+  local codes = table.pack(...)
+  for index = 1, codes.n do codes[index] = integer(codes[index], index, "char") end
+  return string.char(table.unpack(codes, 1, codes.n))
 end
 
 function library.rep(subject, count)

@@ -55,6 +55,7 @@ function library.unpack(format, data, position)
     else
       local value
       value, position = string.unpack(option, data, position)
+      if string.find("ILT", letter, 1, true) and value < 0 then value = value + 2.0 ^ 64 end
       values[#values + 1] = type(value) == "number" and support.whole(value) or value
     end
   end

@@ -36,6 +36,8 @@ pub(crate) struct KeyState {
 pub(crate) struct ScriptState {
     /// The latest keys that it has found absent.
     absent: VecDeque<Key>,
+    /// The reply of TIME, which stands still; `None` before the first.
+    pub(crate) time_us: Option<u64>,
 }
 
 impl ScriptState {

@@ -6,25 +6,30 @@ pub(crate) mod sentinel;
 use super::call::Call;
 use super::context::Context;
 use super::signature::{KeyPlaces, Signature};
-use crate::core::id::timestamp::Timestamp;
 use crate::redis::keyspace::glob::Pattern;
 use crate::redis::keyspace::names::Database;
 use crate::redis::resp::error::{CommandError, CommandResult};
 use crate::redis::resp::output::{Aggregate, Output};
 use crate::redis::resp::request::is_word;
 use crate::redis::state::usage::Usage;
-use crate::time::{SystemClock, WallClock};
+use crate::time::SystemClock;
 
 /// Libraries choose their commands by this version.
 pub(crate) const REDIS_VERSION: &str = "7.0.0";
 
 pub(crate) fn time(context: &mut Context, _: Call) -> CommandResult {
-    // The deadlines that a script sets count from its pinned time.
-    let pinned = context.caller.as_of().filter(|_| context.script.is_some());
-    let now_ms = pinned.map_or_else(|| SystemClock.now_ms(), Timestamp::ms);
+    let times = &context.port.times;
+    let clock_us = SystemClock::now_us();
+    let now_us = match context.script.as_mut().zip(context.caller.as_of()) {
+        // The deadlines that a script sets count from its pinned millisecond.
+        Some((script, pinned)) => *script
+            .time_us
+            .get_or_insert_with(|| times.next(pinned.ms() * 1_000 + clock_us % 1_000)),
+        None => times.next(clock_us),
+    };
     context.out.begin(Aggregate::Array, 2);
-    context.out.bulk((now_ms / 1_000).to_string())?;
-    context.out.bulk((now_ms % 1_000 * 1_000).to_string())
+    context.out.bulk((now_us / 1_000_000).to_string())?;
+    context.out.bulk((now_us % 1_000_000).to_string())
 }
 
 /// Returns Redis' name for the eviction in the selected database.

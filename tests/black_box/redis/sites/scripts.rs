@@ -259,3 +259,22 @@ fn a_script_works_in_the_last_kilobytes_of_the_budget_for_replies() {
         ["30000", "4000"]
     );
 }
+
+#[test]
+fn a_sliding_window_whose_members_are_times_admits_exactly_its_limit() {
+    let cluster = redis::site(1, &[]);
+    let mut client = Client::of(&cluster[0]);
+    let hash = load(
+        &mut client,
+        "if redis.call('ZCARD', KEYS[1]) >= 100 then return 0 end
+        local time = redis.call('TIME')
+        assert(time[2] == redis.call('TIME')[2])
+        redis.call('ZADD', KEYS[1], time[1], time[1] .. '.' .. time[2])
+        return 1",
+    );
+    let replies = client.pipeline(vec![format!("EVALSHA {hash} 1 window"); 400]);
+    assert_eq!(
+        replies.iter().map(|it| it.number().unwrap()).sum::<i64>(),
+        100
+    );
+}

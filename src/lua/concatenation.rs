@@ -1,0 +1,146 @@
+//! Makes `..` write numbers as Lua 5.1 does.
+//!
+//! Lua 5.4 marks a whole float by `.0`, so `'w:' .. 60000/1000` would name the key `w:60.0`. No
+//! metamethod applies to numbers and strings, so each operand gets a call around it instead.
+//!
+//! An *operand* is a longest run of tokens that bind more tightly than `..`.
+
+use std::ops::Range;
+
+use super::tokens::Tokens;
+
+/// The sandbox declares `__text`.
+const BEFORE: &[u8] = b" __text(";
+const AFTER: &[u8] = b")";
+
+/// The compiler refuses deeper brackets.
+const DEPTH_MAX: usize = 200;
+
+/// The present operand within one pair of brackets.
+#[derive(Debug, Default)]
+struct Operand {
+    /// `None` before the first token.
+    range: Option<Range<usize>>,
+    /// True after a value. A further word then begins another statement.
+    is_complete: bool,
+    /// False for a lone string.
+    may_be_float: bool,
+    is_concatenated: bool,
+}
+
+/// Texts to insert, with their positions in the source.
+type Insertions = Vec<(usize, &'static [u8])>;
+
+impl Operand {
+    fn extend(&mut self, token: Range<usize>, is_complete: bool) {
+        self.range = Some(self.range.as_ref().map_or(token.start, |it| it.start)..token.end);
+        self.is_complete = is_complete;
+        self.may_be_float = true;
+    }
+
+    fn finish(&mut self, insertions: &mut Insertions) {
+        let operand = std::mem::take(self);
+        if let Some(range) = operand.range
+            && operand.is_concatenated
+            && operand.may_be_float
+        {
+            insertions.extend([(range.start, BEFORE), (range.end, AFTER)]);
+        }
+    }
+}
+
+/// Returns `source` with a conversion around each operand of `..`, on the same lines. Returns
+/// `None` if none needs one, or if the brackets are invalid.
+pub(super) fn with_converted_operands(source: &[u8]) -> Option<Vec<u8>> {
+    let mut insertions = insertions(source).filter(|it| !it.is_empty())?;
+    insertions.sort_by_key(|(position, _)| *position);
+    let mut output = Vec::with_capacity(source.len());
+    let mut copied = 0;
+    for (position, text) in insertions {
+        output.extend(&source[copied..position]);
+        output.extend(text);
+        copied = position;
+    }
+    output.extend(&source[copied..]);
+    Some(output)
+}
+
+fn insertions(source: &[u8]) -> Option<Insertions> {
+    let mut insertions = Insertions::new();
+    let mut operand = Operand::default();
+    let mut enclosing = Vec::new();
+    for token in Tokens::of(source) {
+        match &source[token.clone()] {
+            b".." => {
+                operand.is_concatenated = true;
+                operand.finish(&mut insertions);
+                operand.is_concatenated = true;
+            }
+            b"(" | b"[" | b"{" if enclosing.len() == DEPTH_MAX => return None,
+            b"(" | b"[" | b"{" => {
+                operand.extend(token, false);
+                enclosing.push(std::mem::take(&mut operand));
+            }
+            b")" | b"]" | b"}" => {
+                operand.finish(&mut insertions);
+                operand = enclosing.pop()?;
+                operand.extend(token, true);
+            }
+            b"." | b":" | b"+" | b"-" | b"*" | b"/" | b"%" | b"^" | b"#" | b"not" => {
+                operand.extend(token, false);
+            }
+            b"~" if !operand.is_complete => operand.extend(token, false),
+            [b'"' | b'\'' | b'[', ..] => {
+                let has_begun = operand.range.is_some();
+                operand.extend(token, true);
+                operand.may_be_float = has_begun;
+            }
+            word if is_value(word) => {
+                if operand.is_complete {
+                    operand.finish(&mut insertions);
+                }
+                operand.extend(token, true);
+            }
+            _ => operand.finish(&mut insertions),
+        }
+    }
+    operand.finish(&mut insertions);
+    Some(insertions)
+}
+
+/// True for a name, a numeral, a constant, or `...`.
+fn is_value(token: &[u8]) -> bool {
+    match token {
+        b"and" | b"break" | b"do" | b"else" | b"elseif" | b"end" | b"for" | b"function"
+        | b"goto" | b"if" | b"in" | b"local" | b"or" | b"repeat" | b"return" | b"then"
+        | b"until" | b"while" => false,
+        _ => token[0].is_ascii_alphanumeric() || b"_.".contains(&token[0]),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn exactly_the_operands_are_converted() {
+        for marked in [
+            "return 'w:' .. «60000/1000»",
+            "return«(a)»..«-b.c[«d»..«1e-3»]:e'x'{1} // #f»..«'2' * .5»",
+            "local s = «a» .. «1.» t.u = «...» .. «f(«x»..'', y)»g()",
+            "if «a»..«b» ~= «~c»..'' and 1 ~ «not d»..«e» << 2 then x = '' .. «y» ::z:: end",
+            "f(function(a) b = «a» -- c .. d\n .. --[=[ ]] .. ]=] [[e .. f]] return '..' end, g)",
+            r#"t = {[«a» .. "\" .. b"] = «c» .. «nil»; d}"#,
+        ] {
+            let source = marked.replace(['«', '»'], "").into_bytes();
+            let expected = marked.replace('«', " __text(").replace('»', ")");
+            assert_eq!(
+                String::from_utf8(with_converted_operands(&source).unwrap()).unwrap(),
+                expected
+            );
+            for end in 0..source.len() {
+                assert!(with_converted_operands(&source[..end]).is_none_or(|it| it.len() > end));
+            }
+        }
+    }
+}
