@@ -550,7 +550,9 @@ impl Homes {
         let (_, home) = peers
             .map(|(address, it)| (it.seniority, address))
             .fold((self.report.seniority, own), Ord::min);
-        (home != own || !is_seeking || self.hears_all(scope, now)).then_some(home)
+        let has_chosen_itself = self.woke_at.is_none() && self.home(scope) == Some(own);
+        (home != own || !is_seeking || has_chosen_itself || self.hears_all(scope, now))
+            .then_some(home)
     }
 
     /// True if each member has reported on its present connection, or is outside `scope`.

@@ -38,6 +38,8 @@ static int is_segment(int fd, char *path) {
 static void record(const char *event, long long offset, long long length, const char *segment) {
     char path[PATH_MAX];
     int fd = open(control_file(path, "events"), O_WRONLY | O_APPEND | O_CREAT, 0600);
+    /* A container cannot write there, and dprintf leaks its buffer for a bad descriptor. */
+    if (fd < 0) return;
     dprintf(fd, "%s %lld %lld %s\n", event, offset, length, segment);
     close(fd);
 }

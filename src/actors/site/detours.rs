@@ -31,14 +31,18 @@ const QUEUED_FRAMES_MAX: usize = 16;
 /// A replaced detour stays open for this long, within which a home answers.
 const DRAIN_MS: Millis = 15_000;
 
+/// The same once its replacement has ended. The peer may not have seen that one, and then declines
+/// another detour until this one closes.
+const SHORT_DRAIN_MS: Millis = 1_000;
+
 /// This node's end of a detour. Dropping it ends the connection at both ends.
 #[derive(Debug)]
 struct DetourEnd {
     peer: Address,
     via: Arc<RelayChannel>,
     incoming: mpsc::UnboundedSender<RelayFrame>,
-    /// The time at which another connection has replaced it.
-    replaced_at: Option<Millis>,
+    /// `None` until another connection has replaced it.
+    closes_at: Option<Millis>,
     _open: oneshot::Sender<Infallible>,
 }
 
@@ -75,7 +79,7 @@ impl Detours {
 
     fn replace(&mut self, peer: Address, now: Millis) {
         for end in self.ends.values_mut().filter(|it| it.peer == peer) {
-            end.replaced_at.get_or_insert(now);
+            end.closes_at.get_or_insert(now + DRAIN_MS);
         }
     }
 
@@ -84,12 +88,13 @@ impl Detours {
         self.links
             .retain(|peer, (link, _)| !link.has_ended() || homes.report_of(*peer).is_some());
         self.ends.retain(|_, it| {
-            let is_draining = |since| {
-                now < since + DRAIN_MS
-                    && (self.links.contains_key(&it.peer)
-                        || homes.detours().any(|peer| peer == it.peer))
-            };
-            !it.via.has_ended() && it.replaced_at.is_none_or(is_draining)
+            if let Some(closes_at) = &mut it.closes_at
+                && !self.links.contains_key(&it.peer)
+                && !homes.detours().any(|peer| peer == it.peer)
+            {
+                *closes_at = (now + SHORT_DRAIN_MS).min(*closes_at);
+            }
+            !it.via.has_ended() && it.closes_at.is_none_or(|at| now < at)
         });
         self.transits.prune();
         let topology = self.topology.get();
@@ -207,7 +212,7 @@ impl Detours {
                 peer,
                 via,
                 incoming,
-                replaced_at: None,
+                closes_at: None,
                 _open: open,
             },
         );
@@ -219,7 +224,7 @@ impl Detours {
     }
 
     fn is_connected(&self, peer: Address, homes: &Homes) -> bool {
-        let lasts = |it: &DetourEnd| it.replaced_at.is_none() && stays(it.via.peer, homes);
+        let lasts = |it: &DetourEnd| it.closes_at.is_none() && stays(it.via.peer, homes);
         self.links.contains_key(&peer) || self.ends.values().any(|it| it.peer == peer && lasts(it))
     }
 

@@ -25,6 +25,13 @@ fn each_site_behaves_like_one_redis() {
     assert_occur(&run_all([9, 11, 13, 15, 24, 10_001]), &events);
 }
 
+/// In the first seed, a returning link closes again at once. In the others, a peer of the home
+/// crashes right after their start.
+#[test]
+fn a_short_lived_link_disturbs_no_spared_command() {
+    run_all([14_000_128, 14_000_291, 13_500_142]);
+}
+
 #[test]
 fn a_seed_replays_exactly() {
     let [first, second] = [(); 2].map(|()| HomesPlan::from_seed(1).run());
