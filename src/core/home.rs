@@ -44,6 +44,8 @@ const STALL_MS: Millis = 1_000;
 const DETOUR_MS: Millis = 400;
 /// A balancer leaves a node that has reached its home by a detour for this long.
 const LONG_DETOUR_MS: Millis = 2_000;
+/// The links of a returning node settle within this time.
+const RETURN_MS: Millis = 6_000;
 /// A home dates its isolation back by this much. If its only peer was isolated with it, the home
 /// then stays after the heal, and its clients need not wait for their writes to reach the other.
 const HOME_LEAD_MS: Millis = 500;
@@ -478,11 +480,21 @@ impl Homes {
             .filter(move |(_, report)| self.shares(scope, report))
     }
 
-    /// Returns the peers of any site that report a slow disk.
+    /// Returns the peers of any site that report a slow disk, or have just returned. A write at
+    /// those would not reach the owner that has stood in, so neither could serve the next command.
     pub fn slow_peers(&self, now: Millis) -> Vec<Address> {
-        let is_slow = |it: &SiteReport| it.seniority.condition == Condition::SlowDisk;
-        let peers = self.peers.iter();
-        let slow = peers.filter(|(_, it)| it.current_report(now).is_some_and(is_slow));
+        let is_healthy = self.report.seniority.condition == Condition::Healthy;
+        let is_slow =
+            |peer: &SitePeer| match peer.current_report(now).map(|it| it.seniority.condition) {
+                Some(Condition::SlowDisk) => true,
+                Some(Condition::Healthy | Condition::Stopping) => false,
+                Some(Condition::Behind | Condition::Starting) => {
+                    is_healthy && peer.connected_at.is_some_and(|it| now < it + RETURN_MS)
+                }
+                // Its link may return before the caller asks again.
+                None => is_healthy && peer.report.is_some(),
+            };
+        let slow = self.peers.iter().filter(|(_, it)| is_slow(it));
         slow.map(|(address, _)| *address).collect()
     }
 
@@ -546,11 +558,15 @@ impl Homes {
         let is_seeking =
             now < self.woke_at.or(self.started_at)? + SEEK_MS || self.expects_detours(now);
         let own = self.shares(scope, &self.report).then_some(self.own)?;
+        let is_home = self.home(scope) == Some(own);
+        // A home that falls behind with the loss of its last link must not wait for that peer.
+        let needs_link = is_home && self.report.seniority.condition == Condition::Behind;
         let peers = self.peers_in(scope, now);
         let (_, home) = peers
+            .filter(|(address, _)| !needs_link || self.peers[address].is_linked)
             .map(|(address, it)| (it.seniority, address))
             .fold((self.report.seniority, own), Ord::min);
-        let has_chosen_itself = self.woke_at.is_none() && self.home(scope) == Some(own);
+        let has_chosen_itself = self.woke_at.is_none() && is_home;
         (home != own || !is_seeking || has_chosen_itself || self.hears_all(scope, now))
             .then_some(home)
     }

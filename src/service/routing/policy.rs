@@ -63,7 +63,7 @@ impl RoutingPolicy {
     }
 }
 
-/// The peers that report a slow disk, at which a forwarded write would wait. Empty without a site.
+/// The peers that report a slow disk or have just returned. Empty without a site.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct SlowOwners(Arc<Mutex<Vec<Address>>>);
 

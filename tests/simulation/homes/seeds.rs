@@ -29,7 +29,13 @@ fn each_site_behaves_like_one_redis() {
 /// crashes right after their start.
 #[test]
 fn a_short_lived_link_disturbs_no_spared_command() {
-    run_all([14_000_128, 14_000_291, 13_500_142]);
+    run_all([14_000_128, 14_000_291, 13_500_142, 14_300_149]);
+}
+
+/// An owner wakes while a write is on its way to the distant one.
+#[test]
+fn a_home_keeps_to_one_owner_until_a_returning_one_is_healthy() {
+    run_all([14_100_947]);
 }
 
 #[test]
