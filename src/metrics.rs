@@ -123,8 +123,12 @@ families! {
     redis_port: IntGaugeVec("causet_redis_port", &[]);
     /// 1 for each peer that the Redis port reaches only by way of a third node.
     redis_detour: IntGaugeVec("causet_redis_detour", &["peer"]);
-    /// Messages of Redis commands that this home has had a distant owner run.
+    /// Messages of Redis commands that this home has had an owner of their keys run.
     redis_delegations: IntCounterVec("causet_redis_delegations_total", &[]);
+    /// Transactions, scripts and commands whose writes did not share a span, by cause.
+    redis_stepwise_groups: IntCounterVec("causet_redis_stepwise_groups_total", &["cause"]);
+    /// Transactions, scripts and commands of several writes that wait for the next span.
+    groups_waiting: IntGauge("causet_groups_waiting");
     /// Open connections of the Redis port, which also count as those of clients.
     redis_connections: IntGaugeVec("causet_redis_connections", &[]);
     /// Commands that the Redis port has run, by name.

@@ -386,6 +386,7 @@ fn link_starter(parts: PeerLinkParts, depth: MailboxDepth) -> LinkStarter {
         LinkEdges {
             heartbeat_tick: Edge::new(&link, &depth),
             push_write: Edge::new(&link, &depth),
+            push_span: Edge::new(&link, &depth),
             expedite_pushes: Edge::new(&link, &depth),
             share_reads: Edge::new(&link, &depth),
             read_large_write: Edge::new(&link, &depth),

@@ -5,6 +5,7 @@
 x-node: &node
   image: causet
   pull_policy: never # the image is built locally and is in no registry
+  stop_grace_period: 45s # Running Redis scripts finish first.
 
 x-settings: &settings
   # Each node has its own port, by which the link tells them apart.

@@ -25,7 +25,7 @@ use crate::messages::lifecycle::{DiskStateChanged, Halt};
 use crate::messages::mailbox::{Edge, Mail};
 use crate::messages::peers::{
     AcceptLink, AnnounceLiveness, ExpeditePushes, FetchRepair, ForwardOnLink, HeartbeatTick,
-    LinkIdle, LinkRole, LinksChanged, ProbePeer, PushWrite, ReadLargeWrite, SayGoodbye,
+    LinkIdle, LinkRole, LinksChanged, ProbePeer, PushSpan, PushWrite, ReadLargeWrite, SayGoodbye,
     SendHeartbeat, SetRole, ShareReads,
 };
 use crate::metrics::Metrics;
@@ -42,6 +42,8 @@ pub struct LinkEdges {
     pub heartbeat_tick: Edge<HeartbeatTick>,
     /// Pushes a write to the peer.
     pub push_write: Edge<PushWrite>,
+    /// Pushes the writes of a span to the peer.
+    pub push_span: Edge<PushSpan>,
     /// Asks the peer to acknowledge the pushes at once.
     pub expedite_pushes: Edge<ExpeditePushes>,
     /// Tells the peer of recent reads.
@@ -299,6 +301,18 @@ impl Handler<Mail<PushWrite>> for Broadcaster {
         let push = mail.open();
         for link in push.recipients.iter().filter_map(|peer| self.edges(peer)) {
             link.push_write.tell(push.clone());
+        }
+    }
+}
+
+impl Handler<Mail<PushSpan>> for Broadcaster {
+    type Result = ();
+
+    fn handle(&mut self, mail: Mail<PushSpan>, _: &mut Context<Self>) {
+        let span = mail.open();
+        let recipients = span.0.iter().take(1).flat_map(|it| it.recipients.iter());
+        for link in recipients.filter_map(|peer| self.edges(peer)) {
+            link.push_span.tell(span.clone());
         }
     }
 }

@@ -23,6 +23,7 @@ mod merging;
 mod peers;
 mod persistence;
 mod repair;
+mod spans;
 mod waiting;
 mod wall_time;
 
@@ -42,18 +43,20 @@ use crate::core::replica::persistence::SyncPolicy;
 use crate::core::replica::{
     Replica, ReplicaCheckpoint, ReplicaConfig, ReplicaEffect, ReplicaEvent, ReplicaOptions, Replies,
 };
+use crate::core::span::Spans;
 use crate::core::store::KeyPrefixes;
 use crate::core::wire::{Level, PushResponse, RepairResponse};
 use crate::messages::causality::{
-    AwaitCopies, ClientChannel, DigestReport, DismissLosses, Drain, ExportSnapshot, PersistTick,
+    AwaitCopies, ClientChannel, DigestReport, DismissLosses, Drain, ExportSnapshot, GroupChanged,
+    OpenGroup, PersistTick, SpanHandle,
 };
 use crate::messages::lifecycle::{DiskStateChanged, Halt};
 use crate::messages::mailbox::{Edge, Mail, Reply};
-use crate::messages::peers::{ExpeditePushes, FetchRepair, PushWrite, SendHeartbeat};
+use crate::messages::peers::{ExpeditePushes, FetchRepair, PushSpan, PushWrite, SendHeartbeat};
 use crate::messages::store::{
     AcknowledgePush, AdvanceFeeds, ApplyEvictions, ApplyLocalWrite, ApplyPage, ApplyWrites,
     CheckWrite, CollectGarbage, ComputeDigest, OpenFeed, Persist, ReadFragment, ReadKey, ReadPage,
-    ReadPart, ReadSnapshot, ReadSummary, ReleaseSlots, RestoreDropped, StageCells,
+    ReadPart, ReadSnapshot, ReadSummary, RecordSpans, ReleaseSlots, RestoreDropped, StageCells,
 };
 use crate::messages::view::{BootstrapChanged, ForgetDownMembers, MapReady, ViewChanged};
 use crate::messages::write_tap::WriteTap;
@@ -138,6 +141,12 @@ pub struct CausalityEdges {
     pub persist_tick: Edge<PersistTick>,
     /// Has `Broadcaster` send a local write to the other replicas that hold its key.
     pub push_write: Edge<PushWrite>,
+    /// Likewise, for the writes of a span.
+    pub push_span: Edge<PushSpan>,
+    /// Tells the journal in `Store` which writes belong together.
+    pub record_spans: Edge<RecordSpans>,
+    /// Leads back to this actor. The groups of a span report on it.
+    pub group_changed: Edge<GroupChanged>,
     /// Has `Broadcaster` ask those replicas to acknowledge the writes at once.
     pub expedite_pushes: Edge<ExpeditePushes>,
     /// Has `Broadcaster` send a heartbeat to all peers.
@@ -203,6 +212,12 @@ impl Replies for ReplyChannels {
 pub struct Causality {
     replica: Replica,
     gate: Gate<ClientChannel>,
+    spans: Spans<ReplyChannels, OpenGroup>,
+    /// `None` between spans.
+    span_handle: Option<Arc<SpanHandle>>,
+    has_span_timer: bool,
+    /// True if the latest group since the last deferral of a checkpoint has had followers.
+    expects_groups: bool,
     /// The replica's effects. The queue is empty between messages, and kept for its allocation.
     effects: VecDeque<ReplicaEffect<ReplyChannels>>,
     reported: peers::Reported,
@@ -264,6 +279,10 @@ impl Causality {
         Self {
             replica,
             gate: Gate::new(gate, now),
+            spans: Spans::default(),
+            span_handle: None,
+            has_span_timer: false,
+            expects_groups: false,
             effects: VecDeque::new(),
             reported: peers::Reported::default(),
             waiters: Waiters::default(),

@@ -53,7 +53,7 @@ use crate::messages::lifecycle::Halt;
 use crate::messages::mailbox::{Edge, Mail};
 use crate::messages::peers::{
     AcceptLink, ExpeditePushes, HeartbeatTick, LinkChanged, LinkIdle, LinkRole, LivenessReported,
-    ProbePeer, PushWrite, PushesDelayed, RelayOpened, SayGoodbye, SetRole, ShareReads,
+    ProbePeer, PushSpan, PushWrite, PushesDelayed, RelayOpened, SayGoodbye, SetRole, ShareReads,
 };
 use crate::messages::store::ReadsShared;
 use crate::messages::view::ReceiveHeartbeat;
@@ -422,14 +422,15 @@ impl Handler<Mail<PushWrite>> for PeerLink {
     type Result = ();
 
     fn handle(&mut self, mail: Mail<PushWrite>, _: &mut Context<Self>) {
-        let push = mail.open();
-        let may_push = self.role == LinkRole::Member && self.is_steady();
-        let now_us = self.parts.uptime.now_us();
-        if let Some(session) = self.session().filter(|_| may_push)
-            && session.push(push.pushed, push.compression, now_us).is_err()
-        {
-            self.reporter.report_overflow();
-        }
+        self.push_all(std::iter::once(mail.open()));
+    }
+}
+
+impl Handler<Mail<PushSpan>> for PeerLink {
+    type Result = ();
+
+    fn handle(&mut self, mail: Mail<PushSpan>, _: &mut Context<Self>) {
+        self.push_all(mail.open().0.iter().cloned());
     }
 }
 

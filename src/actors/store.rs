@@ -39,7 +39,7 @@ use crate::messages::lifecycle::Halt;
 use crate::messages::mailbox::{Edge, Mail};
 use crate::messages::peers::ShareReads;
 use crate::messages::store::{
-    ApplyEvictions, ApplyWrites, ReadPart, ReadSnapshot, ReleaseSlots, WriteChecked,
+    ApplyEvictions, ApplyWrites, ReadPart, ReadSnapshot, RecordSpans, ReleaseSlots, WriteChecked,
 };
 use crate::messages::write_tap::WriteTap;
 use crate::metrics::{Metrics, as_gauge};
@@ -225,6 +225,14 @@ impl Handler<Mail<ApplyWrites>> for Store {
         let writes = self.open_mutation(mail).writes;
         self.versions.apply_pushed(writes);
         self.finish_writes(ctx);
+    }
+}
+
+impl Handler<Mail<RecordSpans>> for Store {
+    type Result = ();
+
+    fn handle(&mut self, mail: Mail<RecordSpans>, _: &mut Context<Self>) {
+        self.versions.journal_mut().record_spans(mail.open().0);
     }
 }
 

@@ -3,6 +3,7 @@
 //! The process may be PID 1 of a container, where the kernel ignores signals that have no handler.
 //! The handlers for SIGTERM and SIGINT are therefore installed before the node starts.
 
+use std::convert::Infallible;
 use std::fmt::Display;
 use std::io::Write;
 use std::process::ExitCode;
@@ -22,7 +23,8 @@ use crate::node::{self, ServeError};
 use crate::security::Security;
 
 /// The process gives up on a graceful stop after this time. That leaves time to log the failure
-/// before `docker stop` sends SIGKILL, which it does after 10 s.
+/// before `docker stop` sends SIGKILL, which it does after 10 s. The wait for running scripts
+/// does not count.
 const STOP_TIMEOUT: Duration = Duration::from_secs(8);
 
 #[derive(Debug, clap::Args)]
@@ -198,9 +200,17 @@ async fn serve(
         // The sender lives until the stop has begun, so only its message ends the wait.
         let _ = stop.await;
     };
+    let (finishing_scripts, scripts_finished) = oneshot::channel();
     until_stopped(
-        Box::pin(node::serve(settings, security, memory, stop)),
+        Box::pin(node::serve(
+            settings,
+            security,
+            memory,
+            stop,
+            finishing_scripts,
+        )),
         begin_stop,
+        scripts_finished,
         async || requests.next().await,
     )
     .await
@@ -211,6 +221,7 @@ async fn serve(
 async fn until_stopped<E>(
     serving: impl Future<Output = Result<(), E>>,
     begin_stop: oneshot::Sender<()>,
+    scripts_finished: oneshot::Receiver<Infallible>,
     mut next_request: impl AsyncFnMut() -> &'static str,
 ) -> Result<(), RunError>
 where
@@ -223,11 +234,15 @@ where
         request = next_request() => info!("{request}: stopping"),
     }
     let _ = begin_stop.send(());
+    let overdue = async {
+        let _ = scripts_finished.await;
+        tokio::time::sleep(STOP_TIMEOUT).await;
+    };
     tokio::select! {
         biased;
         result = &mut serving => Ok(result?),
         request = next_request() => Err(RunError::StoppedTwice(request)),
-        () = tokio::time::sleep(STOP_TIMEOUT) => Err(RunError::StopTooSlow),
+        () = overdue => Err(RunError::StopTooSlow),
     }
 }
 
@@ -318,8 +333,9 @@ mod tests {
             Some(request) => *request,
             None => std::future::pending().await,
         };
+        let (_, scripts_finished) = oneshot::channel();
         let start = Instant::now();
-        let result = until_stopped(serving, begin_stop, next_request).await;
+        let result = until_stopped(serving, begin_stop, scripts_finished, next_request).await;
         (result, start.elapsed())
     }
 

@@ -13,6 +13,7 @@ use std::borrow::Cow;
 
 use crate::core::id::Address;
 use crate::core::id::timestamp::Timestamp;
+use crate::core::metadata::GroupRole;
 use crate::core::request::{ClientWrite, WriteOptions};
 use crate::core::sharding::routing::{OwnerChoice, Topology};
 use crate::core::snapshot::{Snapshot, SnapshotRead};
@@ -22,7 +23,9 @@ use crate::core::wire::forward::{
     PartKind,
 };
 use crate::core::wire::link::Frame;
-use crate::core::wire::{DETOUR_VERSION, LIVES_VERSION, PATCH_VERSION, PROTOCOL, STRINGS_VERSION};
+use crate::core::wire::{
+    DETOUR_VERSION, LIVES_VERSION, PATCH_VERSION, PROTOCOL, SPAN_VERSION, STRINGS_VERSION,
+};
 use crate::core::write::Dependencies;
 
 /// The first protocol version with [`ForwardedOperation::Examine`].
@@ -40,6 +43,11 @@ pub fn all_shrink_caches(topology: &Topology) -> bool {
 /// True if all peers can check the room for the replacement of a key that they delete.
 pub fn all_check_room(topology: &Topology) -> bool {
     topology.versions.values().all(|it| *it >= DETOUR_VERSION)
+}
+
+/// True if all peers understand the [role](GroupRole) of a write.
+pub fn all_know_groups(topology: &Topology) -> bool {
+    topology.versions.values().all(|it| *it >= SPAN_VERSION)
 }
 
 /// True if a link in this protocol version carries forwarded requests.
@@ -65,6 +73,10 @@ pub fn push_in(version: u8, frame: Frame) -> Frame {
 
 /// True if the link to `owner` has a version that lacks the operation.
 pub fn is_outdated(owner: Address, operation: &ForwardedOperation, topology: &Topology) -> bool {
+    // An earlier release would make the write, so even an unknown version is too old.
+    if is_trial(operation) {
+        return topology.version_for(owner) < Some(SPAN_VERSION);
+    }
     let writes = || operation.writes().iter();
     let is_batch = matches!(
         operation,
@@ -87,6 +99,14 @@ pub fn is_outdated(owner: Address, operation: &ForwardedOperation, topology: &To
         PROTOCOL
     };
     topology.version_for(owner).is_some_and(|it| it < needed)
+}
+
+fn is_trial(operation: &ForwardedOperation) -> bool {
+    match operation {
+        ForwardedOperation::Kvs(request) => request.metadata.role == GroupRole::Trial,
+        ForwardedOperation::WriteRun(run) => run.metadata.role == GroupRole::Trial,
+        _ => false,
+    }
 }
 
 fn is_read_of_level_4(operation: &ForwardedOperation) -> bool {

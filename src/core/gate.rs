@@ -33,17 +33,18 @@ pub use self::effect::{Commit, GateEffect, GateEvent, Occurrence, PendingWrite, 
 pub use self::node_state::NodeState;
 use self::pauses::PauseDetector;
 pub use self::request::{
-    ClientOutcome, ClientResponse, FeedStart, GateRequest, Operation, ReplyChannel, ReplyTo,
+    ClientOutcome, ClientResponse, FeedStart, GateRequest, GroupRequest, Operation, ReplyChannel,
+    ReplyTo,
 };
-pub use self::room::{RoomReport, RoomReporter};
+pub use self::room::{GroupRoom, RoomReport, RoomReporter};
 use self::waiting::WaitingRoom;
 use self::writing::{WriteContext, Writing};
 use crate::core::Millis;
 use crate::core::clock::wall_time::{TimeSupport, WallTime};
 use crate::core::id::Key;
 use crate::core::id::writer::{ShardRange, Writer};
-use crate::core::metadata::Metadata;
-use crate::core::replica::{Admission, AdmitError, GateNotice, Replica};
+use crate::core::metadata::{GroupRole, Metadata};
+use crate::core::replica::{Admission, AdmitError, GateNotice, Replica, RequestScope, TimePin};
 use crate::core::request::{ClientRefusal, ClientWrite};
 use crate::core::snapshot::AdmittedQuery;
 use crate::core::store::KeyPrefixes;
@@ -130,6 +131,36 @@ impl<C: ReplyChannel> Gate<C> {
         if node.replica.has_unpublished_level() {
             self.effects.push(GateEffect::PublishLevel);
         }
+    }
+
+    /// Pins the time of a group, and returns its room beside others that expect to add
+    /// `promised_bytes`.
+    ///
+    /// # Errors
+    /// The refusal that the group must wait out before it opens. A group for a span must find all
+    /// its dependencies met, because the span holds incoming writes back.
+    pub fn open_group(
+        &self,
+        request: &GroupRequest,
+        promised_bytes: usize,
+        node: &mut NodeState<'_>,
+    ) -> Result<(TimePin, GroupRoom), ClientRefusal> {
+        if request.wants_span {
+            node.status_refusal().map_or(Ok(()), Err)?;
+            node.replica.admit(RequestScope::All, &request.metadata)?;
+        }
+        let mut room = self
+            .writing
+            .room()
+            .for_group(request.writes_cache, promised_bytes as u64)?;
+        if self.is_disk_full || node.replica.is_out_of_memory() {
+            room = GroupRoom::NONE;
+        }
+        room.free = room.free.min(node.replica.disk_room());
+        let pin = node
+            .replica
+            .pin_time(&request.metadata, node.raw_wall_ms, node.now);
+        Ok((pin.ok_or(ClientRefusal::Starting)?, room))
     }
 
     /// Returns the event for a notice of the replica, or `None` if it concerns no request.
@@ -245,6 +276,7 @@ impl<C: ReplyChannel> Gate<C> {
         request: &GateRequest<C>,
         node: &NodeState<'_>,
     ) -> Option<ClientRefusal> {
+        let role = request.metadata.role;
         let is_write = matches!(request.operation, Operation::Write(_));
         // A request that is forwarded or was parked always has a wait. Without one, the client's
         // patience is unknown.
@@ -253,9 +285,11 @@ impl<C: ReplyChannel> Gate<C> {
             Some(refusal)
         } else if is_write && node.replica.is_disk_hung() {
             Some(ClientRefusal::DiskHung)
-        } else if node.room == 0 || is_write && node.replica.is_disk_behind() {
+        } else if role != GroupRole::InSpan
+            && (node.room == 0 || is_write && node.replica.is_disk_behind())
+        {
             Some(ClientRefusal::Overloaded)
-        } else if is_write && request.wait.is_some_and(has_expired) {
+        } else if is_write && !role.continues_group() && request.wait.is_some_and(has_expired) {
             Some(ClientRefusal::Paused)
         } else {
             None
@@ -276,7 +310,7 @@ impl<C: ReplyChannel> Gate<C> {
             mut reply,
             ..
         } = request;
-        node.room -= 1;
+        node.room = node.room.saturating_sub(1);
         // A feed that depends on lost writes resets its watch, and reports no loss.
         if admission.has_losses() && !matches!(operation, Operation::OpenFeed(_)) {
             self.effects.push(GateEffect::Count(Occurrence::LostWrites));
@@ -286,7 +320,7 @@ impl<C: ReplyChannel> Gate<C> {
         reply.admitted = Admission { now, ..admission };
         reply.shard = node.replica.shard();
         let effect = match operation {
-            Operation::Write(write) if self.claim_room(&write, node) => {
+            Operation::Write(write) if self.claim_room(&write, metadata.role, node) => {
                 let mut context = WriteContext {
                     node,
                     effects: &mut self.effects,
@@ -304,7 +338,7 @@ impl<C: ReplyChannel> Gate<C> {
             Operation::Write(_) => {
                 let is_passing = !self.is_disk_full
                     && node.replica.is_out_of_memory()
-                    && self.writing.can_evict();
+                    && self.writing.room().can_evict();
                 let refusal = if is_passing {
                     ClientRefusal::Evicting
                 } else {
@@ -325,10 +359,10 @@ impl<C: ReplyChannel> Gate<C> {
 
     /// Claims room for a write. Returns false if the write adds data, and the disk or the
     /// memory has no room for it.
-    fn claim_room(&self, write: &ClientWrite, node: &mut NodeState<'_>) -> bool {
+    fn claim_room(&self, write: &ClientWrite, role: GroupRole, node: &mut NodeState<'_>) -> bool {
         let sizes = write.added_bytes().into_iter();
-        let is_refused = self.is_disk_full && sizes.len() > 0;
-        !is_refused && node.replica.claim_room(sizes)
+        let is_refused = self.is_disk_full && sizes.len() > 0 && !role.may_use_reserve();
+        !is_refused && node.replica.claim_room(sizes, role)
     }
 }
 

@@ -21,6 +21,7 @@
 //! doubles ([`JsonInteger`]), `[]` for an empty object, and `null` for an empty or absent field.
 
 pub(super) mod binary;
+mod group_role;
 pub(crate) mod history;
 pub mod json_integer;
 pub(crate) mod overdue;
@@ -32,6 +33,7 @@ use std::sync::Arc;
 use serde::de::{Error, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 
+pub use self::group_role::GroupRole;
 use crate::core::clock::Clock;
 use crate::core::clock::watermark::Watermark;
 use crate::core::id::Key;
@@ -55,6 +57,8 @@ pub struct Metadata {
     /// The [pinned](crate::core::replica::TimePin) time at which the request judges deadlines, or
     /// `None` for the present. It is no part of the JSON form.
     pub as_of: Option<Timestamp>,
+    /// The role of a write in its group. It travels only with `as_of`.
+    pub role: GroupRole,
 }
 
 /// Returns the hash that `if-unchanged` uses to detect that a key has changed. It hashes `key` and
@@ -153,6 +157,7 @@ impl Metadata {
             joined.get_or_insert_default().merge(response);
         }
         joined.as_mut()?.as_of = self.as_of;
+        joined.as_mut()?.role = self.role;
         let clock = &mut Arc::make_mut(&mut joined.as_mut()?.deps).clock;
         clock.retain(|writer, timestamp| {
             let has_entry = |it: &Self| it.deps.clock.get(writer) > Timestamp::ZERO;
@@ -309,6 +314,7 @@ impl RawMetadata<'_> {
             deps,
             read_token,
             as_of: None,
+            role: GroupRole::Alone,
         })
     }
 }
@@ -325,6 +331,7 @@ fn from_legacy(timestamp: Timestamp, is_empty: bool) -> Metadata {
         deps,
         read_token: 0,
         as_of: None,
+        role: GroupRole::Alone,
     }
 }
 

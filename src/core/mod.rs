@@ -24,6 +24,7 @@
 //! - [`link`]: one connection to a peer.
 //! - [`replica`]: the writes that this node has and owes: pushes, repairs and watermarks.
 //! - [`gate`]: a client's request, from its admission to its write ID.
+//! - [`span`]: the writes that leave a node together.
 //! - [`home`]: the node that runs a site's Redis commands.
 //! - [`publications`]: the gaps in the messages that Redis clients publish.
 
@@ -44,6 +45,7 @@ pub mod replica;
 pub mod request;
 pub mod sharding;
 pub mod snapshot;
+pub mod span;
 pub mod store;
 #[cfg(test)]
 pub(crate) mod testing;

@@ -98,8 +98,8 @@ use crate::core::id::writer::{Generation, Member, WriteId, Writer};
 use crate::core::membership::cluster::{ClusterState, NodeIdentity};
 use crate::core::membership::liveness::LinkStatus;
 use crate::core::memory::MemoryPressure;
-use crate::core::metadata::Metadata;
 use crate::core::metadata::waiver::Backlog;
+use crate::core::metadata::{GroupRole, Metadata};
 use crate::core::sharding::map::MapId;
 use crate::core::sharding::placement::slot_of;
 use crate::core::sharding::slots::SlotSet;
@@ -487,10 +487,24 @@ impl Replica {
     pub(in crate::core) fn claim_room(
         &mut self,
         sizes: impl ExactSizeIterator<Item = usize>,
+        role: GroupRole,
     ) -> bool {
-        let has_memory = !self.is_out_of_memory() || sizes.len() == 0;
+        let has_memory = !self.is_out_of_memory() || sizes.len() == 0 || role == GroupRole::InSpan;
         let disk = self.disk.as_mut();
-        has_memory && disk.is_none_or(|disk| disk.claim_room(ValueSource::Client, sizes))
+        // The room that the disk keeps for peers is also the reserve for groups.
+        let source = if role.may_use_reserve() {
+            ValueSource::Peer
+        } else {
+            ValueSource::Client
+        };
+        has_memory && disk.is_none_or(|disk| disk.claim_room(source, sizes))
+    }
+
+    /// Returns the bytes of clients' values for which the disk has room.
+    pub(in crate::core) fn disk_room(&self) -> u64 {
+        self.disk
+            .as_ref()
+            .map_or(u64::MAX, PersistSchedule::room_for_values)
     }
 
     /// Records a change that must be persisted. Returns true if it needs a new checkpoint request.

@@ -14,8 +14,7 @@ use crate::core::membership::cluster::ClusterState;
 use crate::core::membership::liveness::{Contact, LinkStatus};
 use crate::core::replica::buffer::BufferLimits;
 use crate::core::replica::{Clocks, Replica, ReplicaConfig, ReplicaEvent, Replies};
-use crate::core::request::Change;
-use crate::core::request::{ClientWrite, WriteOptions};
+use crate::core::request::{Change, ClientWrite, WriteOptions};
 use crate::core::sharding::map::ShardMap;
 use crate::core::store::{Detail, PatchContext, PatchQuery, Store};
 use crate::core::wire::{Heartbeat, ServingStatus, WriteBatch};
@@ -181,6 +180,7 @@ pub(crate) fn batch(after_ms: u64, writes: Vec<Write>) -> WriteBatch {
         writer: writes[0].id().writer,
         previous_timestamp: Timestamp::from_ms(after_ms),
         writes,
+        continued: Vec::new(),
     }
 }
 

@@ -58,6 +58,9 @@ pub const MEMORY_VERSION: u8 = 10;
 /// fragments.
 pub const DETOUR_VERSION: u8 = 12;
 
+/// The first protocol version with the marks of spans, and with the roles and callbacks of groups.
+pub const SPAN_VERSION: u8 = 12;
+
 /// The reason why received bytes were rejected; nothing was applied.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum WireError {
@@ -201,6 +204,10 @@ pub struct WriteBatch {
     pub previous_timestamp: Timestamp,
     /// The writes in timestamp order; never empty.
     pub writes: Vec<Write>,
+    /// For each write, true if its span goes on; empty if none does. It travels as
+    /// [`Frame::SpanMarks`](link::Frame::SpanMarks).
+    #[serde(skip)]
+    pub continued: Vec<bool>,
 }
 
 impl WriteBatch {
@@ -433,6 +440,7 @@ mod tests {
                 .iter()
                 .map(|(n, ms)| write_after(*n, *ms, &[]))
                 .collect(),
+            continued: Vec::new(),
         };
         let valid = batch(1, &[(1, 2), (1, 3)]);
         assert_eq!(decode(&encode(&valid)), valid.validate());

@@ -348,15 +348,53 @@ pub struct PushedWrite {
     pub write: Write,
     /// The timestamp of the writer's previous write, or zero if this is its first.
     pub previous_timestamp: Timestamp,
+    /// True if the writer's next write belongs to the same [span](crate::core::span).
+    pub is_continued: bool,
 }
 
 impl PushedWrite {
+    /// Returns a write that is a span of its own.
+    pub fn alone(write: Write, previous_timestamp: Timestamp) -> Self {
+        Self {
+            write,
+            previous_timestamp,
+            is_continued: false,
+        }
+    }
+
+    /// True if `next` directly follows this write in its span.
+    pub fn is_continued_by(&self, next: &Self) -> bool {
+        self.is_continued && next.previous_timestamp == self.write.id().timestamp
+    }
+
     /// Returns the ID of the writer's previous write, if there is one.
     pub fn previous(&self) -> Option<WriteId> {
         let writer = self.write.id().writer;
         (self.previous_timestamp > Timestamp::ZERO).then_some(WriteId {
             timestamp: self.previous_timestamp,
             writer,
+        })
+    }
+}
+
+/// The ends of a [span](crate::core::span) of several writes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct SpanBounds {
+    /// The first write.
+    pub first: WriteId,
+    /// The timestamp of the last write, which has the same writer.
+    pub last: Timestamp,
+}
+
+impl SpanBounds {
+    /// Returns `None` for fewer than two writes.
+    pub fn of(span: &[PushedWrite]) -> Option<Self> {
+        let [first, .., last] = span else {
+            return None;
+        };
+        Some(Self {
+            first: first.write.id(),
+            last: last.write.id().timestamp,
         })
     }
 }

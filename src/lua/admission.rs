@@ -4,6 +4,7 @@
 //! they use no thread and no CPU, and can still be refused without having run.
 
 use std::collections::HashMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
@@ -12,11 +13,16 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use super::{ScriptHash, lock};
 
 pub(super) const THREADS_MAX: usize = 16;
-/// A run that becomes heavy while this many others are heavy is soon aborted.
+/// A run that becomes heavy while this many others are heavy starts again in their queue, unless
+/// it has written.
 const HEAVY_RUNS_MAX: usize = THREADS_MAX / 2;
 /// Beyond this many scripts, all count as unknown again.
 const CLASSES_MAX: usize = 3000;
-const WAIT_MAX: Duration = Duration::from_secs(3);
+
+const WAIT_MAX: Duration = Duration::from_secs(10);
+
+/// The wait of a script whose last run has reached a limit.
+const RUNAWAY_WAIT_MAX: Duration = Duration::from_secs(3);
 
 /// Why a script got no thread. Nothing has run.
 #[derive(Debug, thiserror::Error)]
@@ -29,10 +35,10 @@ pub(crate) enum PoolRefusal {
     NoThread,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum CostClass {
-    Unknown,
     Light,
+    Unknown,
     Heavy,
     /// The script was heavy, and then reached a limit.
     Runaway,
@@ -68,34 +74,49 @@ impl Admission {
         THREADS_MAX - self.threads.available_permits()
     }
 
-    pub(super) async fn admit(self: &Arc<Self>, hash: ScriptHash) -> Result<Ticket, PoolRefusal> {
-        tokio::time::timeout(WAIT_MAX, self.wait(hash))
-            .await
-            .unwrap_or(Err(PoolRefusal::Busy))
-    }
-
-    async fn wait(self: &Arc<Self>, hash: ScriptHash) -> Result<Ticket, PoolRefusal> {
+    /// Waits for a seat for scripts that run one after the other. Scripts that `have_queued`
+    /// elsewhere, one at a time, skip the queue of their class while there is room for heavy runs.
+    pub(super) async fn admit(
+        self: &Arc<Self>,
+        scripts: &[ScriptHash],
+        have_queued: bool,
+    ) -> Result<Seat, PoolRefusal> {
         loop {
-            let class = self.class_of(hash)?;
-            let place = match class {
+            let class = self.highest_class(scripts)?;
+            let queue = match class {
                 CostClass::Light => None,
-                CostClass::Unknown => Some(acquire(&self.unknown_queue).await?),
-                CostClass::Heavy => Some(acquire(&self.heavy_queue).await?),
-                CostClass::Runaway => Some(acquire(&self.runaway_queue).await?),
+                CostClass::Runaway => Some(&self.runaway_queue),
+                _ if have_queued && self.heavy_runs.available_permits() > 0 => None,
+                CostClass::Unknown => Some(&self.unknown_queue),
+                CostClass::Heavy => Some(&self.heavy_queue),
             };
-            let thread = acquire(&self.threads).await?;
+            let limit = if class == CostClass::Runaway {
+                RUNAWAY_WAIT_MAX
+            } else {
+                WAIT_MAX
+            };
+            let place = match queue {
+                Some(queue) => Some(acquire(queue, limit).await?),
+                None => None,
+            };
+            let thread = acquire(&self.threads, limit).await?;
             // Another run may have changed the class during the wait.
-            if [class, CostClass::Light].contains(&self.class_of(hash)?) {
-                return Ok(Ticket {
+            if self.highest_class(scripts)? <= class {
+                return Ok(Seat(Arc::new(SeatState {
                     admission: Arc::clone(self),
-                    hash: Arc::new(hash),
                     class,
-                    place,
-                    heavy: None,
+                    place: Mutex::new(place),
+                    must_finish: AtomicBool::new(false),
                     _thread: thread,
-                });
+                })));
             }
         }
+    }
+
+    fn highest_class(&self, scripts: &[ScriptHash]) -> Result<CostClass, PoolRefusal> {
+        scripts.iter().try_fold(CostClass::Light, |highest, it| {
+            Ok(highest.max(self.class_of(*it)?))
+        })
     }
 
     fn class_of(&self, hash: ScriptHash) -> Result<CostClass, PoolRefusal> {
@@ -113,44 +134,75 @@ impl Admission {
     }
 }
 
-async fn acquire(places: &Arc<Semaphore>) -> Result<OwnedSemaphorePermit, PoolRefusal> {
-    Arc::clone(places)
-        .acquire_owned()
-        .await
-        .map_err(|_| PoolRefusal::Busy)
+async fn acquire(
+    places: &Arc<Semaphore>,
+    limit: Duration,
+) -> Result<OwnedSemaphorePermit, PoolRefusal> {
+    if let Ok(permit) = Arc::clone(places).try_acquire_owned() {
+        return Ok(permit);
+    }
+    let permit = tokio::time::timeout(limit, Arc::clone(places).acquire_owned()).await;
+    permit.ok().and_then(Result::ok).ok_or(PoolRefusal::Busy)
 }
 
-/// One run's right to a thread.
+/// The right to a thread, for one script or for those of a transaction.
 #[derive(Debug)]
-pub(super) struct Ticket {
+pub(crate) struct Seat(Arc<SeatState>);
+
+#[derive(Debug)]
+struct SeatState {
     admission: Arc<Admission>,
-    hash: Arc<ScriptHash>,
     class: CostClass,
-    place: Option<OwnedSemaphorePermit>,
-    heavy: Option<OwnedSemaphorePermit>,
+    /// The place in the queue of the class.
+    place: Mutex<Option<OwnedSemaphorePermit>>,
+    must_finish: AtomicBool,
     _thread: OwnedSemaphorePermit,
 }
 
-impl Ticket {
-    pub(super) fn is_heavy(&self) -> bool {
-        self.heavy.is_some()
+impl Seat {
+    /// Records that the scripts have had an effect, so that only their own limits end them.
+    pub(crate) fn protect(&self) {
+        self.0.must_finish.store(true, Ordering::Relaxed);
     }
 
-    /// Counts the run as heavy. Returns false if too many are.
+    pub(super) fn ticket(&self, hash: ScriptHash) -> Ticket {
+        Ticket {
+            seat: Arc::clone(&self.0),
+            hash: Arc::new(hash),
+            heavy: None,
+        }
+    }
+}
+
+/// One run's use of a seat.
+#[derive(Debug)]
+pub(super) struct Ticket {
+    seat: Arc<SeatState>,
+    hash: Arc<ScriptHash>,
+    heavy: Option<OwnedSemaphorePermit>,
+}
+
+impl Ticket {
+    pub(super) fn class(&self) -> CostClass {
+        self.seat.class
+    }
+
+    /// Counts the run as heavy. Returns false if it must start again, because too many are.
     pub(super) fn try_become_heavy(&mut self) -> bool {
-        self.heavy = Arc::clone(&self.admission.heavy_runs)
+        self.heavy = Arc::clone(&self.seat.admission.heavy_runs)
             .try_acquire_owned()
             .ok();
-        if matches!(self.class, CostClass::Unknown | CostClass::Light) {
-            self.classify(CostClass::Heavy);
-            self.place.take_if(|_| self.heavy.is_some());
+        if self.class() >= CostClass::Heavy {
+            return true;
         }
-        self.is_heavy()
+        self.classify(CostClass::Heavy);
+        lock(&self.seat.place).take_if(|_| self.heavy.is_some());
+        self.heavy.is_some() || self.seat.must_finish.load(Ordering::Relaxed)
     }
 
     /// Sets the class for the script's later runs.
     pub(super) fn classify(&self, class: CostClass) {
-        let mut classes = lock(&self.admission.classes);
+        let mut classes = lock(&self.seat.admission.classes);
         if classes.len() >= CLASSES_MAX {
             classes.clear();
         }
@@ -159,7 +211,7 @@ impl Ticket {
 
     pub(super) fn overdue_reporter(&self) -> OverdueReporter {
         OverdueReporter {
-            admission: Arc::clone(&self.admission),
+            admission: Arc::clone(&self.seat.admission),
             hash: Arc::downgrade(&self.hash),
         }
     }

@@ -6,12 +6,20 @@ use rustix::time::{ClockId, clock_gettime};
 
 use super::admission::{CostClass, Ticket};
 
-const ELAPSED_MAX: Duration = Duration::from_millis(3500);
-const CPU_MAX: Duration = Duration::from_secs(1);
+pub(crate) const ELAPSED_MAX: Duration = Duration::from_secs(30);
+
+/// The unit tests run several endless scripts to this limit.
+const CPU_MAX: Duration = Duration::from_secs(if cfg!(test) { 1 } else { 5 });
+
+/// A longer gap between two checks counts as this much, so a pause of the process ends no script.
+const GAP_MAX: Duration = Duration::from_secs(1);
+
 /// Beyond this, a run is heavy.
 const LIGHT_CPU_MAX: Duration = Duration::from_millis(10);
-/// A heavy run that finds too many others ends after this much CPU time.
-const SURPLUS_CPU_MAX: Duration = Duration::from_millis(50);
+/// A run lowers its priority beyond this CPU time, and so much more for each call. On a busy
+/// machine, a script that mostly makes calls would otherwise wait for a core after each.
+const FULL_PRIORITY_CPU: Duration = Duration::from_millis(100);
+const FULL_PRIORITY_CPU_PER_CALL: Duration = Duration::from_micros(100);
 /// A run beyond both of these is heavy too: a loop of slow calls holds a thread with little CPU.
 const LIGHT_CALLS_MAX: u32 = 100;
 const LIGHT_ELAPSED_MAX: Duration = Duration::from_millis(250);
@@ -25,7 +33,7 @@ pub(super) enum Limit {
     Elapsed,
     #[error("the script exceeded its CPU time limit of {CPU_MAX:?}")]
     Cpu,
-    #[error("the script exceeded its time limit while too many other slow scripts were running")]
+    #[error("too many slow scripts are running")]
     HeavyRuns,
     #[error("the script exceeded its memory limit")]
     Memory,
@@ -39,20 +47,26 @@ pub(super) enum Limit {
 #[derive(Debug)]
 pub(super) struct TimeMeter {
     ticket: Ticket,
-    started: Duration,
-    cpu_at_start: Duration,
-    next_check: Duration,
+    checked_at: Duration,
+    /// The time up to `checked_at`, without pauses.
+    elapsed: Duration,
+    /// The CPU time of the thread at the first check. Most runs end before that.
+    cpu_at_start: Option<Duration>,
     calls: u32,
+    is_heavy: bool,
+    has_low_priority: bool,
 }
 
 impl TimeMeter {
     pub(super) fn start(ticket: Ticket) -> Self {
         Self {
             ticket,
-            started: read(ClockId::Monotonic),
-            cpu_at_start: read(ClockId::ThreadCPUTime),
-            next_check: CHECK_INTERVAL,
+            checked_at: read(ClockId::Monotonic),
+            elapsed: Duration::ZERO,
+            cpu_at_start: None,
             calls: 0,
+            is_heavy: false,
+            has_low_priority: false,
         }
     }
 
@@ -61,38 +75,36 @@ impl TimeMeter {
     }
 
     /// True if the run has lowered its thread's priority.
-    pub(super) fn is_heavy(&self) -> bool {
-        self.ticket.is_heavy()
+    pub(super) fn has_low_priority(&self) -> bool {
+        self.has_low_priority
     }
 
     pub(super) fn become_heavy(&mut self) -> Result<(), Limit> {
-        if !self.is_heavy() {
-            if !self.ticket.try_become_heavy() {
-                return Err(Limit::HeavyRuns);
-            }
-            lower_priority();
-        }
-        Ok(())
+        let may_go_on =
+            std::mem::replace(&mut self.is_heavy, true) || self.ticket.try_become_heavy();
+        may_go_on.then_some(()).ok_or(Limit::HeavyRuns)
     }
 
     pub(super) fn check(&mut self) -> Result<(), Limit> {
-        let elapsed = read(ClockId::Monotonic).saturating_sub(self.started);
-        if elapsed < self.next_check {
+        let gap = read(ClockId::Monotonic).saturating_sub(self.checked_at);
+        if gap < CHECK_INTERVAL {
             return Ok(());
         }
-        self.next_check = elapsed + CHECK_INTERVAL;
-        let cpu = read(ClockId::ThreadCPUTime).saturating_sub(self.cpu_at_start);
-        let calls_for_long = self.calls > LIGHT_CALLS_MAX && elapsed > LIGHT_ELAPSED_MAX;
-        // Ending a run leaves half of its writes, so one without a place goes on for a while.
-        if (cpu > LIGHT_CPU_MAX || calls_for_long)
-            && self.become_heavy().is_err()
-            && cpu > SURPLUS_CPU_MAX
+        self.checked_at += gap;
+        self.elapsed += gap.min(GAP_MAX);
+        let cpu = read(ClockId::ThreadCPUTime);
+        let cpu = cpu.saturating_sub(*self.cpu_at_start.get_or_insert(cpu));
+        if cpu > LIGHT_CPU_MAX || self.calls > LIGHT_CALLS_MAX && self.elapsed > LIGHT_ELAPSED_MAX {
+            self.become_heavy()?;
+        }
+        if cpu > FULL_PRIORITY_CPU + self.calls * FULL_PRIORITY_CPU_PER_CALL
+            && !std::mem::replace(&mut self.has_low_priority, true)
         {
-            return Err(Limit::HeavyRuns);
+            lower_priority(self.ticket.class());
         }
         if cpu > CPU_MAX {
             Err(Limit::Cpu)
-        } else if elapsed > ELAPSED_MAX {
+        } else if self.elapsed > ELAPSED_MAX {
             Err(Limit::Elapsed)
         } else {
             Ok(())
@@ -101,7 +113,7 @@ impl TimeMeter {
 
     /// Records what the run has shown about its script.
     pub(super) fn classify(&self, is_aborted: bool) {
-        self.ticket.classify(match (self.is_heavy(), is_aborted) {
+        self.ticket.classify(match (self.is_heavy, is_aborted) {
             (false, false) => CostClass::Light,
             (true, false) | (false, true) => CostClass::Heavy,
             (true, true) => CostClass::Runaway,
@@ -113,11 +125,12 @@ fn read(clock: ClockId) -> Duration {
     Duration::try_from(clock_gettime(clock)).unwrap_or_default()
 }
 
-/// Only on Linux does each thread have a nice value of its own. With 10 more, all heavy runs
-/// together weigh less than one ordinary thread. Forty threads of unit tests would starve them.
-fn lower_priority() {
+/// Only on Linux does each thread have a nice value of its own. With 5 more, a run still gets its
+/// CPU time within its time limit beside busy threads. Forty threads of unit tests would starve it.
+fn lower_priority(class: CostClass) {
+    let steps = if class == CostClass::Runaway { 10 } else { 5 };
     if cfg!(all(target_os = "linux", not(test)))
-        && let Err(error) = rustix::process::nice(10)
+        && let Err(error) = rustix::process::nice(steps)
     {
         log::debug!("cannot lower the priority of a slow script: {error}");
     }

@@ -32,7 +32,8 @@ mod tokens;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-pub(crate) use self::admission::PoolRefusal;
+pub(crate) use self::admission::{PoolRefusal, Seat};
+pub(crate) use self::limits::ELAPSED_MAX;
 pub(crate) use self::pool::ScriptPool;
 pub(crate) use self::reply::{CallReply, ItemKind, ReplyItem};
 pub(crate) use self::run::{Invocation, ScriptEvent, ScriptRun};
@@ -64,12 +65,20 @@ mod tests {
         }
     }
 
+    async fn start(pool: &ScriptPool, invocation: Invocation) -> ScriptRun {
+        let seat = pool
+            .admit(&[invocation.script.hash()], false)
+            .await
+            .unwrap();
+        pool.start(invocation, &seat).unwrap()
+    }
+
     async fn outcome(pool: &ScriptPool, source: &str) -> ScriptEvent {
-        pool.start(invocation(source)).await.unwrap().next().await
+        start(pool, invocation(source)).await.next().await
     }
 
     async fn until_call(pool: &ScriptPool, source: &str) -> ScriptRun {
-        let mut run = pool.start(invocation(source)).await.unwrap();
+        let mut run = start(pool, invocation(source)).await;
         let event = run.next().await;
         assert!(
             matches!(event, ScriptEvent::Call { .. }),
@@ -97,7 +106,7 @@ mod tests {
     async fn a_call_carries_its_arguments_and_returns_its_reply() {
         let pool = ScriptPool::new(MEMORY_BYTES);
         let source = "return redis.call('x', KEYS[1], ARGV[1] / 7, 0.1)";
-        let mut run = pool.start(invocation(source)).await.unwrap();
+        let mut run = start(&pool, invocation(source)).await;
         let arguments = ["x", "key", "1", "0.10000000000000001"]
             .map(Vec::from)
             .into();
@@ -149,7 +158,7 @@ mod tests {
             only_compiles: true,
             ..invocation("redis.call('x')")
         };
-        assert_eq!(pool.start(load).await.unwrap().next().await, done(""));
+        assert_eq!(start(&pool, load).await.next().await, done(""));
         for source in [
             "return (",
             "\x1bLuaT",
@@ -198,7 +207,7 @@ mod tests {
             "string.find(('a'):rep(99), ('a*'):rep(30) .. 'b')",
         ] {
             let source = format!("local function spin() while true do end end {body}");
-            runs.push(pool.start(invocation(&source)).await.unwrap());
+            runs.push(start(&pool, invocation(&source)).await);
         }
         assert_eq!(outcome(&pool, "return 1").await, done(":1\r\n"));
         until_idle(&pool).await;
@@ -221,7 +230,7 @@ mod tests {
             "local t = {} t[1] = t return t",
             "local t = ('x'):rep(1e4) for i = 1, 40 do t = {t, t} end return t",
         ] {
-            let mut run = pool.start(invocation(source)).await.unwrap();
+            let mut run = start(&pool, invocation(source)).await;
             until_idle(&pool).await;
             let event = run.next().await;
             assert!(
@@ -250,17 +259,21 @@ mod tests {
     async fn an_overdue_script_is_refused_until_its_thread_returns() {
         let admission = Arc::new(super::admission::Admission::new());
         tokio::time::pause();
-        let ticket = admission.admit([1; 20]).await.unwrap();
+        let ticket = admission
+            .admit(&[[1; 20]], false)
+            .await
+            .unwrap()
+            .ticket([1; 20]);
         let (mut run, caller) = ScriptRun::new(ticket.overdue_reporter());
         assert_eq!(run.next().await, ScriptEvent::Overdue);
         assert!(caller.is_gone());
         assert!(matches!(
-            admission.admit([1; 20]).await,
+            admission.admit(&[[1; 20]], false).await,
             Err(PoolRefusal::Overdue)
         ));
-        assert!(admission.admit([2; 20]).await.is_ok());
+        assert!(admission.admit(&[[2; 20]], false).await.is_ok());
         drop(ticket);
-        assert!(admission.admit([1; 20]).await.is_ok());
+        assert!(admission.admit(&[[1; 20]], false).await.is_ok());
     }
 
     #[tokio::test]
@@ -282,5 +295,26 @@ mod tests {
             outcome(&pool, "string.rep('x', 2^30)").await;
             until_idle(&pool).await;
         }
+    }
+
+    #[tokio::test]
+    async fn a_surplus_slow_script_gives_way_unless_it_has_written() {
+        let pool = ScriptPool::new(4 * MEMORY_BYTES);
+        // A long source is heavy from its start.
+        let source = |number| format!("redis.call('x') -- {number:40000}");
+        let mut running = Vec::new();
+        for number in 0..8 {
+            running.push(until_call(&pool, &source(number)).await);
+        }
+        assert_eq!(outcome(&pool, &source(8)).await, ScriptEvent::Displaced);
+        running.push(until_call(&pool, &source(8)).await);
+
+        let writer = invocation(&source(9));
+        let seat = pool.admit(&[writer.script.hash()], false).await.unwrap();
+        seat.protect();
+        assert!(matches!(
+            pool.start(writer, &seat).unwrap().next().await,
+            ScriptEvent::Call { .. }
+        ));
     }
 }

@@ -4,12 +4,13 @@ use std::rc::Rc;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::sync::{Arc, Mutex, Weak};
 
-use super::admission::{Admission, Ticket};
+use super::admission::{Admission, Seat, Ticket};
 use super::host::Host;
 use super::limits::{Limit, TimeMeter};
 use super::memory::{Allowance, MemoryBudget};
 use super::run::Caller;
 use super::sandbox::Sandbox;
+use super::script::ScriptHash;
 use super::{Invocation, PoolRefusal, ScriptEvent, ScriptRun, lock};
 
 /// Room for Lua's 200 nested C calls and the deepest conversion, even without optimization.
@@ -43,9 +44,22 @@ impl ScriptPool {
         }
     }
 
-    /// Waits a bounded time for a thread, and starts the script on it.
-    pub(crate) async fn start(&self, invocation: Invocation) -> Result<ScriptRun, PoolRefusal> {
-        let ticket = self.admission.admit(invocation.script.hash()).await?;
+    /// Waits a bounded time for a thread. See [`Admission::admit`].
+    pub(crate) async fn admit(
+        &self,
+        scripts: &[ScriptHash],
+        have_queued: bool,
+    ) -> Result<Seat, PoolRefusal> {
+        self.admission.admit(scripts, have_queued).await
+    }
+
+    /// Starts a script. The previous one on `seat` must have ended.
+    pub(crate) fn start(
+        &self,
+        invocation: Invocation,
+        seat: &Seat,
+    ) -> Result<ScriptRun, PoolRefusal> {
+        let ticket = seat.ticket(invocation.script.hash());
         let idle = lock(&self.idle).pop();
         let inbox = idle.map_or_else(|| self.spawn(), Ok)?;
         let (run, caller) = ScriptRun::new(ticket.overdue_reporter());
@@ -102,7 +116,7 @@ fn serve(jobs: &Receiver<Job>, memory: Allowance, idle: &Weak<IdleThreads>) {
         let shows_cost = !only_compiles && !matches!(host.reached(), Some(Limit::Abandoned));
         let (meter, caller) = host.end();
         // An unprivileged thread cannot regain its priority, so a new one replaces it.
-        let retires = meter.as_ref().is_some_and(TimeMeter::is_heavy);
+        let retires = meter.as_ref().is_some_and(TimeMeter::has_low_priority);
         kept = kept.filter(|_| !retires);
         host.memory
             .repay(kept.as_ref().map_or(0, Sandbox::memory_used));

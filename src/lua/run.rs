@@ -9,12 +9,13 @@ use tokio::time::{Instant, Sleep, sleep};
 
 use super::Script;
 use super::admission::OverdueReporter;
-use super::limits::Limit;
+use super::limits::{ELAPSED_MAX, Limit};
 use super::reply::CallReply;
 
-const OVERDUE_AFTER: Duration = Duration::from_secs(5);
-/// A script is not overdue within this time of a reply: a slow command is not its fault.
-const REPLY_GRACE: Duration = Duration::from_millis(500);
+/// A thread is overdue once it has been silent for so many seconds, well beyond its time limit.
+/// They are counted one by one, so a pause of the process is only one of them.
+const SILENT_SECONDS_MAX: u64 = ELAPSED_MAX.as_secs() + 5;
+const SECOND: Duration = Duration::from_secs(1);
 
 /// A request to run a script.
 #[derive(Debug)]
@@ -41,13 +42,18 @@ pub(crate) enum ScriptEvent {
     Invalid(String),
     /// The named limit ended the script. Its earlier calls remain applied.
     Aborted(String),
+    /// Too many slow scripts run. This one has had no effect, and must be admitted again.
+    Displaced,
     /// The thread does not respond. Earlier calls remain applied, and no more will follow.
     Overdue,
 }
 
 impl From<Limit> for ScriptEvent {
     fn from(limit: Limit) -> Self {
-        Self::Aborted(limit.to_string())
+        match limit {
+            Limit::HeavyRuns => Self::Displaced,
+            _ => Self::Aborted(limit.to_string()),
+        }
     }
 }
 
@@ -73,7 +79,7 @@ impl ScriptRun {
         let run = Self {
             step: Some(receiver),
             resume: None,
-            timer: Box::pin(sleep(OVERDUE_AFTER)),
+            timer: Box::pin(sleep(SECOND)),
             reporter,
         };
         (run, Caller(sender))
@@ -84,6 +90,12 @@ impl ScriptRun {
         let Some(receiver) = &mut self.step else {
             return Limit::Abandoned.into();
         };
+        let silence = async {
+            for _ in 0..SILENT_SECONDS_MAX {
+                self.timer.as_mut().await;
+                self.timer.as_mut().reset(Instant::now() + SECOND);
+            }
+        };
         let event = tokio::select! {
             biased;
             step = receiver => match step {
@@ -93,7 +105,7 @@ impl ScriptRun {
                 }
                 Err(_) => Limit::Abandoned.into(),
             },
-            () = &mut self.timer => {
+            () = silence => {
                 self.reporter.report();
                 ScriptEvent::Overdue
             }
@@ -107,10 +119,7 @@ impl ScriptRun {
         let Some(resume) = self.resume.take() else {
             return;
         };
-        let earliest = Instant::now() + REPLY_GRACE;
-        if self.timer.deadline() < earliest {
-            self.timer.as_mut().reset(earliest);
-        }
+
         let (sender, receiver) = oneshot::channel();
         self.step = Some(receiver);
         let _ = resume.send((reply, Caller(sender)));

@@ -1,12 +1,14 @@
 //! The messages that the `Causality` actor receives, and the types of their replies.
 
 mod clients;
+mod groups;
 
 use std::sync::Arc;
 
 use tokio::sync::watch;
 
 pub use self::clients::{ClientChannel, ClientReply, ClientRequest};
+pub use self::groups::{GroupChanged, OpenGroup, OpenedGroup, SpanHandle, SpanPlace};
 use super::mailbox::Reply;
 use crate::core::clock::range_state::RangeState;
 use crate::core::gate::RoomReport;

@@ -32,6 +32,11 @@ pub struct PushWrite {
     pub compression: Option<SharedCompression>,
 }
 
+/// `Causality` → `Broadcaster` → `PeerLink`: sends the writes of a span, which all have the same
+/// recipients. As one message, a large span fills no mailbox.
+#[derive(Debug, Clone)]
+pub struct PushSpan(pub Arc<[PushWrite]>);
+
 /// `Store` → `Broadcaster` → `PeerLink`: tells the other owners which evictable keys were read.
 #[derive(Debug, Clone)]
 pub struct ShareReads {

@@ -30,12 +30,17 @@ pub enum RelayFailure {
     Unanswered,
 }
 
+/// A request with which an owner calls its delegation's home back.
+pub(crate) type CallbackRequest = (Arc<RelayChannel>, RelayId, RelayMessage);
+
 type RelayResult = Result<RelayMessage, RelayFailure>;
 
 #[derive(Debug, Default)]
 struct Awaited {
     latest: RelayId,
     replies: BTreeMap<RelayId, oneshot::Sender<RelayResult>>,
+    /// The receivers of the callbacks of delegations.
+    callbacks: BTreeMap<RelayId, mpsc::Sender<CallbackRequest>>,
     is_closed: bool,
 }
 
@@ -56,7 +61,9 @@ pub(crate) struct Registration<'a>(&'a RelayChannel, pub(crate) RelayId);
 
 impl Drop for Registration<'_> {
     fn drop(&mut self) {
-        self.0.awaited().replies.remove(&self.1);
+        let mut awaited = self.0.awaited();
+        awaited.replies.remove(&self.1);
+        awaited.callbacks.remove(&self.1);
     }
 }
 
@@ -91,9 +98,40 @@ impl RelayChannel {
     }
 
     /// Like [`RelayChannel::relay`], to an owner of the commands' keys that is not their home.
-    pub(crate) async fn delegate(&self, request: Bytes) -> RelayResult {
-        self.call(|id| Chunk::split(id, request).map(RelayFrame::Delegation))
-            .await
+    pub(crate) async fn delegate(
+        &self,
+        request: Bytes,
+        callbacks: mpsc::Sender<CallbackRequest>,
+    ) -> RelayResult {
+        self.call(|id| {
+            self.awaited().callbacks.insert(id, callbacks);
+            Chunk::split(id, request).map(RelayFrame::Delegation)
+        })
+        .await
+    }
+
+    /// Sends a request to the task at the peer that waits for the response to `delegation`.
+    pub(crate) async fn call_back(&self, delegation: RelayId, request: Bytes) -> RelayResult {
+        self.call(|id| {
+            Chunk::split(id, request).map(move |it| RelayFrame::Callback(delegation, it))
+        })
+        .await
+    }
+
+    /// Passes a callback on, or declines it if it was discarded or its delegation has ended.
+    pub(crate) fn receive_callback(
+        self: &Arc<Self>,
+        delegation: RelayId,
+        id: RelayId,
+        message: Option<RelayMessage>,
+    ) {
+        let receiver = self.awaited().callbacks.get(&delegation).cloned();
+        if receiver
+            .zip(message)
+            .is_none_or(|(it, message)| it.try_send((self.clone(), id, message)).is_err())
+        {
+            self.clone().decline(id);
+        }
     }
 
     /// A detour ends with this connection, so its caller need not know whether the step has left.

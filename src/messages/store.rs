@@ -14,19 +14,16 @@ use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::ShardRange;
 use crate::core::replica::{DroppedTombstones, ReplicaCheckpoint};
-use crate::core::request::KeyOutcome;
-use crate::core::request::KeyQuery;
-use crate::core::request::KeyResult;
+use crate::core::request::{KeyOutcome, KeyQuery, KeyResult};
 use crate::core::sharding::slots::SlotSet;
 use crate::core::snapshot::AdmittedQuery;
-use crate::core::store::Paging;
 use crate::core::store::{
-    CacheShare, Examination, Examined, FragmentQuery, GarbageBounds, PageQuery, StagingStep,
-    StoreSnapshot, WritePlan,
+    CacheShare, Examination, Examined, FragmentQuery, GarbageBounds, PageQuery, Paging,
+    StagingStep, StoreSnapshot, WritePlan,
 };
 use crate::core::watch::{Cursor, FeedPoll, FeedProgress, PollResponse, WatchQuery};
 use crate::core::wire::{DigestScope, PushResponse, RepairPage, RepairResponse};
-use crate::core::write::{Dependencies, Write};
+use crate::core::write::{Dependencies, SpanBounds, Write};
 
 /// Applies writes that peers have pushed. A write is ignored if its key already has a version with
 /// the same or a larger write ID.
@@ -72,9 +69,15 @@ pub struct ApplyLocalWrite {
     pub outcome: Option<KeyOutcome>,
     /// The room that `Causality` has reserved for the write.
     pub reserved_bytes: u64,
+    /// True if an earlier write of its span already counts towards the mailbox's limit.
+    pub continues_span: bool,
     /// Delivers the outcome to the client.
     pub reply: ClientReply,
 }
+
+/// Tells the journal of spans whose writes come directly before or after this message.
+#[derive(Debug)]
+pub struct RecordSpans(pub Vec<SpanBounds>);
 
 /// Looks up the current version of a key for a client's GET.
 #[derive(Debug)]

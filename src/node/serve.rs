@@ -16,8 +16,7 @@ use actix_server::Server;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep_until};
 
-use super::actor_config::repair_response_max;
-use super::actor_config::{connect_timeout_ms, peer_message_max};
+use super::actor_config::{connect_timeout_ms, peer_message_max, repair_response_max};
 use super::open_files::{FileBudget, TooFewFiles};
 use super::site::PendingSite;
 use super::{Environment, Node, listener, memory_watch, own_address};
@@ -95,6 +94,7 @@ pub enum ServeError {
 
 /// Runs one node in the current `actix_rt::System` until `stop` resolves, then shuts it down
 /// gracefully. `memory` is the number of bytes that the process may use, if that is known.
+/// It drops `finishing_scripts` once a stop no longer waits for scripts, which takes up to 30 s.
 ///
 /// A stop before the data directory is loaded returns at once. The caller must then end the
 /// process, which interrupts the loading as safely as a crash would.
@@ -106,6 +106,7 @@ pub async fn serve(
     security: Security,
     memory: Option<u64>,
     stop: impl Future<Output = ()>,
+    finishing_scripts: oneshot::Sender<Infallible>,
 ) -> Result<(), ServeError> {
     let budget = FileBudget::of_process(&settings)?;
     settings.limits.connections_max = budget.inbound.clients;
@@ -176,6 +177,10 @@ pub async fn serve(
         result = ended => result?,
     }
 
+    if let Some(redis) = &redis {
+        redis.port().finish_groups().await;
+    }
+    drop(finishing_scripts);
     if let Some((redis, router)) = redis.zip(new_router()) {
         redis.stop(router).await;
     }

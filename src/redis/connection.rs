@@ -273,9 +273,11 @@ impl<S: ClientStream> Connection<'_, S> {
 
     /// Drops a command that waits out a pause of the process during which its client has gone. That
     /// client may since have written through another node, and the command would undo that.
+    /// A group that has written finishes all the same.
     async fn answer_unless_abandoned(&mut self) -> io::Result<Outcome> {
         let store = self.session.context.store;
         let refusals = store.pause_refusals();
+        let must_finish = self.session.context.caller.must_finish.clone();
         let socket = RefCell::new(&mut self.socket);
         // An EXEC goes on even if its replies cannot be sent.
         let send = |out: &mut Output, task: &mut task::Context<'_>| {
@@ -284,7 +286,9 @@ impl<S: ClientStream> Connection<'_, S> {
         let mut answer = pin!(self.session.answer(Origin::Client(&send)));
         poll_fn(|task| match answer.as_mut().poll(task) {
             Poll::Pending
-                if store.pause_refusals() != refusals && socket.borrow().stream.has_hung_up() =>
+                if store.pause_refusals() != refusals
+                    && !must_finish.get()
+                    && socket.borrow().stream.has_hung_up() =>
             {
                 Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()))
             }

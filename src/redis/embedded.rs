@@ -96,6 +96,7 @@ impl EmbeddedPort {
 
     /// Stops as in a planned shutdown. The node must stop only afterwards.
     pub async fn stop(&self) {
+        self.port.finish_groups().await;
         self.port
             .stop((self.new_router)(), || self.is_open.set(false))
             .await;

@@ -2,15 +2,17 @@
 //!
 //! [`Executor::execute`] is the only entry. It checks one command, a pipeline's run or a
 //! transaction, takes the turn at its keys, and runs it. A script is one command, whose calls pass
-//! [`Executor::call`] like those of a transaction.
+//! [`Executor::call`] like those of a transaction. Both run as a [`group`].
 
 pub(crate) mod command;
+pub(crate) mod group;
 pub(crate) mod origin;
 pub(crate) mod queue;
 pub(crate) mod report;
+mod room;
 pub(crate) mod route;
 mod runs;
-mod script;
+pub(crate) mod script;
 pub(crate) mod transaction;
 pub(crate) mod turns;
 
@@ -22,6 +24,7 @@ use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 
 use self::command::Command;
+use self::group::GroupRun;
 use self::origin::Origin;
 use self::queue::CommandQueue;
 use self::runs::Run;
@@ -38,9 +41,9 @@ use super::state::PortState;
 use super::state::client::ClientState;
 use super::state::pace::Pace;
 use super::state::watches::Watches;
-use crate::core::id::{Address, Key};
+use crate::core::id::{Address, Key, ShardId};
 use crate::metrics::Metrics;
-use crate::service::{Caller, Router, SharedClient};
+use crate::service::{Caller, Router, SharedClient, StepCause};
 
 /// A command starts again for this long while its key changes, or while it finds no memory.
 const REPEAT_TIME: Duration = Duration::from_secs(3);
@@ -58,6 +61,11 @@ pub(crate) fn start_series(metrics: &Metrics, port: u16) {
     command_counters(metrics, false);
     for code in CommandError::CODES {
         metrics.redis_errors.with_label_values(&[code]);
+    }
+    for cause in StepCause::ALL {
+        metrics
+            .redis_stepwise_groups
+            .with_label_values(&[cause.label()]);
     }
     for cause in ["missing", "lost"] {
         metrics.redis_skipped_writes.with_label_values(&[cause]);
@@ -93,15 +101,24 @@ impl Answered {
     }
 }
 
-/// Names the node that should run commands which have had to wait for their turn, if any should.
-pub(crate) type Diversion = fn(&Context, &[Command]) -> Option<Address>;
+/// The reason to have an owner of their keys run commands.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum DiversionCause {
+    /// They have to wait for their turn.
+    Queued,
+    /// They are a group, whose keys share this shard.
+    Group(ShardId),
+}
+
+/// Names the node that should run commands, if any should.
+pub(crate) type Diversion = fn(&Context, &[Command], DiversionCause) -> Option<Address>;
 
 /// The result of [`Executor::execute`].
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Execution {
     Done(Answered),
     /// So many of the queue's commands have not run, because the [`Diversion`] names this node.
-    Diverted(usize, Address),
+    Diverted(usize, Address, DiversionCause),
 }
 
 /// The commands that share one turn.
@@ -111,6 +128,47 @@ enum Unit<'u> {
     Run(Run<'u>),
     /// With its EXEC.
     Transaction(&'u Transaction<'u>, &'u Command),
+}
+
+impl<'u> Unit<'u> {
+    fn commands(self) -> &'u [Command] {
+        match self {
+            Self::Command(command) => std::slice::from_ref(command),
+            Self::Run(run) => run.commands,
+            Self::Transaction(transaction, _) => transaction.commands(),
+        }
+    }
+
+    /// Returns the keys of the turn.
+    fn keys(self, context: &'u Context) -> impl Iterator<Item = &'u Key> {
+        let watched = context
+            .watches
+            .keys()
+            .take_while(move |_| matches!(self, Self::Transaction(..)));
+        self.commands()
+            .iter()
+            .flat_map(|it| &it.keys)
+            .chain(watched)
+    }
+
+    fn is_group(self, context: &Context) -> bool {
+        match (self, self.commands()) {
+            (Self::Run(_), _) => false,
+            (Self::Transaction(..), _) if !context.watches.is_empty() => true,
+            (_, [command]) => command.is_group(context),
+            (_, commands) => !commands.is_empty(),
+        }
+    }
+}
+
+/// The surroundings of a command.
+#[derive(Clone, Copy)]
+enum Within<'r> {
+    /// It runs alone, and [may wait](Call::may_wait).
+    Nothing,
+    /// It is a step of a transaction or a script, and no script itself.
+    Steps,
+    Group(&'r GroupRun<'r>),
 }
 
 /// The state with which one thread runs commands.
@@ -166,6 +224,8 @@ impl Executor {
             watches: Watches::new(&port.bodies),
             script: None,
             subscriber: None,
+            messages: None,
+            home: None,
         }
     }
 
@@ -204,60 +264,67 @@ impl Executor {
         origin: Origin<'_>,
         diversion: Diversion,
     ) -> CommandResult<Execution> {
-        let turn = self.take_turn(context, unit).await?;
-        if turn.start().is_some() {
-            let (count, commands) = match unit {
-                Unit::Command(command) => (1, std::slice::from_ref(command)),
-                Unit::Run(run) => (run.commands.len(), run.commands),
-                Unit::Transaction(transaction, _) => (1, transaction.commands()),
-            };
-            if let Some(node) = diversion(context, commands) {
-                return Ok(Execution::Diverted(count, node));
+        match unit {
+            Unit::Transaction(transaction, exec) => transaction
+                .check(&context.watches)
+                .inspect_err(|_| self.count(exec))?,
+            Unit::Command(_) | Unit::Run(_) => {
+                for command in unit.commands() {
+                    command.check(context).await?;
+                }
             }
         }
+        if unit.is_group(context) {
+            return Box::pin(group::execute(self, context, unit, origin, diversion)).await;
+        }
+        let turn = self.join_turn(context, unit);
+        // A transaction that is no group has one command, and counts as its EXEC.
+        let divert = |turn: &Turn| {
+            let node = turn
+                .start()
+                .and_then(|_| diversion(context, unit.commands(), DiversionCause::Queued))?;
+            Some(Execution::Diverted(
+                unit.commands().len(),
+                node,
+                DiversionCause::Queued,
+            ))
+        };
+        if let Some(elsewhere) = divert(&turn) {
+            return Ok(elsewhere);
+        }
+        self.await_turn(&turn).await?;
+        // The commands that came before may have found a distant owner.
+        if let Some(elsewhere) = divert(&turn) {
+            return Ok(elsewhere);
+        }
         let outcome = match unit {
-            Unit::Command(command) => self.call(context, command, true).await?,
+            Unit::Command(command) => self.call(context, command, Within::Nothing).await?,
             Unit::Run(run) => {
                 return Box::pin(run.execute(self, context))
                     .await
                     .map(|count| Execution::Done(Answered::replies(count)));
             }
-            Unit::Transaction(transaction, _) => {
-                Box::pin(transaction.execute(self, context, origin)).await?
+            Unit::Transaction(transaction, exec) => {
+                self.count(exec);
+                Box::pin(transaction.execute(self, context, origin, None)).await?
             }
         };
         Ok(Execution::Done(Answered { count: 1, outcome }))
     }
 
-    /// Checks that the client may run `unit`, and waits for the turn at its keys.
-    async fn take_turn(
-        &self,
-        context: &mut Context<'_>,
-        unit: Unit<'_>,
-    ) -> CommandResult<Turn<'_>> {
+    fn join_turn(&self, context: &Context, unit: Unit) -> Turn<'_> {
         let turns = &self.turns;
         let (keys, is_exclusive) = match unit {
-            Unit::Command(command) => {
-                command.check(context).await?;
-                (turns.hashes(&command.keys), command.is_exclusive(context))
-            }
-            Unit::Run(run) => {
-                for command in run.commands {
-                    command.check(context).await?;
-                }
-                (turns.hashes(run.keys()), run.is_exclusive(context))
-            }
-            Unit::Transaction(transaction, exec) => {
-                self.count(exec);
-                (turns.hashes(transaction.keys(&context.watches)?), true)
-            }
+            Unit::Command(command) => (turns.hashes(&command.keys), command.is_exclusive(context)),
+            Unit::Run(run) => (turns.hashes(run.keys()), run.is_exclusive(context)),
+            Unit::Transaction(..) => (turns.hashes(unit.keys(context)), true),
         };
         let kind = if is_exclusive {
             TurnKind::Exclusive
         } else {
             TurnKind::Shared
         };
-        self.await_turn(turns.join(keys, kind)).await
+        turns.join(keys, kind)
     }
 
     /// Waits for a turn at `keys` that only the other commands for `owner` share.
@@ -266,19 +333,23 @@ impl Executor {
         keys: impl Iterator<Item = &Key>,
         owner: Address,
     ) -> CommandResult<Turn<'_>> {
-        self.await_turn(
-            self.turns
-                .join(self.turns.hashes(keys), TurnKind::DelegatedTo(owner)),
-        )
-        .await
+        let turn = self
+            .turns
+            .join(self.turns.hashes(keys), TurnKind::DelegatedTo(owner));
+        self.await_turn(&turn).await?;
+        Ok(turn)
     }
 
-    async fn await_turn<'t>(&self, turn: Turn<'t>) -> CommandResult<Turn<'t>> {
+    /// Waits for the start of a turn, and until none of its keys is claimed.
+    async fn await_turn(&self, turn: &Turn<'_>) -> CommandResult {
         if let Some(start) = turn.start() {
             let wait = Box::pin(timeout(self.port.client_timeout(), start));
             wait.await.map_err(|_| CommandError::NoTurn)?;
         }
-        Ok(turn)
+        if !turn.try_resume() {
+            Box::pin(turn.resume()).await;
+        }
+        Ok(())
     }
 
     /// Calls the function of a checked command whose turn has begun, and again while its key
@@ -287,39 +358,52 @@ impl Executor {
         &self,
         context: &mut Context<'_>,
         command: &Command,
-        may_wait: bool,
+        within: Within<'_>,
     ) -> CommandResult<Outcome> {
         self.count(command);
-        let call = Call {
-            may_wait,
-            ..command.call(context)
-        };
+
         context.counts_lookups = command.spec().counts_lookups(command.usage);
         let start = context.out.mark();
         let mut repeats = Repeats::default();
         loop {
-            let result = match command.spec().handler {
-                Handler::Awaited(function) => function(context, call).await,
-                Handler::Immediate(function) => function(context, call).map(Outcome::from),
-                Handler::Ask(parse) => Box::pin(parse(call)?.ask(context, call.key()))
-                    .await
-                    .map(Outcome::from),
-                Handler::Edit(edit) => Box::pin(edit.run(context, call)).await.map(Outcome::from),
-                Handler::Evaluate(usage) => {
-                    Box::pin(script::evaluate(self, context, command, usage)).await
-                }
-                // Only UNWATCH gets here, in a transaction, whose watches end anyway.
-                Handler::Session(_) => {
-                    context.out.ok();
-                    Ok(Outcome::Replied)
-                }
-                Handler::Refused(reason) => Err(CommandError::unsupported(reason)),
-            };
+            let result = self.attempt(context, command, within).await;
             let Err(error) = result else {
                 return result;
             };
             context.out.rewind(start);
             Box::pin(repeats.pause(error)).await?;
+        }
+    }
+
+    async fn attempt(
+        &self,
+        context: &mut Context<'_>,
+        command: &Command,
+        within: Within<'_>,
+    ) -> CommandResult<Outcome> {
+        let call = Call {
+            may_wait: matches!(within, Within::Nothing),
+            ..command.call(context)
+        };
+        match command.spec().handler {
+            Handler::Awaited(function) => function(context, call).await,
+            Handler::Immediate(function) => function(context, call).map(Outcome::from),
+            Handler::Ask(parse) => Box::pin(parse(call)?.ask(context, call.key()))
+                .await
+                .map(Outcome::from),
+            Handler::Edit(edit) => Box::pin(edit.run(context, call)).await.map(Outcome::from),
+            Handler::Evaluate(usage) => {
+                let Within::Group(run) = within else {
+                    unreachable!("a script is always in a group, and calls no other");
+                };
+                Box::pin(script::evaluate(self, context, command, usage, run)).await
+            }
+            // Only UNWATCH gets here, in a transaction, whose watches end anyway.
+            Handler::Session(_) => {
+                context.out.ok();
+                Ok(Outcome::Replied)
+            }
+            Handler::Refused(reason) => Err(CommandError::unsupported(reason)),
         }
     }
 

@@ -87,6 +87,11 @@ impl Port {
         })
     }
 
+    /// Lets long scripts and transactions finish before a stop. All other commands go on.
+    pub(crate) async fn finish_groups(&self) {
+        self.state.shutdown.finish_groups().await;
+    }
+
     /// Hands the homes over, lets the running commands finish, and closes all connections.
     pub(crate) async fn stop(&self, router: Router, refuse_connections: impl FnOnce()) {
         let state = &self.state;

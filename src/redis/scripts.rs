@@ -1,7 +1,7 @@
 //! A node's scripts and the threads that run them.
 
 mod cache;
-pub(crate) mod undeclared;
+pub(crate) mod habits;
 
 use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::Notify;
 
 use self::cache::{Moment, ScriptCache, ScriptChange};
-use self::undeclared::UndeclaredKeys;
+use self::habits::Habits;
 use crate::config::SiteMemory;
 use crate::core::wire::relay::{Chunk, RelayFrame, ScriptUse, decode_head, encode_head};
 use crate::lua::{Script, ScriptPool};
@@ -18,7 +18,7 @@ use crate::service::site::RelayChannel;
 #[derive(Debug)]
 pub(crate) struct Scripting {
     pub(crate) pool: ScriptPool,
-    pub(crate) undeclared: UndeclaredKeys,
+    habits: Mutex<Habits>,
     cache: Mutex<ScriptCache>,
     changed: Notify,
 }
@@ -27,7 +27,7 @@ impl Scripting {
     pub(crate) fn new(memory: SiteMemory) -> Self {
         Self {
             pool: ScriptPool::new(memory.lua),
-            undeclared: UndeclaredKeys::default(),
+            habits: Mutex::default(),
             cache: Mutex::new(ScriptCache::new(memory.sources)),
             changed: Notify::new(),
         }
@@ -35,6 +35,10 @@ impl Scripting {
 
     pub(crate) fn cache(&self) -> MutexGuard<'_, ScriptCache> {
         self.cache.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn habits(&self) -> MutexGuard<'_, Habits> {
+        self.habits.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Records that a client has used a valid script here.

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `dispatch` | runs a command here, or has its home run it |
 //! | `relay` | the search for the home, and the message to it |
-//! | `delegation` | the commands that a home has a distant owner run |
+//! | `delegation` | the commands that a home has an owner of their keys run |
 //! | `hosting`, `threads` | the commands that peers relay, and the threads that run them |
 //! | `events` | the task that acts on the events of the `Site` actor |
 //! | `arrivals` | the published messages of other nodes |

@@ -1,6 +1,7 @@
 //! The state that a node's Redis connections share, and that which each one keeps between commands.
 
 pub(crate) mod client;
+pub(crate) mod home_link;
 pub(crate) mod pace;
 pub(crate) mod shutdown;
 pub(crate) mod site;

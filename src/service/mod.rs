@@ -47,6 +47,7 @@ pub use self::operator::{admin, catch_up, export};
 pub use self::reads::snapshot::{KeyCount, RequestContext};
 pub use self::reads::watch::{Watch, WatchRequest};
 pub use self::router::{Router, availability, examination};
+pub(crate) use self::shared_client::group::{Group, GroupPlan, StepCause, Trial};
 pub(crate) use self::shared_client::shared_metadata::SharedMetadata;
 pub(crate) use self::shared_client::{Caller, SharedClient};
 pub use self::writes::batch::{Batch, BatchResponse};
@@ -232,6 +233,7 @@ mod tests {
             read_waiver: stub(actors, |_, _| {}),
             read_backlog: stub(actors, |_, _| {}),
             pin_time: stub(actors, |_, _| {}),
+            open_group: stub(actors, |_, _| {}),
             shrink_cache: stub(actors, |_, _| {}),
             read_digest: stub(actors, |_, _| {}),
             export_snapshot: stub(actors, |_, _| {}),

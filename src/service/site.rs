@@ -6,7 +6,7 @@ use super::handle::NodeHandle;
 use crate::core::Millis;
 use crate::core::id::{Address, Scope};
 use crate::messages::mailbox::Edge;
-pub(crate) use crate::messages::relay_channel::{RelayChannel, RelayFailure};
+pub(crate) use crate::messages::relay_channel::{CallbackRequest, RelayChannel, RelayFailure};
 use crate::messages::shared_value::SharedValue;
 use crate::messages::site::{AvoidHome, LeaveSite};
 pub(crate) use crate::messages::site::{

@@ -17,7 +17,7 @@ use causet::messages::causality::RepairFetched;
 use causet::messages::lifecycle::{DiskStateChanged, Halt};
 use causet::messages::peers::{
     AcceptLink, AnnounceLiveness, ExpeditePushes, FetchRepair, ForwardOnLink, HeartbeatTick,
-    LinkIdle, LinkRole, LinksChanged, ProbePeer, PushWrite, ReadLargeWrite, SayGoodbye,
+    LinkIdle, LinkRole, LinksChanged, ProbePeer, PushSpan, PushWrite, ReadLargeWrite, SayGoodbye,
     SendHeartbeat, SetRole, ShareReads,
 };
 use causet::metrics::Metrics;
@@ -33,7 +33,7 @@ use crate::support::{
 };
 
 sum_of_messages! {
-    ToLink: HeartbeatTick, PushWrite, ExpeditePushes, ReadLargeWrite, FetchRepair, AcceptLink,
+    ToLink: HeartbeatTick, PushWrite, PushSpan, ExpeditePushes, ReadLargeWrite, FetchRepair, AcceptLink,
     ProbePeer, SetRole, SayGoodbye, ForwardOnLink, ShareReads, Halt
 }
 
@@ -139,6 +139,7 @@ fn start_link_probe(peer: Address, first: Announcement, started: &StartedLinks) 
     LinkEdges {
         heartbeat_tick: link.edge(),
         push_write: link.edge(),
+        push_span: link.edge(),
         expedite_pushes: link.edge(),
         share_reads: link.edge(),
         read_large_write: link.edge(),
@@ -432,6 +433,19 @@ fn reads_reach_only_their_recipients() {
         });
         pass(1).await;
         assert!(matches!(broadcaster.take(2)[..], [ToLink::ShareReads(_)]));
+        assert!(broadcaster.take(3).is_empty());
+    });
+}
+
+#[test]
+fn a_span_reaches_the_links_of_its_recipients_as_one_message() {
+    in_virtual_time(async {
+        let broadcaster = Fixture::with_peers(&[2, 3]).await;
+        broadcaster
+            .actor
+            .tell(PushSpan([1, 2].map(|ms| push_write(ms, &[2])).into()));
+        pass(1).await;
+        assert!(matches!(broadcaster.take(2)[..], [ToLink::PushSpan(_)]));
         assert!(broadcaster.take(3).is_empty());
     });
 }

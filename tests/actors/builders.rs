@@ -11,8 +11,7 @@ use causet::core::membership::cluster::NodeIdentity;
 use causet::core::metadata::Metadata;
 use causet::core::request::ClientWrite;
 use causet::core::sharding::map::ShardMap;
-use causet::core::wire::forward::ForwardedOperation;
-use causet::core::wire::forward::{KvsOperation, KvsRequest, Wait};
+use causet::core::wire::forward::{ForwardedOperation, KvsOperation, KvsRequest, Wait};
 use causet::core::wire::link::LinkRequest;
 use causet::core::wire::{ProgressReport, RepairQuery, RepairRequest, ServingStatus, WriteBatch};
 use causet::core::write::{Content, PushedWrite, Value, Version, Write};
@@ -114,6 +113,7 @@ pub(crate) fn batch_from(node: u8) -> WriteBatch {
         writer: writer(node),
         previous_timestamp: Timestamp::ZERO,
         writes: vec![write_by(node, "k", 1, Content::Value(value()))],
+        continued: Vec::new(),
     }
 }
 
@@ -124,6 +124,7 @@ pub(crate) fn push_write(ms: u64, recipients: &[u8]) -> PushWrite {
         pushed: PushedWrite {
             previous_timestamp: at(ms - 1),
             write: put("k", ms),
+            is_continued: false,
         },
         compression: None,
         recipients: Arc::new(addresses(recipients).into_iter().collect()),

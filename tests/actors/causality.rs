@@ -32,6 +32,7 @@ mod pushes;
 mod repair;
 mod sharding;
 mod short_wait;
+mod spans;
 mod waiting;
 mod wall_time;
 mod watching;

@@ -36,16 +36,18 @@ fn handled_messages(code: &str) -> BTreeSet<&str> {
     impls.filter_map(|rest| rest.split('>').next()).collect()
 }
 
-/// True if `code` builds a value of type `message`: as a struct or tuple literal, or as a unit
-/// struct that is the only argument of a call. Imports, types and enum variants of the same name do
-/// not count.
+/// True if `code` builds a value of type `message`: as a struct or tuple literal, as one of its
+/// variants in a call, or as a unit struct that is the only argument of a call. Imports, types and
+/// enum variants of the same name do not count.
 fn constructs(code: &str, message: &str) -> bool {
     code.match_indices(message).any(|(start, _)| {
         let before = &code[..start];
         let after = &code[start + message.len()..];
         let is_suffix = before.ends_with(|c: char| c.is_alphanumeric() || c == '_' || c == ':');
         let is_type_or_pattern = before.ends_with("-> ") || before.ends_with("let ");
-        let is_literal = after.starts_with(" {") || after.starts_with('(');
+        let is_literal = after.starts_with(" {")
+            || after.starts_with('(')
+            || before.ends_with('(') && after.starts_with("::");
         let is_argument = before.ends_with('(') && after.starts_with(')');
         !is_suffix && !is_type_or_pattern && (is_literal || is_argument)
     })
@@ -82,7 +84,12 @@ fn every_message_that_an_actor_handles_is_sent_by_its_tests() {
 
 #[test]
 fn only_an_expression_counts_as_constructing_a_message() {
-    for code in ["ask(|reply| Ping { reply })", "tell(Ping(1))", "tell(Ping)"] {
+    for code in [
+        "ask(|reply| Ping { reply })",
+        "tell(Ping(1))",
+        "tell(Ping)",
+        "tell(Ping::Loud)",
+    ] {
         assert!(constructs(code, "Ping"), "{code}");
     }
     for code in [

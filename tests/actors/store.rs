@@ -161,6 +161,7 @@ impl Fixture {
                 outcome: None,
                 reserved_bytes: 2 * put_bytes(),
                 reply,
+                continues_span: false,
             }
         })
     }

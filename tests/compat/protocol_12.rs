@@ -1,8 +1,12 @@
 //! Pins the bytes that peer protocol 12 adds.
 
+use causet::core::id::timestamp::Timestamp;
+use causet::core::metadata::{GroupRole, Metadata};
 use causet::core::request::{Change, CopyStep};
 use causet::core::wire::link::Frame;
-use causet::core::wire::relay::{Chunk, DetourId, DetourStep, RelayFrame, encode_head};
+use causet::core::wire::relay::{
+    Callback, Chunk, DetourId, DetourStep, RelayFrame, RelayedHistory, encode_head,
+};
 use causet::core::wire::{RepairQuery, RequestedRange};
 
 use crate::fixture::Fixtures;
@@ -62,4 +66,61 @@ fn the_delete_that_needs_room_keeps_its_bytes() {
         total_bytes: 70_000,
     };
     FIXTURES.assert_call("copy-steps", &[Change::Copy(step.into())]);
+}
+
+#[test]
+fn the_frames_of_groups_keep_their_bytes() {
+    let callback = RelayFrame::Callback(
+        7,
+        Chunk {
+            id: 1,
+            offset: 2,
+            rest: 3,
+            bytes: "x".into(),
+        },
+    );
+    assert_eq!(callback.oldest_version(), 12);
+    FIXTURES.assert_call(
+        "group-frames",
+        &[vec![
+            Frame::SpanMarks(vec![true, false]),
+            Frame::Relay(callback),
+        ]],
+    );
+}
+
+#[test]
+fn the_callbacks_of_groups_keep_their_bytes() {
+    let callbacks = every_variant([
+        Callback::Claim {
+            script: [9; 20],
+            keys: vec![samples::key()],
+            may_restart: true,
+        },
+        Callback::CountSubscribers("news".into()),
+        Callback::Publish(
+            RelayedHistory::default(),
+            vec![("news".into(), "text".into())],
+        ),
+    ]);
+    FIXTURES.assert_call("callbacks", &[callbacks.collect::<Vec<_>>()]);
+}
+
+#[test]
+fn the_roles_in_a_group_keep_their_bytes() {
+    let roles = [
+        GroupRole::Trial,
+        GroupRole::Admitted,
+        GroupRole::InSteps,
+        GroupRole::InSpan,
+    ];
+    let histories = roles.map(|role| RelayedHistory {
+        metadata: Metadata {
+            as_of: Some(Timestamp::from_ms(150)),
+            role,
+            ..Metadata::default()
+        },
+        ..RelayedHistory::default()
+    });
+    FIXTURES.assert_call("group-roles", &[histories]);
 }

@@ -116,7 +116,7 @@ pub(crate) fn metadata() -> Metadata {
         timestamp: at(3),
         deps: Arc::new(dependencies()),
         read_token: 0x1234_5678_9abc,
-        as_of: None,
+        ..Metadata::default()
     }
 }
 

@@ -39,6 +39,7 @@ fn any_frame() -> impl Strategy<Value = Frame> {
             writer,
             previous_timestamp: Timestamp::ZERO,
             writes,
+            continued: Vec::new(),
         })
     });
     let acknowledgement = (any::<usize>(), any_write_id()).prop_map(|(pushes, id)| {

@@ -62,7 +62,7 @@ proptest! {
                     Arc::make_mut(&mut write.version).id = WriteId { timestamp, writer: writer(n) };
                     queued.push(write.clone());
                     let fits = queued.len() <= LIMITS.writes && weight(&queued) <= LIMITS.bytes;
-                    let result = outbox.push(PushedWrite { write, previous_timestamp }, 0);
+                    let result = outbox.push(PushedWrite::alone(write, previous_timestamp), 0);
                     outbox.release();
                     prop_assert_eq!(result.is_ok(), fits);
                     if !fits {

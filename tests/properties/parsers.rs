@@ -236,6 +236,7 @@ fn extreme_batch() -> impl Strategy<Value = Vec<u8>> {
             writer: write.id().writer,
             previous_timestamp: Timestamp::ZERO,
             writes: vec![write],
+            continued: Vec::new(),
         })
     })
 }

@@ -93,7 +93,7 @@ proptest! {
             let fits = model.len() < limits.writes
                 && weight(&model) + write.weight() <= limits.bytes;
             model.extend(fits.then(|| write.clone()));
-            let pushed = PushedWrite { write, previous_timestamp: Timestamp::ZERO };
+            let pushed = PushedWrite { write, previous_timestamp: Timestamp::ZERO, is_continued: false };
             prop_assert_eq!(buffer.add(pushed), fits);
             prop_assert_eq!((buffer.writes(), buffer.bytes()), (model.len(), weight(&model)));
         }

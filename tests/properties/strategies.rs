@@ -76,7 +76,7 @@ pub(crate) fn any_metadata() -> impl Strategy<Value = Metadata> {
         timestamp: timestamp.max(deps.latest()),
         deps,
         read_token,
-        as_of: None,
+        ..Metadata::default()
     })
 }
 

@@ -23,6 +23,7 @@ pub(crate) mod gateway;
 pub(crate) mod http;
 pub(crate) mod javascript;
 pub(crate) mod library_load;
+pub(crate) mod limiters;
 pub(crate) mod listener;
 pub(crate) mod metadata;
 pub(crate) mod metrics;

@@ -25,8 +25,8 @@ spec:
       automountServiceAccountToken: false
       # The Services would add variables such as CAUSET_PORT, in the name space of the settings.
       enableServiceLinks: false
-      # Covers the preStop delay and the node's own shutdown, which takes at most 8 s.
-      terminationGracePeriodSeconds: 30
+      # Covers the preStop delay, up to 30 s for Redis scripts, and 8 s for the node's shutdown.
+      terminationGracePeriodSeconds: 60
       securityContext:
         runAsNonRoot: true
         runAsUser: 999

@@ -8,14 +8,12 @@ use super::Causality;
 use crate::core::gate::{ClientOutcome, Commit, GateEffect, GateEvent, NodeState, Occurrence};
 use crate::core::replica::ReplicaEvent;
 use crate::core::request::ClientRefusal;
-use crate::core::wire::detached::SharedCompression;
 use crate::core::write::PushedWrite;
 use crate::messages::causality::{
     ClientChannel, ClientRequest, EvictKeys, NodeStatus, PersistTick, PinTime, ReadBacklog,
     ReadStatus, ReadWaiver, StoreLimitCrossed, StoreUsageChanged,
 };
 use crate::messages::mailbox::Mail;
-use crate::messages::peers::PushWrite;
 use crate::messages::store::{
     ApplyEvictions, ApplyLocalWrite, ApplyPage, ApplyWrites, CheckWrite, OpenFeed, ReadKey,
     ReadPart, StageCells, WriteChecked,
@@ -147,12 +145,9 @@ impl Causality {
             outcome: commit.outcome,
             reserved_bytes: commit.reserved_bytes,
             reply: commit.reply,
+            continues_span: self.spans.has_writes(),
         });
-        edges.push_write.tell(PushWrite {
-            compression: SharedCompression::for_write(&commit.pushed.write),
-            pushed: commit.pushed,
-            recipients: self.replica.push_recipients().clone(),
-        });
+        self.push(commit.pushed, commit.sent.as_of.is_some());
     }
 
     /// Sends this node's evictions to `Store`, and to the keys' other owners.
@@ -162,12 +157,7 @@ impl Causality {
         let writes = evictions.iter().map(|it| it.write.clone()).collect();
         edges.apply_evictions.tell(ApplyEvictions { writes });
         for pushed in evictions {
-            let recipients = self.replica.push_recipients().clone();
-            edges.push_write.tell(PushWrite {
-                pushed,
-                recipients,
-                compression: None,
-            });
+            self.push(pushed, false);
         }
     }
 }
@@ -193,7 +183,11 @@ impl Handler<Mail<ClientRequest>> for Causality {
     type Result = ();
 
     fn handle(&mut self, mail: Mail<ClientRequest>, ctx: &mut Context<Self>) {
-        self.pass_to_gate(GateEvent::Request(mail.open()), ctx);
+        let request = mail.open();
+        let is_of_group = request.metadata.as_of.is_some();
+        let waiting = self.gate.waiting_requests();
+        self.pass_to_gate(GateEvent::Request(request), ctx);
+        self.review_span(is_of_group && self.gate.waiting_requests() > waiting, ctx);
         self.check_deadlines(ctx);
     }
 }
@@ -204,6 +198,7 @@ impl Handler<Mail<WriteChecked>> for Causality {
     fn handle(&mut self, mail: Mail<WriteChecked>, ctx: &mut Context<Self>) {
         let WriteChecked { check, verdict } = mail.open();
         self.pass_to_gate(GateEvent::Checked(check, verdict), ctx);
+        self.review_span(false, ctx);
     }
 }
 

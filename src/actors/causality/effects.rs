@@ -13,7 +13,7 @@ use crate::core::wire::PushResponse;
 use crate::messages::causality::PersistTick;
 use crate::messages::peers::{FetchRepair, SendHeartbeat};
 use crate::messages::store::{
-    AcknowledgePush, AdvanceFeeds, ComputeDigest, ReadFragment, ReadPage, ReleaseSlots,
+    AcknowledgePush, AdvanceFeeds, ComputeDigest, ReadFragment, ReadPage, RecordSpans, ReleaseSlots,
 };
 use crate::messages::view::{BootstrapChanged, ForgetDownMembers, MapReady};
 
@@ -28,12 +28,15 @@ impl Clocks for CausalityParts {
 }
 
 impl Causality {
-    /// Has the replica process an event, and performs all effects.
+    /// Has the replica process an event, and performs all effects. An open span defers that.
     pub(super) fn pass_to_replica(
         &mut self,
         event: ReplicaEvent<ReplyChannels>,
         ctx: &mut Context<Self>,
     ) {
+        let Some(event) = self.spans.hold_event(event) else {
+            return;
+        };
         self.replica.handle(event, &self.parts, &mut self.effects);
         while let Some(effect) = self.effects.pop_front() {
             self.perform_for_replica(effect, ctx);
@@ -77,6 +80,7 @@ impl Causality {
                     .acknowledge_push
                     .tell(AcknowledgePush { response, reply });
             }
+            ReplicaEffect::RecordSpans(spans) => edges.record_spans.tell(RecordSpans(spans)),
             ReplicaEffect::AnswerRepair(response, reply) => drop(reply.send(*response)),
             ReplicaEffect::ReadPage {
                 ranges,

@@ -54,6 +54,7 @@ impl Handler<Mail<DeliverBatch>> for Causality {
             reply,
         };
         self.pass_to_replica(event, ctx);
+        self.review_span(false, ctx);
     }
 }
 

@@ -53,8 +53,10 @@ impl Causality {
         }));
     }
 
-    pub(super) fn defer_checkpoint(&self, ctx: &mut Context<Self>) {
-        let others_served = turn::pause(0).into_actor(self);
+    pub(super) fn defer_checkpoint(&mut self, ctx: &mut Context<Self>) {
+        // While a script's thread runs, this one is idle, and one turn brings no write.
+        let wait_ms = u64::from(std::mem::take(&mut self.expects_groups));
+        let others_served = turn::pause(wait_ms).into_actor(self);
         ctx.spawn(others_served.map(|(), causality, ctx| {
             causality.pass_to_replica(ReplicaEvent::CheckpointTick, ctx);
         }));

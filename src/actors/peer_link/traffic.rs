@@ -7,11 +7,12 @@ use super::PeerLink;
 use super::connection::{Ending, LinkConnection};
 use crate::core::link::LinkState;
 use crate::core::link::inbox::Released;
+use crate::core::link::role::LinkRole;
 use crate::core::link::session::{LinkEffect, Reception};
 use crate::core::wire::PushResponse;
 use crate::core::wire::link::Acknowledgement;
 use crate::messages::causality::{AcknowledgementRequested, DeliverBatch, PushAcknowledged};
-use crate::messages::peers::{LivenessReported, PushesDelayed};
+use crate::messages::peers::{LivenessReported, PushWrite, PushesDelayed};
 use crate::messages::store::ReadsShared;
 use crate::messages::view::ReceiveHeartbeat;
 
@@ -41,6 +42,17 @@ impl PeerLink {
         read?;
         let connection = self.connection.as_mut().ok_or(Ending::Closed)?;
         Ok(connection.write(context)?)
+    }
+
+    /// Queues writes, up to the first one that overflows the outbox.
+    pub(super) fn push_all(&mut self, mut pushes: impl Iterator<Item = PushWrite>) {
+        let may_push = self.role == LinkRole::Member && self.is_steady();
+        let now_us = self.parts.uptime.now_us();
+        if let Some(session) = self.session().filter(|_| may_push)
+            && pushes.any(|it| session.push(it.pushed, it.compression, now_us).is_err())
+        {
+            self.reporter.report_overflow();
+        }
     }
 
     pub(super) fn is_steady(&self) -> bool {

@@ -111,6 +111,12 @@ impl Connection {
             }
             RelayFrame::Request(chunk) => self.receive_commands(chunk, false),
             RelayFrame::Delegation(chunk) => self.receive_commands(chunk, true),
+            RelayFrame::Callback(delegation, chunk) => {
+                let id = chunk.id;
+                if let Some(message) = self.requests.add(chunk) {
+                    channel.receive_callback(delegation, id, message.ok());
+                }
+            }
             RelayFrame::Response(chunk) => {
                 let id = chunk.id;
                 if let Some(message) = self.responses.add(chunk) {

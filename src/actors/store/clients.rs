@@ -12,12 +12,17 @@ impl Handler<Mail<ApplyLocalWrite>> for Store {
     type Result = ();
 
     fn handle(&mut self, mail: Mail<ApplyLocalWrite>, ctx: &mut Context<Self>) {
+        let (message, guard) = mail.open_with_guard();
         let ApplyLocalWrite {
             write,
             outcome,
             reserved_bytes,
+            continues_span,
             reply,
-        } = self.open_mutation(mail);
+        } = message;
+        if !continues_span {
+            self.count_until_persisted(guard);
+        }
         let result = self.versions.apply_local(write, outcome, reply.now());
         self.room.release(reserved_bytes);
         self.report_sizes();

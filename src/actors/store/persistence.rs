@@ -47,10 +47,14 @@ impl Store {
     /// counts towards the mailbox's limit until its changes are persisted.
     pub(super) fn open_mutation<M>(&mut self, mail: Mail<M>) -> M {
         let (message, guard) = mail.open_with_guard();
+        self.count_until_persisted(guard);
+        message
+    }
+
+    pub(super) fn count_until_persisted(&mut self, guard: DepthGuard) {
         if self.parts.disk.is_some() {
             self.awaiting_persist.depth_guards.push(guard);
         }
-        message
     }
 
     /// Responds to a client once the next batch is persisted, or at once if there is no disk.

@@ -34,6 +34,19 @@ pub struct GateRequest<C> {
     pub reply: ReplyTo<C>,
 }
 
+/// The request to open a [group](crate::core::span).
+#[derive(Debug, Clone, Default)]
+pub struct GroupRequest {
+    /// The writes that the group depends on.
+    pub metadata: Metadata,
+    /// False for a group that runs in steps.
+    pub wants_span: bool,
+    /// True if it may write evictable keys.
+    pub writes_cache: bool,
+    /// True if many commands wait for its keys. They run one by one, but can share a checkpoint.
+    pub has_followers: bool,
+}
+
 /// A request's channel, together with the parts of its response that the gate has decided.
 #[derive(Debug)]
 pub struct ReplyTo<C> {

@@ -7,6 +7,7 @@
 //! this node's clients therefore take the store beyond its limit by one write at most. The write
 //! of an evictable key must fit as a whole if it would take more than half of the cache.
 //! A write that does not enlarge its key is made even without room, and a touch has a reserve.
+//! So has a group whose room was judged before its first write.
 
 use crate::core::id::Key;
 use crate::core::request::ClientRefusal;
@@ -19,6 +20,29 @@ pub struct RoomReport {
     pub free_bytes: FreeBytes,
     /// The reservations of the writes that the store has applied since its previous report.
     pub released_bytes: u64,
+}
+
+/// The room that a group finds when it opens, in bytes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct GroupRoom {
+    /// No write of a group that adds less would be refused by itself.
+    pub free: u64,
+    /// The most that the group can add to keys that are not evictable.
+    pub with_reserve: u64,
+    /// True once half of the reserve is spent.
+    pub is_reserve_low: bool,
+    /// True if the store is so near its limit that those of other shards may be full.
+    pub is_nearly_full: bool,
+}
+
+impl GroupRoom {
+    /// The room of a node whose disk or memory is full.
+    pub(super) const NONE: Self = Self {
+        free: 0,
+        with_reserve: 0,
+        is_reserve_low: true,
+        is_nearly_full: true,
+    };
 }
 
 /// The room of the store, as the gate knows it.
@@ -75,6 +99,44 @@ impl Room {
         let free = self.free_bytes.lasting;
         (self.reserved_bytes.saturating_add(bytes) >= free - free / 8)
             .then_some(ClientRefusal::StoreFull)
+    }
+
+    /// True if a write of a group that has begun can add `bytes` to `key`.
+    pub(super) fn fits_in_group(&self, key: &Key, bytes: u64) -> bool {
+        let free = if self.evictable.contains(key) {
+            self.free_bytes.evictable_in_group
+        } else {
+            self.free_bytes.lasting_in_group
+        };
+        self.reserved_bytes.saturating_add(bytes) <= free
+    }
+
+    /// Returns the room for a group, beside others that expect to add `promised_bytes`. Refuses a
+    /// group that `writes_cache` while the evictions are far behind.
+    pub(super) fn for_group(
+        &self,
+        writes_cache: bool,
+        promised_bytes: u64,
+    ) -> Result<GroupRoom, ClientRefusal> {
+        let free = self.free_bytes;
+        let is_cache_low = writes_cache && free.evictable_in_group < free.reserve / 2;
+        if is_cache_low && free.can_evict {
+            return Err(ClientRefusal::Evicting);
+        }
+        let ordinary = if writes_cache {
+            free.lasting.min(free.evictable)
+        } else {
+            free.lasting
+        };
+        // The margin covers the error that `RoomReporter` allows.
+        let certain =
+            |bytes: u64| (bytes - bytes / 8).saturating_sub(self.reserved_bytes + promised_bytes);
+        Ok(GroupRoom {
+            free: certain(ordinary),
+            with_reserve: certain(free.lasting_in_group),
+            is_reserve_low: is_cache_low || free.lasting_in_group < free.reserve / 2,
+            is_nearly_full: free.lasting / 2 < free.reserve,
+        })
     }
 
     fn refusal_within(&self, free: u64, needed: u64) -> Option<ClientRefusal> {
@@ -138,6 +200,8 @@ impl RoomReporter {
         self.reported_free_bytes.is_none_or(|reported| {
             is_off(reported.lasting, free_bytes.lasting)
                 || is_off(reported.evictable, free_bytes.evictable)
+                || is_off(reported.lasting_in_group, free_bytes.lasting_in_group)
+                || is_off(reported.evictable_in_group, free_bytes.evictable_in_group)
                 || reported.can_evict != free_bytes.can_evict
         })
     }

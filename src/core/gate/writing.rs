@@ -13,16 +13,16 @@ use std::sync::Arc;
 use super::checks::{Interference, OpenChecks};
 use super::effect::{Commit, Effects, GateEffect, PendingWrite, WriteCheck};
 use super::node_state::NodeState;
-use super::request::ReplyChannel;
+use super::request::{ClientOutcome, ReplyChannel};
 use super::room::{Room, RoomReport};
 use super::turns::Turns;
 use crate::core::clock::wall_time::WallTime;
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{Member, WriteId};
-use crate::core::metadata::Metadata;
+use crate::core::metadata::{GroupRole, Metadata};
 use crate::core::replica::RequestScope;
-use crate::core::request::{Change, ClientRefusal, ClientWrite, KeyResult};
+use crate::core::request::{Change, ClientRefusal, ClientWrite, KeyOutcome, KeyResult};
 use crate::core::store::{
     KeyPrefixes, RepairPage, WritePlan, is_cache_entry, is_redis_key, put_weight_max,
 };
@@ -76,7 +76,9 @@ impl<C: ReplyChannel> Writing<C> {
         if pending.write.needs_strings() {
             context.node.replica.adopt_level(Level::Strings);
         }
-        if !self.needs_check(&pending.write, context.node) {
+        if pending.metadata.role != GroupRole::Trial
+            && !self.needs_check(&pending.write, context.node)
+        {
             return self.commit(pending, &mut WritePlan::default(), context);
         }
         if !takes_turns(&pending.write) {
@@ -163,10 +165,7 @@ impl<C: ReplyChannel> Writing<C> {
                     replica.write_with(key, tombstone, &metadata, context.wall.ms)
             {
                 self.checks.record(std::slice::from_ref(&write));
-                evictions.push(PushedWrite {
-                    write,
-                    previous_timestamp,
-                });
+                evictions.push(PushedWrite::alone(write, previous_timestamp));
             }
         }
         context.effects.push(GateEffect::Evicted(evictions));
@@ -191,8 +190,8 @@ impl<C: ReplyChannel> Writing<C> {
         self.room.update(report);
     }
 
-    pub(super) fn can_evict(&self) -> bool {
-        self.room.can_evict()
+    pub(super) fn room(&self) -> &Room {
+        &self.room
     }
 
     /// Returns the number of patches whose turn has not begun.
@@ -263,6 +262,27 @@ impl<C: ReplyChannel> Writing<C> {
         }
     }
 
+    /// Returns the refusal for a write that may add `bytes`, unless the store has room for it.
+    fn room_refusal(
+        &mut self,
+        key: &Key,
+        role: GroupRole,
+        bytes: u64,
+        plan: &WritePlan,
+    ) -> Option<ClientRefusal> {
+        let in_all = bytes.saturating_add(plan.room_afterwards.unwrap_or(0));
+        if plan.fits_in_place || role.may_use_reserve() && self.room.fits_in_group(key, in_all) {
+            None
+        } else if plan.room_afterwards.is_some() {
+            self.room.refusal_of_all(in_all)
+        } else if plan.may_use_reserve {
+            self.room
+                .admit_touch(if role == GroupRole::Trial { 0 } else { bytes })
+        } else {
+            self.room.refusal(key, bytes)
+        }
+    }
+
     /// Assigns a write ID to a client's write, and advances `plan` past that write.
     fn commit(
         &mut self,
@@ -291,18 +311,17 @@ impl<C: ReplyChannel> Writing<C> {
             deadline = plan.patch.deadline;
         }
         let reserved_bytes = room_for(&write, &metadata, plan, context.node);
-        let refusal = if plan.fits_in_place {
-            None
-        } else if let Some(bytes) = plan.room_afterwards {
-            self.room
-                .refusal_of_all(reserved_bytes.saturating_add(bytes))
-        } else if plan.may_use_reserve {
-            self.room.admit_touch(reserved_bytes)
-        } else {
-            self.room.refusal(&write.key, reserved_bytes)
-        };
-        if let Some(refusal) = refusal.or_else(|| claim_disk_for_copy(&plan.patch, context.node)) {
+        let refusal = self.room_refusal(&write.key, metadata.role, reserved_bytes, plan);
+        if let Some(refusal) =
+            refusal.or_else(|| claim_disk_for_copy(&plan.patch, metadata.role, context.node))
+        {
             return context.effects.refuse(reply, refusal);
+        }
+        if metadata.role == GroupRole::Trial {
+            return context.effects.push(GateEffect::Respond(
+                reply,
+                trial_outcome(reserved_bytes, plan),
+            ));
         }
         let replica = &mut *context.node.replica;
         let with_causes = with_causes_of(&plan.patch, &metadata);
@@ -330,10 +349,7 @@ impl<C: ReplyChannel> Writing<C> {
         };
         self.checks.record(std::slice::from_ref(&write));
         context.effects.push(GateEffect::Commit(Commit {
-            pushed: PushedWrite {
-                write,
-                previous_timestamp,
-            },
+            pushed: PushedWrite::alone(write, previous_timestamp),
             outcome: plan.outcome.take(),
             reserved_bytes,
             reply,
@@ -343,6 +359,18 @@ impl<C: ReplyChannel> Writing<C> {
         self.room.reserve(reserved_bytes);
         context.request_checkpoint();
     }
+}
+
+fn trial_outcome(reserved_bytes: u64, plan: &WritePlan) -> ClientOutcome {
+    let added = if plan.fits_in_place {
+        0
+    } else {
+        reserved_bytes.saturating_add(plan.room_afterwards.unwrap_or(0))
+    };
+    ClientOutcome::Key(
+        KeyOutcome::Edited(added.try_into().unwrap_or(u32::MAX)),
+        None,
+    )
 }
 
 /// True if a new check would lead to the same write as `plan`.
@@ -393,10 +421,14 @@ fn room_for(write: &ClientWrite, metadata: &Metadata, plan: &WritePlan, node: &N
 }
 
 /// Claims room on the disk for the value that a touch logs. Returns the refusal if there is none.
-fn claim_disk_for_copy(plan: &PatchPlan, node: &mut NodeState<'_>) -> Option<ClientRefusal> {
+fn claim_disk_for_copy(
+    plan: &PatchPlan,
+    role: GroupRole,
+    node: &mut NodeState<'_>,
+) -> Option<ClientRefusal> {
     let copy = plan.leases.iter().find_map(|(_, copy)| copy.as_ref())?;
     let sizes = std::iter::once(copy.size());
-    let has_room = node.replica.claim_room(sizes);
+    let has_room = node.replica.claim_room(sizes, role);
     (!has_room).then_some(ClientRefusal::StoreFull)
 }
 

@@ -32,8 +32,9 @@ pub enum Released {
 enum InboxItem {
     /// The push, and its share of `Inbox::bytes`.
     Complete(Released, usize),
-    Announced(ArrivingWrites),
-    Fetching(ArrivingWrites),
+    /// With true if the span of the write goes on.
+    Announced(ArrivingWrites, bool),
+    Fetching(ArrivingWrites, bool),
 }
 
 /// A bounded queue of a peer's pushes.
@@ -48,6 +49,8 @@ pub struct Inbox {
     /// The number of these pushes for which the sender has asked for an acknowledgement.
     requested: usize,
     acknowledgements: VecDeque<Acknowledgement>,
+    /// The marks of the next push.
+    marks: Vec<bool>,
 }
 
 impl Inbox {
@@ -60,14 +63,24 @@ impl Inbox {
             unacknowledged: 0,
             requested: 0,
             acknowledgements: VecDeque::new(),
+            marks: Vec::new(),
         }
+    }
+
+    /// Records for each write of the next push whether its span goes on.
+    pub fn mark_spans(&mut self, marks: Vec<bool>) {
+        self.marks = marks;
     }
 
     /// Adds a pushed batch.
     ///
     /// # Errors
     /// [`WireError::Inconsistent`] if the sender has exceeded the window; nothing was added.
-    pub fn add_batch(&mut self, batch: WriteBatch) -> Result<(), WireError> {
+    pub fn add_batch(&mut self, mut batch: WriteBatch) -> Result<(), WireError> {
+        batch.continued = std::mem::take(&mut self.marks);
+        if !batch.continued.is_empty() && batch.continued.len() != batch.writes.len() {
+            return Err(WireError::Inconsistent("the marks do not match their push"));
+        }
         if self.bytes >= self.bytes_max {
             return self.add_refused(batch.writer, PushRefusal::Overloaded);
         }
@@ -82,7 +95,7 @@ impl Inbox {
     /// # Errors
     /// As for [`Inbox::add_batch`].
     pub fn add_announced(&mut self, announced: ArrivingWrites) -> Result<(), WireError> {
-        self.add(InboxItem::Announced(announced))
+        self.add(InboxItem::Announced(announced, self.marks == [true]))
     }
 
     /// Adds a push that this node refuses.
@@ -100,6 +113,7 @@ impl Inbox {
             ));
         }
         self.unacknowledged += 1;
+        self.marks.clear();
         self.waiting.push_back(entry);
         Ok(())
     }
@@ -107,10 +121,10 @@ impl Inbox {
     /// Returns a large write that the caller must now fetch, and pass to [`Inbox::finish_fetch`].
     pub fn next_fetch(&mut self) -> Option<WriteId> {
         self.waiting.iter_mut().take(FETCH_AHEAD).find_map(|entry| {
-            let InboxItem::Announced(announced) = *entry else {
+            let InboxItem::Announced(announced, is_continued) = *entry else {
                 return None;
             };
-            *entry = InboxItem::Fetching(announced);
+            *entry = InboxItem::Fetching(announced, is_continued);
             Some(announced.first)
         })
     }
@@ -119,16 +133,19 @@ impl Inbox {
     pub fn finish_fetch(&mut self, id: WriteId, write: Option<Write>) {
         let write = write.filter(|write| write.id() == id);
         let fetching = self.waiting.iter_mut().find_map(|entry| match *entry {
-            InboxItem::Fetching(announced) if announced.first == id => Some((entry, announced)),
+            InboxItem::Fetching(announced, is_continued) if announced.first == id => {
+                Some((entry, announced, is_continued))
+            }
             _ => None,
         });
-        if let Some((entry, announced)) = fetching {
+        if let Some((entry, announced, is_continued)) = fetching {
             let refused = Released::Refused(id.writer, PushRefusal::NotFetched);
             let released = write.map_or(refused, |write| {
                 Released::Batch(WriteBatch {
                     writer: id.writer,
                     previous_timestamp: announced.previous_timestamp,
                     writes: vec![write],
+                    continued: is_continued.then_some(true).into_iter().collect(),
                 })
             });
             *entry = InboxItem::Complete(released, 0);
@@ -152,7 +169,9 @@ impl Inbox {
     /// Returns the large write that holds up the inbox, if any.
     pub fn blocked_by(&self) -> Option<ArrivingWrites> {
         match self.waiting.front()? {
-            InboxItem::Announced(announced) | InboxItem::Fetching(announced) => Some(*announced),
+            InboxItem::Announced(announced, _) | InboxItem::Fetching(announced, _) => {
+                Some(*announced)
+            }
             InboxItem::Complete(..) => None,
         }
     }

@@ -31,7 +31,7 @@ const HELD_MAX_BYTES: usize = 32 << 10;
 /// The size limits of an [`Outbox`] and of its batches.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct OutboxLimits {
-    /// The maximum number of queued writes.
+    /// The maximum number of queued writes. A span counts as one.
     pub writes: usize,
     /// The maximum total [weight](crate::core::write::Write::weight) of queued writes.
     /// The writes in flight have a separate limit of the same size.
@@ -71,6 +71,10 @@ pub struct Outbox {
     limits: OutboxLimits,
     waiting: VecDeque<PushedWrite>,
     waiting_bytes: usize,
+    /// The number of waiting writes that end their spans.
+    waiting_spans: usize,
+    /// For each write of the latest push, true if its span goes on.
+    marks: Vec<bool>,
     /// The waiting writes whose values travel detached, with or without compression.
     detached: BTreeMap<WriteId, Option<SharedCompression>>,
     in_flight: VecDeque<InFlight>,
@@ -92,6 +96,8 @@ impl Outbox {
             limits,
             waiting: VecDeque::new(),
             waiting_bytes: 0,
+            waiting_spans: 0,
+            marks: Vec::new(),
             detached: BTreeMap::new(),
             in_flight: VecDeque::new(),
             in_flight_writes: 0,
@@ -111,7 +117,7 @@ impl Outbox {
     /// write and all queued writes. Pushes that were already sent are not affected.
     pub fn push(&mut self, pushed: PushedWrite, now_us: u64) -> Result<(), OutboxOverflow> {
         let bytes = self.waiting_bytes + pushed.write.weight();
-        if self.waiting.len() >= self.limits.writes || bytes > self.limits.bytes {
+        if self.waiting_spans >= self.limits.writes || bytes > self.limits.bytes {
             self.drop_waiting();
             return Err(OutboxOverflow);
         }
@@ -120,6 +126,7 @@ impl Outbox {
             self.is_holding = last_us.is_some_and(|last_us| now_us - last_us < CLOSE_US);
         }
         self.waiting_bytes = bytes;
+        self.waiting_spans += usize::from(!pushed.is_continued);
         self.waiting.push_back(pushed);
         // Holding must never be the cause of an overflow.
         self.is_holding &= self.waiting.len() < self.limits.writes / 2
@@ -152,6 +159,7 @@ impl Outbox {
 
     /// Returns the next frame to send: a push, or a request for an acknowledgement.
     pub fn next_frame(&mut self) -> Option<Frame> {
+        self.marks.clear();
         if self.is_holding {
             return None;
         }
@@ -165,6 +173,20 @@ impl Outbox {
         is_due.then_some(Frame::AcknowledgementRequest)
     }
 
+    /// Returns the frame that must precede the latest one, if that has a part of a span.
+    pub fn span_marks(&self) -> Option<Frame> {
+        self.marks
+            .contains(&true)
+            .then(|| Frame::SpanMarks(self.marks.clone()))
+    }
+
+    fn take_write(&mut self) -> Option<Write> {
+        let pushed = self.waiting.pop_front()?;
+        self.waiting_spans -= usize::from(!pushed.is_continued);
+        self.marks.push(pushed.is_continued);
+        Some(pushed.write)
+    }
+
     fn fits_window(&self, next: &PushedWrite) -> bool {
         let bytes = self.in_flight_bytes + next.write.weight();
         self.in_flight.len() < PUSH_WINDOW && bytes <= self.limits.bytes
@@ -172,7 +194,7 @@ impl Outbox {
 
     fn next_push(&mut self) -> Option<Frame> {
         let arriving = self.queued()?;
-        let first = self.waiting.pop_front()?.write;
+        let first = self.take_write()?;
         let (frame, writes, bytes, large) = match first.weight() {
             bytes if bytes > PUSH_MAX_BYTES => {
                 let announced = AnnouncedWrite {
@@ -230,12 +252,13 @@ impl Outbox {
             }
             bytes += weight;
             last = id;
-            writes.extend(self.waiting.pop_front().map(|pushed| pushed.write));
+            writes.extend(self.take_write());
         }
         let batch = WriteBatch {
             writer: last.writer,
             previous_timestamp: arriving.previous_timestamp,
             writes,
+            continued: Vec::new(),
         };
         (batch, bytes)
     }
@@ -277,6 +300,7 @@ impl Outbox {
         self.waiting.clear();
         self.detached.clear();
         self.waiting_bytes = 0;
+        self.waiting_spans = 0;
     }
 
     /// Returns the number of pushes that await their acknowledgement.
@@ -314,6 +338,7 @@ mod tests {
         PushedWrite {
             write: write_after(n, ms, &[]),
             previous_timestamp: Timestamp::from_ms(after),
+            is_continued: false,
         }
     }
 

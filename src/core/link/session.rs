@@ -28,7 +28,8 @@ use crate::core::wire::link::{
 };
 use crate::core::wire::relay::RelayFrame;
 use crate::core::wire::{
-    ArrivingWrites, ForwardResponse, Heartbeat, MEMORY_VERSION, PushRefusal, WireError, WriteBatch,
+    ArrivingWrites, ForwardResponse, Heartbeat, MEMORY_VERSION, PushRefusal, SPAN_VERSION,
+    WireError, WriteBatch,
 };
 use crate::core::write::PushedWrite;
 
@@ -220,6 +221,13 @@ impl LinkSession {
         while !self.is_congested()
             && let Some(frame) = self.outbox.next_frame()
         {
+            if let Some(marks) = self
+                .outbox
+                .span_marks()
+                .filter(|_| self.version >= SPAN_VERSION)
+            {
+                self.send(&marks);
+            }
             self.send(&compat::push_in(self.version, frame));
         }
         if had_room {
@@ -340,6 +348,7 @@ impl LinkSession {
             }
             Frame::Reads(hashes) => self.effects.push_back(LinkEffect::Reads(hashes)),
             Frame::Relay(frame) => self.receive_relay(frame),
+            Frame::SpanMarks(marks) => self.inbox.mark_spans(marks),
             Frame::LargeWrite(announced) => {
                 self.check_arriving(announced)?;
                 match reception.refusal {
@@ -576,6 +585,7 @@ mod tests {
             let pushed = PushedWrite {
                 write: write_after(1, ms, &[]),
                 previous_timestamp: Timestamp::from_ms(ms - 1),
+                is_continued: false,
             };
             one.session.outbox.push(pushed, 0).unwrap();
         }
@@ -642,5 +652,31 @@ mod tests {
         let mut one = End::new(1);
         one.session.send_goodbye();
         assert_eq!(one.beat(0), encoded(&Frame::Goodbye));
+    }
+
+    #[test]
+    fn the_marks_of_a_span_cross_frames_and_reach_no_earlier_release() {
+        for (version, expected) in [(SPAN_VERSION, 1_999), (SPAN_VERSION - 1, 0)] {
+            let mut one = End::new(1);
+            let mut other = End::new(2);
+            one.session.version = version;
+            for ms in 1..=2_000 {
+                let pushed = PushedWrite {
+                    write: write_after(1, ms, &[]),
+                    previous_timestamp: Timestamp::from_ms(ms - 1),
+                    is_continued: ms < 2_000,
+                };
+                one.session.outbox.push(pushed, 0).unwrap();
+            }
+            let mut marks = Vec::new();
+            while one.session.outbox.queued().is_some() {
+                for effect in other.receive(&one.beat(0), 0).unwrap() {
+                    if let LinkEffect::Push(Released::Batch(batch)) = effect {
+                        marks.extend(batch.continued);
+                    }
+                }
+            }
+            assert_eq!(marks.iter().take_while(|it| **it).count(), expected);
+        }
     }
 }

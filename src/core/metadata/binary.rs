@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use super::GroupRole;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::metadata::Metadata;
 use crate::core::write::Dependencies;
@@ -11,6 +12,9 @@ use crate::core::write::Dependencies;
 /// From protocol 11 on, this bit marks a `read_token` that holds [`Metadata::as_of`] instead. No
 /// owner reads the token of a request, so an earlier release runs the request at its present time.
 const AS_OF: u64 = 1 << 63;
+
+/// From protocol 12 on, the three bits below that one hold [`Metadata::role`].
+const ROLE_UNIT: u64 = 1 << 60;
 
 /// Serializes a field with `#[serde(with = "MetadataFields")]`. Clients get a different, JSON form.
 /// `Metadata` itself does not implement serde's traits, so code cannot mix up the two forms.
@@ -30,7 +34,7 @@ impl MetadataFields {
             timestamp: metadata.timestamp,
             deps: metadata.deps.clone(),
             read_token: match metadata.as_of {
-                Some(time) => time.as_u64() | AS_OF,
+                Some(time) => time.as_u64() | AS_OF | (metadata.role as u64 * ROLE_UNIT),
                 None => metadata.read_token & !AS_OF,
             },
         };
@@ -46,7 +50,9 @@ impl MetadataFields {
             timestamp: fields.timestamp,
             deps: fields.deps,
             read_token: if time.is_some() { 0 } else { fields.read_token },
-            as_of: time.and_then(|it| Timestamp::try_from(it).ok()),
+            as_of: time.and_then(|it| Timestamp::try_from(it % ROLE_UNIT).ok()),
+            role: GroupRole::from_number(time.unwrap_or(0) / ROLE_UNIT)
+                .ok_or_else(|| serde::de::Error::custom("an unknown role in a group"))?,
         })
     }
 }

@@ -24,6 +24,10 @@ pub(crate) struct ClientHistory {
     pub(crate) unadopted: OverdueWriters,
     /// True if the client waits for a link that withholds writes, as that of the global keys does.
     pub(crate) awaits_withheld: bool,
+    /// Since when this node has lacked dependencies of the client that another owner has.
+    pub(crate) lagging_since: Option<Millis>,
+    /// The time of the latest write that an owner has refused for lack of room.
+    pub(crate) store_full_at: Option<Millis>,
     /// The writes of the decisions in each scope, apart from most stable ones.
     decided: [Clock; 2],
     backlog: Backlog,

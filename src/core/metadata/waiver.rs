@@ -39,6 +39,9 @@ pub struct Waiver {
 impl Waiver {
     /// Lowers the missing dependencies of `metadata` to the available ones.
     pub fn lower(&self, metadata: &mut Metadata) {
+        if self.missing.is_empty() {
+            return;
+        }
         let Dependencies { base, clock } = Arc::make_mut(&mut metadata.deps);
         clock.retain(|writer, _| self.missing.clock.get(writer) == Timestamp::ZERO);
         clock.merge(&self.available.clock);
@@ -72,6 +75,8 @@ impl Waiver {
 
     /// Adds the missing dependencies to the metadata of a response.
     pub fn restore(&self, metadata: &mut Metadata) {
-        Arc::make_mut(&mut metadata.deps).merge(&self.missing);
+        if !self.missing.is_empty() {
+            Arc::make_mut(&mut metadata.deps).merge(&self.missing);
+        }
     }
 }

@@ -464,7 +464,7 @@ mod tests {
             timestamp: deps.latest(),
             deps,
             read_token: 0,
-            as_of: None,
+            ..Metadata::default()
         }
     }
 

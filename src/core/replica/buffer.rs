@@ -7,6 +7,8 @@
 //! The second wait is not needed for safety, because the replica checks every request's metadata.
 //! Without it, a client could read a write whose dependency the replica lacks. That client's next
 //! request would then get 503.
+//!
+//! The writes of a [span](crate::core::span) also wait for each other, and leave together.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -17,7 +19,7 @@ use crate::core::write::PushedWrite;
 /// The capacity of a [`CausalBuffer`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BufferLimits {
-    /// The maximum number of buffered writes.
+    /// The maximum number of buffered writes. A span counts as one.
     pub writes: usize,
     /// The maximum total `Write::weight` of the buffered writes, in bytes.
     pub bytes: usize,
@@ -28,6 +30,8 @@ pub struct BufferLimits {
 pub struct CausalBuffer {
     queues: BTreeMap<Writer, VecDeque<PushedWrite>>,
     writes: usize,
+    /// The number of buffered writes that end their spans.
+    spans: usize,
     bytes: usize,
     limits: BufferLimits,
 }
@@ -38,6 +42,7 @@ impl CausalBuffer {
         Self {
             queues: BTreeMap::new(),
             writes: 0,
+            spans: 0,
             bytes: 0,
             limits,
         }
@@ -47,9 +52,10 @@ impl CausalBuffer {
     /// The replica then fetches the write later, in a repair.
     pub fn add(&mut self, pushed: PushedWrite) -> bool {
         let weight = pushed.write.weight();
-        let fits = self.writes < self.limits.writes && self.bytes + weight <= self.limits.bytes;
+        let fits = self.spans < self.limits.writes && self.bytes + weight <= self.limits.bytes;
         if fits {
             self.writes += 1;
+            self.spans += usize::from(!pushed.is_continued);
             self.bytes += weight;
             let writer = pushed.write.id().writer;
             self.queues.entry(writer).or_default().push_back(pushed);
@@ -57,36 +63,38 @@ impl CausalBuffer {
         fits
     }
 
-    /// Passes the first write of each writer's queue to `try_apply`, and removes the write if the
-    /// call returns true. Repeats until `try_apply` accepts no more writes, because applying one
-    /// write may unblock another queue.
-    pub fn release(&mut self, mut try_apply: impl FnMut(&PushedWrite) -> bool) {
+    /// Passes the first span of each writer's queue to `try_apply`, as far as it has arrived, and
+    /// removes it if the call returns true. Repeats until `try_apply` accepts no more, because
+    /// applying one span may unblock another queue.
+    pub fn release(&mut self, mut try_apply: impl FnMut(&[PushedWrite]) -> bool) {
         let mut before = usize::MAX;
         while self.writes < before && self.writes > 0 {
             before = self.writes;
-            for queue in self.queues.values_mut() {
-                while queue.front().is_some_and(&mut try_apply) {
-                    self.writes -= 1;
-                    self.bytes -= weight_of(queue.pop_front());
-                }
+            self.remove_spans_while(&mut try_apply);
+        }
+    }
+
+    fn remove_spans_while(&mut self, mut is_due: impl FnMut(&[PushedWrite]) -> bool) {
+        for queue in self.queues.values_mut() {
+            let spans = queue
+                .make_contiguous()
+                .chunk_by(PushedWrite::is_continued_by);
+            let count: usize = spans.take_while(|it| is_due(it)).map(<[_]>::len).sum();
+            for pushed in queue.drain(..count) {
+                self.writes -= 1;
+                self.spans -= usize::from(!pushed.is_continued);
+                self.bytes -= pushed.write.weight();
             }
         }
         self.queues.retain(|_, queue| !queue.is_empty());
     }
 
-    /// Drops the writes at or below `closed_timestamp` from the front of each queue. This node no
-    /// longer accepts such old writes when a peer pushes them. Returns the number of dropped
-    /// writes.
+    /// Drops the spans that begin at or below `closed_timestamp` from the front of each queue. This
+    /// node no longer accepts such old writes when a peer pushes them. Returns the number of
+    /// dropped writes.
     pub fn discard_upto(&mut self, closed_timestamp: Timestamp) -> usize {
         let before = self.writes;
-        for queue in self.queues.values_mut() {
-            let is_late = |pushed: &PushedWrite| pushed.write.id().timestamp <= closed_timestamp;
-            while queue.front().is_some_and(is_late) {
-                self.writes -= 1;
-                self.bytes -= weight_of(queue.pop_front());
-            }
-        }
-        self.queues.retain(|_, queue| !queue.is_empty());
+        self.remove_spans_while(|span| span[0].write.id().timestamp <= closed_timestamp);
         before - self.writes
     }
 
@@ -116,10 +124,6 @@ impl CausalBuffer {
     }
 }
 
-fn weight_of(pushed: Option<PushedWrite>) -> usize {
-    pushed.map_or(0, |pushed| pushed.write.weight())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -129,6 +133,7 @@ mod tests {
         PushedWrite {
             write: write_after(n, ms, &[]),
             previous_timestamp: Timestamp::from_ms(after),
+            is_continued: false,
         }
     }
 
@@ -146,9 +151,9 @@ mod tests {
             assert!(buffer.add(write));
         }
         let mut applied = Vec::new();
-        buffer.release(|pushed| {
+        buffer.release(|span| {
             // The first writer's writes depend on the second writer's.
-            let timestamp = pushed.write.id().timestamp.ms();
+            let timestamp = span[0].write.id().timestamp.ms();
             let is_ready = timestamp == 4 || applied.contains(&4);
             applied.extend(is_ready.then_some(timestamp));
             is_ready

@@ -26,18 +26,21 @@ fn patched_slot(range_state: &RangeState, write: &Write) -> Option<Slot> {
 }
 
 /// Returns the dependencies for which `range_state` is waiting: those in the write's own shard
-/// range, and for a patch also those from before a reshard.
+/// range, and for a patch also those from before a reshard. The writer's own earlier writes are
+/// left to [`follows`], because they may belong to the same span.
 pub(super) fn awaited_causes(
     range_state: &RangeState,
     write: &Write,
 ) -> impl Iterator<Item = WriteId> {
-    let range = write.id().writer.range;
+    let writer = write.id().writer;
+    let range = writer.range;
     let slot = patched_slot(range_state, write);
     let counts = move |it: ShardRange| it == range || slot.is_some_and(|slot| it.contains(slot));
     let causes = write.version.deps.clock.iter();
     let causes = causes.map(|(writer, timestamp)| WriteId { timestamp, writer });
-    let causes = causes
-        .filter(move |cause| counts(cause.writer.range) && range_state.coverage.awaits(cause));
+    let causes = causes.filter(move |cause| {
+        cause.writer != writer && counts(cause.writer.range) && range_state.coverage.awaits(cause)
+    });
     causes.chain(slot.and_then(|_| missing_origin(range_state, write)))
 }
 
@@ -46,5 +49,5 @@ pub(super) fn awaited_causes(
 fn missing_origin(range_state: &RangeState, write: &Write) -> Option<WriteId> {
     let changes = write.version.content.cell_changes()?.iter();
     let mut origins = changes.filter_map(|it| it.identity().0.string_origin());
-    origins.find(|it| *it != write.id() && !range_state.coverage.clock.covers(it))
+    origins.find(|it| it.writer != write.id().writer && !range_state.coverage.clock.covers(it))
 }

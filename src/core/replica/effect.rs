@@ -12,13 +12,12 @@ use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::Member;
 use crate::core::sharding::map::MapId;
 use crate::core::sharding::slots::SlotSet;
-use crate::core::store::Paging;
-use crate::core::store::{FragmentQuery, GarbageBounds, PageQuery, StagingStep};
+use crate::core::store::{FragmentQuery, GarbageBounds, PageQuery, Paging, StagingStep};
 use crate::core::watch::FeedProgress;
 use crate::core::wire::{
     DigestScope, Heartbeat, Level, PushRefusal, RepairPage, RepairRequest, RepairResponse,
 };
-use crate::core::write::Write;
+use crate::core::write::{SpanBounds, Write};
 
 /// An action for the caller. Large contents are boxed, so that the effects of a push stay cheap.
 #[derive(Debug)]
@@ -36,6 +35,8 @@ pub enum ReplicaEffect<R: Replies> {
     RefusePush(PushRefusal, R::Push),
     /// Has the store acknowledge a writer's writes up to this timestamp, once they are persisted.
     AcknowledgePush(Timestamp, R::Push),
+    /// Tells the store's journal of the spans among the writes that follow.
+    RecordSpans(Vec<SpanBounds>),
     /// Answers a repair request that needs nothing from the store.
     AnswerRepair(Box<RepairResponse>, R::Repair),
     /// Has the store answer a repair request with a page.

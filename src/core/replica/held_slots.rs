@@ -128,30 +128,38 @@ impl HeldSlots {
         }
     }
 
-    /// Tries to apply a pushed write. Returns false if the write must still wait for earlier
-    /// writes.
+    /// Tries to apply consecutive writes of one span. Returns false if they must still wait.
     ///
-    /// Each group of slots in the write's shard range records the write in its own vector clock. A
-    /// group does so only if it has the writer's previous write and is not waiting for a
-    /// dependency. The write is added to `ready` when the group that contains its key records it.
-    pub(super) fn try_apply(&mut self, pushed: &PushedWrite, ready: &mut Vec<Write>) -> bool {
-        let id = pushed.write.id();
+    /// Each range state in the writer's shard range records them in its own vector clock, all or
+    /// none. It does so once the span has ended, if it has the writer's previous write and the
+    /// causes of all. A write is added to `ready` when the range state that contains its key
+    /// records it.
+    pub(super) fn try_apply(&mut self, span: &[PushedWrite], ready: &mut Vec<Write>) -> bool {
+        let Some(last) = span.last() else {
+            return true;
+        };
+        let id = last.write.id();
         let range_slots = self.slots_of(id.writer.range);
-        let slot = slot_of(&pushed.write.key);
         let mut is_done = true;
         for range_state in self.assigned.iter_mut() {
             // A write below the watermark is left to a repair, which sets the merge mark.
-            if !range_state.coverage.awaits(&id) || !range_state.slots.intersects(&range_slots) {
+            let start = span
+                .iter()
+                .position(|it| range_state.coverage.awaits(&it.write.id()));
+            let Some(start) = start.filter(|_| range_state.slots.intersects(&range_slots)) else {
                 continue;
-            }
-
-            if !follows(range_state, pushed) || !has_causes(range_state, &pushed.write) {
+            };
+            let awaited = span[start..].iter().map(|it| &it.write);
+            if last.is_continued
+                || !follows(range_state, &span[start])
+                || !awaited.clone().all(|it| has_causes(range_state, it))
+            {
                 is_done = false;
                 continue;
             }
             range_state.coverage.clock.raise(id.writer, id.timestamp);
-            if range_state.slots.contains(slot) {
-                ready.push(pushed.write.clone());
+            for write in awaited.filter(|it| range_state.slots.contains(slot_of(&it.key))) {
+                ready.push(write.clone());
             }
         }
         is_done
@@ -337,12 +345,14 @@ mod tests {
         let pushed = |previous_ms, ms| PushedWrite {
             write: write_after(2, ms, &[]),
             previous_timestamp: Timestamp::from_ms(previous_ms),
+            is_continued: false,
         };
         let mut ready = Vec::new();
-        assert!(!held.try_apply(&pushed(5, 6), &mut ready));
+        assert!(!held.try_apply(&[pushed(5, 6)], &mut ready));
         assert_eq!(held.applied_upto(writer(2)), Timestamp::ZERO);
         assert!(
-            held.try_apply(&pushed(0, 5), &mut ready) && held.try_apply(&pushed(5, 6), &mut ready)
+            held.try_apply(&[pushed(0, 5)], &mut ready)
+                && held.try_apply(&[pushed(5, 6)], &mut ready)
         );
         assert_eq!(ready.len(), 2);
     }

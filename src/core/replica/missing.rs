@@ -101,7 +101,10 @@ impl Arrivals<'_> {
             };
             // A write that awaits nothing is behind a write that other slots lack, or the watermark
             // has passed its cause. No push need ever come to release it.
-            let mut causes = awaited_causes(own, &head.write).peekable();
+            let span = self.span_from(head);
+            let mut causes = span
+                .flat_map(|it| awaited_causes(own, &it.write))
+                .peekable();
             if causes.peek().is_some() && causes.all(is_coming) {
                 delayed.insert(head.write.id().writer);
             }
@@ -119,6 +122,18 @@ impl Arrivals<'_> {
             && write.writer.generation >= self.peers.cluster().generation(member)
             && previous.is_some_and(|report| report.wall_ms <= write.timestamp.ms())
             && self.next_buffered(own, write.writer).is_none()
+    }
+
+    /// Returns the buffered write `head`, and the rest of its span as far as that has arrived.
+    fn span_from<'s>(&'s self, head: &'s PushedWrite) -> impl Iterator<Item = &'s PushedWrite> {
+        let id = head.write.id();
+        let mut later = self
+            .buffer
+            .queue(id.writer)
+            .skip_while(move |it| it.write.id() <= id);
+        std::iter::successors(Some(head), move |it| {
+            later.next().filter(|next| it.is_continued_by(next))
+        })
     }
 
     /// Returns the first buffered write of `writer` that `own` has not applied.

@@ -243,6 +243,14 @@ impl PersistSchedule {
         self.claim_room(ValueSource::Peer, sizes) || needed <= deletes as u64 * log_bytes(0)
     }
 
+    /// Returns the bytes of clients' values that still fit. See [`log_bytes`].
+    pub(super) fn room_for_values(&self) -> u64 {
+        self.room
+            .for_clients
+            .saturating_sub(self.promised_in_progress + self.promised)
+            / 2
+    }
+
     /// Records the room that the disk has after the checkpoint in progress.
     pub(super) fn set_room(&mut self, room: DiskRoom) {
         self.room = room;

@@ -4,13 +4,15 @@ use super::buffer::CausalBuffer;
 use super::held_slots::HeldSlots;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::wire::WriteBatch;
-use crate::core::write::{PushedWrite, Write};
+use crate::core::write::{PushedWrite, SpanBounds, Write};
 
 /// The result of delivering a batch of pushed writes.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct Delivery {
     /// The writes that the store has to apply, in order. Each write comes after its dependencies.
     pub(super) ready: Vec<Write>,
+    /// The spans of several writes from which those stem.
+    pub(super) spans: Vec<SpanBounds>,
     /// The number of writes in the batch that were buffered, because earlier writes are still
     /// missing.
     pub(super) waiting: usize,
@@ -20,7 +22,18 @@ pub(super) struct Delivery {
     pub(super) dropped: usize,
 }
 
-/// Applies, buffers or drops each write of a batch that a peer has pushed. Then applies the
+impl Delivery {
+    fn try_apply(&mut self, span: &[PushedWrite], slots: &mut HeldSlots) -> bool {
+        let before = self.ready.len();
+        let is_done = slots.try_apply(span, &mut self.ready);
+        if let Some(bounds) = SpanBounds::of(span).filter(|_| self.ready.len() > before) {
+            self.spans.push(bounds);
+        }
+        is_done
+    }
+}
+
+/// Applies, buffers or drops each span of a batch that a peer has pushed. Then applies the
 /// buffered writes that were waiting for this batch.
 pub(super) fn deliver(
     batch: WriteBatch,
@@ -30,24 +43,28 @@ pub(super) fn deliver(
 ) -> Delivery {
     let mut delivery = Delivery::default();
     let mut previous_timestamp = batch.previous_timestamp;
-    for write in batch.writes {
-        let timestamp = write.id().timestamp;
-        let pushed = PushedWrite {
-            write,
-            previous_timestamp,
-        };
-        previous_timestamp = timestamp;
-        if timestamp <= closed_timestamp {
-            delivery.dropped += 1;
-        } else if !slots.try_apply(&pushed, &mut delivery.ready) {
-            if buffer.add(pushed) {
-                delivery.waiting += 1;
-            } else {
-                delivery.dropped += 1;
-            }
+    let mut marks = batch.continued.into_iter();
+    let pushed = batch.writes.into_iter().map(|write| PushedWrite {
+        previous_timestamp: std::mem::replace(&mut previous_timestamp, write.id().timestamp),
+        is_continued: marks.next().unwrap_or(false),
+        write,
+    });
+    for span in pushed
+        .collect::<Vec<_>>()
+        .chunk_by(PushedWrite::is_continued_by)
+    {
+        if span[0].write.id().timestamp <= closed_timestamp {
+            delivery.dropped += span.len();
+        } else if !delivery.try_apply(span, slots) {
+            let buffered = span
+                .iter()
+                .take_while(|it| buffer.add((*it).clone()))
+                .count();
+            delivery.waiting += buffered;
+            delivery.dropped += span.len() - buffered;
         }
     }
-    delivery.ready.append(&mut release_buffered(slots, buffer));
+    buffer.release(|span| delivery.try_apply(span, slots));
     delivery
 }
 
@@ -55,9 +72,7 @@ pub(super) fn deliver(
 /// caller can pass them to the store.
 pub(super) fn release_buffered(slots: &mut HeldSlots, buffer: &mut CausalBuffer) -> Vec<Write> {
     let mut ready = Vec::new();
-    if buffer.writes() > 0 {
-        buffer.release(|pushed| slots.try_apply(pushed, &mut ready));
-    }
+    buffer.release(|span| slots.try_apply(span, &mut ready));
     ready
 }
 
@@ -75,6 +90,7 @@ mod tests {
                 writer: writer(2),
                 previous_timestamp: Timestamp::ZERO,
                 writes: vec![write_after(2, ms, &[])],
+                continued: Vec::new(),
             });
             assert_eq!(delivery.ready.len(), applied, "written at {ms}");
         }

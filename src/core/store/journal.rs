@@ -6,6 +6,8 @@
 //!
 //! For a key with cells, it gets the value without the patches that it does not depend on. The
 //! journal therefore keeps the cells that each patch has replaced.
+//! A snapshot that depends on the first write of a span gets all of that span.
+//!
 //!
 //! The journal runs only while snapshots need further rounds, and holds no state of any one read.
 
@@ -26,7 +28,7 @@ use crate::core::id::Key;
 use crate::core::id::writer::Writer;
 use crate::core::sharding::placement::slot_of;
 use crate::core::write::cell::{Cell, CellName};
-use crate::core::write::{Dependencies, Version, Write};
+use crate::core::write::{Dependencies, SpanBounds, Version, Write};
 
 /// Beyond this weight the oldest writes go, and a read from before them gets current versions.
 const JOURNAL_MAX_BYTES: usize = 16 << 20;
@@ -73,6 +75,8 @@ impl Applied {
 #[derive(Debug, Default)]
 pub struct Journal {
     writes: VecDeque<Applied>,
+    /// Each span with an index that no position before its writes exceeds.
+    spans: VecDeque<(u64, SpanBounds)>,
     /// The index of the first write. A position before it is invalid.
     start: u64,
     bytes: usize,
@@ -92,6 +96,14 @@ impl Journal {
         self.now = now;
         if self.used_at.take_if(|at| now > *at + IDLE_MAX_MS).is_some() {
             self.invalidate();
+        }
+    }
+
+    /// Records spans whose writes have just been applied, or are applied next.
+    pub fn record_spans(&mut self, spans: Vec<SpanBounds>) {
+        if self.is_running() {
+            let end = self.end();
+            self.spans.extend(spans.into_iter().map(|it| (end, it)));
         }
     }
 
@@ -124,12 +136,16 @@ impl Journal {
             self.bytes -= oldest.weight();
             self.start += 1;
         }
+        while self.spans.front().is_some_and(|it| it.0 < self.start) {
+            self.spans.pop_front();
+        }
     }
 
     /// Invalidates all positions. A repair needs this, because it skips superseded writes.
     pub(super) fn invalidate(&mut self) {
         self.start = self.end() + 1;
         self.writes = VecDeque::new();
+        self.spans = VecDeque::new();
         self.bytes = 0;
     }
 
@@ -146,6 +162,22 @@ impl Journal {
 
     fn end(&self) -> u64 {
         self.start + self.writes.len() as u64
+    }
+
+    /// Returns `cut` with the rest of each span since `position` whose first write it covers.
+    fn with_whole_spans(&self, cut: &Dependencies, position: JournalPosition) -> Dependencies {
+        let mut whole = cut.clone();
+        for (_, SpanBounds { first, last }) in self
+            .spans
+            .iter()
+            .rev()
+            .take_while(|it| it.0 >= position.index)
+        {
+            if first.timestamp <= cut.clock.get(&first.writer).max(cut.base) {
+                whole.clock.raise(first.writer, *last);
+            }
+        }
+        whole
     }
 
     /// Returns the writes since `position`, or `None` if it is invalid.
@@ -167,6 +199,7 @@ impl Resume {
         reader: PartReader<'_>,
     ) -> Option<Versions> {
         let position = Some(self.position).filter(|it| it.writer == writer)?;
+        let cut = store.keyspace.journal().with_whole_spans(cut, position);
         let is_covered = |it: &Applied| {
             let id = it.write.id();
             id.timestamp <= cut.clock.get(&id.writer).max(cut.base)

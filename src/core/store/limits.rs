@@ -62,6 +62,10 @@ pub struct FreeBytes {
     /// The bytes that touches may add once the store is full. Without its deadline, a key would
     /// keep the store full.
     pub reserve: u64,
+    /// The room for the writes of a group that has begun: `lasting`, and the rest of the reserve.
+    pub lasting_in_group: u64,
+    /// The same for evictable keys.
+    pub evictable_in_group: u64,
     /// True if evictions will restore the room for evictable keys whenever it is used up.
     pub can_evict: bool,
 }
@@ -73,6 +77,8 @@ impl FreeBytes {
             lasting,
             evictable: u64::MAX,
             reserve: 0,
+            lasting_in_group: lasting,
+            evictable_in_group: u64::MAX,
             can_evict: false,
         }
     }
@@ -100,7 +106,7 @@ impl StoreLimits {
         self.bytes - self.bytes / 4
     }
 
-    /// New deadlines, and the tombstones of tiny entries, may exceed the limit by this much.
+    /// Groups, new deadlines and the tombstones of tiny entries may exceed the limit by this much.
     fn reserve(self) -> u64 {
         self.bytes / 10
     }
@@ -188,17 +194,23 @@ impl StoreUsage<'_> {
         let fixed = self.owned_bytes() - reclaimable;
         let mut free = FreeBytes::of(limits.bytes.saturating_sub(fixed));
         free.reserve = limits.reserve();
+        let with_reserve = limits.bytes.saturating_add(free.reserve);
+        free.lasting_in_group = with_reserve.saturating_sub(fixed);
         if !self.ledger.evictable.is_empty() {
             let ceiling = self.evictable_ceiling(limits);
             let uncounted = self.tiny_tombstone_bytes().min(limits.reserve());
             free.evictable = ceiling.saturating_sub(self.owned_bytes() - uncounted);
+            free.evictable_in_group = with_reserve.saturating_sub(self.owned_bytes() - uncounted);
             free.can_evict = fixed < ceiling;
         }
         if self.is_memory_short {
             free.evictable = 0;
+            // Groups that have begun finish, and no further one may count on the reserve.
+            free.evictable_in_group = free.evictable_in_group.min(free.reserve / 4);
             // The cache gives way before any other key is refused.
             if reclaimable < limits.bytes / 16 {
                 free.lasting = 0;
+                free.lasting_in_group = free.lasting_in_group.min(free.reserve / 4);
                 free.can_evict = false;
             }
         }

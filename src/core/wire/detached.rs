@@ -11,13 +11,11 @@ use flate2::{Compress, Compression, Decompress, FlushCompress, FlushDecompress, 
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::STRINGS_VERSION;
-use super::{WireError, WriteBatch};
+use super::{STRINGS_VERSION, WireError, WriteBatch};
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::Writer;
 use crate::core::write::cell::{CellChange, CellContent};
-use crate::core::write::compression;
-use crate::core::write::{Content, Value, Write};
+use crate::core::write::{Content, Value, Write, compression};
 
 /// A smaller value stays in its write.
 const DETACHED_BYTES_MIN: usize = 2 << 10;
@@ -148,6 +146,7 @@ impl DetachedBatch {
             writer: self.writer,
             previous_timestamp: self.previous_timestamp,
             writes: writes.collect::<Result<_, _>>()?,
+            continued: Vec::new(),
         })
     }
 }

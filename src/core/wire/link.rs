@@ -81,6 +81,8 @@ pub enum Frame {
     CompactPush(#[serde(with = "compact")] WriteBatch),
     /// A message between two Redis ports. A node without a site ignores it.
     Relay(RelayFrame),
+    /// For each write of the next push, true if its span goes on. Only from protocol 12 on.
+    SpanMarks(Vec<bool>),
 }
 
 /// The contents of a [`Frame::Heartbeat`].

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::{DETOUR_VERSION, STRINGS_VERSION};
+use super::{DETOUR_VERSION, SPAN_VERSION, STRINGS_VERSION};
 use crate::core::clock::Clock;
 use crate::core::id::{Address, Key, Scope, Zone};
 use crate::core::metadata::Metadata;
@@ -110,6 +110,9 @@ pub enum RelayFrame {
     Delegation(Chunk),
     /// The port at which the sender is only a sentinel. It precedes the first report.
     SentinelPort(u16),
+    /// A part of a [`Callback`], from an owner that runs the receiver's delegation with this
+    /// number.
+    Callback(RelayId, Chunk),
 }
 
 impl RelayFrame {
@@ -117,6 +120,7 @@ impl RelayFrame {
     pub fn oldest_version(&self) -> u8 {
         match self {
             Self::Detour(..) | Self::Delegation(_) | Self::SentinelPort(_) => DETOUR_VERSION,
+            Self::Callback(..) => SPAN_VERSION,
             _ => STRINGS_VERSION,
         }
     }
@@ -177,13 +181,21 @@ pub struct Publication {
     pub site: Zone,
     /// A random number for that node's present run.
     pub run: u64,
-    /// The number of the messages of that run so far.
+    /// The number of the messages of that run so far. Zero with a channel only asks for the count
+    /// of its subscriptions, from protocol 12 on.
     pub number: u64,
     /// The writes that precede the message.
     #[serde(with = "MetadataFields")]
     pub metadata: Metadata,
     /// `None` in the first head on a connection, which only tells the number.
     pub channel: Option<Bytes>,
+}
+
+impl Publication {
+    /// True if the sender only asks for the count of subscriptions.
+    pub fn is_question(&self) -> bool {
+        self.number == 0 && self.channel.is_some()
+    }
 }
 
 /// Consecutive bytes of a message. The chunks of different messages may alternate.
@@ -281,6 +293,25 @@ pub struct RelayResponse {
     pub database: u8,
     /// The connection's name, likewise.
     pub name: Vec<u8>,
+}
+
+/// The work that a delegated group leaves to its home (protocol §29).
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Callback {
+    /// Claims undeclared keys. The response is the [`RelayedHistory`] that the script must see
+    /// there, or `None` if the group must start again.
+    Claim {
+        /// The script's SHA-1 hash.
+        script: [u8; 20],
+        /// The stored keys.
+        keys: Vec<Key>,
+        /// True if the group has had no effect yet.
+        may_restart: bool,
+    },
+    /// Asks for the number of the site's subscriptions that match a channel.
+    CountSubscribers(Bytes),
+    /// Publishes payloads on channels, after the writes of a history. The response is `true`.
+    Publish(RelayedHistory, Vec<(Bytes, Bytes)>),
 }
 
 /// Begins a message, with room for `body_bytes` more.

@@ -45,8 +45,7 @@ impl<'a> Call<'a> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Outcome {
     Replied,
-    /// It has also published a message, so it must not run again.
-    Published,
+
     /// It has also added to the node's metadata, which the site's home must get.
     AdoptedMetadata,
     /// WAIT leaves its reply to the connection, which can tell whether the client is still there.

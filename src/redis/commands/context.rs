@@ -13,10 +13,12 @@ use crate::core::wire::forward::{KvsOperation, KvsResponse};
 use crate::core::write::Value;
 use crate::redis::keyspace::stored;
 use crate::redis::pubsub::channels::Subscriber;
+use crate::redis::pubsub::deferred::DeferredMessages;
 use crate::redis::resp::error::{CommandError, CommandResult};
 use crate::redis::resp::output::Output;
 use crate::redis::state::PortState;
 use crate::redis::state::client::ClientState;
+use crate::redis::state::home_link::HomeLink;
 use crate::redis::state::pace::Pace;
 use crate::redis::state::site::SiteState;
 use crate::redis::state::watches::Watches;
@@ -73,6 +75,10 @@ pub(crate) struct Context<'a> {
     pub(crate) script: Option<ScriptState>,
     /// `None` without a subscription.
     pub(crate) subscriber: Option<Subscriber<'a>>,
+    /// `None` unless the running group publishes.
+    pub(crate) messages: Option<Box<DeferredMessages<'a>>>,
+    /// `None` unless a home has delegated the commands.
+    pub(crate) home: Option<HomeLink>,
 }
 
 impl<'a> Context<'a> {
@@ -97,12 +103,29 @@ impl<'a> Context<'a> {
     }
 
     /// Stops the time until the command or its transaction ends. A time to live that it reads then
-    /// stands for the same deadline when it is written.
+    /// stands for the same deadline when it is written. In a group, this opens the group.
     pub(crate) async fn pin_time(&mut self) -> CommandResult {
-        if self.caller.pin.is_none() {
-            self.caller.pin = Some(Box::pin(self.store.pin_time()).await?);
+        match (&self.caller.pin, &self.caller.group) {
+            (Some(_), _) => {}
+            (None, Some(_)) => Box::pin(self.store.open_group(&mut self.caller)).await?,
+            (None, None) => self.caller.pin = Some(Box::pin(self.store.pin_time()).await?),
         }
         Ok(())
+    }
+
+    /// True if the running group cannot start again.
+    pub(crate) fn has_had_effect(&self) -> bool {
+        self.caller
+            .group
+            .as_ref()
+            .is_some_and(|it| it.has_written() || it.has_sent)
+    }
+
+    /// Records that a reply or a message of the running group has left.
+    pub(crate) fn note_effect(&mut self) {
+        if let Some(group) = &mut self.caller.group {
+            group.has_sent = true;
+        }
     }
 
     /// Pins the time if `call` has a deadline in Unix milliseconds, which is then stored exactly.

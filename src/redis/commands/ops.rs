@@ -2,7 +2,7 @@
 
 pub(crate) mod answers;
 pub(super) mod assignment;
-pub(super) mod edits;
+pub(crate) mod edits;
 pub(super) mod level_3;
 pub(super) mod lifetime;
 pub(super) mod parts;

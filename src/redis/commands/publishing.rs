@@ -1,6 +1,9 @@
 //! PUBLISH, and the commands that subscribe. Grants name the channel C as `redis/channels/C`.
 
-use super::call::{Call, Outcome};
+pub(crate) mod deferral;
+mod delivery;
+
+use super::call::Call;
 use super::context::Context;
 use crate::core::write::label::escape;
 use crate::redis::keyspace::glob::Pattern;
@@ -10,13 +13,9 @@ use crate::redis::pubsub::publisher::Message;
 use crate::redis::resp::error::{CommandError, CommandResult};
 use crate::redis::resp::output::{Aggregate, Output};
 use crate::redis::state::client::ClientState;
-use crate::redis::state::pace::STEP_WORK;
 use crate::redis::state::usage::Usage;
 
 const GRANT_ROOT: &str = "redis/channels/";
-
-/// A pipeline waits for the site's other nodes after so many bytes, to keep their queues short.
-const BURST_BYTES: usize = 16 << 10;
 
 /// Clients of Sentinel subscribe to these. They need no grant, because no client can publish there.
 const SENTINEL_CHANNELS: [&[u8]; 4] = [
@@ -26,51 +25,36 @@ const SENTINEL_CHANNELS: [&[u8]; 4] = [
     b"+replica-reconf-done",
 ];
 
-pub(crate) async fn publish(context: &mut Context<'_>, call: Call<'_>) -> CommandResult<Outcome> {
-    publish_some(context, &[call]).await?;
-    Ok(Outcome::Published)
+pub(crate) async fn publish(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
+    if deferral::applies(context) {
+        let message = checked_message(context, call)?;
+        let count = Box::pin(deferral::defer(context, message)).await?;
+        context.out.integer(count);
+    } else {
+        publish_some(context, &[call]).await?;
+        context.note_effect();
+    }
+    Ok(())
 }
 
-/// Publishes the first messages of `calls` in one step, so that each subscriber gets them in one
-/// write. Returns their number. After an error, nothing was published.
+/// Publishes the first messages of `calls` in one step, and returns their number. After an error,
+/// nothing was published.
 pub(crate) async fn publish_some(
     context: &mut Context<'_>,
     calls: &[Call<'_>],
 ) -> CommandResult<usize> {
-    let site = context.site()?;
-    let (subscribers, _) = site.channels.size();
-    let mut messages = Vec::with_capacity(calls.len());
-    let mut work = 0;
-    let mut bytes = 0;
-    for call in calls {
-        let message = checked_message(context, *call)?;
-        messages.push(message);
-        work += site.channels.work(message.channel, &[], subscribers);
-        bytes += call.request.size();
-        if work >= STEP_WORK || bytes >= BURST_BYTES {
-            break;
-        }
+    let messages: Vec<_> = calls
+        .iter()
+        .map(|it| checked_message(context, *it))
+        .collect::<CommandResult<_>>()?;
+    let counts = delivery::send_burst(context, messages.into_iter()).await?;
+    for count in &counts {
+        context.out.integer(*count);
     }
-    let metadata = context
-        .store
-        .available_part(context.store.metadata())
-        .await?;
-    let deliver_here = |it: &Message| site.channels.deliver(it.channel, it.payload);
-    let counts = site
-        .publisher
-        .publish(&messages, &metadata, deliver_here)
-        .await;
-
-    for (message, count) in messages.iter().zip(counts) {
-        // The subscribers may share this thread, and must not fall behind a pipeline.
-        let work = site.channels.work(message.channel, message.payload, count);
-        context.pace.spend(work).await;
-        context.out.integer(count);
-    }
-    Ok(messages.len())
+    Ok(counts.len())
 }
 
-fn checked_message<'c>(context: &Context, call: Call<'c>) -> CommandResult<Message<'c>> {
+pub(crate) fn checked_message<'c>(context: &Context, call: Call<'c>) -> CommandResult<Message<'c>> {
     let site = context.site()?;
     let channel = call.argument(1);
     let payload = call.argument(2);

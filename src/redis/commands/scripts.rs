@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::call::Call;
 use super::context::Context;
 use crate::core::wire::relay::ScriptUse;
-use crate::lua::{Invocation, SOURCE_MAX_BYTES, Script, ScriptEvent, ScriptHash, ScriptRun};
+use crate::lua::{Invocation, PoolRefusal, SOURCE_MAX_BYTES, Script, ScriptEvent, ScriptHash};
 use crate::redis::resp::error::{CommandError, CommandResult};
 use crate::redis::resp::output::Aggregate;
 use crate::redis::resp::request::is_word;
@@ -63,7 +63,9 @@ async fn load(scripting: &Scripting, source: &[u8]) -> CommandResult<ScriptHash>
             is_resp3: false,
             only_compiles: true,
         };
-        result_of(start(scripting, invocation).await?.next().await)?;
+        let seat = scripting.pool.admit(&[script.hash()], false).await?;
+        seat.protect();
+        result_of(scripting.pool.start(invocation, &seat)?.next().await)?;
     }
     scripting.record(&script, ScriptUse::Loaded);
     Ok(script.hash())
@@ -93,12 +95,10 @@ pub(crate) fn invocation(
     })
 }
 
-pub(crate) async fn start(
-    scripting: &Scripting,
-    invocation: Invocation,
-) -> CommandResult<ScriptRun> {
-    let started = scripting.pool.start(invocation).await;
-    started.map_err(|refusal| CommandError::NoThread(refusal.to_string()))
+impl From<PoolRefusal> for CommandError {
+    fn from(refusal: PoolRefusal) -> Self {
+        Self::NoThread(refusal.to_string())
+    }
 }
 
 /// Returns the reply of a script that has ended with `event`.
@@ -107,12 +107,13 @@ pub(crate) fn result_of(event: ScriptEvent) -> CommandResult<Vec<u8>> {
         ScriptEvent::Done(reply) => Ok(reply),
         ScriptEvent::Invalid(text) => Err(CommandError::invalid(text)),
         ScriptEvent::Aborted(reason) => Err(CommandError::unsupported(reason)),
+        ScriptEvent::Displaced => Err(CommandError::Restart),
         ScriptEvent::Overdue | ScriptEvent::Call { .. } => Err(CommandError::ScriptOverdue),
     }
 }
 
 /// Returns the script for the first argument of EVAL or EVALSHA.
-pub(crate) fn named_by(
+fn named_by(
     scripting: &Scripting,
     argument: &[u8],
     usage: ScriptUse,
@@ -123,10 +124,21 @@ pub(crate) fn named_by(
     }
 }
 
+/// Returns the hash for the first argument of EVAL or EVALSHA. That of a bad one names no script.
+pub(crate) fn hash_of(argument: &[u8], usage: ScriptUse) -> ScriptHash {
+    let hash = match usage {
+        ScriptUse::Called => parse_hash(argument),
+        _ => by_source(argument).ok().map(|it| it.hash()),
+    };
+    hash.unwrap_or_default()
+}
+
+fn parse_hash(digits: &[u8]) -> Option<ScriptHash> {
+    hex::FromHex::from_hex(digits).ok()
+}
+
 fn by_hash(scripting: &Scripting, digits: &[u8]) -> Option<Arc<Script>> {
-    let mut hash = ScriptHash::default();
-    hex::decode_to_slice(digits, &mut hash).ok()?;
-    scripting.cache().get(&hash)
+    scripting.cache().get(&parse_hash(digits)?)
 }
 
 fn by_source(source: &[u8]) -> CommandResult<Arc<Script>> {

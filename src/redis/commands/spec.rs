@@ -43,7 +43,7 @@ pub(crate) enum Control {
 
 /// A set of the facts that only a few commands have.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Flags(u16);
+pub(crate) struct Flags(u32);
 
 impl Flags {
     /// Its read counts as a hit or a miss, although it also writes.
@@ -77,6 +77,12 @@ impl Flags {
     pub(crate) const UNKNOWN: Self = Self(1 << 13);
     /// The port that is only a sentinel serves it too.
     pub(crate) const AT_SENTINEL: Self = Self(1 << 14);
+    /// It may make several writes, although it names at most one key.
+    pub(crate) const SWEEPS: Self = Self(1 << 15);
+    /// It may add as many bytes as its keys have.
+    pub(crate) const COPIES: Self = Self(1 << 16);
+    /// It only removes, and so waits for no eviction.
+    pub(crate) const REMOVES: Self = Self(1 << 17);
 
     pub(crate) fn has(self, flag: Self) -> bool {
         self.0 & flag.0 != 0

@@ -99,9 +99,9 @@ const STRINGS: &[CommandSpec] = &[
 
 #[rustfmt::skip]
 const KEYS: &[CommandSpec] = &[
-    command("DEL", -2, Each, Write, awaited!(keys::del))
+    command("DEL", -2, Each, Write, awaited!(keys::del)).with(Flags::REMOVES)
         .sharing(Sharing::Write(SingleWrite::Delete)),
-    command("UNLINK", -2, Each, Write, awaited!(keys::del))
+    command("UNLINK", -2, Each, Write, awaited!(keys::del)).with(Flags::REMOVES)
         .sharing(Sharing::Write(SingleWrite::Delete)),
     command("EXISTS", -2, Each, Read, awaited!(keys::exists))
         .sharing(Sharing::Query(|_| Ok(Query::about(KeyFact::Exists)))),
@@ -111,7 +111,7 @@ const KEYS: &[CommandSpec] = &[
         .with(Flags::PROBE)
         .with(Flags::OPERATIONAL)
         .with_forms(&[(Flags::SERVED, &["USAGE"])]),
-    command("RENAME", 3, Each, Update, awaited!(rename::rename)),
+    command("RENAME", 3, Each, Update, awaited!(rename::rename)).with(Flags::COPIES),
     command("EXPIRE", -3, First, Write, awaited!(expiry::expire, Seconds))
         .with_options(expiry::usage)
         .sharing(Sharing::Write(SingleWrite::Expire(Seconds))),
@@ -130,8 +130,8 @@ const KEYS: &[CommandSpec] = &[
     command("SCAN", -2, Keyless, Read, awaited!(scans::scan)).with(Flags::SCAN),
     command("KEYS", 2, Keyless, Read, awaited!(scans::keys)),
     command("DBSIZE", 1, Keyless, Read, awaited!(scans::dbsize)),
-    command("FLUSHDB", -1, Keyless, Update, awaited!(scans::flushdb)),
-    command("FLUSHALL", -1, Keyless, Update, awaited!(scans::flushall)),
+    command("FLUSHDB", -1, Keyless, Update, awaited!(scans::flushdb)).with(Flags::SWEEPS),
+    command("FLUSHALL", -1, Keyless, Update, awaited!(scans::flushall)).with(Flags::SWEEPS),
     refused("COPY", reasons::NOT_SERVED),
     refused("DUMP", reasons::ADMINISTRATION),
     refused("MIGRATE", reasons::ADMINISTRATION),
@@ -148,7 +148,7 @@ const KEYS: &[CommandSpec] = &[
 const HASHES: &[CommandSpec] = &[
     command("HSET", -4, First, Update, Edit(EditCommand::Hset)),
     command("HMSET", -4, First, Replace, Edit(EditCommand::Hmset)),
-    command("HDEL", -3, First, Update, Edit(EditCommand::Remove(Hash))),
+    command("HDEL", -3, First, Update, Edit(EditCommand::Remove(Hash))).with(Flags::REMOVES),
     command("HGET", 3, First, Read, Ask(|call| Ok(Query::for_part(call, Hash, Content)))),
     command("HMGET", -3, First, Read, Ask(|call| Ok(Query::for_parts(call, Hash, Content)))),
     command("HEXISTS", 3, First, Read, Ask(|call| Ok(Query::for_part(call, Hash, Presence)))),
@@ -175,7 +175,7 @@ const HASHES: &[CommandSpec] = &[
 #[rustfmt::skip]
 const SETS: &[CommandSpec] = &[
     command("SADD", -3, First, Update, Edit(EditCommand::Sadd)),
-    command("SREM", -3, First, Update, Edit(EditCommand::Remove(Set))),
+    command("SREM", -3, First, Update, Edit(EditCommand::Remove(Set))).with(Flags::REMOVES),
     command("SMEMBERS", 2, First, Read, Ask(|_| Ok(Query::for_all(Set, Name)))),
     command("SISMEMBER", 3, First, Read, Ask(|call| Ok(Query::for_part(call, Set, Presence)))),
     command("SMISMEMBER", -3, First, Read, Ask(|call| Ok(Query::for_parts(call, Set, Presence)))),
@@ -185,11 +185,11 @@ const SETS: &[CommandSpec] = &[
     command("SINTER", -2, Each, Combine, awaited!(sets::combine, Combination::Intersection)),
     command("SDIFF", -2, Each, Combine, awaited!(sets::combine, Combination::Difference)),
     command("SSCAN", -3, First, Read, awaited!(scans::scan_parts, Set)).with(Flags::SCAN),
-    command("SUNIONSTORE", -3, Each, Update, awaited!(sets::store, Combination::Union))
+    command("SUNIONSTORE", -3, Each, Update, awaited!(sets::store, Combination::Union)).with(Flags::COPIES)
         .only_in_site(reasons::DECISIONS),
-    command("SINTERSTORE", -3, Each, Update, awaited!(sets::store, Combination::Intersection))
+    command("SINTERSTORE", -3, Each, Update, awaited!(sets::store, Combination::Intersection)).with(Flags::COPIES)
         .only_in_site(reasons::DECISIONS),
-    command("SDIFFSTORE", -3, Each, Update, awaited!(sets::store, Combination::Difference))
+    command("SDIFFSTORE", -3, Each, Update, awaited!(sets::store, Combination::Difference)).with(Flags::COPIES)
         .only_in_site(reasons::DECISIONS),
     refused("SINTERCARD", reasons::NOT_SERVED),
     refused("SMOVE", reasons::RACES),
@@ -199,10 +199,10 @@ const SETS: &[CommandSpec] = &[
 #[rustfmt::skip]
 const SORTED_SETS: &[CommandSpec] = &[
     command("ZADD", -4, First, Update, Edit(EditCommand::Zadd)),
-    command("ZREM", -3, First, Update, Edit(EditCommand::Remove(SortedSet))),
-    command("ZREMRANGEBYSCORE", 4, First, Update, awaited!(sorted_sets::remove_range, RangeBy::Score)),
-    command("ZREMRANGEBYRANK", 4, First, Update, awaited!(sorted_sets::remove_range, RangeBy::Rank)),
-    command("ZREMRANGEBYLEX", 4, First, Update, awaited!(sorted_sets::remove_range, RangeBy::Name)),
+    command("ZREM", -3, First, Update, Edit(EditCommand::Remove(SortedSet))).with(Flags::REMOVES),
+    command("ZREMRANGEBYSCORE", 4, First, Update, awaited!(sorted_sets::remove_range, RangeBy::Score)).with(Flags::REMOVES).with(Flags::SWEEPS),
+    command("ZREMRANGEBYRANK", 4, First, Update, awaited!(sorted_sets::remove_range, RangeBy::Rank)).with(Flags::REMOVES).with(Flags::SWEEPS),
+    command("ZREMRANGEBYLEX", 4, First, Update, awaited!(sorted_sets::remove_range, RangeBy::Name)).with(Flags::REMOVES).with(Flags::SWEEPS),
     command("ZSCORE", 3, First, Read, Ask(|call| Ok(Query::for_part(call, SortedSet, Content)))),
     command("ZMSCORE", -3, First, Read, Ask(|call| Ok(Query::for_parts(call, SortedSet, Content)))),
     command("ZCARD", 2, First, Read, fact!(KeyFact::Length(SortedSet))),

@@ -4,6 +4,7 @@ use super::route::Route;
 use crate::core::id::{Key, Scope};
 use crate::redis::commands::call::Call;
 use crate::redis::commands::context::Context;
+use crate::redis::commands::ops::edits;
 use crate::redis::commands::reasons;
 use crate::redis::commands::spec::{CommandSpec, Flags, Handler};
 use crate::redis::commands::table::{self, Row};
@@ -146,6 +147,24 @@ impl Command {
     /// Returns the scope of the command's home, if it needs one.
     pub(crate) fn scope(&self) -> Option<Scope> {
         self.route.map(|it| it.scope)
+    }
+
+    /// True for a script, and for a command that may make several writes.
+    pub(super) fn is_group(&self, context: &Context) -> bool {
+        match self.spec().handler {
+            Handler::Evaluate(_) => true,
+            Handler::Edit(_) => {
+                edits::may_need_pieces(&self.request, context.port.limits.body_max_bytes)
+            }
+            _ => self.keys.len() > 1 && self.usage.writes() || self.spec().has(Flags::SWEEPS),
+        }
+    }
+
+    /// True if the command may write keys by itself, unlike a script or a PUBLISH.
+    pub(super) fn writes_keys(&self) -> bool {
+        self.usage.writes()
+            && self.usage != Usage::Script
+            && (!self.keys.is_empty() || self.spec().has(Flags::SWEEPS))
     }
 
     /// True if no other command may use any of its keys meanwhile.

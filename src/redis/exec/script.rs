@@ -4,77 +4,115 @@
 //! It could otherwise take that failure for a result.
 
 use std::collections::BTreeSet;
+use std::pin::pin;
+use std::time::Duration;
+
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::command::Command;
-use super::{Executor, report};
-use crate::core::id::{Key, Scope};
-use crate::core::wire::relay::ScriptUse;
-use crate::lua::{ScriptEvent, ScriptRun};
+use super::group::{self, GroupRun, Spread};
+use super::turns::{KeyHash, Turn};
+use super::{Executor, Within, report, room};
+use crate::core::id::Scope;
+use crate::core::span::SPAN_MAX_US;
+use crate::core::wire::relay::{Callback, RelayedHistory, ScriptUse};
+use crate::lua::{ScriptEvent, ScriptHash, ScriptRun, Seat};
 use crate::redis::commands::call::Outcome;
 use crate::redis::commands::context::{Context, ScriptState};
 use crate::redis::commands::scripts;
 use crate::redis::commands::spec::Flags;
 use crate::redis::resp::error::{CommandError, CommandResult};
 use crate::redis::resp::request::Request;
-use crate::redis::scripts::undeclared::UndeclaredTurn;
-use crate::redis::state::site::SiteState;
+use crate::redis::scripts::habits::Habit;
+use crate::redis::state::home_link::HomeLink;
+
+/// A script that is always long leaves its span this long after its first write. It then holds up
+/// the other groups only briefly, and a short run is still whole.
+const LONG_SCRIPT_SPAN: Duration = Duration::from_millis(10);
+
+/// A script that waits for another command tells its span so at this interval.
+const BLOCKED_INTERVAL: Duration = Duration::from_millis(1);
+
+/// A delegated script remembers so many of its claims, and asks its home again for any other.
+const KNOWN_CLAIMS_MAX: usize = 1_000;
 
 pub(super) async fn evaluate(
     executor: &Executor,
     context: &mut Context<'_>,
     command: &Command,
     usage: ScriptUse,
+    group: &GroupRun<'_>,
 ) -> CommandResult<Outcome> {
-    let site = context.site()?;
+    let scripting = &context.site()?.scripting;
     let invocation = scripts::invocation(context, command.call(context), usage)?;
     let script = invocation.script.clone();
     let mut evaluation = Evaluation {
         executor,
-        site,
-        declared: command.keys.iter().collect(),
-        undeclared: None,
+        group,
+        seat: group
+            .seat
+            .as_ref()
+            .expect("a group with a script has a seat"),
+        script: script.hash(),
         may_write: command.usage.writes() && !script.is_read_only(),
-        has_written: false,
-        outcome: Outcome::Replied,
+        known_claims: BTreeSet::new(),
+        opened_at: None,
+        leaves_span_at: None,
+        parts: 0,
     };
-    let run = scripts::start(&site.scripting, invocation).await?;
+    evaluation.follow_effects(context);
+    let run = scripting.pool.start(invocation, evaluation.seat)?;
     let database = context.client.database;
     let is_resp3 = context.out.is_resp3;
+    take_has_added(context);
     context.out.begin_script();
     context.script = Some(ScriptState::default());
     let result = evaluation.serve(run, context).await;
     context.script = None;
-    if context.has_remote_owners_in_site(&command.keys) {
-        site.scripting
-            .undeclared
-            .record_run(script.hash(), evaluation.undeclared.is_some());
-    }
     context.out.end_script();
     context.out.is_resp3 = is_resp3;
     context.client.database = database;
+    if evaluation.parts > 0 && result != Err(CommandError::Restart) {
+        evaluation.update(
+            scripting.habits().entry(script.hash()),
+            take_has_added(context),
+        );
+    }
     let replied = result.and_then(|reply| {
-        site.scripting.record(&script, usage);
+        scripting.record(&script, usage);
         context.out.reserve(reply.len())?;
         context.out.append(&reply);
-        Ok(evaluation.outcome)
+        Ok(Outcome::Replied)
     });
-    replied.map_err(|error| {
-        if evaluation.has_written && error.is_refusal() {
-            error.after_some_writes()
-        } else {
-            error
-        }
+    replied.map_err(|error| match error {
+        _ if context.has_had_effect() && error.is_refusal() => error.after_some_writes(),
+        // Only a new start of the group drops the messages that the script has left.
+        CommandError::NoRoom if context.messages.is_some() => CommandError::Restart,
+        error => error,
     })
+}
+
+fn take_has_added(context: &mut Context) -> bool {
+    context
+        .caller
+        .group
+        .as_mut()
+        .is_some_and(|it| std::mem::take(&mut it.has_added))
 }
 
 struct Evaluation<'a> {
     executor: &'a Executor,
-    site: &'a SiteState,
-    declared: BTreeSet<&'a Key>,
-    undeclared: Option<UndeclaredTurn<'a>>,
+    group: &'a GroupRun<'a>,
+    seat: &'a Seat,
+    script: ScriptHash,
     may_write: bool,
-    has_written: bool,
-    outcome: Outcome,
+    known_claims: BTreeSet<KeyHash>,
+    /// `None` before the first call.
+    opened_at: Option<Instant>,
+    /// `None` unless the script is always long, and has written.
+    leaves_span_at: Option<Instant>,
+    /// The arguments of all calls.
+    parts: usize,
 }
 
 impl Evaluation<'_> {
@@ -85,7 +123,7 @@ impl Evaluation<'_> {
         context: &mut Context<'_>,
     ) -> CommandResult<Vec<u8>> {
         loop {
-            let request = match run.next().await {
+            let request = match self.next_event(&mut run, context).await {
                 ScriptEvent::Call {
                     arguments,
                     is_resp3,
@@ -95,29 +133,87 @@ impl Evaluation<'_> {
                 }
                 event => return scripts::result_of(event),
             };
-            if let Some(turn) = &self.undeclared {
-                turn.check()?;
-            }
+            self.parts += request.count();
             let command = Command::parse(request, context.client.database, context).await;
             let start = context.out.mark();
             if let Err(error) = self.call(context, &command).await {
                 report::warn(context, Some(&command), &error);
                 report::reply(context, Some(&command), catchable(&command, error)?);
             }
+            self.follow_effects(context);
             run.reply(context.out.take_call_reply(start));
         }
+    }
+
+    async fn next_event(&self, run: &mut ScriptRun, context: &mut Context<'_>) -> ScriptEvent {
+        if let Some(deadline) = self.leaves_span_at
+            && let Some(group) = context
+                .caller
+                .group
+                .as_mut()
+                .filter(|it| it.span().is_some())
+        {
+            if Instant::now() < deadline
+                && let Ok(event) = Box::pin(timeout_at(deadline, run.next())).await
+            {
+                return event;
+            }
+            group.leave_span();
+        }
+        run.next().await
+    }
+
+    fn follow_effects(&mut self, context: &Context) {
+        if context.has_had_effect() {
+            self.seat.protect();
+            if self.group.habit.is_always_long() {
+                self.leaves_span_at
+                    .get_or_insert_with(|| Instant::now() + LONG_SCRIPT_SPAN);
+            }
+        }
+    }
+
+    fn update(&self, habit: &mut Habit, has_added: bool) {
+        let is_long = self
+            .opened_at
+            .is_some_and(|it| it.elapsed() > Duration::from_micros(SPAN_MAX_US));
+        habit.long_runs = if is_long {
+            habit.long_runs.saturating_add(1)
+        } else {
+            0
+        };
+        habit.adds |= has_added;
+        habit.parts = self.parts;
     }
 
     async fn call(&mut self, context: &mut Context<'_>, command: &Command) -> CommandResult {
         self.check_allowed(command)?;
         command.check(context).await?;
-        self.claim_keys(context, command).await?;
-        context.pin_time().await?;
-        if Box::pin(self.executor.call(context, command, false)).await? == Outcome::Published {
-            self.outcome = Outcome::Published;
+        let undeclared = self.group.turn.undeclared(&command.keys);
+        if !undeclared.is_empty() {
+            Box::pin(self.claim_keys(context, command, undeclared)).await?;
         }
-        self.has_written |= command.usage.writes();
-        Ok(())
+        // A script that searches for its keys is likely to use all shards.
+        if command.usage.reads() {
+            self.group.diversion.set(None);
+        }
+        context.pin_time().await?;
+        self.opened_at.get_or_insert_with(Instant::now);
+        if let Some(group) = &mut context.caller.group {
+            group.follow_keys(&command.keys);
+            if command.writes_keys() && !group.has_written() {
+                // The gate judges a single write as it comes.
+                let several = if command.is_group(context) {
+                    std::slice::from_ref(command)
+                } else {
+                    &[]
+                };
+                room::judge(self.executor, context, several, self.group.habit.adds).await?;
+            }
+        }
+        Box::pin(self.executor.call(context, command, Within::Steps))
+            .await
+            .map(drop)
     }
 
     /// Gives the errors that only scripts get.
@@ -134,21 +230,109 @@ impl Evaluation<'_> {
         };
         Err(CommandError::invalid(reason))
     }
+}
 
-    async fn claim_keys(&mut self, context: &Context<'_>, command: &Command) -> CommandResult {
-        if command.keys.iter().all(|it| self.declared.contains(it)) {
-            return Ok(());
-        }
+/// Undeclared keys.
+impl Evaluation<'_> {
+    async fn claim_keys(
+        &mut self,
+        context: &Context<'_>,
+        command: &Command,
+        undeclared: Vec<KeyHash>,
+    ) -> CommandResult {
         if command.scope() == Some(Scope::Global) && context.caller.decides != Some(Scope::Global) {
             return Err(CommandError::unsupported(
                 "a script that uses global keys must name one of them in KEYS",
             ));
         }
-        if self.undeclared.is_none() {
-            self.undeclared = Some(self.site.scripting.undeclared.turn().await?);
+        let may_restart = !context.has_had_effect();
+
+        if let Some(diversion) = self.group.diversion.take().filter(|_| may_restart) {
+            let spread = Spread::of(&command.keys, &context.store.handle().topology());
+            if let elsewhere @ Some(_) = group::divert(context, &[], spread, diversion) {
+                self.group.diverted.set(elsewhere);
+                return Err(CommandError::Restart);
+            }
         }
+        let mut claiming = pin!(async {
+            match &context.home {
+                Some(home) => self.claim_at(home, context, command, undeclared).await,
+                None => {
+                    claim(
+                        context,
+                        self.group.turn,
+                        self.script,
+                        &undeclared,
+                        may_restart,
+                    )
+                    .await
+                }
+            }
+        });
+        while let Some(span) = context.caller.span() {
+            match timeout(BLOCKED_INTERVAL, &mut claiming).await {
+                Ok(result) => return result,
+                Err(_) => span.report_blocked(),
+            }
+        }
+        claiming.await
+    }
+
+    /// Has the home claim keys. Without its home, a group that has had an effect goes on.
+    async fn claim_at(
+        &mut self,
+        home: &HomeLink,
+        context: &Context<'_>,
+        command: &Command,
+        undeclared: Vec<KeyHash>,
+    ) -> CommandResult {
+        if undeclared.iter().all(|it| self.known_claims.contains(it)) {
+            return Ok(());
+        }
+        let may_restart = !context.has_had_effect();
+        let callback = Callback::Claim {
+            script: self.script,
+            keys: command.keys.clone(),
+            may_restart,
+        };
+        match home
+            .call::<Option<RelayedHistory>>(&callback)
+            .await
+            .flatten()
+        {
+            Some(history) => context.store.history().import(Scope::Site, &history),
+            None if may_restart => return Err(CommandError::NoUndeclaredTurn),
+            None => {}
+        }
+        let room = KNOWN_CLAIMS_MAX - self.known_claims.len();
+        self.known_claims.extend(undeclared.into_iter().take(room));
         Ok(())
     }
+}
+
+/// Claims keys for a script at its home. If another has the right to claim, the script's group must
+/// start again if it may, and otherwise waits in place.
+pub(crate) async fn claim(
+    context: &Context<'_>,
+    turn: &Turn<'_>,
+    script: ScriptHash,
+    keys: &[KeyHash],
+    may_restart: bool,
+) -> CommandResult {
+    context.site()?.scripting.habits().entry(script).claims = true;
+    if !turn.try_take_right() {
+        if may_restart {
+            return Err(CommandError::Restart);
+        }
+        if timeout(context.port.client_timeout(), turn.take_right())
+            .await
+            .is_err()
+        {
+            turn.forgo_right().await;
+        }
+    }
+    turn.claim(keys).await;
+    Ok(())
 }
 
 /// Returns the error that the script gets for a failed call, or fails if the script must end.

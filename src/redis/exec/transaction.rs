@@ -1,22 +1,24 @@
 //! The commands between MULTI and EXEC.
 //!
-//! They run in order, in one turn at all their keys, and at one pinned time. They are not atomic:
-//! after a failure that Redis would not have had, the earlier commands stay applied, and the later
-//! ones are skipped.
+//! They run in order, in one turn at all their keys, and at one pinned time. Their room is judged
+//! first. After any other failure that Redis would not have had, the earlier commands stay applied,
+//! and the later ones are skipped.
 
 use futures::future::lazy;
 
 use super::command::Command;
+use super::group::GroupRun;
 use super::origin::{Origin, SendTimer};
 use super::queue::CommandQueue;
 use super::route::Route;
-use super::{Executor, report};
+use super::{Executor, Within, report, room};
 use crate::budget::Reservation;
-use crate::core::id::Key;
 use crate::core::write::boxes::integer;
 use crate::redis::commands::call::Outcome;
 use crate::redis::commands::context::Context;
 use crate::redis::commands::keys::watch;
+use crate::redis::commands::publishing::{self, deferral};
+use crate::redis::commands::sharing::Sharing;
 use crate::redis::commands::spec::Flags;
 use crate::redis::keyspace::names::Database;
 use crate::redis::resp::error::{CommandError, CommandResult};
@@ -152,22 +154,28 @@ impl Transaction<'_> {
         }))
     }
 
-    /// Returns the keys for the turn, or the reason why EXEC will run nothing.
-    pub(super) fn keys<'k>(
-        &'k self,
-        watches: &'k Watches,
-    ) -> CommandResult<impl Iterator<Item = &'k Key>> {
+    /// Returns the reason, if any, why EXEC will run nothing.
+    pub(super) fn check(&self, watches: &Watches) -> CommandResult {
         if watches.is_refused {
-            return Err(CommandError::Unwatched);
+            Err(CommandError::Unwatched)
+        } else if self.is_aborted {
+            Err(CommandError::Aborted)
+        } else {
+            Ok(())
         }
-        if self.is_aborted {
-            return Err(CommandError::Aborted);
+    }
+
+    /// Counts the subscribers before the group opens, because that waits for other nodes.
+    async fn count_subscribers(&self, context: &mut Context<'_>) -> CommandResult {
+        for command in &self.commands {
+            if matches!(command.spec().sharing, Some(Sharing::Message))
+                && deferral::applies(context)
+                && let Ok(message) = publishing::checked_message(context, command.call(context))
+            {
+                Box::pin(deferral::count_once(context, message.channel)).await?;
+            }
         }
-        Ok(self
-            .commands
-            .iter()
-            .flat_map(|it| &it.keys)
-            .chain(watches.keys()))
+        Ok(())
     }
 
     /// Runs the commands, unless a watched key has changed. A client gets the results of a long
@@ -177,11 +185,14 @@ impl Transaction<'_> {
         executor: &Executor,
         context: &mut Context<'_>,
         origin: Origin<'_>,
+        group: Option<&GroupRun<'_>>,
     ) -> CommandResult<Outcome> {
         let watched = context.watches.to_vec();
-        if self.commands.len() + watched.len() > 1 {
-            context.pin_time().await?;
+        if let Some(run) = group {
+            self.count_subscribers(context).await?;
+            room::judge(executor, context, &self.commands, run.habit.adds).await?;
         }
+        let within = group.map_or(Within::Steps, Within::Group);
         if !watch::are_unchanged(context, &watched).await? {
             context.out.null_array();
             return Ok(Outcome::Replied);
@@ -191,27 +202,34 @@ impl Transaction<'_> {
         let mut outcome = Outcome::Replied;
         let mut timer = SendTimer::default();
         for command in &self.commands {
-            match step(executor, context, command, outcome == Outcome::Stopped).await {
-                Ok(Outcome::Published) => outcome = Outcome::Published,
-                Ok(_) => {}
-                Err(error) => {
-                    let is_repeatable =
-                        outcome == Outcome::Replied && context.caller.written.is_empty();
-                    if is_repeatable && origin.takes_back(&error, context.caller.decides.is_some())
-                    {
-                        context.out.rewind(start);
-                        return Err(error);
-                    }
-                    if !error.is_ordinary() {
-                        outcome = Outcome::Stopped;
-                    }
-                    report::warn(context, Some(command), &error);
-                    report::reply(context, Some(command), error);
+            if let Err(error) = step(
+                executor,
+                context,
+                command,
+                within,
+                outcome == Outcome::Stopped,
+            )
+            .await
+            {
+                let is_repeatable = outcome == Outcome::Replied && !context.has_had_effect();
+                if is_repeatable
+                    && (error == CommandError::Restart
+                        || origin.takes_back(&error, context.caller.decides.is_some()))
+                {
+                    context.out.rewind(start);
+                    return Err(error);
                 }
+                if !error.is_ordinary() {
+                    outcome = Outcome::Stopped;
+                }
+                report::warn(context, Some(command), &error);
+                report::reply(context, Some(command), error);
             }
             if let Origin::Client(send) = origin
+                && context.caller.span().is_none()
                 && timer.is_due()
             {
+                context.note_effect();
                 if context.store.confirm(&mut context.caller).await.is_err() {
                     return Ok(Outcome::Unconfirmed);
                 }
@@ -226,6 +244,7 @@ async fn step(
     executor: &Executor,
     context: &mut Context<'_>,
     command: &Command,
+    within: Within<'_>,
     has_stopped: bool,
 ) -> CommandResult<Outcome> {
     context.pace.spend(command.request.size()).await;
@@ -234,5 +253,5 @@ async fn step(
     if has_stopped && !command.spec().has(Flags::SELECTS) {
         return Err(CommandError::Skipped);
     }
-    executor.call(context, command, false).await
+    executor.call(context, command, within).await
 }

@@ -6,16 +6,22 @@
 //!
 //! A command joins the queues of all its keys at once. All queues therefore have the same order,
 //! and no commands can wait for each other in a cycle.
+//!
+//! A script reaches its undeclared keys later, and [claims](claims) them in the same table.
 
+mod claims;
+
+use std::cell::{OnceCell, RefCell};
 use std::collections::hash_map::Entry;
 use std::collections::{HashMap, VecDeque};
 use std::hash::{BuildHasherDefault, Hasher};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use tokio::sync::Notify;
+use tokio::sync::{Notify, Semaphore};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+use self::claims::{Claims, Tenure};
 use crate::core::id::{Address, Key};
 
 /// The table keeps no more unused places than this.
@@ -28,16 +34,26 @@ type Queues = HashMap<KeyHash, KeyQueue, BuildHasherDefault<Prehashed>>;
 
 #[derive(Debug)]
 pub(crate) struct KeyTurns {
-    /// Has an entry exactly for the keys that a command holds.
-    queues: Mutex<Queues>,
+    table: Mutex<Table>,
+    /// Its one permit is the right to claim.
+    right: Arc<Semaphore>,
     /// Keeps clients from choosing keys that collide.
     seed: u64,
+}
+
+#[derive(Debug, Default)]
+struct Table {
+    /// Has an entry exactly for the keys that a command holds.
+    queues: Queues,
+    /// `None` while no script has the right to claim.
+    claims: Option<Claims>,
 }
 
 impl Default for KeyTurns {
     fn default() -> Self {
         Self {
-            queues: Mutex::default(),
+            table: Mutex::default(),
+            right: Arc::new(Semaphore::new(1)),
             seed: rand::random(),
         }
     }
@@ -55,6 +71,8 @@ pub(crate) enum TurnKind {
 #[derive(Debug, Default)]
 struct KeyQueue {
     holders: usize,
+    /// The number of holders that are not [idle](Activity::Idle).
+    active: usize,
     kind: TurnKind,
     waiting: VecDeque<Arc<Waiter>>,
 }
@@ -74,6 +92,19 @@ pub(crate) struct Turn<'a> {
     keys: Vec<KeyHash>,
     /// `None` if the turn began at once.
     waiter: Option<Arc<Waiter>>,
+    activity: RefCell<Activity>,
+    /// `None` until the command gets the right to claim.
+    tenure: OnceCell<Arc<Tenure>>,
+}
+
+#[derive(Debug, Clone, Default)]
+enum Activity {
+    /// The command waits for its turn, a thread or the right to claim. A script may use its keys.
+    #[default]
+    Idle,
+    Running,
+    /// The command waits for the end of this tenure's claims, and counts as running from then on.
+    Blocked(Arc<Tenure>),
 }
 
 impl KeyTurns {
@@ -87,9 +118,9 @@ impl KeyTurns {
         keys.sort_unstable();
         keys.dedup();
         let mut waiter = None;
-        let mut queues = self.lock();
+        let mut table = self.lock();
         for key in &keys {
-            let queue = queues.entry(*key).or_default();
+            let queue = table.queues.entry(*key).or_default();
             if !(queue.waiting.is_empty() && queue.admit(kind)) {
                 let waiter: &Arc<Waiter> = waiter.get_or_insert_with(|| {
                     Arc::new(Waiter {
@@ -102,15 +133,21 @@ impl KeyTurns {
                 queue.waiting.push_back(waiter.clone());
             }
         }
+        let activity = match waiter {
+            None => table.activate(&keys),
+            Some(_) => Activity::Idle,
+        };
         Turn {
             turns: self,
             keys,
             waiter,
+            activity: activity.into(),
+            tenure: OnceCell::new(),
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Queues> {
-        self.queues.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, Table> {
+        self.table.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -143,6 +180,16 @@ impl KeyQueue {
 }
 
 impl Turn<'_> {
+    /// Returns the length of the longest queue behind a turn that has had to wait itself.
+    pub(crate) fn followers(&self) -> usize {
+        if self.waiter.is_none() {
+            return 0;
+        }
+        let table = self.turns.lock();
+        let queues = self.keys.iter().filter_map(|it| table.queues.get(it));
+        queues.map(|it| it.waiting.len()).max().unwrap_or(0)
+    }
+
     /// Returns the wait for the start of the turn, or `None` if it began at once.
     pub(crate) fn start(&self) -> Option<impl Future<Output = ()>> {
         self.waiter.as_ref().map(|waiter| waiter.ready.notified())
@@ -151,7 +198,12 @@ impl Turn<'_> {
 
 impl Drop for Turn<'_> {
     fn drop(&mut self) {
-        let mut queues = self.turns.lock();
+        let mut table = self.turns.lock();
+        table.deactivate(&self.keys, self.activity.get_mut());
+        if let Some(tenure) = self.tenure.get() {
+            table.end_claims(tenure);
+        }
+        let queues = &mut table.queues;
         let waiter = self
             .waiter
             .as_ref()
@@ -215,7 +267,7 @@ mod tests {
         drop(transaction);
         assert!(later.iter().all(starts));
         drop(later);
-        assert!(turns.lock().is_empty());
+        assert!(turns.lock().queues.is_empty());
     }
 
     #[test]
@@ -227,6 +279,6 @@ mod tests {
         drop(impatient);
         assert!(starts(&later));
         drop((reader, later));
-        assert!(turns.lock().is_empty());
+        assert!(turns.lock().queues.is_empty());
     }
 }

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::join_all;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
@@ -129,6 +130,35 @@ impl Publisher {
             }
         }
         totals
+    }
+
+    /// Returns the subscriptions to `channel` at the site's other nodes, which must have protocol
+    /// 12.
+    pub(crate) async fn count_elsewhere(&self, channel: &[u8]) -> usize {
+        let links: Vec<_> = self
+            .lock()
+            .peers
+            .iter()
+            .filter(|it| it.is_in_site && !it.is_replaced)
+            .map(|it| it.channel.clone())
+            .collect();
+        let question = self.encode(0, Metadata::default(), Some(channel), &[]);
+        let ask = async |link: &Arc<RelayChannel>| {
+            let (reply, count) = oneshot::channel();
+            let registration = link.register(reply)?;
+            self.lock()
+                .peers
+                .iter_mut()
+                .find(|it| Arc::ptr_eq(&it.channel, link))?
+                .push(registration.1, question.clone(), self.bytes_max);
+            let response = timeout(COUNT_TIME, count).await.ok()?.ok()?.ok()?;
+            Some(decode_head::<usize>(&response.bytes)?.0)
+        };
+        join_all(links.iter().map(ask))
+            .await
+            .into_iter()
+            .flatten()
+            .fold(0, usize::saturating_add)
     }
 
     /// Tells a peer the number of the messages so far, and then sends each new one. Ends once a

@@ -55,6 +55,9 @@ pub(crate) enum CommandError {
     NoTurn,
     #[error("other scripts that use keys outside KEYS take too long")]
     NoUndeclaredTurn,
+    /// A script cannot go on, and its group has had no effect. The executor starts the group again.
+    #[error("the script has had to give way to others too often")]
+    Restart,
     #[error("no home has taken the command; see `causet status`")]
     NoHome,
     #[error("the command may have been applied: its home did not answer")]
@@ -140,6 +143,14 @@ impl CommandError {
         Self::Partial(Box::new(self))
     }
 
+    /// Reverses [`CommandError::after_some_writes`].
+    pub(crate) fn into_cause(self) -> Self {
+        match self {
+            Self::Partial(cause) => cause.into_cause(),
+            other => other,
+        }
+    }
+
     /// Returns the first word of the reply.
     pub(crate) fn code(&self) -> &'static str {
         match self {
@@ -165,6 +176,7 @@ impl CommandError {
             | Self::Persistent(_)
             | Self::NoTurn
             | Self::NoUndeclaredTurn
+            | Self::Restart
             | Self::NoHome
             | Self::NoThread(_)
             | Self::BehindFailure
@@ -192,6 +204,10 @@ impl CommandError {
             Self::Partial(cause) => cause.needs_attention(),
             _ => false,
         }
+    }
+
+    pub(crate) fn is_full_store(&self) -> bool {
+        self.code() == "OOM"
     }
 
     pub(crate) fn is_shutdown(&self) -> bool {

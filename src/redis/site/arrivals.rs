@@ -105,13 +105,17 @@ impl Arrivals {
         let Some((head, payload)) = decode_head::<Publication>(message) else {
             return channels.close_after_gap(SubscriberId::MAX);
         };
-        let is_gap = self.counts.borrow_mut().follows_gap(link.peer, &head);
-        let missed_by = channels.latest_subscriber().filter(|_| is_gap);
+
         if id != 0 {
             let recipients = head.channel.as_ref().map_or(0, |it| channels.count(it));
             let link = link.clone();
             spawn_local(async move { link.respond(id, encode_head(&recipients, 0).into()).await });
         }
+        if head.is_question() {
+            return;
+        }
+        let is_gap = self.counts.borrow_mut().follows_gap(link.peer, &head);
+        let missed_by = channels.latest_subscriber().filter(|_| is_gap);
         if missed_by.is_none()
             && !head
                 .channel

@@ -1,27 +1,90 @@
-//! Lets a distant owner run the commands that queue at a key (protocol §27, ADR 54).
+//! Lets an owner of their keys run commands for their home (protocol §27 and §29, ADR 54).
 //!
-//! A command that runs at its home holds its turn for one round trip to the owner, or for several.
+//! A group needs a span at that owner, and must finish even if its home dies. It calls the home
+//! back for its claims and its messages.
+//!
+//! Other commands are delegated if they queue at a key of a distant owner. A command that runs at
+//! its home holds its turn for one round trip to the owner, or for several.
 //! Delegated commands travel together, and take their turns at the owner.
 //!
 //! Invariant: while a delegated command is under way, its keys admit only others for that owner.
 
+use std::convert::Infallible;
+
+use tokio::sync::mpsc;
+
 use super::relay::RelayRequest;
-use crate::core::id::Address;
+use crate::core::compat;
 use crate::core::id::writer::ShardRange;
+use crate::core::id::{Address, Scope, ShardId};
 use crate::core::sharding::routing::{Distance, OwnerChoice};
 use crate::core::wire::DETOUR_VERSION;
+use crate::core::wire::relay::{Callback, Condition, decode_head, encode_head};
 use crate::redis::commands::context::Context;
-use crate::redis::commands::scripts;
-use crate::redis::commands::spec::{Flags, Handler};
-use crate::redis::exec::Executor;
+use crate::redis::commands::publishing::deferral;
+use crate::redis::commands::spec::Flags;
 use crate::redis::exec::command::Command;
 use crate::redis::exec::route::Route;
 use crate::redis::exec::transaction::Transaction;
+use crate::redis::exec::turns::Turn;
+use crate::redis::exec::{DiversionCause, Executor, group, script};
 use crate::redis::resp::error::CommandResult;
-use crate::redis::state::site::SiteState;
+use crate::redis::state::client::ClientState;
+use crate::service::SharedClient;
+use crate::service::site::CallbackRequest;
+
+/// An owner has one callback under way, apart from the few counts that it has given up.
+const CALLBACKS_MAX: usize = 8;
+
+/// Returns the owner that should run `commands`, if there is one.
+pub(super) fn owner_for(
+    context: &Context,
+    commands: &[Command],
+    cause: DiversionCause,
+) -> Option<Address> {
+    // The home keeps the cursors of scans.
+    if commands.iter().any(|it| it.has(Flags::SCAN)) {
+        return None;
+    }
+    match cause {
+        DiversionCause::Queued => distant_owner(context, commands),
+        DiversionCause::Group(shard) => owner_of_group(context, shard),
+    }
+}
+
+/// Prefers the owner that has taken the site's latest write, unless a fit one is nearer.
+fn owner_of_group(context: &Context, shard: ShardId) -> Option<Address> {
+    let site = &context.port.site.as_ref()?.handle;
+    let topology = context.store.handle().topology();
+    if !compat::all_know_groups(&topology) {
+        return None;
+    }
+    let range = ShardRange::new(shard, topology.map.shard_count())?;
+    let latest = context.store.history().latest_owner(range);
+    let slow = context.port.metadata.slow_owners.lock().clone();
+    let mut owners = topology.candidates(shard, OwnerChoice::Nearest);
+    site.read(|view, _| {
+        let serves = |owner| {
+            view.homes
+                .condition_of(owner)
+                .is_some_and(|it| it != Condition::Stopping)
+        };
+        owners.retain(|it| serves(*it));
+        let nearest = *owners.iter().min_by_key(|it| slow.contains(it))?;
+        let is_as_good = |it: &Address| {
+            !view.homes.is_fit(nearest)
+                || topology
+                    .distance_to(*it)
+                    .is_about(topology.distance_to(nearest))
+        };
+        latest
+            .filter(|it| owners.contains(it) && !slow.contains(it) && is_as_good(it))
+            .or(Some(nearest))
+    })
+}
 
 /// Returns the distant owner that serves all keys of `commands`, if it can run them.
-pub(super) fn distant_owner(context: &Context, commands: &[Command]) -> Option<Address> {
+fn distant_owner(context: &Context, commands: &[Command]) -> Option<Address> {
     let site = context.port.site.as_ref()?;
     let topology = context.store.handle().topology();
     let mut keys = commands
@@ -43,20 +106,8 @@ pub(super) fn distant_owner(context: &Context, commands: &[Command]) -> Option<A
             .iter()
             .all(|it| topology.distance_to(*it) > Distance::LOCAL)
         && topology.version_for(owner) >= Some(DETOUR_VERSION)
-        && commands.iter().all(|it| needs_only_its_keys(it, site));
+        && commands.iter().all(|it| !it.keys.is_empty());
     is_suitable.then_some(owner)
-}
-
-fn needs_only_its_keys(command: &Command, site: &SiteState) -> bool {
-    match command.spec().handler {
-        // The home keeps the cursors of scans.
-        _ if command.keys.is_empty() || command.has(Flags::SCAN) => false,
-        Handler::Evaluate(usage) => {
-            scripts::named_by(&site.scripting, command.request.argument(1), usage)
-                .is_ok_and(|it| site.scripting.undeclared.are_unused_by(it.hash()))
-        }
-        _ => true,
-    }
 }
 
 /// Has `owner` run `commands`, or the transaction whose EXEC they are. Returns the number of the
@@ -68,19 +119,79 @@ pub(super) async fn delegate(
     transaction: Option<&Transaction<'_>>,
     route: Route,
     owner: Address,
+    cause: DiversionCause,
 ) -> CommandResult<usize> {
     let keyed = transaction.map_or(commands, Transaction::commands);
     let keys = keyed
         .iter()
         .flat_map(|it| &it.keys)
         .chain(context.watches.keys());
-    let _turn = executor.share_turn(keys, owner).await?;
+    let turn = executor.share_turn(keys, owner).await?;
+    let _running = context.port.shutdown.count_group();
+    group::queue_for_claims(context, &turn, &group::scripts_of(keyed)).await?;
     // The commands that came before may have moved to another owner.
-    if distant_owner(context, keyed) != Some(owner) {
+    if owner_for(context, keyed, cause) != Some(owner) {
         return Ok(0);
     }
     let delegations = &context.store.handle().metrics().redis_delegations;
     delegations.with_label_values::<&str>(&[]).inc();
     let request = RelayRequest::new(commands, transaction, route, None);
-    request.delegate(context.site()?, owner, context).await
+    let (callbacks, received) = mpsc::channel(CALLBACKS_MAX);
+    let serving = serve_callbacks(executor, context.store, &turn, received);
+    let exchange = request.delegate(context.site()?, owner, &callbacks, context);
+    let result = tokio::select! {
+        biased;
+        result = exchange => result,
+        never = serving => match never {},
+    };
+    match result {
+        // A group that the owner has refused whole must not run in steps.
+        Err(error)
+            if error.is_transient() || error.is_refusal() && cause == DiversionCause::Queued =>
+        {
+            Ok(0)
+        }
+        result => result,
+    }
+}
+
+async fn serve_callbacks(
+    executor: &Executor,
+    store: &SharedClient,
+    turn: &Turn<'_>,
+    mut received: mpsc::Receiver<CallbackRequest>,
+) -> Infallible {
+    while let Some((channel, id, message)) = received.recv().await {
+        let mut context =
+            executor.new_context(ClientState::new(&executor.port, ([0, 0, 0, 0], 0).into()));
+        context.store = store;
+        match Box::pin(answer(&mut context, turn, &message.bytes)).await {
+            Some(response) => channel.respond(id, response.into()).await,
+            None => channel.decline(id),
+        }
+    }
+    std::future::pending().await
+}
+
+async fn answer(context: &mut Context<'_>, turn: &Turn<'_>, callback: &[u8]) -> Option<Vec<u8>> {
+    let history = context.store.history();
+    Some(match decode_head(callback)?.0 {
+        Callback::Claim {
+            script,
+            keys,
+            may_restart,
+        } => {
+            let claimed =
+                script::claim(context, turn, script, &turn.undeclared(&keys), may_restart).await;
+            encode_head(&claimed.ok().map(|()| history.export(None)), 0)
+        }
+        Callback::CountSubscribers(channel) => {
+            encode_head(&deferral::count_once(context, &channel).await.ok()?, 0)
+        }
+        Callback::Publish(writes, messages) => {
+            history.import(Scope::Site, &writes);
+            deferral::publish_all(context, &messages).await.ok()?;
+            encode_head(&true, 0)
+        }
+    })
 }

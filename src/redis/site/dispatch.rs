@@ -1,16 +1,26 @@
 //! Decides where the next commands run, for a client's session and for a peer's message alike.
 
+use std::time::Duration;
+
+use tokio::time::sleep;
+
 use super::delegation;
 use super::relay::{self, Admission, Placement, RelayRequest};
 use crate::core::id::Scope;
+use crate::core::request::ClientRefusal;
 use crate::redis::commands::call::Outcome;
 use crate::redis::commands::context::Context;
 use crate::redis::exec::origin::Origin;
 use crate::redis::exec::queue::CommandQueue;
 use crate::redis::exec::route::Route;
 use crate::redis::exec::transaction::Transaction;
-use crate::redis::exec::{Answered, Diversion, Execution, Executor};
+use crate::redis::exec::{Answered, Diversion, DiversionCause, Execution, Executor, group};
 use crate::redis::resp::error::{CommandError, CommandResult};
+
+/// A group runs in steps after so many attempts to delegate it. Their pauses add up to 300 ms, in
+/// which a reset link or a new shard map arrives.
+const DELEGATIONS_MAX: u32 = 6;
+const DELEGATION_PAUSE: Duration = Duration::from_millis(20);
 
 /// Answers the first commands of `queue`, here or at their home, and removes them. With a
 /// `transaction`, the first is its EXEC. After an error, the first command is still there, and has
@@ -24,6 +34,12 @@ pub(crate) async fn dispatch<'e>(
 ) -> CommandResult<Answered> {
     let site = context.port.site.as_ref();
     let route = route_of(queue, transaction, context);
+    let shutdown = &context.port.shutdown;
+    let is_for_successor =
+        shutdown.is_finishing_groups() && has_long_script(queue, transaction, context);
+    if is_for_successor {
+        Box::pin(shutdown.handed_over()).await;
+    }
     let mut admission = Admission::default();
     if let Some((site, route)) = site.zip(route)
         && !matches!(origin, Origin::Home)
@@ -38,6 +54,9 @@ pub(crate) async fn dispatch<'e>(
                 }
             },
         };
+    }
+    if is_for_successor {
+        return Err(CommandError::Service(ClientRefusal::Stopping.into()));
     }
     context.caller.decides = route.and_then(Route::decides);
     // The global keys have their own history, which the site's commands join and leave here.
@@ -64,8 +83,17 @@ pub(crate) async fn dispatch<'e>(
     Ok(answered)
 }
 
-/// Runs the first commands of `queue` here, or at a distant owner if they meet others at their
-/// keys.
+/// True if the next command could outlast a planned stop.
+fn has_long_script(
+    queue: &CommandQueue,
+    transaction: Option<&Transaction>,
+    context: &Context,
+) -> bool {
+    let commands = transaction.map_or(std::slice::from_ref(queue.first()), Transaction::commands);
+    group::habit_of(&group::scripts_of(commands), context).long_runs > 0
+}
+
+/// Runs the first commands of `queue` here, or has an owner of their keys run them.
 async fn execute(
     executor: &Executor,
     context: &mut Context<'_>,
@@ -75,18 +103,19 @@ async fn execute(
     origin: Origin<'_>,
 ) -> CommandResult<Answered> {
     let mut may_delegate = !matches!(origin, Origin::Home);
+    let mut attempts = 0;
     loop {
-        let diversion: Diversion = if std::mem::take(&mut may_delegate) {
-            delegation::distant_owner
+        let diversion: Diversion = if may_delegate {
+            delegation::owner_for
         } else {
-            |_, _| None
+            |_, _, _| None
         };
-        let (count, owner) = match executor
+        let (count, owner, cause) = match executor
             .execute(context, queue, transaction, origin, diversion)
             .await?
         {
             Execution::Done(answered) => return Ok(answered),
-            Execution::Diverted(count, owner) => (count, owner),
+            Execution::Diverted(count, owner, cause) => (count, owner, cause),
         };
         let commands = &queue.together()[..count];
         let route = route.unwrap_or(Route::LEAST);
@@ -97,10 +126,16 @@ async fn execute(
             transaction,
             route,
             owner,
+            cause,
         ))
         .await
         {
-            Ok(0) => {}
+            Ok(0) if cause == DiversionCause::Queued => may_delegate = false,
+            Ok(0) => {
+                Box::pin(sleep(attempts * DELEGATION_PAUSE)).await;
+                attempts += 1;
+                may_delegate = attempts < DELEGATIONS_MAX;
+            }
             Err(CommandError::Unanswered) => {
                 queue.doubt(count);
                 return Err(CommandError::Unanswered);

@@ -19,7 +19,7 @@ use crate::core::wire::relay::{
     encode_head,
 };
 use crate::redis::commands::context::Context;
-use crate::redis::commands::spec::{Control, Handler};
+use crate::redis::commands::spec::Control;
 use crate::redis::exec::origin::{Origin, SEND_BYTES, SendTimer};
 use crate::redis::exec::queue::{CommandQueue, LOOKAHEAD};
 use crate::redis::exec::transaction::Transaction;
@@ -28,6 +28,7 @@ use crate::redis::keyspace::names::Database;
 use crate::redis::resp::error::{CommandError, CommandResult};
 use crate::redis::resp::input::READ_BYTES;
 use crate::redis::state::client::ClientState;
+use crate::redis::state::home_link::HomeLink;
 use crate::service::site::{RelayedCommands, SiteHandle};
 
 /// A node that has lost its place as the home, as for a slow disk, waits this long for its writes
@@ -84,6 +85,10 @@ async fn run(executor: &Executor, relayed: &RelayedCommands) -> Option<(Vec<u8>,
         answered: 0,
     };
     run.context.store = store;
+    run.context.home = relayed.is_delegated.then(|| HomeLink {
+        channel: relayed.channel.clone(),
+        delegation: relayed.id,
+    });
     run.context.out.is_resp3 = is_resp3;
     let end = match head.transaction {
         Some(watched) => run.answer_transaction(watched).await,
@@ -96,6 +101,10 @@ async fn run(executor: &Executor, relayed: &RelayedCommands) -> Option<(Vec<u8>,
     };
     run.report_doubts();
     run.confirm().await?;
+    if relayed.is_delegated {
+        // The home must know the script of an EVAL before its client calls it by its hash.
+        Box::pin(port.site.as_ref()?.scripting.share(&relayed.channel)).await;
+    }
     Some(run.into_response(refusal))
 }
 
@@ -197,8 +206,8 @@ impl HostedRun<'_> {
     }
 
     /// Drops a command after a pause, or when its connection ends. Its client may since have
-    /// written through another node, and a late command would undo that. A transaction or script
-    /// that has begun outlasts its connection all the same, because half of one does more harm.
+    /// written through another node, and a late command would undo that. A group that has written
+    /// finishes all the same, because half of one does more harm.
     async fn dispatch_unless_late(
         &mut self,
         transaction: Option<&Transaction<'_>>,
@@ -208,8 +217,7 @@ impl HostedRun<'_> {
             received_at,
             ..
         } = self.relayed;
-        let is_script = matches!(self.queue.first().spec().handler, Handler::Evaluate(_));
-        let must_finish = (is_script || transaction.is_some()) && !channel.has_ended();
+        let must_finish = self.context.caller.must_finish.clone();
         let origin = self.origin;
         let mut work = pin!(dispatch(
             self.executor,
@@ -222,7 +230,7 @@ impl HostedRun<'_> {
             let has_paused = self
                 .site
                 .read(|view, now| view.homes.has_paused_since(*received_at, now));
-            if has_paused || !must_finish && channel.has_ended() {
+            if (has_paused || channel.has_ended()) && !must_finish.get() {
                 return Poll::Ready(Err(EarlyEnd::Late));
             }
             work.as_mut().poll(task).map(Ok)

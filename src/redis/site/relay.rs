@@ -8,6 +8,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::core::home::{NextHop, Scope};
@@ -24,7 +25,7 @@ use crate::redis::keyspace::names::Database;
 use crate::redis::resp::error::{CommandError, CommandResult};
 use crate::redis::resp::request::Request;
 use crate::redis::state::site::SiteState;
-use crate::service::site::{HomePermit, RelayFailure, SiteView};
+use crate::service::site::{CallbackRequest, HomePermit, RelayFailure, SiteView};
 
 /// A command seeks its home for this long. A decision then fails, and a plain command falls back.
 const SEARCH_TIME: Duration = Duration::from_secs(5);
@@ -99,9 +100,9 @@ pub(super) enum Placement {
 
 /// The node that gets a message.
 #[derive(Clone, Copy)]
-enum Recipient {
+enum Recipient<'a> {
     Home(Address),
-    Owner(Address),
+    Owner(Address, &'a mpsc::Sender<CallbackRequest>),
 }
 
 /// The result of one message.
@@ -169,18 +170,25 @@ impl<'r> RelayRequest<'r> {
         &self,
         site: &SiteState,
         owner: Address,
+        callbacks: &mpsc::Sender<CallbackRequest>,
         context: &mut Context<'_>,
     ) -> CommandResult<usize> {
         self.hold_after_pause(site, context).await;
         match self
-            .send(site, self.all.scope, Recipient::Owner(owner), context)
+            .send(
+                site,
+                self.all.scope,
+                Recipient::Owner(owner, callbacks),
+                context,
+            )
             .await
         {
             Attempt::Answered(count) => Ok(count),
             Attempt::Failed(RelayFailure::Unanswered) if self.all.writes => {
                 Err(CommandError::Unanswered)
             }
-            Attempt::Failed(_) | Attempt::Refused(_) => Ok(0),
+            Attempt::Failed(_) => Ok(0),
+            Attempt::Refused(refusal) => Err(refusal),
         }
     }
 
@@ -256,10 +264,10 @@ impl<'r> RelayRequest<'r> {
         &self,
         site: &SiteState,
         scope: Scope,
-        recipient: Recipient,
+        recipient: Recipient<'_>,
         context: &mut Context<'_>,
     ) -> Attempt {
-        let (Recipient::Home(peer) | Recipient::Owner(peer)) = recipient;
+        let (Recipient::Home(peer) | Recipient::Owner(peer, _)) = recipient;
         let bytes = self.requests().map(Request::encoded_size_max).sum();
         let Some(channel) = site
             .handle
@@ -285,7 +293,9 @@ impl<'r> RelayRequest<'r> {
         let exchange = async {
             match recipient {
                 Recipient::Home(_) => channel.relay(message).await,
-                Recipient::Owner(_) => channel.delegate(message).await,
+                Recipient::Owner(_, callbacks) => {
+                    channel.delegate(message, callbacks.clone()).await
+                }
             }
         };
         let result = tokio::select! {
@@ -351,7 +361,7 @@ impl<'r> RelayRequest<'r> {
             &response.written,
             deciding_in,
         );
-        if self.all.scope == Scope::Site || matches!(recipient, Recipient::Owner(_)) {
+        if self.all.scope == Scope::Site || matches!(recipient, Recipient::Owner(..)) {
             shared.add_written(&response.written);
         }
         if self.all.scope != sent.scope {

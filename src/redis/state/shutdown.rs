@@ -8,12 +8,14 @@
 //! 3. Each connection closes between two pipelines, so a client can safely repeat what is
 //!    unanswered.
 
-use std::sync::Arc;
+use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
+use crate::lua::ELAPSED_MAX;
 use crate::service::{SharedClient, SharedValue};
 
 /// This suffices for the owners to which clients fail over. A slow link holds no reply for longer.
@@ -37,12 +39,18 @@ const LAST_REPLIES_TIME: Duration = Duration::from_millis(300);
 /// An accepted connection has this long for its first command.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
+/// Groups that end within this time are short enough to finish during the handover.
+const SHORT_GROUP_TIME: Duration = Duration::from_millis(100);
+
 /// The shutdown waits until this is dropped.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct StopDelay(Arc<()>);
 
 #[derive(Debug, Default)]
 pub(crate) struct Shutdown {
+    is_finishing_groups: AtomicBool,
+    /// Each running group holds a clone of this value, or of one that it has replaced.
+    groups: Mutex<StopDelay>,
     has_begun: AtomicBool,
     is_closing: SharedValue<bool>,
     is_overdue: SharedValue<bool>,
@@ -50,6 +58,47 @@ pub(crate) struct Shutdown {
 }
 
 impl Shutdown {
+    /// Makes [`Shutdown::finish_groups`] wait until the result is dropped.
+    pub(crate) fn count_group(&self) -> StopDelay {
+        self.groups
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
+    }
+
+    /// Waits until only short groups are running, for as long as a script may take.
+    pub(crate) async fn finish_groups(&self) {
+        self.is_finishing_groups.store(true, Ordering::Relaxed);
+        let rounds = async {
+            loop {
+                let running = std::mem::take(
+                    &mut *self.groups.lock().unwrap_or_else(PoisonError::into_inner),
+                );
+                let mut end = pin!(async {
+                    while Arc::strong_count(&running.0) > 1 {
+                        sleep(SHORT_GROUP_TIME / 10).await;
+                    }
+                });
+                if timeout(SHORT_GROUP_TIME, &mut end).await.is_ok() {
+                    return;
+                }
+                log::info!("waiting for running scripts and transactions");
+                end.await;
+            }
+        };
+        let _ = timeout(ELAPSED_MAX, rounds).await;
+    }
+
+    /// True from the request for a stop on.
+    pub(crate) fn is_finishing_groups(&self) -> bool {
+        self.is_finishing_groups.load(Ordering::Relaxed)
+    }
+
+    /// Ends once the node has given up its homes.
+    pub(crate) async fn handed_over(&self) {
+        self.is_closing.wait_for(|it| *it).await;
+    }
+
     pub(crate) async fn run(&self, store: &SharedClient, refuse_connections: impl FnOnce()) {
         self.has_begun.store(true, Ordering::SeqCst);
         flush(store).await;

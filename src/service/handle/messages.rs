@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::sync::{oneshot, watch};
 
 use super::NodeHandle;
-use crate::core::gate::{ClientResponse, Operation};
+use crate::core::gate::{ClientResponse, GroupRequest, Operation};
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{ShardRange, WriteId};
 use crate::core::id::{Address, Key};
@@ -16,6 +16,7 @@ use crate::core::metadata::waiver::{Backlog, Waiver};
 use crate::core::replica::{CatchUpStatus, MemberProgress, TimePin};
 use crate::core::request::{ClientRefusal, ClientWrite};
 use crate::core::sharding::map::ShardMap;
+use crate::core::span::SpanSize;
 use crate::core::store::{CacheShare, Examination, Examined, StoreSnapshot};
 use crate::core::watch::{FeedPoll, PollResponse};
 use crate::core::wire::forward::{Wait, WriteConcern};
@@ -26,8 +27,8 @@ use crate::core::wire::{
 use crate::core::write::Dependencies;
 use crate::messages::causality::{
     AwaitCondition, AwaitCopies, ClientReply, ClientRequest, ClusterCondition, DigestReport,
-    DismissLosses, ExportSnapshot, NodeStatus, PinTime, RaiseLevel, ReadBacklog, ReadCatchUp,
-    ReadDigest, ReadMemberProgress, ReadRepair, ReadStatus, ReadWaiver,
+    DismissLosses, ExportSnapshot, NodeStatus, OpenGroup, OpenedGroup, PinTime, RaiseLevel,
+    ReadBacklog, ReadCatchUp, ReadDigest, ReadMemberProgress, ReadRepair, ReadStatus, ReadWaiver,
 };
 use crate::messages::mailbox::{Edge, MailboxError, Reply};
 use crate::messages::peers::{ForwardOnLink, ReadLargeWrite};
@@ -192,6 +193,19 @@ impl NodeHandle {
         let message = |reply| PinTime { metadata, reply };
         let pin = self.ask(&self.parts.edges.pin_time, message).await?;
         pin.ok_or(ClientRefusal::Starting.into())
+    }
+
+    pub(in crate::service) async fn open_group(
+        &self,
+        request: GroupRequest,
+        size: SpanSize,
+    ) -> Result<OpenedGroup, ServiceError> {
+        let message = |reply| OpenGroup {
+            request,
+            size,
+            reply,
+        };
+        Ok(self.ask(&self.parts.edges.open_group, message).await??)
     }
 
     pub(in crate::service) async fn shrink_cache(

@@ -29,8 +29,9 @@ use crate::core::wire::envelope::EnvelopeIdentity;
 use crate::core::wire::link::VersionRange;
 use crate::core::write::Dependencies;
 use crate::messages::causality::{
-    AwaitCondition, AwaitCopies, ClientRequest, DismissLosses, ExportSnapshot, PinTime, RaiseLevel,
-    ReadBacklog, ReadCatchUp, ReadDigest, ReadMemberProgress, ReadRepair, ReadStatus, ReadWaiver,
+    AwaitCondition, AwaitCopies, ClientRequest, DismissLosses, ExportSnapshot, OpenGroup, PinTime,
+    RaiseLevel, ReadBacklog, ReadCatchUp, ReadDigest, ReadMemberProgress, ReadRepair, ReadStatus,
+    ReadWaiver,
 };
 use crate::messages::mailbox::Edge;
 use crate::messages::peers::{ForwardOnLink, ReadLargeWrite};
@@ -64,6 +65,7 @@ pub(crate) struct HandleEdges {
     pub(crate) read_waiver: Edge<ReadWaiver>,
     pub(crate) read_backlog: Edge<ReadBacklog>,
     pub(crate) pin_time: Edge<PinTime>,
+    pub(crate) open_group: Edge<OpenGroup>,
     pub(crate) read_digest: Edge<ReadDigest>,
     pub(crate) export_snapshot: Edge<ExportSnapshot>,
     pub(crate) await_condition: Edge<AwaitCondition>,

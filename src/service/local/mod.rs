@@ -2,7 +2,7 @@
 //!
 //! The same functions serve this node's own clients and requests that other nodes have forwarded.
 
-mod write_run;
+pub(super) mod write_run;
 
 use super::conversion;
 use super::error::ServiceError;
@@ -11,7 +11,7 @@ use crate::core::compat;
 use crate::core::gate::{ClientOutcome, ClientResponse, FeedStart, Operation};
 use crate::core::id::ShardId;
 use crate::core::id::timestamp::Timestamp;
-use crate::core::metadata::token_at;
+use crate::core::metadata::{GroupRole, token_at};
 use crate::core::request::{ClientRefusal, KeyOutcome};
 use crate::core::store::{Examination, Examined};
 use crate::core::usage::UsageTally;
@@ -108,6 +108,7 @@ pub(super) async fn complete(
     let lost = response.admitted.loss_report(&request.metadata);
     let mut metadata = response.updated_metadata(request.metadata);
     metadata.as_of = None;
+    metadata.role = GroupRole::Alone;
     metadata.read_token = token_at(key, version.map(AsRef::as_ref), now);
     Ok(KvsResponse {
         outcome,

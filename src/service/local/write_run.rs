@@ -9,6 +9,8 @@ use tokio::sync::oneshot;
 
 use crate::core::batch::{groups, waves};
 use crate::core::gate::{ClientOutcome, ClientResponse};
+use crate::core::id::Key;
+use crate::core::id::writer::WriteId;
 use crate::core::metadata::Metadata;
 use crate::core::wire::forward::{LossReport, RunResponse, WriteReceipt, WriteRun};
 use crate::service::error::ServiceError;
@@ -22,6 +24,14 @@ pub(super) async fn execute(
     handle: &NodeHandle,
     run: WriteRun,
 ) -> Result<RunResponse, ServiceError> {
+    apply(handle, &run).await?.finish().await
+}
+
+/// Like [`execute`], without the wait for the disk and for other replicas.
+pub(in crate::service) async fn apply<'a>(
+    handle: &'a NodeHandle,
+    run: &'a WriteRun,
+) -> Result<Execution<'a>, ServiceError> {
     let mut execution = Execution {
         handle,
         response: RunResponse {
@@ -30,7 +40,7 @@ pub(super) async fn execute(
             replicas: None,
             lost: LossReport::default(),
         },
-        run: &run,
+        run,
         refusal: None,
         unpersisted: Vec::new(),
     };
@@ -39,15 +49,15 @@ pub(super) async fn execute(
             break;
         }
     }
-    execution.finish().await
+    Ok(execution)
 }
 
-struct Execution<'a> {
+pub(in crate::service) struct Execution<'a> {
     handle: &'a NodeHandle,
     run: &'a WriteRun,
-    response: RunResponse,
-    refusal: Option<ServiceError>,
-    unpersisted: Vec<oneshot::Receiver<()>>,
+    pub(in crate::service) response: RunResponse,
+    pub(in crate::service) refusal: Option<ServiceError>,
+    pub(in crate::service) unpersisted: Vec<(WriteId, oneshot::Receiver<()>)>,
 }
 
 impl Execution<'_> {
@@ -132,7 +142,8 @@ impl Execution<'_> {
             ClientOutcome::Refused(refusal) => return Err(refusal.clone().into()),
             _ => return Err(ServiceError::ActorStopped),
         };
-        self.unpersisted.extend(receipt.id.map(|_| persisted));
+        self.unpersisted
+            .extend(receipt.id.map(|id| (id, persisted)));
         self.response
             .lost
             .merge(response.admitted.loss_report(sent));
@@ -145,7 +156,19 @@ impl Execution<'_> {
         Ok(receipt)
     }
 
+    /// Returns the writes that must wait for other replicas.
+    pub(in crate::service) fn uncopied(&self) -> Vec<(Key, WriteId)> {
+        if !self.run.write_concern.waits_for_peers() {
+            return Vec::new();
+        }
+        let pairs = self.run.writes.iter().zip(&self.response.receipts);
+        pairs
+            .filter_map(|(write, it)| Some((write.key.clone(), (*it)?.id?)))
+            .collect()
+    }
+
     async fn finish(mut self) -> Result<RunResponse, ServiceError> {
+        let uncopied = self.uncopied();
         let receipts = &self.response.receipts;
         if let Some(refusal) = self
             .refusal
@@ -153,17 +176,15 @@ impl Execution<'_> {
         {
             return Err(refusal);
         }
-        for persisted in self.unpersisted {
+        for (_, persisted) in self.unpersisted {
             persisted.await.map_err(|_| ServiceError::ActorStopped)?;
         }
-        let concern = self.run.write_concern;
-        if concern.waits_for_peers() {
-            let pairs = self.run.writes.iter().zip(receipts);
-            let made = pairs.filter_map(|(write, it)| Some((write.key.clone(), (*it)?.id?)));
-            let made: Vec<_> = made.collect();
-            if !made.is_empty() {
-                self.response.replicas = Some(self.handle.await_copies(made, concern).await);
-            }
+        if !uncopied.is_empty() {
+            self.response.replicas = Some(
+                self.handle
+                    .await_copies(uncopied, self.run.write_concern)
+                    .await,
+            );
         }
         Ok(self.response)
     }

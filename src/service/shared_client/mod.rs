@@ -15,13 +15,17 @@
 //! includes a response before the caller gets that response.
 
 mod adoption;
+pub(super) mod group;
+mod group_requests;
 mod replicas;
 mod retries;
 pub(super) mod shared_metadata;
 
 use std::cell::Cell;
 use std::rc::Rc;
+use std::sync::Arc;
 
+use self::group::{Group, MustFinish};
 use self::replicas::ReplicaCount;
 use self::retries::{ATTEMPT_WAIT_MS, AttemptFailure, Retries, is_transient, until_served};
 use self::shared_metadata::SharedMetadata;
@@ -37,10 +41,9 @@ use super::routing::waiver::{Served, are_writers_up, waiver};
 use super::writes::batch::Batch;
 use super::writes::unconfirmed::Unconfirmed;
 use crate::core::clock::Clock;
-use crate::core::id::Key;
-use crate::core::id::Scope;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::WriteId;
+use crate::core::id::{Key, Scope};
 use crate::core::metadata::Metadata;
 use crate::core::metadata::waiver::{Waiver, WriterCaps};
 use crate::core::replica::TimePin;
@@ -52,6 +55,9 @@ use crate::core::wire::forward::{
 };
 use crate::core::wire::{Level, ServingStatus};
 use crate::core::write::Dependencies;
+use crate::messages::causality::SpanHandle;
+
+type BatchResults = Vec<Result<KeyOutcome, ServiceError>>;
 
 /// The state of one of a [`SharedClient`]'s callers.
 #[derive(Debug, Default)]
@@ -62,6 +68,9 @@ pub(crate) struct Caller {
     pub(crate) written: Clock,
     /// The scope of the running command, if that is a decision at its home.
     pub(crate) decides: Option<Scope>,
+    /// `None` outside a group.
+    pub(crate) group: Option<Box<Group>>,
+    pub(crate) must_finish: MustFinish,
     unconfirmed: Unconfirmed,
 }
 
@@ -75,6 +84,15 @@ struct Terms {
 impl Caller {
     pub(crate) fn as_of(&self) -> Option<Timestamp> {
         self.pin.as_ref().map(TimePin::time)
+    }
+
+    /// Returns the open span in which the caller's group runs.
+    pub(crate) fn span(&self) -> Option<&Arc<SpanHandle>> {
+        self.group.as_ref()?.span()
+    }
+
+    fn is_on_trial(&self) -> bool {
+        self.group.as_ref().is_some_and(|it| it.trial.is_some())
     }
 
     fn terms(&self) -> Terms {
@@ -195,8 +213,11 @@ impl SharedClient {
         operation: &KvsOperation,
         caller: &mut Caller,
     ) -> Result<KvsResponse, ServiceError> {
-        let response = self.execute(operation, caller).await?;
-        if let Some(id) = response.write_id() {
+        let response = match caller.group {
+            Some(_) => Box::pin(self.kvs_in_group(operation, caller)).await?,
+            None => self.execute(operation, caller).await?,
+        };
+        if let Some(id) = response.write_id().filter(|_| !caller.is_on_trial()) {
             self.record_write(id, caller);
         }
         Ok(response)
@@ -242,8 +263,12 @@ impl SharedClient {
                 Err(error) => return Err(error),
             }
         }
-        let attempt = async |context| self.kvs_at_any_owner(operation, context, wait_ms).await;
-        Box::pin(self.retry(caller.terms(), attempt)).await
+        let terms = caller.terms();
+        let attempt = async |context| {
+            self.kvs_at_any_owner(operation, context, wait_ms, caller)
+                .await
+        };
+        Box::pin(self.retry(terms, attempt)).await
     }
 
     fn is_local_without_waiver(&self, operation: &KvsOperation, metadata: &Metadata) -> bool {
@@ -268,6 +293,7 @@ impl SharedClient {
         operation: &KvsOperation,
         context: RequestContext,
         wait_ms: u64,
+        caller: &mut Caller,
     ) -> Result<KvsResponse, ServiceError> {
         let waiver = context.waiver.unwrap_or_default();
         let mut request = self.request(operation, &context.metadata);
@@ -275,21 +301,51 @@ impl SharedClient {
         if let KvsOperation::Write(write) = &mut request.operation {
             write.waive(waiver.missing.latest());
         }
+        request.wait = Some(Wait::Short(wait_ms));
+        let mut response = match caller.span() {
+            Some(_) => caller.unconfirmed.execute(self.handle(), request).await?,
+            None => Box::pin(self.route(request, caller)).await?,
+        };
+        waiver.restore(&mut response.metadata);
+        self.observe(
+            &context.metadata,
+            &response.metadata,
+            &waiver.missing,
+            &response.lost,
+        );
+        Ok(response)
+    }
+
+    /// Tries this node first, where a write does not wait for the disk within its turn.
+    async fn route(
+        &self,
+        mut request: KvsRequest,
+        caller: &mut Caller,
+    ) -> Result<KvsResponse, ServiceError> {
+        let deadline = Deadline::after(request.wait.unwrap_or(Wait::NEVER));
+        let topology = self.handle().topology();
+        if request
+            .operation
+            .as_write()
+            .is_some_and(|it| topology.owns(topology.map.shard_of(&it.key)))
+        {
+            match caller
+                .unconfirmed
+                .execute(self.handle(), request.clone())
+                .await
+            {
+                Err(ServiceError::Refused(
+                    ClientRefusal::UnmetDependencies { .. } | ClientRefusal::Starting,
+                )) => {}
+                result => return result,
+            }
+        }
+        request.metadata.role = self.forwarded_role(request.metadata.role);
         let operation = ForwardedOperation::Kvs(request);
-        let deadline = Deadline::after(Wait::Short(wait_ms));
         match scatter::at_one_owner(self.handle(), &self.router.forwarder, &operation, deadline)
             .await?
         {
-            ForwardResponse::Kvs(mut response) => {
-                waiver.restore(&mut response.metadata);
-                self.observe(
-                    &context.metadata,
-                    &response.metadata,
-                    &waiver.missing,
-                    &response.lost,
-                );
-                Ok(response)
-            }
+            ForwardResponse::Kvs(response) => Ok(response),
             other => Err(into_error(other)),
         }
     }
@@ -408,7 +464,7 @@ impl SharedClient {
             write_concern: self.router.write_concern(None, None),
         };
         self.retry(caller.terms(), async |context| {
-            let results = self.write_batch(&batch, context, caller).await?;
+            let results = self.write_batch_in_group(&batch, context, caller).await?;
             results.iter().flatten().for_each(|it| on_written(*it));
             let mut each = results.iter();
             batch
@@ -452,7 +508,7 @@ impl SharedClient {
         batch: &Batch,
         context: RequestContext,
         caller: &mut Caller,
-    ) -> Result<Vec<Result<KeyOutcome, ServiceError>>, ServiceError> {
+    ) -> Result<BatchResults, ServiceError> {
         let sent = context.metadata.clone();
         let Served { response, missing } = self.router.write_batch(batch, context).await?;
         self.observe(&sent, &response.metadata, &missing, &response.lost);
@@ -497,6 +553,10 @@ impl SharedClient {
             }
             ServiceError::NoOwnerAvailable if self.expects_owners() => {
                 AttemptFailure::OwnersStarting
+            }
+            ServiceError::Refused(ClientRefusal::StoreFull) => {
+                self.shared.lock().store_full_at = Some(self.handle().uptime_ms());
+                error.into()
             }
             ServiceError::Refused(ClientRefusal::Paused) => {
                 self.count_pause_refusal();

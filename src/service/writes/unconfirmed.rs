@@ -6,10 +6,12 @@ use crate::core::batch::BATCH_MAX;
 use crate::core::gate::ClientOutcome;
 use crate::core::id::Key;
 use crate::core::id::writer::WriteId;
-use crate::core::wire::forward::{KvsRequest, KvsResponse, WriteConcern};
+use crate::core::metadata::GroupRole;
+use crate::core::wire::forward::{KvsRequest, KvsResponse, RunResponse, WriteConcern, WriteRun};
 use crate::service::error::ServiceError;
 use crate::service::handle::NodeHandle;
 use crate::service::local;
+use crate::service::local::write_run;
 
 /// The writes that this node has applied for a caller, and that it must not acknowledge yet.
 #[derive(Debug, Default)]
@@ -32,7 +34,8 @@ impl Unconfirmed {
         let Some(write) = request.operation.as_write().filter(|_| must_wait) else {
             return local::execute(handle, request).await;
         };
-        if self.uncopied.len() >= BATCH_MAX {
+        // A span holds the pushes back, and has bounds of its own.
+        if self.uncopied.len() >= BATCH_MAX && request.metadata.role != GroupRole::InSpan {
             self.await_copies(handle, concern).await;
         }
         let (response, persisted) =
@@ -49,6 +52,20 @@ impl Unconfirmed {
             _ => {}
         }
         local::complete(handle, request, response).await
+    }
+
+    /// Like [`Unconfirmed::execute`], for a run. Also returns the refusal of those of its writes
+    /// that have no receipt.
+    pub(in crate::service) async fn execute_run(
+        &mut self,
+        handle: &NodeHandle,
+        run: &WriteRun,
+    ) -> Result<(RunResponse, Option<ServiceError>), ServiceError> {
+        let execution = write_run::apply(handle, run).await?;
+        self.uncopied.extend(execution.uncopied());
+        let latest = execution.unpersisted.into_iter().max_by_key(|it| it.0);
+        self.persisted = latest.map(|it| it.1).or(self.persisted.take());
+        Ok((execution.response, execution.refusal))
     }
 
     /// Waits until the writes may be acknowledged. After an error, they may be lost.

@@ -28,15 +28,16 @@ use causet::core::wire::{
 };
 use causet::core::write::Write;
 use causet::messages::causality::{
-    ClientReply, ClientRequest, DeliverBatch, DismissLosses, PeerReported, PersistTick, ReadStatus,
+    ClientReply, ClientRequest, DeliverBatch, DismissLosses, GroupChanged, PeerReported,
+    PersistTick, ReadStatus,
 };
 use causet::messages::lifecycle::DiskStateChanged;
 use causet::messages::mailbox::Mail;
-use causet::messages::peers::{ExpeditePushes, FetchRepair, PushWrite, SendHeartbeat};
+use causet::messages::peers::{ExpeditePushes, FetchRepair, PushSpan, PushWrite, SendHeartbeat};
 use causet::messages::store::{
     AcknowledgePush, AdvanceFeeds, ApplyEvictions, ApplyLocalWrite, ApplyPage, ApplyWrites,
     CheckWrite, CollectGarbage, ComputeDigest, OpenFeed, Persist, ReadFragment, ReadKey, ReadPage,
-    ReadPart, ReadSnapshot, ReadSummary, ReleaseSlots, RestoreDropped, StageCells,
+    ReadPart, ReadSnapshot, ReadSummary, RecordSpans, ReleaseSlots, RestoreDropped, StageCells,
 };
 use causet::messages::view::{BootstrapChanged, ForgetDownMembers, MapReady, ViewChanged};
 use causet::metrics::Metrics;
@@ -49,7 +50,7 @@ use crate::support::{Mailbox, Probe, Received, pass, probe, probe_of_many, sum_o
 sum_of_messages! {
     /// The messages to `Store`.
     ToStore: ReadFragment, StageCells, DismissLosses, RestoreDropped,
-    ApplyEvictions, ApplyLocalWrite, ApplyWrites, AcknowledgePush, ApplyPage, ReadKey, CheckWrite, ReadPart, ReadPage, ReadSnapshot, ReadSummary, ReleaseSlots, Persist, OpenFeed
+    ApplyEvictions, ApplyLocalWrite, ApplyWrites, AcknowledgePush, ApplyPage, ReadKey, CheckWrite, ReadPart, ReadPage, ReadSnapshot, ReadSummary, ReleaseSlots, Persist, OpenFeed, RecordSpans
 }
 
 sum_of_messages! {
@@ -60,7 +61,7 @@ sum_of_messages! {
 
 sum_of_messages! {
     /// The messages to `Broadcaster`.
-    ToBroadcaster: PushWrite, ExpeditePushes, SendHeartbeat, FetchRepair, DiskStateChanged
+    ToBroadcaster: PushWrite, PushSpan, ExpeditePushes, SendHeartbeat, FetchRepair, DiskStateChanged
 }
 
 sum_of_messages! {
@@ -154,6 +155,7 @@ impl Setup {
         let (broadcaster_mailbox, broadcaster) = probe_of_many();
         let (view_mailbox, view) = probe_of_many();
         let (persist_tick, persist_ticks) = probe();
+        let (group_changed, group_changes) = probe();
         let edges = CausalityEdges {
             apply_local_write: store_mailbox.edge(),
             apply_evictions: store_mailbox.edge(),
@@ -178,6 +180,9 @@ impl Setup {
             compute_digest: periodic_mailbox.edge(),
             persist_tick,
             push_write: broadcaster_mailbox.edge(),
+            push_span: broadcaster_mailbox.edge(),
+            record_spans: store_mailbox.edge(),
+            group_changed,
             expedite_pushes: broadcaster_mailbox.edge(),
             send_heartbeat: broadcaster_mailbox.edge(),
             fetch_repair: broadcaster_mailbox.edge(),
@@ -214,6 +219,7 @@ impl Setup {
             broadcaster_mailbox,
             view,
             persist_ticks,
+            group_changes,
             wall,
             metrics,
         };
@@ -263,6 +269,8 @@ pub(super) struct Harness {
     /// The `PersistTick` messages that the actor has sent to itself. They are intercepted, and
     /// reach the actor only if a test passes them on.
     pub(super) persist_ticks: Received<PersistTick>,
+    /// Likewise, the messages of the groups in its spans.
+    pub(super) group_changes: Received<GroupChanged>,
     pub(super) wall: Arc<RunningClock>,
     pub(super) metrics: Metrics,
 }
@@ -338,6 +346,7 @@ impl Harness {
             writer: writes[0].id().writer,
             previous_timestamp: after,
             writes,
+            continued: Vec::new(),
         };
         let response = self.actor.request(|reply| DeliverBatch { batch, reply });
         pass(1).await;

@@ -22,7 +22,7 @@ use super::harness::{CONFIG, Harness, Setup, ToBroadcaster, ToStore, ToView};
 use crate::support::{in_virtual_time, pass};
 
 /// Returns an actor that serves clients, has a disk, and has persisted its first checkpoint.
-async fn serving_with_disk(policy: SyncPolicy) -> Harness {
+pub(super) async fn serving_with_disk(policy: SyncPolicy) -> Harness {
     let setup = Setup {
         sync: Some(policy),
         ..Setup::default()

@@ -7,7 +7,7 @@ use causet::core::wire::detached::SharedCompression;
 use causet::core::wire::link::{Acknowledgement, Frame, Hello, PUSH_MAX_BYTES, VersionRange};
 use causet::core::wire::{ArrivingWrites, PushRefusal, PushResponse, WriteBatch, WriteRequest};
 use causet::core::write::{Content, Value, Write};
-use causet::messages::peers::{ExpeditePushes, ReadLargeWrite, ShareReads};
+use causet::messages::peers::{ExpeditePushes, PushSpan, ReadLargeWrite, ShareReads};
 use causet::transport::Call;
 
 use super::{Fixture, PEER};
@@ -327,5 +327,19 @@ fn the_peers_reads_reach_the_store_unless_they_are_too_many() {
                 .eq([1_000])
         );
         assert!(link.remote().is_closed());
+    });
+}
+
+#[test]
+fn a_span_is_queued_whole_even_beyond_the_limit_on_writes() {
+    in_virtual_time(async {
+        let mut link = Fixture::steady().await;
+        let mut span: Vec<_> = (1..=500).map(|ms| push_write(ms, &[2])).collect();
+        for push in &mut span[..499] {
+            push.pushed.is_continued = true;
+        }
+        link.actor.tell(PushSpan(span.into()));
+        pass(1).await;
+        assert_eq!(link.take_pushes().concat().len(), 500);
     });
 }

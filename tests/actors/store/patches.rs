@@ -52,6 +52,7 @@ impl Fixture {
             write: write_by(1, "k", ms, Content::Patch(changes)),
             outcome: plan.outcome,
             reply: check.pending.reply,
+            continues_span: false,
         });
         match response.await.unwrap().outcome {
             ClientOutcome::Key(KeyOutcome::Patched { is_created }, Some(state)) => (

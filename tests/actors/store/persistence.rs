@@ -153,6 +153,7 @@ fn a_write_of_a_run_is_answered_at_once_and_signals_when_it_is_persisted() {
             write: put("k", 1),
             outcome: None,
             reply: ClientReply::before_persisting(sender, signal),
+            continues_span: false,
         });
         assert_eq!(Outcome::of(&response.await), Created(1));
         store.persist(1, true).await;

@@ -12,9 +12,9 @@ use causet::core::snapshot::{AdmittedQuery, PartContents};
 use causet::core::store::{ListQuery, Resume, Selection, Store as VersionStore, StoreSummary};
 use causet::core::wire::DigestScope;
 use causet::core::wire::forward::{PartKind, PartQuery};
-use causet::core::write::Dependencies;
+use causet::core::write::{Dependencies, SpanBounds};
 use causet::messages::causality::{ClientReply, DigestReport};
-use causet::messages::store::{ComputeDigest, ReadPart, ReadSnapshot, ReadSummary};
+use causet::messages::store::{ComputeDigest, ReadPart, ReadSnapshot, ReadSummary, RecordSpans};
 
 use super::Outcome::{Absent, Found};
 use super::{Fixture, Setup, listed_keys, query, slots_of};
@@ -282,5 +282,29 @@ fn a_repeated_part_has_the_superseded_write_that_its_cut_covers() {
         let part = store.read_again(resume, 2).await;
         assert_eq!(part.kind, PartKind::Changes);
         assert_eq!(part.entries[0].id, Some(put("k", 2).id()));
+    });
+}
+
+#[test]
+fn a_repeated_part_has_all_of_a_span_whose_first_write_its_cut_covers() {
+    in_virtual_time(async {
+        let store = Fixture::new();
+        let PartKind::Current { position, .. } = store.read_again(None, 1).await.kind else {
+            panic!("expected the current versions");
+        };
+        let bounds = |first, last| SpanBounds {
+            first: put("k", first).id(),
+            last: at(last),
+        };
+        store
+            .actor
+            .tell(RecordSpans(vec![bounds(2, 3), bounds(4, 5)]));
+        store.apply([delete("k", 2), put("k", 3), delete("k", 4), put("k", 5)]);
+        let resume = position.map(|position| Resume {
+            position,
+            end: None,
+        });
+        let part = store.read_again(resume, 2).await;
+        assert_eq!(part.entries[0].id, Some(put("k", 3).id()));
     });
 }

@@ -192,15 +192,7 @@ fn a_cache_evicts_and_a_full_store_refuses_writes_but_takes_logouts() {
     ] {
         sessions.call(command);
     }
-    let results = sessions.call("EXEC");
-    assert_eq!(
-        results
-            .items()
-            .iter()
-            .filter_map(|it| it.code())
-            .collect::<Vec<_>>(),
-        ["OOM", "EXECABORT"]
-    );
+    sessions.expect("EXEC", "-OOM");
     sessions.expect("DEL login", "1");
     sessions.expect("FLUSHDB", "OK");
 }

@@ -2,10 +2,14 @@
 
 mod balancer;
 mod capacity;
+mod claims;
 mod decisions;
 mod faults;
+mod groups;
+mod held_script;
 mod publishing;
 mod relay;
+mod room;
 mod scripts;
 mod sentinel;
 

@@ -166,6 +166,7 @@ fn compact_push() -> Frame {
         writer: id.writer,
         previous_timestamp: at(161),
         writes: writes.into(),
+        continued: Vec::new(),
     })
 }
 

@@ -81,6 +81,7 @@ fn every_frame_keeps_its_bytes() {
         writer: samples::writer(0),
         previous_timestamp: at(13),
         writes: vec![patches::write_with_cells()],
+        continued: Vec::new(),
     }));
     frames.extend(forward_frames().map(Frame::Forward));
     FIXTURES.assert_frames(&frames);

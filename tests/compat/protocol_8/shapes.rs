@@ -55,6 +55,7 @@ const APPENDED: &[&str] = &[
     "Frame::CompactPush",
     "Frame::Reads",
     "Frame::Relay",
+    "Frame::SpanMarks",
     "RepairQuery::PagedWrites",
     "RepairQuery::Fragment",
     "RepairQuery::PagedCells",

@@ -122,6 +122,7 @@ pub(crate) fn frames() -> Vec<Frame> {
             writer: writer(0),
             previous_timestamp: at(9),
             writes: samples::writes(),
+            continued: Vec::new(),
         }),
         Frame::LargeWrite(arriving),
         Frame::AcknowledgementRequest,
@@ -132,7 +133,7 @@ pub(crate) fn frames() -> Vec<Frame> {
     let all = frames.into_iter().chain(acknowledgements);
     let all = every_variant_before(
         all.chain([of_version_8.clone()]),
-        &["DetachedPush", "Reads", "CompactPush", "Relay"],
+        &["DetachedPush", "Reads", "CompactPush", "Relay", "SpanMarks"],
     );
     all.filter(|frame| *frame != of_version_8).collect()
 }

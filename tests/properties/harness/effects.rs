@@ -10,9 +10,7 @@ use causet::core::replica::{Observation, ReplicaEffect, ReplicaEvent};
 use causet::core::request::KeyOutcome;
 use causet::core::sharding::map::MapId;
 use causet::core::sharding::slots::SlotSet;
-use causet::core::store::GarbageBounds;
-use causet::core::store::Paging;
-use causet::core::store::{DeleteRetention, StoreLimits};
+use causet::core::store::{DeleteRetention, GarbageBounds, Paging, StoreLimits};
 use causet::core::wire::{
     DigestScope, Level, RepairPage, RepairResponse, ServingStatus, WriteBatch,
 };
@@ -77,6 +75,7 @@ impl Node {
             }
             ReplicaEffect::SendHeartbeat(heartbeat) => self.heartbeats.push(*heartbeat),
             ReplicaEffect::FetchRepair(peer, request) => self.repairs.push_back((peer, *request)),
+            ReplicaEffect::RecordSpans(spans) => self.store.journal_mut().record_spans(spans),
             ReplicaEffect::AnswerRepair(response, ()) => outcome.response = Some(*response),
             ReplicaEffect::ReadPage {
                 ranges,
@@ -186,6 +185,7 @@ impl Node {
                     writer: write.id().writer,
                     previous_timestamp: commit.pushed.previous_timestamp,
                     writes: vec![write],
+                    continued: Vec::new(),
                 });
             }
             GateEffect::ApplyWrites(writes) => {

@@ -195,6 +195,7 @@ impl Cluster {
             writer: log[0].id().writer,
             previous_timestamp: previous.map_or(Timestamp::ZERO, |write| write.id().timestamp),
             writes: log[range].to_vec(),
+            continued: Vec::new(),
         }
     }
 

@@ -52,6 +52,9 @@ impl<R: Replies> Step<'_, R> {
             buffered: delivery.waiting,
             dropped: delivery.dropped,
         });
+        if !delivery.spans.is_empty() {
+            self.emit(ReplicaEffect::RecordSpans(delivery.spans));
+        }
         self.notify_gate(GateNotice::Delivered(delivery.ready), remainder);
     }
 

@@ -211,6 +211,8 @@ fn two_full_caches_leave_room_for_other_keys_and_none_for_evictable_ones() {
         lasting,
         evictable: 0,
         reserve: 10_000,
+        lasting_in_group: lasting + 10_000,
+        evictable_in_group: 0,
         can_evict: true,
     };
     assert_eq!(cache.store.usage().free_bytes(LIMITS), expected);

@@ -110,6 +110,7 @@ pub(super) fn deserialize<'de, D: Deserializer<'de>>(
         writer,
         previous_timestamp,
         writes: restored,
+        continued: Vec::new(),
     })
 }
 

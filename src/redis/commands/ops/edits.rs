@@ -16,7 +16,7 @@ use crate::redis::keyspace::stored;
 use crate::redis::resp::doubles;
 use crate::redis::resp::error::{CommandError, CommandResult, SYNTAX};
 use crate::redis::resp::input::FREE_WEIGHT;
-use crate::redis::resp::request::is_word;
+use crate::redis::resp::request::{Request, is_word};
 
 /// No name or value grows by more than this factor when it is stored.
 const EXPANSION_MAX: usize = 8;
@@ -205,6 +205,11 @@ pub(crate) async fn write_after_read(
         KeyOutcome::Absent => Err(CommandError::Changed),
         _ => Ok(()),
     }
+}
+
+/// True if an edit with these arguments may exceed one write of `limit` bytes.
+pub(crate) fn may_need_pieces(request: &Request, limit: usize) -> bool {
+    request.count() > PARTS_MAX || request.size() > limit / EXPANSION_MAX
 }
 
 fn fits(edit: &Edit, limit: usize) -> bool {

@@ -2,6 +2,7 @@
 
 use std::thread;
 
+use super::held_script::HeldScript;
 use super::{GLOBAL, SMALL_BUDGETS, clients, home_first, restart_home, two_sites};
 use crate::support::redis::{self, Client, await_home_among};
 use crate::support::{Cluster, TIMEOUT, bad_scripts, slots, until};
@@ -66,23 +67,9 @@ fn a_script_reaches_the_global_home_within_its_pipeline_and_must_declare_a_globa
 #[test]
 fn scripts_on_different_keys_overlap() {
     let cluster = redis::site(2, &[]);
-    let [mut first, mut second, mut listener] = clients(&cluster);
-    listener.run_all(["SUBSCRIBE begun"]);
-    let waits = "redis.call('PUBLISH', 'begun', '') repeat until redis.call('GET', 'b') return 1";
-    // On a busy machine, the first script can reach its time limit.
-    until(
-        4 * TIMEOUT,
-        "a script sees the write of a later one",
-        || {
-            second.run_all(["DEL b"]);
-            first
-                .send(redis::encode(&["EVAL", waits, "1", "a"]))
-                .unwrap();
-            listener.expect_next("[message begun ]");
-            assert_eq!(second.eval(COUNT, "1 b").number(), Some(1));
-            first.receive().unwrap().number() == Some(1)
-        },
-    );
+    let first = HeldScript::start(&cluster[0], "a", "", "return redis.call('GET', 'b')");
+    assert_eq!(Client::of(&cluster[1]).eval(COUNT, "1 b").number(), Some(1));
+    assert_eq!(first.finish(&cluster[0]).number(), Some(1));
 }
 
 #[test]

@@ -1,0 +1,160 @@
+//! Opens groups, and releases the work that their span has kept back.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use actix::{AsyncContext, Context, Handler};
+
+use super::{Causality, ReplyChannels};
+use crate::core::gate::NodeState;
+use crate::core::span::{EndedSpan, SpanSize, TICK_US};
+use crate::core::wire::detached::SharedCompression;
+use crate::core::write::{PushedWrite, SpanBounds};
+use crate::messages::causality::{GroupChanged, OpenGroup, OpenedGroup, SpanHandle, SpanPlace};
+use crate::messages::mailbox::Mail;
+use crate::messages::peers::{ExpeditePushes, PushSpan, PushWrite};
+use crate::messages::store::RecordSpans;
+use crate::metrics::as_gauge;
+
+impl Causality {
+    /// Sends a write to the key's other owners, now or at the end of the span.
+    pub(super) fn push(&mut self, pushed: PushedWrite, is_of_group: bool) {
+        if let Some(pushed) = self.spans.hold_push(pushed, is_of_group) {
+            self.parts.edges.push_write.tell(self.addressed(pushed));
+        }
+    }
+
+    fn addressed(&self, pushed: PushedWrite) -> PushWrite {
+        PushWrite {
+            compression: SharedCompression::for_write(&pushed.write),
+            pushed,
+            recipients: self.replica.push_recipients().clone(),
+        }
+    }
+
+    /// Performs the work that the open span no longer keeps back. `awaits_input` is true if a
+    /// group's request has just been parked.
+    pub(super) fn review_span(&mut self, awaits_input: bool, ctx: &mut Context<Self>) {
+        if !self.spans.is_open() {
+            return;
+        }
+        for event in self.spans.release_input(awaits_input) {
+            self.pass_to_replica(event, ctx);
+        }
+        if let Some(span) = self.spans.take_ended() {
+            self.release_span(span, ctx);
+            self.open_waiting_groups(ctx);
+        }
+    }
+
+    fn release_span(&mut self, span: EndedSpan<ReplyChannels>, ctx: &mut Context<Self>) {
+        let edges = &self.parts.edges;
+        let bounds = SpanBounds::of(&span.pushes);
+        let pushes = span.pushes.into_iter().map(|it| self.addressed(it));
+        if let Some(bounds) = bounds {
+            edges.record_spans.tell(RecordSpans(vec![bounds]));
+            edges.push_span.tell(PushSpan(pushes.collect()));
+        } else {
+            pushes.for_each(|it| edges.push_write.tell(it));
+        }
+        if !self.copy_waiters.is_empty() {
+            let recipients = self.replica.push_recipients().clone();
+            edges.expedite_pushes.tell(ExpeditePushes { recipients });
+        }
+        if let Some(handle) = self.span_handle.take() {
+            handle.end();
+        }
+        for event in span.events {
+            self.pass_to_replica(event, ctx);
+        }
+    }
+
+    fn open_waiting_groups(&mut self, ctx: &mut Context<Self>) {
+        let now_us = self.parts.uptime.now_us();
+        while let Some(group) = self.spans.next_group(now_us) {
+            self.open_group(group, now_us);
+        }
+        self.parts
+            .metrics
+            .groups_waiting
+            .set(as_gauge(self.spans.waiting()));
+        self.keep_span_timer(ctx);
+    }
+
+    fn open_group(&mut self, group: OpenGroup, now_us: u64) {
+        let mut node = NodeState {
+            room: self.mailbox_room(),
+            now: self.now(),
+            raw_wall_ms: self.parts.wall.now_ms(),
+            replica: &mut self.replica,
+        };
+        let result = self
+            .gate
+            .open_group(&group.request, self.spans.expected_bytes(), &mut node);
+        let opened = result.map(|(pin, room)| OpenedGroup {
+            pin,
+            room,
+            place: group
+                .request
+                .wants_span
+                .then(|| self.join_span(group.size, now_us))
+                .flatten(),
+        });
+        let _ = group.reply.send(opened);
+    }
+
+    /// Returns `None` if the node owns no shard.
+    fn join_span(&mut self, size: SpanSize, now_us: u64) -> Option<SpanPlace> {
+        let range = self.replica.writer()?.range;
+        let number = self.spans.join(size, now_us);
+        let edge = &self.parts.edges.group_changed;
+        let handle = self
+            .span_handle
+            .get_or_insert_with(|| Arc::new(SpanHandle::new(number, range, edge.clone())));
+        Some(SpanPlace(handle.clone()))
+    }
+
+    /// One timer serves all spans that begin before it fires.
+    fn keep_span_timer(&mut self, ctx: &mut Context<Self>) {
+        if self.spans.is_open() && !std::mem::replace(&mut self.has_span_timer, true) {
+            ctx.run_later(Duration::from_micros(TICK_US), |causality, ctx| {
+                causality.has_span_timer = false;
+                causality.spans.tick(causality.parts.uptime.now_us());
+                causality.review_span(false, ctx);
+                causality.keep_span_timer(ctx);
+            });
+        }
+    }
+}
+
+impl Handler<Mail<OpenGroup>> for Causality {
+    type Result = ();
+
+    fn handle(&mut self, mail: Mail<OpenGroup>, ctx: &mut Context<Self>) {
+        let group = mail.open();
+        self.expects_groups = group.request.has_followers;
+        if group.request.wants_span {
+            self.spans.enqueue(group.size, group);
+            self.open_waiting_groups(ctx);
+        } else {
+            self.open_group(group, self.parts.uptime.now_us());
+        }
+    }
+}
+
+impl Handler<Mail<GroupChanged>> for Causality {
+    type Result = ();
+
+    fn handle(&mut self, mail: Mail<GroupChanged>, ctx: &mut Context<Self>) {
+        match mail.open() {
+            GroupChanged::Left(span) => {
+                self.spans.leave(span);
+                self.review_span(false, ctx);
+            }
+            GroupChanged::Blocked(span) => {
+                self.spans.admit_late(span);
+                self.open_waiting_groups(ctx);
+            }
+        }
+    }
+}

@@ -1,0 +1,104 @@
+//! PUBLISH in a transaction or a script. It counts the subscribers at once, and the home sends the
+//! message after the group's writes.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::time::timeout;
+
+use super::delivery;
+use crate::core::compat;
+use crate::core::wire::relay::Callback;
+use crate::redis::commands::context::Context;
+use crate::redis::pubsub::deferred::DeferredMessages;
+use crate::redis::pubsub::publisher::Message;
+use crate::redis::resp::error::CommandResult;
+
+/// A group that has written waits no longer for a count, which would otherwise cost it its span.
+const COUNT_TIME_IN_SPAN: Duration = Duration::from_millis(40);
+
+/// True if the running command's messages wait for its end. An earlier release cannot count
+/// subscribers without a message.
+pub(crate) fn applies(context: &Context) -> bool {
+    context.home.is_some()
+        || context.caller.group.is_some()
+            && compat::all_know_groups(&context.store.handle().topology())
+}
+
+/// Keeps a message back, and returns the number of its recipients.
+pub(super) async fn defer(context: &mut Context<'_>, message: Message<'_>) -> CommandResult<usize> {
+    let count = count_once(context, message.channel).await?;
+    let bytes_max = context.site()?.publisher.message_max_bytes();
+    if !deferred(context).add(message, bytes_max) {
+        context.note_effect();
+        flush(context).await?;
+    }
+    Ok(count)
+}
+
+/// Counts the site's subscriptions to `channel`, unless the group already has.
+pub(crate) async fn count_once(context: &mut Context<'_>, channel: &[u8]) -> CommandResult<usize> {
+    if let Some(count) = deferred(context).counts.get(channel) {
+        return Ok(*count);
+    }
+    let site = context.site()?;
+    let channel = Bytes::copy_from_slice(channel);
+    let here = if context.home.is_some() {
+        0
+    } else {
+        site.channels.count(&channel)
+    };
+    let elsewhere = async {
+        match &context.home {
+            Some(home) => home
+                .call(&Callback::CountSubscribers(channel.clone()))
+                .await
+                .unwrap_or(0),
+            None => site.publisher.count_elsewhere(&channel).await,
+        }
+    };
+    let count = here.saturating_add(
+        if context.has_had_effect() && context.caller.span().is_some() {
+            timeout(COUNT_TIME_IN_SPAN, elsewhere).await.unwrap_or(0)
+        } else {
+            elsewhere.await
+        },
+    );
+    deferred(context).counts.insert(channel, count);
+    Ok(count)
+}
+
+/// Publishes the messages that were kept back.
+pub(crate) async fn flush(context: &mut Context<'_>) -> CommandResult {
+    let messages = deferred(context).take();
+    let Some(home) = &context.home else {
+        return publish_all(context, &messages).await;
+    };
+    // Subscribers learn of the loss of a home, and so of these messages.
+    home.call::<bool>(&Callback::Publish(
+        context.store.history().export(None),
+        messages,
+    ))
+    .await;
+    Ok(())
+}
+
+/// Publishes payloads on channels, in order.
+pub(crate) async fn publish_all(
+    context: &mut Context<'_>,
+    mut messages: &[(Bytes, Bytes)],
+) -> CommandResult {
+    while !messages.is_empty() {
+        let all = messages
+            .iter()
+            .map(|(channel, payload)| Message { channel, payload });
+        messages = &messages[delivery::send_burst(context, all).await?.len()..];
+    }
+    Ok(())
+}
+
+fn deferred<'c, 'a>(context: &'c mut Context<'a>) -> &'c mut DeferredMessages<'a> {
+    context
+        .messages
+        .get_or_insert_with(|| Box::new(DeferredMessages::new(context.port.bodies.reservation())))
+}

@@ -1,0 +1,49 @@
+//! Sends checked messages to this node's subscribers and to its peers.
+
+use crate::redis::commands::context::Context;
+use crate::redis::pubsub::publisher::Message;
+use crate::redis::resp::error::CommandResult;
+use crate::redis::state::pace::STEP_WORK;
+
+/// A publisher waits for the site's other nodes after so many bytes or messages, to keep their
+/// queues short.
+const BURST_BYTES: usize = 16 << 10;
+const BURST_MESSAGES: usize = 64;
+
+/// Publishes the first of `all` in one step, so that each subscriber gets them in one write.
+/// Returns the number of recipients of each. After an error, nothing was published.
+pub(super) async fn send_burst<'m>(
+    context: &mut Context<'_>,
+    all: impl Iterator<Item = Message<'m>>,
+) -> CommandResult<Vec<usize>> {
+    let site = context.site()?;
+    let (subscribers, _) = site.channels.size();
+    let mut messages = Vec::new();
+    let mut work = 0;
+    let mut bytes = 0;
+    for message in all.take(BURST_MESSAGES) {
+        messages.push(message);
+        work += site.channels.work(message.channel, &[], subscribers);
+        bytes += message.channel.len() + message.payload.len();
+        if work >= STEP_WORK || bytes >= BURST_BYTES {
+            break;
+        }
+    }
+    let metadata = context
+        .store
+        .available_part(context.store.metadata())
+        .await?;
+    let deliver_here = |it: &Message| site.channels.deliver(it.channel, it.payload);
+    let counts = site
+        .publisher
+        .publish(&messages, &metadata, deliver_here)
+        .await;
+    for (message, count) in messages.iter().zip(&counts) {
+        // The subscribers may share this thread, and must not fall behind a pipeline.
+        context
+            .pace
+            .spend(site.channels.work(message.channel, message.payload, *count))
+            .await;
+    }
+    Ok(counts)
+}

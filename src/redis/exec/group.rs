@@ -1,0 +1,285 @@
+//! Runs a transaction, a script or a command of several writes as a *group* (protocol §29).
+//!
+//! A group takes its turn, then the right to claim and a thread if its scripts need them, and last
+//! its place in a span. So it holds nothing of the node back while it waits for another command.
+
+use std::cell::Cell;
+use std::pin::pin;
+use std::task::Poll;
+
+use futures::poll;
+use tokio::time::timeout;
+
+use super::command::Command;
+use super::origin::Origin;
+use super::turns::Turn;
+use super::{Answered, Diversion, DiversionCause, Execution, Executor, Unit, Within, room};
+use crate::core::id::{Key, ShardId};
+use crate::core::sharding::routing::Topology;
+use crate::core::span::SpanSize;
+use crate::lua::{ScriptHash, Seat};
+use crate::redis::commands::call::Outcome;
+use crate::redis::commands::context::Context;
+use crate::redis::commands::publishing::deferral;
+use crate::redis::commands::scripts;
+use crate::redis::commands::spec::{Flags, Handler};
+use crate::redis::resp::error::{CommandError, CommandResult};
+use crate::redis::scripts::habits::Habit;
+use crate::service::{Group, GroupPlan, StepCause};
+
+/// A group can have to start again for the right to claim, and for the queue of slow scripts.
+const STARTS_MAX: usize = 3;
+
+/// Fewer commands behind a group would finish before a checkpoint that waits for them.
+const FOLLOWERS_MIN: usize = 6;
+
+/// The shards of the keys that a group names.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Spread {
+    /// This node owns all of them.
+    Here,
+    /// They share a shard that this node does not own.
+    Elsewhere(ShardId),
+    Scattered,
+}
+
+impl Spread {
+    pub(super) fn of<'k>(keys: impl IntoIterator<Item = &'k Key>, topology: &Topology) -> Self {
+        let map = &topology.map;
+        let mut shards = keys.into_iter().map(|it| map.shard_of(it));
+        match shards
+            .next()
+            .or_else(|| map.shards().find(|it| topology.owns(*it)))
+        {
+            None => Self::Scattered,
+            Some(first) if map.is_sharded() && shards.any(|it| it != first) => Self::Scattered,
+            Some(shard) if topology.owns(shard) => Self::Here,
+            Some(shard) => Self::Elsewhere(shard),
+        }
+    }
+}
+
+/// The parts of a running group that its commands use.
+pub(super) struct GroupRun<'r> {
+    pub(super) turn: &'r Turn<'r>,
+    /// `None` without a script.
+    pub(super) seat: Option<Seat>,
+    pub(super) habit: Habit,
+    /// For a group that names no key, the way to an owner. Its script's first key decides.
+    pub(super) diversion: Cell<Option<Diversion>>,
+    pub(super) diverted: Cell<Option<Execution>>,
+}
+
+/// Runs a checked group, unless `diversion` names an owner for it.
+pub(super) async fn execute(
+    executor: &Executor,
+    context: &mut Context<'_>,
+    unit: Unit<'_>,
+    origin: Origin<'_>,
+    diversion: Diversion,
+) -> CommandResult<Execution> {
+    let spread_of =
+        |context: &Context| Spread::of(unit.keys(context), &context.store.handle().topology());
+    let mut spread = spread_of(context);
+    if let Some(elsewhere) = divert(context, unit.commands(), spread, diversion) {
+        return Ok(elsewhere);
+    }
+    let turn = executor.join_turn(context, unit);
+    executor.await_turn(&turn).await?;
+    // A reshard may have moved the keys meanwhile.
+    if turn.start().is_some() {
+        spread = spread_of(context);
+        if let Some(elsewhere) = divert(context, unit.commands(), spread, diversion) {
+            return Ok(elsewhere);
+        }
+    }
+    let _running = context.port.shutdown.count_group();
+    let scripts = scripts_of(unit.commands());
+    let database = context.client.database;
+    for _ in 0..STARTS_MAX {
+        let run = GroupRun {
+            seat: take_seat(context, &turn, &scripts).await?,
+            turn: &turn,
+            habit: habit_of(&scripts, context),
+            diversion: Cell::new(unit.keys(context).next().is_none().then_some(diversion)),
+            diverted: Cell::new(None),
+        };
+        let plan = plan(unit.commands(), spread, &run, context);
+        context.caller.group = Some(Box::new(Group::new(plan)));
+        let result = perform(executor, context, unit, origin, &run).await;
+        drop(run.seat);
+        finish(context, result.is_ok()).await;
+        match (result, run.diverted.take()) {
+            (Err(CommandError::Restart), diverted) => {
+                context.client.database = database;
+                if let Some(elsewhere) = diverted {
+                    return Ok(elsewhere);
+                }
+            }
+            (result, _) => {
+                return result.map(|outcome| Execution::Done(Answered { count: 1, outcome }));
+            }
+        }
+    }
+    Err(CommandError::Restart)
+}
+
+/// Returns the result for a group that belongs at another node. A delegated one goes back.
+pub(super) fn divert(
+    context: &Context,
+    commands: &[Command],
+    spread: Spread,
+    diversion: Diversion,
+) -> Option<Execution> {
+    let Spread::Elsewhere(shard) = spread else {
+        return None;
+    };
+    if context.home.is_some() {
+        return Some(Execution::Done(Answered::replies(0)));
+    }
+    let cause = DiversionCause::Group(shard);
+    Some(Execution::Diverted(
+        1,
+        diversion(context, commands, cause)?,
+        cause,
+    ))
+}
+
+/// Returns the hashes of the scripts that `commands` run.
+pub(crate) fn scripts_of(commands: &[Command]) -> Vec<ScriptHash> {
+    let hash = |command: &Command| match command.spec().handler {
+        Handler::Evaluate(usage) if command.route.is_some() => {
+            Some(scripts::hash_of(command.request.argument(1), usage))
+        }
+        _ => None,
+    };
+    commands.iter().filter_map(hash).collect()
+}
+
+pub(crate) fn habit_of(scripts: &[ScriptHash], context: &Context) -> Habit {
+    let site = context.port.site.as_ref().filter(|_| !scripts.is_empty());
+    site.map(|it| it.scripting.habits().of(scripts))
+        .unwrap_or_default()
+}
+
+/// Waits for the right to claim, if this node is the home and knows that `scripts` need it.
+/// Returns true if so.
+pub(crate) async fn queue_for_claims(
+    context: &Context<'_>,
+    turn: &Turn<'_>,
+    scripts: &[ScriptHash],
+) -> CommandResult<bool> {
+    let needs_right = needs_right(scripts, context);
+    if needs_right && !turn.try_take_right() {
+        let wait = Box::pin(timeout(context.port.client_timeout(), turn.take_right()));
+        wait.await.map_err(|_| CommandError::NoUndeclaredTurn)?;
+    }
+    Ok(needs_right)
+}
+
+fn needs_right(scripts: &[ScriptHash], context: &Context) -> bool {
+    context.home.is_none() && habit_of(scripts, context).claims
+}
+
+/// Waits for a thread, and meanwhile holds nothing that the claiming script needs.
+async fn take_seat(
+    context: &Context<'_>,
+    turn: &Turn<'_>,
+    scripts: &[ScriptHash],
+) -> CommandResult<Option<Seat>> {
+    if scripts.is_empty() {
+        return Ok(None);
+    }
+    loop {
+        let has_right = queue_for_claims(context, turn, scripts).await?;
+        let mut admission = pin!(context.site()?.scripting.pool.admit(scripts, has_right));
+        if let Poll::Ready(seat) = poll!(&mut admission) {
+            return Ok(Some(seat?));
+        }
+        turn.park();
+        let seat = admission.await?;
+        if turn.try_resume() && has_right == needs_right(scripts, context) {
+            return Ok(Some(seat));
+        }
+        drop(seat);
+        Box::pin(turn.resume()).await;
+    }
+}
+
+fn plan(commands: &[Command], spread: Spread, run: &GroupRun, context: &Context) -> GroupPlan {
+    let habit = run.habit;
+    let writers = || {
+        commands
+            .iter()
+            .filter(|it| it.usage.writes() && !it.spec().has(Flags::REMOVES))
+    };
+    let size_of = |it: &Command| SpanSize {
+        parts: it.request.count(),
+        bytes: it.request.size(),
+    };
+    let mut size: SpanSize = commands.iter().map(size_of).sum();
+    size.parts += habit.parts;
+    let written_keys = commands
+        .iter()
+        .filter(|it| it.writes_keys())
+        .map(|it| it.keys.len());
+    GroupPlan {
+        size,
+        writes_cache: writers()
+            .flat_map(|it| &it.keys)
+            .any(|it| context.port.evictable.contains(it)),
+        has_followers: run.turn.followers() >= FOLLOWERS_MIN,
+        joins_late: habit.is_always_long(),
+        steps: match spread {
+            Spread::Here => {
+                (written_keys.sum::<usize>() > SpanSize::MAX.parts).then_some(StepCause::Bounds)
+            }
+            Spread::Elsewhere(_) => Some(StepCause::Owner),
+            Spread::Scattered => Some(StepCause::Shards),
+        },
+    }
+}
+
+async fn perform(
+    executor: &Executor,
+    context: &mut Context<'_>,
+    unit: Unit<'_>,
+    origin: Origin<'_>,
+    run: &GroupRun<'_>,
+) -> CommandResult<Outcome> {
+    if let Unit::Transaction(transaction, exec) = unit {
+        executor.count(exec);
+        return Box::pin(transaction.execute(executor, context, origin, Some(run))).await;
+    }
+    // A script is opened at its first call, and judged at its first write.
+    if run.seat.is_none() {
+        room::judge(executor, context, unit.commands(), false).await?;
+    }
+    executor
+        .call(context, &unit.commands()[0], Within::Group(run))
+        .await
+}
+
+/// Ends the group, and publishes its messages once its writes have left.
+async fn finish(context: &mut Context<'_>, has_replied: bool) {
+    let must_publish = context.messages.is_some() && (has_replied || context.has_had_effect());
+    let span = context.caller.span().filter(|_| must_publish).cloned();
+    if let Some(cause) = context.caller.group.take().and_then(|it| it.stepwise()) {
+        context
+            .store
+            .handle()
+            .metrics()
+            .redis_stepwise_groups
+            .with_label_values(&[cause.label()])
+            .inc();
+    }
+    context.caller.pin = None;
+    if let Some(span) = span {
+        span.ended().await;
+    }
+    if must_publish && let Err(error) = Box::pin(deferral::flush(context)).await {
+        log::warn!("cannot publish the messages of a transaction or a script: {error}");
+    }
+    context.messages = None;
+    context.caller.must_finish.set(false);
+}

@@ -1,0 +1,93 @@
+//! Judges a group's room before its first write, because there is no rollback (protocol §29).
+//!
+//! Most groups are far smaller than the free room. Any other first runs as a *trial*, in which the
+//! owners judge each write in the state before the group, and make none.
+
+use super::command::Command;
+use super::{Executor, Within};
+use crate::core::request::{ClientRefusal, KeyQuery};
+use crate::redis::commands::context::Context;
+use crate::redis::commands::ops::answers;
+use crate::redis::commands::spec::Flags;
+use crate::redis::resp::error::{CommandError, CommandResult};
+use crate::service::{ServiceError, StepCause, Trial};
+
+const FULL: CommandError = CommandError::Service(ServiceError::Refused(ClientRefusal::StoreFull));
+
+/// A command's writes reserve no more than so many bytes for each byte of its weight.
+const EXPANSION: usize = 4;
+
+/// Opens the group. Fails if a full store would refuse one of `commands`, or if little of the
+/// reserve is left for a script that is known to add data.
+pub(super) async fn judge(
+    executor: &Executor,
+    context: &mut Context<'_>,
+    commands: &[Command],
+    script_adds: bool,
+) -> CommandResult {
+    context.pin_time().await?;
+    let writers = || {
+        commands
+            .iter()
+            .filter(|it| it.writes_keys() && !it.keys.is_empty())
+    };
+    let mut bytes = 0;
+    for command in writers() {
+        bytes += EXPANSION * command.request.weight();
+        if command.spec().has(Flags::COPIES) {
+            bytes += 2 * Box::pin(stored_bytes(context, command)).await?;
+        }
+    }
+    let Some(group) = &mut context.caller.group else {
+        return Ok(());
+    };
+    if script_adds && group.room.is_reserve_low {
+        return Err(FULL);
+    }
+    // Shards fill evenly, so this node's store tells much about the others.
+    let doubts_others = matches!(group.plan.steps, Some(StepCause::Shards | StepCause::Owner))
+        && (group.room.is_nearly_full || context.store.has_met_full_store());
+    group.is_admitted = bytes > 0;
+    if bytes == 0 || (bytes as u64) < group.room.free && !doubts_others {
+        return Ok(());
+    }
+    group.leave_span();
+    group.trial = Some(Trial::new(context.port.evictable.clone()));
+    Box::pin(try_all(executor, context, writers())).await
+}
+
+async fn stored_bytes(context: &mut Context<'_>, command: &Command) -> CommandResult<usize> {
+    context.counts_lookups = false;
+    let answers = answers::each(context, &command.keys, &KeyQuery::Memory).await?;
+    Ok(answers
+        .iter()
+        .flatten()
+        .filter_map(|it| it.head.number)
+        .sum())
+}
+
+/// Runs the trial, and opens the group again. Errors other than a full store are left to the real
+/// run, whose commands see each other's writes.
+async fn try_all(
+    executor: &Executor,
+    context: &mut Context<'_>,
+    commands: impl Iterator<Item = &Command>,
+) -> CommandResult {
+    context.counts_lookups = false;
+    let start = context.out.mark();
+    for command in commands {
+        context.pace.spend(command.request.size()).await;
+        let result = executor.attempt(context, command, Within::Steps).await;
+        context.out.rewind(start);
+        match result.map_err(CommandError::into_cause) {
+            Err(error) if error.is_full_store() => return Err(error),
+            // An owner that is out of reach would make each further command wait.
+            Err(CommandError::Service(error)) if error != ServiceError::ActorStopped => break,
+            _ => {}
+        }
+    }
+    let trial = context.caller.group.as_mut().and_then(|it| it.trial.take());
+    context.store.open_group(&mut context.caller).await?;
+    let room = context.caller.group.as_ref().map(|it| it.room.with_reserve);
+    (trial.map(|it| it.bytes) <= room).then_some(()).ok_or(FULL)
+}

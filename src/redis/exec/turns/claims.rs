@@ -1,0 +1,306 @@
+//! Isolates a script at the keys that it has not declared (protocol §28, ADR 57).
+//!
+//! One script at a time has the *right to claim*. It claims each such key as it reaches it, and
+//! waits only for the commands that are running there. Any other command takes its turn, and then
+//! waits while one of its keys is claimed.
+//!
+//! Invariant: a command that waits for the claims, for that right or for a thread does not count as
+//! running. The claiming script therefore never waits for a command that waits for it.
+
+use std::collections::{HashMap, HashSet};
+use std::convert::Infallible;
+use std::hash::BuildHasherDefault;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
+use tokio::time::{Instant, sleep};
+
+use super::{Activity, KeyHash, KeyTurns, Prehashed, Table, Turn};
+use crate::core::id::Key;
+
+/// A script loses older claims once another command waits for them, and goes on without.
+const CONTENDED_TENURE_MAX: Duration = Duration::from_secs(2);
+const CONTEST_INTERVAL: Duration = Duration::from_millis(100);
+
+/// A script also loses its claims beyond this number, at which they take 5 MB.
+const CLAIMS_MAX: usize = 400_000;
+
+/// The time for which one script has the right to claim.
+#[derive(Debug)]
+pub(super) struct Tenure {
+    began_at: Instant,
+    /// Has no permits, and closes when the tenure ends.
+    end: Semaphore,
+    /// Tells the script that a command has left a claimed key, or that the tenure has ended.
+    progress: Notify,
+}
+
+impl Tenure {
+    fn new() -> Arc<Self> {
+        Arc::new(Self {
+            began_at: Instant::now(),
+            end: Semaphore::new(0),
+            progress: Notify::new(),
+        })
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Claims {
+    tenure: Arc<Tenure>,
+    keys: HashSet<KeyHash, BuildHasherDefault<Prehashed>>,
+    /// For any key, the number of its active holders that these claims block.
+    blocked: HashMap<KeyHash, usize, BuildHasherDefault<Prehashed>>,
+    _right: OwnedSemaphorePermit,
+}
+
+impl Table {
+    /// Counts a command that has the turn at `keys` as running, or as blocked.
+    pub(super) fn activate(&mut self, keys: &[KeyHash]) -> Activity {
+        for key in keys {
+            if let Some(queue) = self.queues.get_mut(key) {
+                queue.active += 1;
+            }
+        }
+        let Some(claims) = self.claims.as_mut().filter(|it| it.include_any(keys)) else {
+            return Activity::Running;
+        };
+        for key in keys {
+            *claims.blocked.entry(*key).or_default() += 1;
+        }
+        Activity::Blocked(claims.tenure.clone())
+    }
+
+    pub(super) fn deactivate(&mut self, keys: &[KeyHash], activity: &Activity) {
+        match (activity, &mut self.claims) {
+            (Activity::Idle, _) => return,
+            (Activity::Blocked(by), Some(claims)) if Arc::ptr_eq(by, &claims.tenure) => {
+                for key in keys {
+                    claims.blocked.entry(*key).and_modify(|it| *it -= 1);
+                }
+            }
+            (_, Some(claims)) if claims.include_any(keys) => claims.tenure.progress.notify_one(),
+            _ => {}
+        }
+        for key in keys {
+            if let Some(queue) = self.queues.get_mut(key) {
+                queue.active -= 1;
+            }
+        }
+    }
+
+    pub(super) fn end_claims(&mut self, tenure: &Arc<Tenure>) {
+        self.claims.take_if(|it| Arc::ptr_eq(&it.tenure, tenure));
+        tenure.end.close();
+        tenure.progress.notify_one();
+    }
+
+    /// Claims `key` unless the tenure has ended. Returns true if the script may use the key now.
+    fn claim(&mut self, key: KeyHash, tenure: &Arc<Tenure>) -> bool {
+        let Some(claims) = self
+            .claims
+            .as_mut()
+            .filter(|it| Arc::ptr_eq(&it.tenure, tenure))
+        else {
+            return true;
+        };
+        if claims.keys.len() == CLAIMS_MAX {
+            self.end_claims(tenure);
+            return true;
+        }
+        claims.keys.insert(key);
+        let blocked = claims.blocked.get(&key).copied().unwrap_or(0);
+        self.queues.get(&key).is_none_or(|it| it.active == blocked)
+    }
+}
+
+impl Claims {
+    fn include_any(&self, keys: &[KeyHash]) -> bool {
+        keys.iter().any(|it| self.keys.contains(it))
+    }
+}
+
+impl KeyTurns {
+    /// Ends each tenure that lasts too long while the caller awaits `goal`.
+    async fn contest_until<T>(&self, goal: impl Future<Output = T>) -> T {
+        tokio::select! {
+            biased;
+            result = goal => result,
+            never = self.contest() => match never {},
+        }
+    }
+
+    async fn contest(&self) -> Infallible {
+        loop {
+            // The interval lies between the finding and the end, so a script outlasts a pause.
+            let tenure = self.lock().claims.as_ref().map(|it| it.tenure.clone());
+            let overdue = tenure.filter(|it| it.began_at.elapsed() >= CONTENDED_TENURE_MAX);
+            sleep(CONTEST_INTERVAL).await;
+            if let Some(tenure) = overdue {
+                self.lock().end_claims(&tenure);
+            }
+        }
+    }
+}
+
+/// The turn must have started.
+impl Turn<'_> {
+    /// Lets the claiming script use the keys, while the command waits for something else.
+    pub(crate) fn park(&self) {
+        self.turns
+            .lock()
+            .deactivate(&self.keys, &self.activity.take());
+    }
+
+    /// Counts the command as running, as soon as none of its keys is claimed. Returns false if the
+    /// caller must [wait](Self::resume) for that.
+    pub(crate) fn try_resume(&self) -> bool {
+        let mut activity = self.activity.borrow_mut();
+        if let Activity::Idle = *activity {
+            *activity = self.turns.lock().activate(&self.keys);
+        }
+        !matches!(&*activity, Activity::Blocked(by) if !by.end.is_closed())
+    }
+
+    pub(crate) async fn resume(&self) {
+        self.try_resume();
+        let activity = self.activity.borrow().clone();
+        if let Activity::Blocked(by) = activity {
+            let _ = self.turns.contest_until(by.end.acquire()).await;
+        }
+    }
+
+    /// Returns those of `keys` that the turn does not cover.
+    pub(crate) fn undeclared(&self, keys: &[Key]) -> Vec<KeyHash> {
+        let mut hashes = self.turns.hashes(keys);
+        hashes.retain(|it| self.keys.binary_search(it).is_err());
+        hashes
+    }
+
+    /// Takes the right to claim if it is free. Also true if the command has had it.
+    pub(crate) fn try_take_right(&self) -> bool {
+        if self.tenure.get().is_none()
+            && let Ok(right) = self.turns.right.clone().try_acquire_owned()
+        {
+            self.begin_tenure(right);
+        }
+        self.tenure.get().is_some()
+    }
+
+    /// Waits for the right to claim. A cancelled wait leaves the command parked.
+    pub(crate) async fn take_right(&self) {
+        if !self.try_take_right() {
+            self.park();
+            if let Ok(right) = self
+                .turns
+                .contest_until(self.turns.right.clone().acquire_owned())
+                .await
+            {
+                self.begin_tenure(right);
+            }
+            self.try_resume();
+        }
+    }
+
+    /// Goes on as if the command had lost its claims.
+    pub(crate) async fn forgo_right(&self) {
+        self.tenure.get_or_init(Tenure::new);
+        self.resume().await;
+    }
+
+    fn begin_tenure(&self, right: OwnedSemaphorePermit) {
+        self.turns.lock().claims = Some(Claims {
+            tenure: self.tenure.get_or_init(Tenure::new).clone(),
+            keys: HashSet::default(),
+            blocked: HashMap::default(),
+            _right: right,
+        });
+    }
+
+    /// Claims [undeclared](Self::undeclared) keys, and waits for the commands that run there.
+    pub(crate) async fn claim(&self, keys: &[KeyHash]) {
+        let Some(tenure) = self.tenure.get() else {
+            return;
+        };
+        for key in keys {
+            while !self.turns.lock().claim(*key, tenure) {
+                tenure.progress.notified().await;
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+    use tokio::time::timeout;
+
+    use super::*;
+    use crate::redis::exec::turns::TurnKind;
+
+    fn claiming<'t>(turns: &'t KeyTurns, keys: &[KeyHash]) -> Turn<'t> {
+        let script = turns.join(Vec::new(), TurnKind::Exclusive);
+        assert!(script.try_take_right() && claims(&script, keys));
+        script
+    }
+
+    fn claims(script: &Turn, keys: &[KeyHash]) -> bool {
+        script.claim(keys).now_or_never().is_some()
+    }
+
+    #[tokio::test]
+    async fn a_claim_waits_for_running_commands_and_blocks_later_ones_at_its_key_only() {
+        let turns = KeyTurns::default();
+        let running = turns.join(vec![1], TurnKind::Shared);
+        let script = claiming(&turns, &[]);
+        assert!(!claims(&script, &[1]));
+        let later = turns.join(vec![1, 2], TurnKind::Shared);
+        assert!(!later.try_resume() && turns.join(vec![3], TurnKind::Shared).try_resume());
+        drop(running);
+        assert!(claims(&script, &[1, 2]));
+        drop(script);
+        assert!(
+            !claims(&claiming(&turns, &[]), &[2]),
+            "the next script has overtaken the command"
+        );
+        assert!(later.try_resume());
+    }
+
+    #[tokio::test]
+    async fn a_script_that_waits_for_the_right_does_not_count_as_running() {
+        let turns = KeyTurns::default();
+        let first = claiming(&turns, &[]);
+        let second = turns.join(vec![1], TurnKind::Exclusive);
+        let mut wait = Box::pin(second.take_right());
+        assert!(wait.as_mut().now_or_never().is_none());
+        assert!(claims(&first, &[1]));
+        drop(first);
+        wait.await;
+        assert!(second.try_resume());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_long_script_loses_its_claims_only_if_others_wait_and_then_goes_on() {
+        let turns = KeyTurns::default();
+        let script = claiming(&turns, &[1]);
+        sleep(10 * CONTENDED_TENURE_MAX).await;
+        let command = turns.join(vec![1], TurnKind::Shared);
+        assert!(!command.try_resume());
+        timeout(CONTENDED_TENURE_MAX, command.resume())
+            .await
+            .unwrap();
+        assert!(script.try_take_right() && claims(&script, &[1]));
+
+        let _young = claiming(&turns, &[2]);
+        let next = turns.join(Vec::new(), TurnKind::Exclusive);
+        assert!(
+            timeout(CONTENDED_TENURE_MAX, next.take_right())
+                .await
+                .is_err()
+        );
+        timeout(CONTENDED_TENURE_MAX, next.take_right())
+            .await
+            .unwrap();
+    }
+}

@@ -1,0 +1,67 @@
+//! Remembers how scripts have behaved, to prepare their next runs.
+
+use std::collections::HashMap;
+
+use crate::lua::ScriptHash;
+
+/// A script is remembered until at least so many others have run.
+const RECENT_MAX: usize = 3_000;
+
+/// The expected parts of a script that has not run.
+const UNKNOWN_PARTS: usize = 250;
+
+/// The behaviour of a script, or of all those in a transaction.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Habit {
+    /// True if any run has used undeclared keys.
+    pub(crate) claims: bool,
+    /// True if any run has tried to add data.
+    pub(crate) adds: bool,
+    /// The number of the latest runs in a row that have outlasted a span.
+    pub(crate) long_runs: u8,
+    /// The arguments in all calls of the latest run.
+    pub(crate) parts: usize,
+}
+
+impl Habit {
+    /// One long run may be an accident of the machine.
+    pub(crate) fn is_always_long(self) -> bool {
+        self.long_runs >= 2
+    }
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Habits {
+    recent: HashMap<ScriptHash, Habit>,
+    older: HashMap<ScriptHash, Habit>,
+}
+
+impl Habits {
+    pub(crate) fn of(&self, scripts: &[ScriptHash]) -> Habit {
+        scripts
+            .iter()
+            .map(|it| self.get(it))
+            .fold(Habit::default(), |all, one| Habit {
+                claims: all.claims || one.claims,
+                adds: all.adds || one.adds,
+                long_runs: all.long_runs.max(one.long_runs),
+                parts: all.parts + one.parts,
+            })
+    }
+
+    pub(crate) fn entry(&mut self, script: ScriptHash) -> &mut Habit {
+        let known = self.get(&script);
+        if self.recent.len() == RECENT_MAX {
+            self.older = std::mem::take(&mut self.recent);
+        }
+        self.recent.entry(script).or_insert(known)
+    }
+
+    fn get(&self, script: &ScriptHash) -> Habit {
+        let known = self.recent.get(script).or_else(|| self.older.get(script));
+        known.copied().unwrap_or(Habit {
+            parts: UNKNOWN_PARTS,
+            ..Habit::default()
+        })
+    }
+}

@@ -1,0 +1,183 @@
+//! The state of a running transaction, script or command of several writes (protocol §29).
+
+use std::cell::Cell;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use crate::core::gate::GroupRoom;
+use crate::core::id::Key;
+use crate::core::metadata::GroupRole;
+use crate::core::request::{ClientRefusal, ClientWrite, KeyOutcome};
+use crate::core::sharding::placement::slot_of;
+use crate::core::span::SpanSize;
+use crate::core::store::KeyPrefixes;
+use crate::messages::causality::{SpanHandle, SpanPlace};
+
+/// The reason why the writes of a group do not share a span.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum StepCause {
+    /// It takes too long, or writes too much.
+    Bounds,
+    /// Its keys are in several shards.
+    Shards,
+    /// No owner of its shard could run it.
+    Owner,
+}
+
+impl StepCause {
+    pub(crate) const ALL: [Self; 3] = [Self::Bounds, Self::Shards, Self::Owner];
+
+    pub(crate) fn label(self) -> &'static str {
+        match self {
+            Self::Bounds => "bounds",
+            Self::Shards => "shards",
+            Self::Owner => "owner",
+        }
+    }
+}
+
+/// True while a caller's group has written, or may have. Its work must then not be dropped. Clones
+/// share the value.
+pub(crate) type MustFinish = Rc<Cell<bool>>;
+
+/// The facts about a group that are known before it runs.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct GroupPlan {
+    pub(crate) size: SpanSize,
+    pub(crate) writes_cache: bool,
+    pub(crate) has_followers: bool,
+    /// True if the group joins a span only at its first write.
+    pub(crate) joins_late: bool,
+    /// `None` if the group runs in a span.
+    pub(crate) steps: Option<StepCause>,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Group {
+    pub(crate) plan: GroupPlan,
+    /// The room at the latest opening.
+    pub(crate) room: GroupRoom,
+    /// True once the room is judged, so that even the first write may use the reserve.
+    pub(crate) is_admitted: bool,
+    /// True once the group has tried to add data.
+    pub(crate) has_added: bool,
+    /// True once a reply or a message of the group has left.
+    pub(crate) has_sent: bool,
+    /// While this is set, writes are only judged.
+    pub(crate) trial: Option<Trial>,
+    pub(super) place: Option<SpanPlace>,
+    writes: usize,
+    /// Set once a write may have missed the span of the first.
+    stepwise: Option<StepCause>,
+}
+
+impl Group {
+    pub(crate) fn new(plan: GroupPlan) -> Self {
+        Self {
+            plan,
+            ..Self::default()
+        }
+    }
+
+    /// Returns the open span in which the group runs.
+    pub(crate) fn span(&self) -> Option<&Arc<SpanHandle>> {
+        Some(self.place.as_ref()?.span()).filter(|it| !it.has_ended())
+    }
+
+    pub(crate) fn has_written(&self) -> bool {
+        self.writes > 0
+    }
+
+    /// Returns the reason why the writes so far do not share a span, unless they do.
+    pub(crate) fn stepwise(&self) -> Option<StepCause> {
+        self.stepwise
+    }
+
+    /// Leaves the span. A group that has not written joins another at its first write.
+    pub(crate) fn leave_span(&mut self) {
+        self.place = None;
+    }
+
+    /// Continues in steps if one of `keys` is outside the span's shard.
+    pub(crate) fn follow_keys<'k>(&mut self, keys: impl IntoIterator<Item = &'k Key>) {
+        let range = self
+            .span()
+            .map(|it| it.range)
+            .filter(|it| it.shard_count() > 1);
+        if range.is_some_and(|range| keys.into_iter().any(|it| !range.contains(slot_of(it)))) {
+            self.plan.steps = Some(StepCause::Shards);
+            self.leave_span();
+        }
+    }
+
+    /// True if the next write must join a span first.
+    pub(super) fn lacks_span(&self) -> bool {
+        !self.has_written()
+            && self.plan.steps.is_none()
+            && self.trial.is_none()
+            && self.span().is_none()
+    }
+
+    pub(super) fn role(&self) -> GroupRole {
+        match (self.has_written(), self.span()) {
+            _ if self.trial.is_some() => GroupRole::Trial,
+            (true, Some(_)) => GroupRole::InSpan,
+            (true, None) => GroupRole::InSteps,
+            (false, _) if self.is_admitted => GroupRole::Admitted,
+            (false, _) => GroupRole::Alone,
+        }
+    }
+
+    /// Records a write that was made, or may have been.
+    pub(super) fn count_write(&mut self) {
+        if self.has_written() && self.span().is_none() {
+            self.stepwise = Some(self.plan.steps.unwrap_or(StepCause::Bounds));
+        }
+        self.writes += 1;
+    }
+}
+
+/// Adds up the writes of a group, each of which is judged in the state before the group.
+#[derive(Debug)]
+pub(crate) struct Trial {
+    evictable: KeyPrefixes,
+    has_removed: bool,
+    /// The bytes that the writes would add to this node's keys, apart from evictable ones.
+    pub(crate) bytes: u64,
+}
+
+impl Trial {
+    pub(crate) fn new(evictable: KeyPrefixes) -> Self {
+        Self {
+            evictable,
+            has_removed: false,
+            bytes: 0,
+        }
+    }
+
+    /// Adds a judged write. After a removal, the earlier state may understate its needs, so it
+    /// requires half of the reserve.
+    pub(super) fn add(
+        &mut self,
+        write: &ClientWrite,
+        outcome: KeyOutcome,
+        is_local: bool,
+        room: GroupRoom,
+    ) -> Result<(), ClientRefusal> {
+        let refill = write
+            .added_bytes()
+            .filter(|_| self.has_removed)
+            .unwrap_or(0);
+        if refill > 0 && room.is_reserve_low {
+            return Err(ClientRefusal::StoreFull);
+        }
+        self.has_removed |= write.added_bytes().is_none() && outcome.is_write();
+        if is_local && !self.evictable.contains(&write.key) {
+            self.bytes += match outcome {
+                KeyOutcome::Edited(bytes) => bytes.into(),
+                _ => refill as u64,
+            };
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,296 @@
+//! Opens a [`Group`], and makes its reads and writes.
+//!
+//! Invariant: in a span, a request runs at this node, and awaits neither the disk nor a peer. The
+//! span holds both back.
+
+use super::group::{Group, StepCause};
+use super::retries::ATTEMPT_WAIT_MS;
+use super::{BatchResults, Caller, SharedClient};
+use crate::core::clock::Clock;
+use crate::core::gate::GroupRequest;
+use crate::core::id::writer::ShardRange;
+use crate::core::metadata::{GroupRole, Metadata};
+use crate::core::replica::TimePin;
+use crate::core::request::{ClientRefusal, ClientWrite, KeyOutcome};
+use crate::core::wire::forward::{
+    ForwardedOperation, KvsOperation, KvsResponse, PartRequest, Wait, WriteRun,
+};
+use crate::core::{Millis, compat};
+use crate::service::error::ServiceError;
+use crate::service::reads::snapshot::RequestContext;
+use crate::service::routing::forward::Deadline;
+use crate::service::routing::scatter;
+use crate::service::writes::batch::Batch;
+
+/// Groups wait this long for this node to get the writes that another owner has. A short repair
+/// takes less. Afterwards they run in steps, for which that owner stands in.
+const LAG_MAX_MS: Millis = 1_000;
+
+/// Another shard's store counts as full for this long after a refusal.
+const FULL_MS: Millis = 600_000;
+
+/// Opening.
+impl SharedClient {
+    /// Opens the caller's group, or opens it again, and pins its time unless it has one.
+    pub(crate) async fn open_group(&self, caller: &mut Caller) -> Result<(), ServiceError> {
+        let terms = caller.terms();
+        if let Some(group) = &mut caller.group {
+            let pin = self
+                .retry(terms, async |context| {
+                    self.try_open(&context, !group.plan.joins_late, group).await
+                })
+                .await?;
+            caller.pin.get_or_insert(pin);
+        }
+        Ok(())
+    }
+
+    /// True if an owner has lately refused a write for lack of room.
+    pub(crate) fn has_met_full_store(&self) -> bool {
+        let full_at = self.shared.lock().store_full_at;
+        full_at.is_some_and(|it| self.handle().uptime_ms() < it + FULL_MS)
+    }
+
+    async fn try_open(
+        &self,
+        context: &RequestContext,
+        may_join: bool,
+        group: &mut Group,
+    ) -> Result<TimePin, ServiceError> {
+        let mut request = GroupRequest {
+            metadata: Metadata {
+                as_of: None,
+                ..without_waived(context)
+            },
+            wants_span: may_join && group.plan.steps.is_none(),
+            writes_cache: group.plan.writes_cache,
+            has_followers: group.plan.has_followers,
+        };
+        let size = group.plan.size;
+        group.leave_span();
+        let mut result = self.handle().open_group(request.clone(), size).await;
+        if request.wants_span && result.as_ref().is_err_and(is_lag) {
+            Box::pin(self.await_at_any_owner(request.metadata.clone())).await?;
+            result = self.handle().open_group(request.clone(), size).await;
+            if result.as_ref().is_err_and(is_lag) && self.has_lagged_for_long() {
+                group.plan.steps = Some(StepCause::Owner);
+                request.wants_span = false;
+                result = self.handle().open_group(request, size).await;
+            }
+        }
+        // Another owner has the missing writes, so the next attempt must not skip them.
+        let opened = result.map_err(|it| {
+            if is_lag(&it) {
+                ClientRefusal::Starting.into()
+            } else {
+                it
+            }
+        })?;
+        if opened.place.is_some() {
+            self.shared.lock().lagging_since = None;
+        }
+        group.room = opened.room;
+        group.place = opened.place;
+        Ok(opened.pin)
+    }
+
+    /// Waits for `metadata` as a read in this node's shard would.
+    async fn await_at_any_owner(&self, metadata: Metadata) -> Result<(), ServiceError> {
+        let topology = self.handle().topology();
+        let Some(range) = scatter::ranges(&topology.map).find(|it| topology.owns(it.shard()))
+        else {
+            return Ok(());
+        };
+        let read = ForwardedOperation::ReadPart(PartRequest::without_keys(range, metadata, None));
+        let deadline = Deadline::after(Wait::Short(ATTEMPT_WAIT_MS));
+        scatter::at_one_owner(self.handle(), &self.router.forwarder, &read, deadline)
+            .await
+            .map(drop)
+    }
+
+    fn has_lagged_for_long(&self) -> bool {
+        let now = self.handle().uptime_ms();
+        now >= *self.shared.lock().lagging_since.get_or_insert(now) + LAG_MAX_MS
+    }
+}
+
+/// Requests.
+impl SharedClient {
+    /// Like [`SharedClient::kvs`], for a caller with a group.
+    pub(super) async fn kvs_in_group(
+        &self,
+        operation: &KvsOperation,
+        caller: &mut Caller,
+    ) -> Result<KvsResponse, ServiceError> {
+        self.retry(caller.terms(), async |mut context| {
+            let Some(write) = operation.as_write() else {
+                return self
+                    .kvs_at_any_owner(operation, context, ATTEMPT_WAIT_MS, caller)
+                    .await;
+            };
+            self.begin_writes(std::slice::from_ref(write), &mut context, caller)
+                .await?;
+            let result = self
+                .kvs_at_any_owner(operation, context, ATTEMPT_WAIT_MS, caller)
+                .await;
+            let outcome = result.as_ref().map(|it| it.outcome).map_err(Clone::clone);
+            let outcome = self
+                .finish_write(write, outcome, caller)
+                .inspect_err(|_| step_aside(caller))?;
+            result.map(|response| KvsResponse {
+                outcome,
+                ..response
+            })
+        })
+        .await
+    }
+
+    /// Like [`SharedClient::write_batch`], for a caller that may have a group.
+    pub(super) async fn write_batch_in_group(
+        &self,
+        batch: &Batch,
+        mut context: RequestContext,
+        caller: &mut Caller,
+    ) -> Result<BatchResults, ServiceError> {
+        self.begin_writes(&batch.writes, &mut context, caller)
+            .await?;
+        let result = if let Some(range) = caller.span().map(|it| it.range) {
+            self.write_in_span(batch, range, context, caller).await
+        } else {
+            context.metadata.role = self.forwarded_role(context.metadata.role);
+            self.write_batch(batch, context, caller).await
+        };
+        let results = result.unwrap_or_else(|error| vec![Err(error); batch.writes.len()]);
+        let results: BatchResults = batch
+            .writes
+            .iter()
+            .zip(results)
+            .map(|(write, it)| self.finish_write(write, it, caller))
+            .collect();
+        if results.iter().any(Result::is_err) {
+            step_aside(caller);
+        }
+        Ok(results)
+    }
+
+    /// Returns the role with which a write may go to another node. No trial goes to an older one.
+    pub(super) fn forwarded_role(&self, role: GroupRole) -> GroupRole {
+        if role.may_use_reserve() && !compat::all_know_groups(&self.handle().topology()) {
+            GroupRole::Alone
+        } else {
+            role
+        }
+    }
+
+    async fn begin_writes(
+        &self,
+        writes: &[ClientWrite],
+        context: &mut RequestContext,
+        caller: &mut Caller,
+    ) -> Result<(), ServiceError> {
+        let Some(group) = &mut caller.group else {
+            return Ok(());
+        };
+        if group.lacks_span() {
+            Box::pin(self.try_open(context, true, group)).await?;
+        }
+        group.follow_keys(writes.iter().map(|it| &it.key));
+        group.has_added |= writes.iter().any(|it| it.added_bytes() > Some(0));
+        context.metadata.role = group.role();
+        caller.must_finish.set(group.trial.is_none());
+        Ok(())
+    }
+
+    /// Records the result of a write. A trial gets an outcome after which its command goes on.
+    fn finish_write(
+        &self,
+        write: &ClientWrite,
+        result: Result<KeyOutcome, ServiceError>,
+        caller: &mut Caller,
+    ) -> Result<KeyOutcome, ServiceError> {
+        let Some(group) = &mut caller.group else {
+            return result;
+        };
+        if let Some(trial) = &mut group.trial {
+            let topology = self.handle().topology();
+            trial.add(
+                write,
+                result?,
+                topology.owns(topology.map.shard_of(&write.key)),
+                group.room,
+            )?;
+            return Ok(KeyOutcome::Replaced);
+        }
+        if result
+            .as_ref()
+            .map_or_else(ServiceError::may_have_applied, |it| it.is_write())
+        {
+            group.count_write();
+        }
+        caller.must_finish.set(group.has_written());
+        result
+    }
+
+    async fn write_in_span(
+        &self,
+        batch: &Batch,
+        shard_range: ShardRange,
+        context: RequestContext,
+        caller: &mut Caller,
+    ) -> Result<BatchResults, ServiceError> {
+        let run = WriteRun {
+            shard_range,
+            writes: batch.writes.as_slice().into(),
+            is_ordered: false,
+            metadata: without_waived(&context),
+            waived: Clock::default(),
+            wait: Some(Wait::Short(ATTEMPT_WAIT_MS)),
+            write_concern: batch.write_concern,
+        };
+        let (mut response, refusal) = caller.unconfirmed.execute_run(self.handle(), &run).await?;
+        let waiver = context.waiver.unwrap_or_default();
+        waiver.restore(&mut response.metadata);
+        self.observe(
+            &context.metadata,
+            &response.metadata,
+            &waiver.missing,
+            &response.lost,
+        );
+        if let Some(id) = response.receipts.iter().filter_map(|it| (*it)?.id).max() {
+            self.record_write(id, caller);
+        }
+        let refusal = refusal.unwrap_or(ServiceError::ActorStopped);
+        Ok(response
+            .receipts
+            .iter()
+            .map(|it| it.map(|it| it.outcome).ok_or_else(|| refusal.clone()))
+            .collect())
+    }
+}
+
+/// A group that has not written waits out a refusal outside its span.
+fn step_aside(caller: &mut Caller) {
+    if let Some(group) = caller.group.as_mut().filter(|it| !it.has_written()) {
+        group.leave_span();
+    }
+}
+
+fn without_waived(context: &RequestContext) -> Metadata {
+    let mut metadata = context.metadata.clone();
+    if let Some(waiver) = &context.waiver {
+        waiver.lower(&mut metadata);
+    }
+    metadata
+}
+
+/// True if this node cannot serve its shard yet, although another owner may.
+fn is_lag(error: &ServiceError) -> bool {
+    matches!(
+        error,
+        ServiceError::Refused(
+            ClientRefusal::UnmetDependencies { .. }
+                | ClientRefusal::Starting
+                | ClientRefusal::Moved
+        )
+    )
+}

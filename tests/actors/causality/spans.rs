@@ -1,0 +1,201 @@
+//! Groups and their spans (protocol §29).
+
+use std::time::Duration;
+
+use causet::core::gate::GroupRequest;
+use causet::core::id::timestamp::Timestamp;
+use causet::core::metadata::Metadata;
+use causet::core::replica::persistence::SyncPolicy;
+use causet::core::request::ClientRefusal;
+use causet::core::span::SpanSize;
+use causet::core::wire::WriteBatch;
+use causet::core::write::Write;
+use causet::messages::causality::{
+    DeliverBatch, ExportSnapshot, GroupChanged, OpenGroup, OpenedGroup, PersistTick,
+};
+use tokio::sync::oneshot;
+
+use super::fixtures::{get, id, metadata, only, put, write};
+use super::harness::{Harness, ToBroadcaster, ToStore};
+use super::persistence::serving_with_disk;
+use crate::support::{answered, in_virtual_time, pass};
+
+impl Harness {
+    fn ask_to_open(
+        &self,
+        metadata: Metadata,
+        parts: usize,
+    ) -> oneshot::Receiver<Result<OpenedGroup, ClientRefusal>> {
+        let request = GroupRequest {
+            metadata,
+            wants_span: true,
+            ..GroupRequest::default()
+        };
+        self.actor.request(|reply| OpenGroup {
+            request,
+            size: SpanSize { parts, bytes: 0 },
+            reply,
+        })
+    }
+
+    async fn open(&self) -> OpenedGroup {
+        self.ask_to_open(metadata(&[]), 1).await.unwrap().unwrap()
+    }
+
+    async fn close(&self, group: OpenedGroup) {
+        drop(group);
+        pass(1).await;
+        self.send(only(self.group_changes.take())).await;
+    }
+
+    async fn push_marked(&self, previous_timestamp: Timestamp, marked: &[(&Write, bool)]) {
+        let (writes, continued): (Vec<_>, _) =
+            marked.iter().map(|it| (it.0.clone(), it.1)).collect();
+        let batch = WriteBatch {
+            writer: writes[0].id().writer,
+            previous_timestamp,
+            writes,
+            continued,
+        };
+        let _response = self.actor.request(|reply| DeliverBatch { batch, reply });
+        pass(1).await;
+    }
+}
+
+fn has_ended(group: &OpenedGroup) -> bool {
+    group.place.as_ref().unwrap().span().has_ended()
+}
+
+fn in_group(group: &OpenedGroup, metadata: Metadata) -> Metadata {
+    Metadata {
+        as_of: Some(group.pin.time()),
+        ..metadata
+    }
+}
+
+#[test]
+fn nothing_leaves_or_enters_until_the_last_group_of_a_span_has_ended() {
+    in_virtual_time(async {
+        let node = serving_with_disk(SyncPolicy::Never).await;
+        let [first, second] = [node.open().await, node.open().await];
+        let written = [node.put(&[]).await.id(), node.put(&[]).await.id()];
+        node.send(PersistTick).await;
+        let _export = node.actor.request(|reply| ExportSnapshot { reply });
+        let _push = node.push(write(id(2, 1), &[])).await;
+        node.close(first).await;
+        assert!(node.store.borrow().is_empty() && node.broadcaster.borrow().is_empty());
+
+        node.close(second).await;
+        let span = only(take!(node.broadcaster, ToBroadcaster::PushSpan));
+        let marks: Vec<_> = span
+            .0
+            .iter()
+            .map(|it| (it.pushed.write.id(), it.pushed.is_continued))
+            .collect();
+        assert_eq!(marks, [(written[0], true), (written[1], false)]);
+        assert_eq!(
+            only(take!(node.store, ToStore::RecordSpans)).0[0].first,
+            written[0]
+        );
+        assert_eq!(node.applied(), [id(2, 1)]);
+        only(take!(node.store, ToStore::Persist));
+        only(take!(node.store, ToStore::ReadSnapshot));
+    });
+}
+
+#[test]
+fn incoming_writes_pass_once_a_group_waits_for_one() {
+    in_virtual_time(async {
+        let node = Harness::serving().await;
+        let needs = metadata(&[id(2, 1)]);
+        assert!(node.ask_to_open(needs.clone(), 1).await.unwrap().is_err());
+        let group = node.open().await;
+        let _push = node.push(write(id(2, 1), &[])).await;
+        let _plain = node.request(get(), needs.clone(), Some(1_000));
+        pass(1).await;
+        assert_eq!(node.applied(), []);
+        let _own = node.request(get(), in_group(&group, needs), Some(1_000));
+        pass(1).await;
+        assert_eq!(take!(node.store, ToStore::ReadKey).len(), 2);
+        assert!(!has_ended(&group));
+    });
+}
+
+#[test]
+fn a_late_or_large_group_waits_for_the_next_span_unless_a_member_is_blocked() {
+    in_virtual_time(async {
+        let node = Harness::serving().await;
+        let first = node.open().await;
+        let mut large = node.ask_to_open(metadata(&[]), 2_000);
+        pass(1).await;
+        assert!(answered(&mut large).is_none());
+        node.close(first).await;
+        node.close(answered(&mut large).unwrap().unwrap()).await;
+
+        let blocked = node.open().await;
+        pass(1).await;
+        let mut late = node.ask_to_open(metadata(&[]), 1);
+        pass(1).await;
+        assert!(answered(&mut late).is_none());
+        node.send(GroupChanged::Blocked(2)).await;
+        assert!(answered(&mut late).is_some() && !has_ended(&blocked));
+    });
+}
+
+#[test]
+fn a_span_ends_after_its_time_in_which_a_pause_does_not_count() {
+    in_virtual_time(async {
+        let node = Harness::serving().await;
+        let endless = node.open().await;
+        node.put(&[]).await;
+        tokio::time::advance(Duration::from_secs(5)).await;
+        pass(10).await;
+        assert!(!has_ended(&endless));
+        pass(100).await;
+        only(take!(node.broadcaster, ToBroadcaster::PushWrite));
+        let next = node.open().await;
+        node.close(endless).await;
+        assert!(!has_ended(&next));
+    });
+}
+
+#[test]
+fn a_span_ends_beyond_its_size() {
+    in_virtual_time(async {
+        let node = Harness::serving().await;
+        let group = node.open().await;
+        for (count, is_beyond) in [(SpanSize::MAX.parts, false), (1, true)] {
+            let _responses: Vec<_> = (0..count)
+                .map(|_| node.request(put(), in_group(&group, metadata(&[])), None))
+                .collect();
+            pass(1).await;
+            assert_eq!(has_ended(&group), is_beyond);
+        }
+    });
+}
+
+#[test]
+fn a_pushed_span_waits_for_its_end_and_for_the_causes_of_all_its_writes() {
+    in_virtual_time(async {
+        let node = Harness::serving().await;
+        let alone = write(id(2, 1), &[]);
+        let cause = write(id(3, 2), &[alone.id()]);
+        let first = write(id(2, 3), &[]);
+        let middle = write(id(2, 4), &[first.id(), cause.id()]);
+        let last = write(id(2, 5), &[]);
+        node.push_marked(Timestamp::ZERO, &[(&alone, false), (&first, true)])
+            .await;
+        node.push_marked(first.id().timestamp, &[(&middle, true), (&last, false)])
+            .await;
+        assert_eq!(node.applied(), [alone.id()]);
+        let _push = node.push(cause.clone()).await;
+        assert_eq!(
+            node.applied(),
+            [alone, cause, first, middle, last].map(|it| it.id())
+        );
+        assert_eq!(
+            only(take!(node.store, ToStore::RecordSpans)).0[0].first,
+            id(2, 3)
+        );
+    });
+}

@@ -1,0 +1,142 @@
+//! An honest script finishes, and is isolated at the keys that it has not declared.
+
+use std::thread;
+use std::time::Duration;
+
+use super::held_script::{HeldScript, foreign_names};
+use super::{clients, counted, home_first};
+use crate::support::redis::{self, Client};
+use crate::support::waiting::sleep;
+use crate::support::{Cluster, Replica, TIMEOUT, slots, until};
+
+/// Gives scripts that cannot finish the time to go as far as they can.
+const HEAD_START: Duration = Duration::from_millis(300);
+
+fn send_script(node: &Replica, source: &str, key: &str) -> Client {
+    let mut client = Client::of(node);
+    client
+        .send(redis::encode(&["EVAL", source, "1", key]))
+        .unwrap();
+    client
+}
+
+fn no_addition_vanishes(cluster: &Cluster, declared: &str, set: &str) {
+    let drain =
+        "local all = redis.call('SMEMBERS', ARGV[1]) redis.call('DEL', ARGV[1]) return #all";
+    let [mut drainer, mut adder] = clients(cluster);
+    let mut drain = || {
+        drainer
+            .eval(drain, &format!("1 {declared} {set}"))
+            .number()
+            .unwrap()
+    };
+    let mut drained = 0;
+    thread::scope(|scope| {
+        let adding = scope.spawn(|| {
+            for member in 0..500 {
+                adder.expect(&format!("SADD {set} {member}"), "1");
+            }
+        });
+        while !adding.is_finished() {
+            drained += drain();
+        }
+    });
+    assert_eq!(drained + drain(), 500);
+}
+
+#[test]
+fn no_addition_vanishes_from_an_undeclared_set_that_a_script_drains() {
+    no_addition_vanishes(&redis::site(1, &[]), "lock", "tag");
+}
+
+#[test]
+fn a_delegated_script_has_its_claims_at_its_home() {
+    slots::HEAVY.take_slot();
+    let cluster = redis::site(4, &[("shard-count", "2")]);
+    let [home] = home_first(&cluster);
+    let [declared, set] = foreign_names(&cluster[home]);
+    no_addition_vanishes(&cluster, &declared, &set);
+}
+
+#[test]
+fn a_script_that_must_wait_for_the_right_to_claim_starts_again() {
+    let cluster = redis::site(1, &[]);
+    let node = &cluster[0];
+    let first = HeldScript::start(
+        node,
+        "latch",
+        "redis.call('TYPE', 'a')",
+        "redis.call('INCR', 'n')",
+    );
+    let rewrite = "local n = redis.call('GET', KEYS[1]) or 0 redis.call('TYPE', 'b') redis.call('SET', KEYS[1], n + 1)";
+    let mut second = send_script(node, rewrite, "n");
+    until(TIMEOUT, "the second script has read", || {
+        counted(node, &["commands_total", "\"GET\""]) > 0
+    });
+    first.finish(node);
+    second.expect_next("nil");
+    second.expect("GET n", "2");
+}
+
+#[test]
+fn known_scripts_queue_before_they_begin_and_delay_no_unrelated_one() {
+    let cluster = redis::site(1, &[]);
+    let node = &cluster[0];
+    let mut client = Client::of(node);
+    let pair = "redis.call('INCR', KEYS[1]) redis.call('TYPE', 'b') redis.call('INCR', KEYS[1])";
+    client.eval(pair, "1 earlier");
+    let halves = "local halves = 0 for _, n in ipairs(redis.call('MGET', 'n0', 'n1', 'before')) do halves = halves + (n or 0) % 2 end return halves";
+    let first = HeldScript::start(node, "latch", "redis.call('TYPE', 'a')", halves);
+    client.run_all(["MULTI", "INCR before"]);
+    client.eval(pair, "1 inside");
+    client.send("INCR before\r\nEXEC\r\n").unwrap();
+    let waiting: Vec<_> = (0..40)
+        .map(|it| send_script(node, pair, &format!("n{it}")))
+        .collect();
+    sleep(HEAD_START);
+    send_script(node, "return redis.call('INCR', KEYS[1])", "unrelated").expect_next("1");
+    assert_eq!(first.finish(node).to_string(), "0");
+    for mut client in waiting {
+        client.expect_next("nil");
+    }
+}
+
+#[test]
+fn a_long_script_gives_up_its_claims_to_others_and_goes_on() {
+    slots::HEAVY.take_slot();
+    let cluster = redis::site(1, &[]);
+    let node = &cluster[0];
+    let script = HeldScript::start(
+        node,
+        "latch",
+        "redis.call('INCR', 'n')",
+        "return redis.call('INCR', 'n')",
+    );
+    send_script(node, "return redis.call('INCR', 'n')", "other").expect_next("2");
+    assert_eq!(script.finish(node).to_string(), "3");
+}
+
+#[test]
+fn an_honest_script_finishes_beyond_the_bounds_of_a_span() {
+    slots::HEAVY.take_slot();
+    let cluster = redis::site(1, &[]);
+    let mut client = Client::of(&cluster[0]);
+    let items = |chunk: usize, form: fn(usize) -> String| {
+        (chunk * 1_000..).take(1_000).map(form).collect::<String>()
+    };
+    client.run_all((0..100).map(|it| format!("MSET{}", items(it, |it| format!(" group:{it} 1")))));
+    client.run_all((0..30).map(|it| format!("ZADD due{}", items(it, |it| format!(" {it} {it}")))));
+    let flush = "local cursor, count = '0', 0
+        repeat
+            local page = redis.call('SCAN', cursor, 'MATCH', 'group:*', 'COUNT', 1000)
+            cursor = page[1]
+            for _, key in ipairs(page[2]) do count = count + redis.call('DEL', key) end
+        until cursor == '0'
+        return count";
+    assert_eq!(client.eval(flush, "0").to_string(), "100000");
+    let migrate = "local due = redis.call('ZRANGE', KEYS[1], 0, -1)
+        for _, item in ipairs(due) do redis.call('ZREM', KEYS[1], item) end
+        for _, item in ipairs(due) do redis.call('SADD', KEYS[2], item) end";
+    assert_eq!(client.eval(migrate, "2 due ready").to_string(), "nil");
+    client.expect_all(&[("SCARD ready", "30000"), ("DBSIZE", "1")]);
+}

@@ -1,0 +1,113 @@
+//! A full store refuses a group whole, or lets it finish from its reserve.
+
+use super::clients;
+use crate::support::redis::{self, Client, incompressible};
+use crate::support::{Cluster, TIMEOUT, slots, until};
+
+const SMALL_STORE: &[(&str, &str)] =
+    &[("store-max-bytes", "1000000"), ("body-max-bytes", "100000")];
+
+/// Some of these are in each shard.
+const HASHES: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
+
+/// Returns a site whose stores are full, and a client of its home.
+fn full_site(nodes: usize, settings: &[(&str, &str)]) -> (Cluster, Client) {
+    let cluster = redis::site(nodes, &[SMALL_STORE, settings].concat());
+    let [mut client] = clients(&cluster);
+    client.run_all(HASHES.map(|it| format!("HSET {it} field old")));
+    client.run_all(["SET text old", "SADD target old", "SADD source x y z"]);
+    let page = incompressible(10_000);
+    let mut keys = 0..;
+
+    until(TIMEOUT, "every shard is full", || {
+        let replies = client.pipeline(
+            keys.by_ref()
+                .take(30)
+                .map(|it| format!("SET page{it} {page}")),
+        );
+        replies.iter().all(|it| it.code() == Some("OOM"))
+    });
+    // A part of the reserve keeps each store full when it prunes the metadata of its keys.
+    let enlarge = "redis.call('DEL', KEYS[1]) redis.call('SET', KEYS[1], ARGV[1])";
+    for key in 0..16 {
+        client.eval(enlarge, &format!("1 page{key} {}", incompressible(12_000)));
+    }
+    (cluster, client)
+}
+
+fn expect_whole_refusals(client: &mut Client) {
+    let long = incompressible(500);
+    for hash in HASHES {
+        for other in ["PING", "SET text new"] {
+            let replies = client.pipeline(
+                format!("MULTI;DEL {hash};{other};HSET {hash} other {long};EXEC").split(';'),
+            );
+            client.expect(&format!("HGETALL {hash}"), "[field old]");
+            assert_eq!(replies[4].code(), Some("OOM"));
+        }
+        client.expect(&format!("MSET text new new-{hash} {long}"), "-OOM");
+    }
+    assert_eq!(
+        client
+            .eval(
+                "redis.call('MSET', KEYS[1], 'new', KEYS[2], 1)",
+                "2 text fresh"
+            )
+            .code(),
+        Some("OOM")
+    );
+    client.expect_all(&[
+        ("SUNIONSTORE target source", "-OOM"),
+        ("SMEMBERS target", "[old]"),
+        ("GET text", "old"),
+    ]);
+    let replies = client.pipeline(["MULTI", "SET text new", "DEL a b", "EXEC"]);
+    assert_eq!(replies[3].to_string(), "[OK 2]");
+}
+
+#[test]
+fn a_full_store_refuses_a_group_before_its_first_write() {
+    let (_cluster, mut client) = full_site(1, &[]);
+    expect_whole_refusals(&mut client);
+}
+
+#[test]
+fn full_shards_refuse_a_group_before_its_first_write() {
+    slots::HEAVY.take_slot();
+    let (_cluster, mut client) = full_site(4, &[("shard-count", "2")]);
+    expect_whole_refusals(&mut client);
+}
+
+#[test]
+fn a_script_finishes_from_the_reserve_until_half_of_that_is_spent() {
+    let (_cluster, mut client) = full_site(1, &[]);
+    let rewrite = "redis.call('DEL', KEYS[1]) return redis.call('HSET', KEYS[1], 'field', ARGV[1])";
+    let value = incompressible(20_000);
+    let mut outcomes = Vec::new();
+    for hash in HASHES {
+        outcomes.push(client.eval(rewrite, &format!("1 {hash} {value}")));
+        client.expect(&format!("HLEN {hash}"), "1");
+    }
+    assert_eq!(
+        (outcomes[0].number(), outcomes[5].code()),
+        (Some(1), Some("OOM"))
+    );
+    assert_eq!(
+        client
+            .eval("return redis.call('DEL', KEYS[1])", "1 a")
+            .number(),
+        Some(1)
+    );
+}
+
+#[test]
+fn a_transaction_that_exceeds_the_room_and_the_reserve_is_refused_whole() {
+    let cluster = redis::site(1, SMALL_STORE);
+    let mut client = Client::of(&cluster[0]);
+    for (pages, keys) in [(120, "0"), (70, "70")] {
+        client.expect("MULTI", "OK");
+        client.fill("page", pages, 10_000);
+        client.call("EXEC");
+        client.expect("DBSIZE", keys);
+    }
+}
