@@ -13,13 +13,14 @@ from pathlib import Path
 from local_cluster import Cluster
 
 from . import results, sites, subjects
-from .deployed_load import CONNECTIONS, KEYS, WINDOW_MEMBERS, Exchanges, fill_windows
+from .deployed_load import CONNECTIONS, KEYS, WINDOW_MEMBERS, Exchanges, ScriptCalls, fill_windows
 from .footprint import SETTLE_SECONDS
 from .plan import Plan, turns
 from .processes import Servers, resident_bytes
 from .results import REDIS, Section
 from .rows import ROUNDS, Figures, Load, has_programs, isolated, section_of
-from .string_load import TTL_SECONDS, Commands, scaled
+from .scripting import LIMITER
+from .string_load import RANDOM, TTL_SECONDS, Commands, scaled
 from .strings import SESSION_230
 
 CPU_ROUNDS = 5
@@ -43,6 +44,8 @@ CPU_ROWS: dict[str, Load] = {
         requests=15_000,
     ),
     "CPU of an INCR of one hot key": INCREMENTS,
+    "CPU of a limiter's script, with disks": ScriptCalls(LIMITER, f"1 limit:{RANDOM} 3600", 20_000),
+    "CPU of that script on one hot key": ScriptCalls(LIMITER, "1 limit 3600", 15_000),
 }
 DISK_ROWS: dict[str, Load] = {
     "Disk writes of an INCR": INCREMENTS,

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 
 from local_cluster import Violation
 
-from . import redis
+from . import redis, sites
 from .load import chunks
 from .processes import Servers
 from .sockets import connect
@@ -18,6 +18,22 @@ from .string_load import TTL_SECONDS, await_replicas, scaled
 CONNECTIONS = 32
 KEYS = 10_000
 WINDOW_MEMBERS = 100
+
+
+@dataclass(frozen=True)
+class ScriptCalls:
+    """One round of calls to a script by its hash."""
+
+    source: str
+    arguments: str
+    requests: int
+
+    def prepare(self, servers: Servers, scale: float) -> None:
+        self.run(servers, scale / 5)
+
+    def run(self, servers: Servers, scale: float) -> int:
+        digest = redis.ask(servers.addresses[0], f'SCRIPT LOAD "{self.source}"').split()[-1].decode()
+        return sites.Load(f"EVALSHA {digest} {self.arguments}", self.requests, connections=CONNECTIONS).run(servers, scale)
 
 
 @dataclass(frozen=True)

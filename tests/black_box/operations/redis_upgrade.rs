@@ -13,7 +13,9 @@ use crate::support::files::{path_in, temp_dir};
 use crate::support::process::causet_at;
 use crate::support::redis::{self, Client, Reply, encode, noise};
 use crate::support::waiting::{SetOnDrop, pause};
-use crate::support::{Cluster, Endpoint, TIMEOUT, causet, eventually, run, slots, timeouts, until};
+use crate::support::{
+    Cluster, Endpoint, TIMEOUT, causet, eventually, limiters, run, slots, timeouts, until,
+};
 
 const NODES: usize = 4;
 /// The active users of each site. The number shares no factor with the cycles in [`Site::serve`].
@@ -326,4 +328,35 @@ fn a_site_of_both_releases_replies_like_redis_with_either_as_its_home() {
             differential::compare_relayed(&cluster, protocol);
         }
     }
+}
+
+#[test]
+#[ignore = "needs the path of an earlier release in CAUSET_TEST_EARLIER_BINARY"]
+fn transactions_and_scripts_run_through_an_upgrade_and_a_downgrade() {
+    slots::HEAVY.take_slot();
+    let Some(earlier) = earlier_release("--redis-site") else {
+        return;
+    };
+    let current = causet(&[]).get_program().to_owned();
+    let dir = temp_dir();
+    let node = |index: usize| {
+        redis::site_node(
+            "east",
+            &[
+                ("shard-count", "2"),
+                ("data-dir", &path_in(&dir, &index.to_string())),
+            ],
+        )
+        .program(&earlier)
+    };
+    let mut cluster = redis::site_of((0..NODES).map(node));
+    let endpoints: Vec<_> = cluster.iter().map(redis::endpoint).collect();
+    for (round, program) in [&current, &earlier, &current].into_iter().enumerate() {
+        let errors = limiters::during(&endpoints, round, || {
+            (0..NODES).for_each(|it| replace_program(&mut cluster[it], program))
+        });
+        assert_eq!(errors, [], "on the way to {}", program.display());
+    }
+    cluster.await_convergence(TIMEOUT);
+    limiters::assert_ttls(&mut Client::of(&cluster[0]));
 }

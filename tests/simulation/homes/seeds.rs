@@ -1,4 +1,4 @@
-//! Seeds of `cargo simulate --homes`.
+//! Seeds of `cargo simulate --homes` and `--groups`.
 
 use causet_simulator::batch::BatchSummary;
 use causet_simulator::homes::HomesPlan;
@@ -6,9 +6,13 @@ use causet_simulator::homes::HomesPlan;
 use crate::seeds::assert_occur;
 
 fn run_all(seeds: impl IntoIterator<Item = u64>) -> BatchSummary {
+    run_plans(HomesPlan::from_seed, seeds)
+}
+
+fn run_plans(plan: fn(u64) -> HomesPlan, seeds: impl IntoIterator<Item = u64>) -> BatchSummary {
     let mut batch = BatchSummary::default();
     for seed in seeds {
-        batch.add_report(seed, HomesPlan::from_seed(seed).run());
+        batch.add_report(seed, plan(seed).run());
     }
     assert!(batch.failures.is_empty(), "{:#?}", batch.failures);
     batch
@@ -44,7 +48,24 @@ fn a_seed_replays_exactly() {
     assert_eq!(first.events, second.events);
 }
 
+#[test]
+fn no_site_shows_half_of_a_group() {
+    assert_occur(
+        &run_plans(HomesPlan::with_groups, 9..15),
+        &["crash: groups judged", "audit: groups judged"],
+    );
+}
+
 mod long {
+    #[test]
+    #[ignore = "second tier"]
+    fn more_groups_stay_whole() {
+        assert_eq!(
+            super::run_plans(super::HomesPlan::with_groups, 9..60).group_coverage_gaps(),
+            [""; 0]
+        );
+    }
+
     #[test]
     #[ignore = "second tier"]
     fn more_sites_behave_like_one_redis() {

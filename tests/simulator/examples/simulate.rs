@@ -58,6 +58,9 @@ struct Arguments {
     /// Run the Redis port at one or two sites, and judge its locks, counters and reads
     #[arg(long, conflicts_with_all = ["PlanKind", "site", "strings"])]
     homes: bool,
+    /// With --homes: run transactions instead, and look for halves of them
+    #[arg(long, requires = "homes")]
+    groups: bool,
     /// Add clients of Redis strings, and raise the level during some runs; not with --homes
     #[arg(long)]
     strings: bool,
@@ -70,6 +73,14 @@ struct Arguments {
 }
 
 impl Arguments {
+    fn homes_plan(&self, seed: u64) -> HomesPlan {
+        if self.groups {
+            HomesPlan::with_groups(seed)
+        } else {
+            HomesPlan::from_seed(seed)
+        }
+    }
+
     fn plan(&self, seed: u64) -> Plan {
         let plan = self.kind.plan(seed);
         if self.strings {
@@ -260,7 +271,7 @@ fn main() -> ExitCode {
             replay_whole(seed, &arguments.site_plan(seed), SitePlan::run)
         }
         Some(seed) if arguments.homes => {
-            replay_whole(seed, &HomesPlan::from_seed(seed), HomesPlan::run)
+            replay_whole(seed, &arguments.homes_plan(seed), HomesPlan::run)
         }
         Some(seed) => replay(&arguments, seed),
         None => run_all(&arguments),
@@ -284,7 +295,7 @@ fn run_one(arguments: &Arguments, seed: u64) -> BatchSummary {
     if arguments.site {
         result.add_report(seed, arguments.site_plan(seed).run());
     } else if arguments.homes {
-        result.add_report(seed, HomesPlan::from_seed(seed).run());
+        result.add_report(seed, arguments.homes_plan(seed).run());
     } else {
         let plan = arguments.plan(seed);
         result.add(&plan, run(&plan));
@@ -404,6 +415,8 @@ fn run_all(arguments: &Arguments) -> ExitCode {
     });
     let gaps = if arguments.site {
         batch.site_coverage_gaps()
+    } else if arguments.groups {
+        batch.group_coverage_gaps()
     } else if arguments.homes {
         batch.home_coverage_gaps()
     } else {
@@ -415,12 +428,13 @@ fn run_all(arguments: &Arguments) -> ExitCode {
 fn report_failures(result: &BatchSummary, arguments: &Arguments) {
     let site = if arguments.site { " --site" } else { "" };
     let homes = if arguments.homes { " --homes" } else { "" };
+    let groups = if arguments.groups { " --groups" } else { "" };
     let strings = if arguments.strings { " --strings" } else { "" };
     let flags = arguments.kind.flags();
     for (seed, violations) in &result.failures {
         println!("seed {seed}: {}", violations[0].name);
         println!("  {}", violations[0].text.replace('\n', "\n  "));
-        println!("  replay: cargo simulate --seed {seed}{site}{homes}{flags}{strings}");
+        println!("  replay: cargo simulate --seed {seed}{site}{homes}{groups}{flags}{strings}");
     }
 }
 

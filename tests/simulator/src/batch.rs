@@ -215,6 +215,20 @@ impl BatchSummary {
         self.gaps_among(&HOME_EVENTS)
     }
 
+    /// Like [`BatchSummary::home_coverage_gaps`], for runs with groups.
+    pub fn group_coverage_gaps(&self) -> Vec<String> {
+        self.gaps_among(&[
+            "crash: groups judged",
+            "pause: groups judged",
+            "cut: groups judged",
+            "reshard: groups written",
+            "rolling restart: groups written",
+            "full store: groups refused",
+            "full store: groups written",
+            "audit: groups judged",
+        ])
+    }
+
     fn gaps_among(&self, events: &[&str]) -> Vec<String> {
         let gaps = events.iter().copied().filter(|name| self.lacks(name));
         gaps.map(str::to_owned).collect()

@@ -4,11 +4,14 @@
 //! to the next node of their site (`pool`), while an `operator` restarts and reshards the cluster,
 //! and injects one fault at a time. The `judge` allows no anomaly and no error, except those that
 //! the present fault can cause. It also limits the waits of the commands that the fault has spared.
+//! Other runs have the clients of `groups` instead, which look for halves of transactions.
+//!
 //!
 //! Scripted tests use the [`Deployment`] without these clients.
 
 mod connection;
 mod deployment;
+mod groups;
 mod judge;
 mod operator;
 mod pool;
@@ -20,8 +23,9 @@ use rand::{RngExt, SeedableRng};
 
 pub use self::connection::RedisConnection;
 pub use self::deployment::{Deployment, GLOBAL_PREFIX, Layout};
+use self::groups::Groups;
 use self::judge::Judge;
-use self::operator::{Operator, Phase};
+use self::operator::{HomeFault, Operator, Phase};
 use self::pool::Pool;
 use self::workloads::{Application, Records};
 use crate::clock::in_virtual_time;
@@ -31,12 +35,16 @@ use crate::violation::Violation;
 
 const APPLICATIONS: usize = 6;
 
+/// The limit of the stores in a run that fills them.
+const SMALL_STORE_BYTES: u64 = 1 << 20;
+
 /// Everything that happens in one run.
 #[derive(Debug)]
 pub struct HomesPlan {
     seed: u64,
     layout: Layout,
     phases: Vec<Phase>,
+    has_groups: bool,
 }
 
 impl HomesPlan {
@@ -54,13 +62,47 @@ impl HomesPlan {
             seed,
             layout,
             phases,
+            has_groups: false,
         }
+    }
+
+    /// Like [`HomesPlan::from_seed`], for clients that write in groups. Each such run has a crash,
+    /// and a quarter of them fill the stores.
+    pub fn with_groups(seed: u64) -> Self {
+        let mut plan = Self::from_seed(seed);
+        let rng = &mut ChaCha8Rng::seed_from_u64(seed ^ 0x6209);
+        plan.has_groups = true;
+        plan.phases.truncate(2);
+        plan.phases.push(Phase::Fault {
+            fault: HomeFault::Crash {
+                power_cut: rng.random(),
+            },
+            lasts_ms: rng.random_range(10..2_000),
+        });
+        plan.phases
+            .extend(rng.random_bool(0.25).then_some(Phase::FullStore));
+        plan
+    }
+
+    fn deploy(&self) -> Deployment {
+        let mut deployment = Deployment::new(&self.layout, self.seed);
+        for settings in deployment.settings.iter_mut().filter(|_| self.has_groups) {
+            // Spans then cross frames, and repairs take several pages.
+            if self.seed.is_multiple_of(2) {
+                settings.replication.batch_max_writes = 3;
+                settings.replication.batch_max_bytes = 20_000;
+            }
+            if matches!(self.phases.last(), Some(Phase::FullStore)) {
+                settings.limits.store_max_bytes = SMALL_STORE_BYTES;
+            }
+        }
+        deployment
     }
 
     /// Runs the plan on the current thread.
     pub fn run(&self) -> RunReport {
         in_virtual_time(Box::pin(async {
-            let deployment = Deployment::new(&self.layout, self.seed);
+            let deployment = self.deploy();
             deployment.nodes().for_each(|node| deployment.start(node));
             let judge = Judge::new(&self.layout);
             let result = self.execute(&deployment, &judge).await;
@@ -80,11 +122,24 @@ impl HomesPlan {
         let rng = &mut ChaCha8Rng::seed_from_u64(self.seed);
         let records = Records::default();
         let operator = Operator::new(deployment, judge, rng.random());
-        let applications = (0..APPLICATIONS).map(|number| {
-            let pool = Pool::new(deployment, judge, number % self.layout.sites.len());
-            Application::new(number, pool, judge, &records, rng.random()).run(&operator.pace)
-        });
+        let groups = Groups::new(deployment, judge);
+        let pool = |number| Pool::new(deployment, judge, number % self.layout.sites.len());
+        let work = async |number, seed| {
+            if self.has_groups {
+                groups
+                    .work(number, pool(number), seed, &operator.pace)
+                    .await
+            } else {
+                Application::new(number, pool(number), judge, &records, seed)
+                    .run(&operator.pace)
+                    .await
+            }
+        };
+        let applications = (0..APPLICATIONS).map(|number| work(number, rng.random()));
         try_join(try_join_all(applications), operator.perform(&self.phases)).await?;
+        for site in 0..self.layout.sites.len() {
+            groups.audit(pool(site)).await?;
+        }
         Ok(())
     }
 }

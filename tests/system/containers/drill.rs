@@ -10,6 +10,8 @@
 //! ```sh
 //! CAUSET_DRILL_MINUTES=20 cargo test --test system containers::drill:: -- --nocapture
 //! ```
+//!
+//! With `CAUSET_DRILL_SHARDS=2`, each region has one owner of each of two shards.
 
 mod connections;
 mod faults;
@@ -34,6 +36,7 @@ use futures::executor::block_on;
 use self::locks::{GLOBAL_PREFIX, Lock};
 use self::machines::Containers;
 use super::{chosen_memory_mib, number_from};
+use crate::support::limiters::assert_ttls;
 use crate::support::{TIMEOUT, until};
 
 /// The allocator's caches make a node's memory vary by less than this.
@@ -83,7 +86,10 @@ fn a_site_in_two_regions_outlasts_cuts_losses_and_restarts() {
     let minutes = number_from("CAUSET_DRILL_MINUTES");
     let duration_ms = u64::from(minutes.unwrap_or(0)) * 60_000;
     let form = if minutes.is_some() { LONG } else { SHORT };
-    let Some(machines) = Containers::launch(form.variables) else {
+    let shards = number_from("CAUSET_DRILL_SHARDS").map(|it| it.to_string());
+    let mut variables = form.variables.to_vec();
+    variables.extend(shards.as_deref().map(|it| ("SHARD_COUNT", it)));
+    let Some(machines) = Containers::launch(&variables) else {
         return;
     };
     let situation = &Situation::default();
@@ -131,6 +137,11 @@ fn a_site_in_two_regions_outlasts_cuts_losses_and_restarts() {
                 let _guard = EndOnDrop(situation);
                 limiters::work(pool, region, epoch, situation);
             });
+            let pool = drill.operator.machines.redis_connections();
+            scope.spawn(move || {
+                let _guard = EndOnDrop(situation);
+                limiters::create_counters(pool, region, situation);
+            });
         }
         serve(scope, &mut sites, situation);
         serve(scope, &mut redis_site, situation);
@@ -159,6 +170,13 @@ fn a_site_in_two_regions_outlasts_cuts_losses_and_restarts() {
     }
     audit(&mut sites);
     audit(&mut redis_site);
+    for region in Region::BOTH {
+        let pool = drill.operator.machines.redis_connections();
+        println!(
+            "{} counters with their TTLs",
+            assert_ttls(&mut pool.connect(region).unwrap())
+        );
+    }
     drill.operator.machines.assert_slow_disk();
     drill.operator.machines.assert_alive();
 }

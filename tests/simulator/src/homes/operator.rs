@@ -34,6 +34,8 @@ pub(super) enum Phase {
     /// All nodes restart in a random order, each after the last one has caught up.
     RollingRestart,
     Reshard,
+    /// All stores are full for a while.
+    FullStore,
     Fault {
         fault: HomeFault,
         lasts_ms: u64,
@@ -95,6 +97,7 @@ impl Phase {
         match self {
             Self::RollingRestart => "rolling restart",
             Self::Reshard => "reshard",
+            Self::FullStore => "full store",
             Self::Fault { fault, .. } => match fault {
                 HomeFault::Crash { .. } => "crash",
                 HomeFault::Pause => "pause",
@@ -163,6 +166,7 @@ impl<'a> Operator<'a> {
             match phase {
                 Phase::RollingRestart => self.restart_all().await?,
                 Phase::Reshard => self.reshard().await?,
+                Phase::FullStore => self.fill_stores().await,
                 Phase::Fault { fault, lasts_ms } => self.suffer(fault, lasts_ms).await?,
             }
             self.check_health().await?;
@@ -205,6 +209,35 @@ impl<'a> Operator<'a> {
                 }
             }
         }
+    }
+
+    async fn fill_stores(&self) {
+        let mut connection = self
+            .deployment
+            .connect(0)
+            .expect("all nodes run between two phases");
+        let member = "x".repeat(10_000);
+        let mut fillers = 0;
+        let mut refusals = 0;
+        // So many keys in a row cannot all miss a shard.
+        while refusals < 30 {
+            let reply = connection
+                .call(&format!("SADD filler{fillers} {member}"))
+                .await;
+            refusals = if reply.as_deref() == Some("1") {
+                0
+            } else {
+                refusals + 1
+            };
+            fillers += 1;
+        }
+        for _ in 0..4 {
+            self.pace.burst().await;
+        }
+        for filler in 0..fillers {
+            connection.call(&format!("DEL filler{filler}")).await;
+        }
+        sleep_ms(AFTERMATH_MS).await;
     }
 
     async fn suffer(&self, fault: HomeFault, lasts_ms: u64) -> Result<(), Violation> {

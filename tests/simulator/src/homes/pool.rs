@@ -100,6 +100,18 @@ impl<'a> Pool<'a> {
         Err(interruption)
     }
 
+    /// Sends a pipeline to the next node, and leaves its errors and its wait to the caller.
+    pub(super) async fn call_unjudged(&mut self, pipeline: &str) -> Result<String, Interruption> {
+        self.nodes.rotate_left(1);
+        let reply = self.exchange(self.nodes[0], pipeline).await;
+        log::debug!(
+            "{} ms: n{} got `{pipeline}`: {reply:?}",
+            self.judge.now_ms(),
+            self.nodes[0]
+        );
+        reply
+    }
+
     async fn exchange(&mut self, node: usize, pipeline: &str) -> Result<String, Interruption> {
         let deployment = self.deployment;
         let address = deployment.address(node);

@@ -8,6 +8,7 @@ use causet_simulator::site::{Region, Situation, Timer};
 
 use super::faults::Epoch;
 use super::redis::Resp;
+use crate::support::limiters;
 use crate::support::waiting::sleep;
 
 const WINDOW_MS: u64 = 200;
@@ -100,4 +101,20 @@ pub(super) fn work(mut pool: Resp, region: Region, faults: &Epoch, situation: &S
     }
     println!("{region:?} has counted {windows} windows");
     assert!(windows > 10);
+}
+
+/// Creates counters with their TTLs until the drill ends. Each name is used again after a DEL, and
+/// is left alone after a failure, so that the end of the drill finds any damage.
+pub(super) fn create_counters(mut pool: Resp, region: Region, situation: &Situation) {
+    let mut failures = 0;
+    for number in (0_u64..).take_while(|_| !situation.is_over()) {
+        let name = format!("{region:?}:{failures}:{}", number % 101);
+        let mut commands = limiters::commands(&name, number.is_multiple_of(2));
+        commands.insert(0, format!("DEL {}{name}", limiters::PREFIX));
+        if pool.run(region, &commands).is_err() {
+            failures += 1;
+            sleep(PAUSE);
+        }
+        sleep(PAUSE / 10);
+    }
 }

@@ -64,7 +64,10 @@ impl Containers {
         project.admin(&format!("credentials /credentials --host {hosts}"));
         let grants = ["login", "cache", "rate", "visits", "redis/0/"]
             .map(|it| format!("--read {it} --write {it}"));
-        let token = project.admin(&format!("token add site --monitor {}", grants.join(" ")));
+        let token = project.admin(&format!(
+            "token add site --monitor --script {}",
+            grants.join(" ")
+        ));
         let view = ips.map(|ip| format!("{ip}:8090")).join(",");
         for (service, ip) in SERVICES.into_iter().zip(ips) {
             let mut flags = docker::env_flags(&[

@@ -117,7 +117,7 @@ impl Resp {
         }
     }
 
-    fn connect(&self, region: Region) -> io::Result<Client> {
+    pub(super) fn connect(&self, region: Region) -> io::Result<Client> {
         Client::open(&self.balancers[region as usize], TIMEOUT)
     }
 
@@ -142,7 +142,11 @@ impl Resp {
         Ok(replies)
     }
 
-    fn run(&mut self, region: Region, commands: &[String]) -> Result<Vec<Reply>, Failure> {
+    pub(super) fn run(
+        &mut self,
+        region: Region,
+        commands: &[String],
+    ) -> Result<Vec<Reply>, Failure> {
         let epoch = self.faults.kills(region).get();
         self.open[region as usize].reverse();
         for _ in 0..2 {

@@ -1,0 +1,227 @@
+//! Applications that write in groups, and look for halves of them in the values at any site.
+//!
+//! The keys of a group share a shard under every shard count. A fault excuses a half only across
+//! several keys, whose slots a repair brings one by one, or after a group has run in steps. Nothing
+//! excuses a half that is left at the end of the run.
+
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+
+use causet::core::id::ShardId;
+use causet::core::id::writer::ShardRange;
+use causet::core::sharding::placement::slot_of_str;
+use rand::rngs::ChaCha8Rng;
+use rand::{RngExt, SeedableRng};
+
+use super::deployment::Deployment;
+use super::judge::{Judge, Keyspace};
+use super::operator::Pace;
+use super::pool::{Interruption, Pool};
+use super::sleep_ms;
+use crate::samples::parse_samples;
+use crate::violation::Violation;
+
+const SHARDS_MAX: u32 = 3;
+
+/// A repair that is under way gets its next page within this time.
+const PAGE_MS: u64 = 500;
+
+/// Readers look at so many of the latest groups, which may still be on their way.
+const RECENT: usize = 12;
+
+/// The keys that one group writes.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+enum Target {
+    /// A new counter with its TTL.
+    Counter(String),
+    /// Two new keys with the same value.
+    Pair(String, String),
+    /// A key and its new name.
+    Renamed(String, String),
+    /// A hash that is rebuilt, and a string with the value of both its fields.
+    Hash(String, String),
+}
+
+impl Target {
+    fn writes(&self, number: usize) -> String {
+        match self {
+            Self::Counter(key) => format!("MULTI; INCR {key}; EXPIRE {key} 3600; EXEC"),
+            Self::Pair(one, other) => format!("MSET {one} {number} {other} {number}"),
+            Self::Renamed(old, new) => format!("SET {old} v; RENAME {old} {new}"),
+            Self::Hash(hash, copy) => format!(
+                "MULTI; DEL {hash}; HSET {hash} a {number}; SET {copy} {number}; HSET {hash} b {number} c{} x; EXEC",
+                number % 2
+            ),
+        }
+    }
+
+    fn reads(&self) -> String {
+        match self {
+            Self::Counter(key) => format!("TTL {key}"),
+            Self::Pair(one, other) | Self::Renamed(one, other) => format!("MGET {one} {other}"),
+            Self::Hash(hash, copy) => format!("MULTI; HMGET {hash} a b; GET {copy}; EXEC"),
+        }
+    }
+
+    /// Returns the kind of half, if any, that the replies to the reads show.
+    fn tear_in(&self, replies: &str) -> Option<Tear> {
+        let last = replies.rsplit("; ").next()?.replace(['[', ']'], "");
+        match (self, &last.split(' ').collect::<Vec<_>>()[..]) {
+            (Self::Counter(_), ["-1"]) => Some(Tear::OneKey),
+            (Self::Hash(..), [a, b, _]) if a != b => Some(Tear::OneKey),
+            (Self::Pair(..) | Self::Hash(..), [first, .., last]) if first != last => {
+                Some(Tear::SeveralKeys)
+            }
+            (Self::Renamed(..), ["v", "v"]) => Some(Tear::SeveralKeys),
+            _ => None,
+        }
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Tear {
+    OneKey,
+    SeveralKeys,
+}
+
+/// The groups of one run.
+#[derive(Debug)]
+pub(super) struct Groups<'a> {
+    deployment: &'a Deployment,
+    judge: &'a Judge,
+    sent: RefCell<Vec<Target>>,
+}
+
+impl<'a> Groups<'a> {
+    pub(super) fn new(deployment: &'a Deployment, judge: &'a Judge) -> Self {
+        Self {
+            deployment,
+            judge,
+            sent: RefCell::default(),
+        }
+    }
+
+    /// Runs one application until the operator has finished.
+    pub(super) async fn work(
+        &self,
+        application: usize,
+        mut pool: Pool<'_>,
+        seed: u64,
+        pace: &Pace,
+    ) -> Result<(), Violation> {
+        let rng = &mut ChaCha8Rng::seed_from_u64(seed);
+        while !pace.is_over() {
+            let number = self.sent.borrow().len();
+            let target = draw_target(application, number, rng);
+            self.sent.borrow_mut().push(target.clone());
+            if self
+                .call(&mut pool, &target.writes(number))
+                .await?
+                .is_some()
+            {
+                self.judge.count("groups written");
+            }
+            for _ in 0..2 {
+                let target = self.sent.borrow()
+                    [rng.random_range(number.saturating_sub(RECENT)..=number)]
+                .clone();
+                self.inspect(&mut pool, &target).await?;
+            }
+            pace.pause(rng.random()).await;
+            pace.pause(rng.random()).await;
+        }
+        Ok(())
+    }
+
+    /// Reads all groups at the site of `pool`, after the last fault.
+    pub(super) async fn audit(&self, mut pool: Pool<'_>) -> Result<(), Violation> {
+        self.judge.enter("audit");
+        let targets: BTreeSet<_> = self.sent.borrow().iter().cloned().collect();
+        for target in targets {
+            self.inspect(&mut pool, &target).await?;
+        }
+        Ok(())
+    }
+
+    async fn inspect(&self, pool: &mut Pool<'_>, target: &Target) -> Result<(), Violation> {
+        let period = self.judge.period(Keyspace::Global);
+        let pages = self.repaired_pages();
+        let Some(replies) = self.call(pool, &target.reads()).await? else {
+            return Ok(());
+        };
+        self.judge.count("groups judged");
+        let text = format!("site {} has `{replies}` in {target:?}", pool.site);
+        let Some(tear) = target.tear_in(&replies) else {
+            return Ok(());
+        };
+        sleep_ms(PAGE_MS).await;
+        if tear == Tear::SeveralKeys && self.repaired_pages() > pages {
+            self.judge.anomaly(period, "half during a repair", &text)
+        } else if self.has_run_in_steps() {
+            self.judge.anomaly(period, "half after steps", &text)
+        } else {
+            Err(self.judge.violation("half of a group", &text))
+        }
+    }
+
+    fn repaired_pages(&self) -> u64 {
+        let cluster = self.deployment.cluster();
+        cluster
+            .processes()
+            .map(|it| it.metrics().repairs.with_label_values(&["ok"]).get())
+            .sum()
+    }
+
+    fn has_run_in_steps(&self) -> bool {
+        let texts = self.deployment.cluster().metrics();
+        let mut samples = texts.iter().flat_map(|it| parse_samples(it));
+        samples.any(|(name, count)| name.starts_with("causet_redis_stepwise_groups") && count > 0)
+    }
+
+    /// Returns `None` after an error that a fault or a full store explains.
+    async fn call(&self, pool: &mut Pool<'_>, pipeline: &str) -> Result<Option<String>, Violation> {
+        let period = self.judge.period(Keyspace::Global);
+        let replies = match pool.call_unjudged(pipeline).await {
+            Ok(replies) => replies,
+            Err(Interruption::Violated(violation)) => return Err(violation),
+            Err(_) => return Ok(None),
+        };
+        let mut codes = replies
+            .split([' ', '['])
+            .filter_map(|it| it.strip_prefix('-'));
+        match codes.find(|it| it.starts_with(char::is_uppercase)) {
+            None => return Ok(Some(replies)),
+            Some("OOM") => self.judge.count("groups refused"),
+            Some(code) => {
+                self.judge
+                    .anomaly(period, code, &format!("`{pipeline}` got `{replies}`"))?
+            }
+        }
+        Ok(None)
+    }
+}
+
+fn draw_target(application: usize, number: usize, rng: &mut ChaCha8Rng) -> Target {
+    let key = format!("group{number}");
+    let hash = format!("hash{application}:{}", rng.random_range(0..2));
+    match rng.random_range(0..5) {
+        0 => Target::Counter(key),
+        1 => Target::Pair(neighbour_of(&key), key),
+        2 => Target::Renamed(neighbour_of(&key), key),
+        _ => Target::Hash(neighbour_of(&hash), hash),
+    }
+}
+
+/// Returns another name that no reshard separates from `name`.
+fn neighbour_of(name: &str) -> String {
+    let shards_of = |name: &str| {
+        let slot = slot_of_str(&format!("redis/0/{name}"));
+        let ranges = (2..=SHARDS_MAX)
+            .flat_map(|count| (0..count).filter_map(move |it| ShardRange::new(ShardId(it), count)));
+        ranges.filter(|it| it.contains(slot)).collect::<Vec<_>>()
+    };
+    let mut names = (0..1_000).map(|it| format!("{name}:{it}"));
+    names
+        .find(|it| shards_of(it) == shards_of(name))
+        .expect("a sixth of all names share these shards")
+}
