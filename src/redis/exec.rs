@@ -178,8 +178,7 @@ pub(crate) struct Executor {
     pub(crate) store: SharedClient,
     /// The same with [`PortState::global_metadata`].
     pub(crate) global_store: SharedClient,
-    /// The same with [`PortState::delegated_metadata`].
-    pub(crate) delegated_store: SharedClient,
+
     turns: Arc<KeyTurns>,
     /// Those of the commands that this node serves.
     signatures: Vec<Signature>,
@@ -202,7 +201,7 @@ impl Executor {
             long_work: Mutex::new(()),
             counters: command_counters(store.handle().metrics(), has_site),
             global_store: store.with_history(port.global_metadata.clone()),
-            delegated_store: store.with_history(port.delegated_metadata.clone()),
+
             port,
             turns,
             store,

@@ -1,6 +1,7 @@
 //! The state that a node's Redis connections share, and that which each one keeps between commands.
 
 pub(crate) mod client;
+mod delegated;
 pub(crate) mod home_link;
 pub(crate) mod pace;
 pub(crate) mod shutdown;
@@ -14,6 +15,7 @@ use std::sync::atomic::AtomicU64;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use self::delegated::DelegatedHistories;
 use self::shutdown::Shutdown;
 use self::site::SiteState;
 use self::statistics::Statistics;
@@ -52,8 +54,7 @@ pub(crate) struct PortState {
     /// The history of the commands that name global keys. It has other sites' writes, for which the
     /// site's own commands must not wait.
     pub(crate) global_metadata: SharedMetadata,
-    /// Likewise, that of the commands which other sites' homes have delegated.
-    pub(crate) delegated_metadata: SharedMetadata,
+    pub(crate) delegated: DelegatedHistories,
     pub(crate) times: DistinctTimes,
     pub(crate) uptime: Uptime,
     pub(crate) denial_log: LogLimiter,
@@ -86,7 +87,7 @@ impl PortState {
             responses,
             metadata: SharedMetadata::default(),
             global_metadata: SharedMetadata::for_global_keys(),
-            delegated_metadata: SharedMetadata::default(),
+            delegated: DelegatedHistories::default(),
             times: DistinctTimes::default(),
             uptime,
             denial_log: LogLimiter::new(uptime),

@@ -46,6 +46,7 @@ fn handle(
     match event {
         SiteEvent::PeerLinked(channel, peer_site) => {
             executor.port.metadata.note_new_link();
+            executor.port.delegated.note_new_link();
             site.scripting.begin_sharing(&channel);
             spawn_local(feed(executor.clone(), channel, peer_site));
         }

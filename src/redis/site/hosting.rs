@@ -55,8 +55,16 @@ pub(super) async fn host(executor: &Executor, relayed: RelayedCommands) {
 async fn run(executor: &Executor, relayed: &RelayedCommands) -> Option<(Vec<u8>, Charge)> {
     let port = &*executor.port;
     let (head, commands) = decode_head::<RequestHead>(&relayed.message.bytes)?;
+    let delegated;
     let (origin, store) = match (relayed.is_delegated, head.scope) {
-        (true, _) => (Origin::Home, &executor.delegated_store),
+        (true, scope) => {
+            delegated = Box::new(
+                executor
+                    .store
+                    .with_history(port.delegated.of(relayed.channel.peer, scope)),
+            );
+            (Origin::Home, &*delegated)
+        }
         (false, Scope::Site) => (Origin::Peer(Scope::Site), &executor.store),
         (false, Scope::Global) => (Origin::Peer(Scope::Global), &executor.global_store),
     };

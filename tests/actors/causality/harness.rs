@@ -155,7 +155,7 @@ impl Setup {
         let (broadcaster_mailbox, broadcaster) = probe_of_many();
         let (view_mailbox, view) = probe_of_many();
         let (persist_tick, persist_ticks) = probe();
-        let (group_changed, group_changes) = probe();
+        let (group_changed, group_news) = probe();
         let edges = CausalityEdges {
             apply_local_write: store_mailbox.edge(),
             apply_evictions: store_mailbox.edge(),
@@ -219,7 +219,7 @@ impl Setup {
             broadcaster_mailbox,
             view,
             persist_ticks,
-            group_changes,
+            group_news,
             wall,
             metrics,
         };
@@ -270,7 +270,7 @@ pub(super) struct Harness {
     /// reach the actor only if a test passes them on.
     pub(super) persist_ticks: Received<PersistTick>,
     /// Likewise, the messages of the groups in its spans.
-    pub(super) group_changes: Received<GroupChanged>,
+    pub(super) group_news: Received<GroupChanged>,
     pub(super) wall: Arc<RunningClock>,
     pub(super) metrics: Metrics,
 }

@@ -45,7 +45,7 @@ impl Harness {
     async fn close(&self, group: OpenedGroup) {
         drop(group);
         pass(1).await;
-        self.send(only(self.group_changes.take())).await;
+        self.send(only(self.group_news.take())).await;
     }
 
     async fn push_marked(&self, previous_timestamp: Timestamp, marked: &[(&Write, bool)]) {

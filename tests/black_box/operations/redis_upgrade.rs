@@ -353,7 +353,7 @@ fn transactions_and_scripts_run_through_an_upgrade_and_a_downgrade() {
     let endpoints: Vec<_> = cluster.iter().map(redis::endpoint).collect();
     for (round, program) in [&current, &earlier, &current].into_iter().enumerate() {
         let errors = limiters::during(&endpoints, round, || {
-            (0..NODES).for_each(|it| replace_program(&mut cluster[it], program))
+            (0..NODES).for_each(|it| replace_program(&mut cluster[it], program));
         });
         assert_eq!(errors, [], "on the way to {}", program.display());
     }

@@ -42,6 +42,12 @@ fn a_home_keeps_to_one_owner_until_a_returning_one_is_healthy() {
     run_all([14_100_947]);
 }
 
+/// An owner runs transactions of both scopes while a link withholds a global write.
+#[test]
+fn a_delegated_group_brings_no_foreign_write_into_its_site() {
+    run_all([15_000_116]);
+}
+
 #[test]
 fn a_seed_replays_exactly() {
     let [first, second] = [(); 2].map(|()| HomesPlan::from_seed(1).run());

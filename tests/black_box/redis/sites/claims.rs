@@ -23,9 +23,9 @@ fn send_script(node: &Replica, source: &str, key: &str) -> Client {
 fn no_addition_vanishes(cluster: &Cluster, declared: &str, set: &str) {
     let drain =
         "local all = redis.call('SMEMBERS', ARGV[1]) redis.call('DEL', ARGV[1]) return #all";
-    let [mut drainer, mut adder] = clients(cluster);
+    let [mut client, mut adder] = clients(cluster);
     let mut drain = || {
-        drainer
+        client
             .eval(drain, &format!("1 {declared} {set}"))
             .number()
             .unwrap()

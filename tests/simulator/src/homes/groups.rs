@@ -194,7 +194,7 @@ impl<'a> Groups<'a> {
             Some("OOM") => self.judge.count("groups refused"),
             Some(code) => {
                 self.judge
-                    .anomaly(period, code, &format!("`{pipeline}` got `{replies}`"))?
+                    .anomaly(period, code, &format!("`{pipeline}` got `{replies}`"))?;
             }
         }
         Ok(None)

@@ -1,0 +1,39 @@
+//! The histories of the commands that homes have this node run.
+//!
+//! Each home has one for each scope. The response carries it back, so a common one would make a
+//! site's commands wait for the writes of other sites.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use crate::core::id::{Address, Scope};
+use crate::service::SharedMetadata;
+
+/// Beyond this number all are dropped. Each request brings its home's history again.
+const HISTORIES_MAX: usize = 256;
+
+#[derive(Debug, Default)]
+pub(crate) struct DelegatedHistories(Mutex<BTreeMap<(Address, Scope), SharedMetadata>>);
+
+impl DelegatedHistories {
+    pub(crate) fn of(&self, home: Address, scope: Scope) -> SharedMetadata {
+        let mut all = self.lock();
+        if all.len() > HISTORIES_MAX {
+            all.clear();
+        }
+        let new = match scope {
+            Scope::Site => SharedMetadata::default,
+            Scope::Global => SharedMetadata::for_global_keys,
+        };
+        all.entry((home, scope)).or_insert_with(new).clone()
+    }
+
+    /// See [`SharedMetadata::note_new_link`].
+    pub(crate) fn note_new_link(&self) {
+        self.lock().values().for_each(SharedMetadata::note_new_link);
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<(Address, Scope), SharedMetadata>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
