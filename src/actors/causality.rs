@@ -216,8 +216,8 @@ pub struct Causality {
     /// `None` between spans.
     span_handle: Option<Arc<SpanHandle>>,
     has_span_timer: bool,
-    /// True if the latest group since the last deferral of a checkpoint has had followers.
-    expects_groups: bool,
+    /// The followers of the latest group since the last deferral of a checkpoint.
+    followers: usize,
     /// The replica's effects. The queue is empty between messages, and kept for its allocation.
     effects: VecDeque<ReplicaEffect<ReplyChannels>>,
     reported: peers::Reported,
@@ -282,7 +282,7 @@ impl Causality {
             spans: Spans::default(),
             span_handle: None,
             has_span_timer: false,
-            expects_groups: false,
+            followers: 0,
             effects: VecDeque::new(),
             reported: peers::Reported::default(),
             waiters: Waiters::default(),

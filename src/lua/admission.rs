@@ -44,6 +44,17 @@ pub(super) enum CostClass {
     Runaway,
 }
 
+/// The queue that scripts have passed already. It replaces that of their class while there is room
+/// for heavy runs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Precedence {
+    None,
+    /// The queue of unknown scripts at another node.
+    Delegated,
+    /// A queue that admits one at a time.
+    Claimant,
+}
+
 #[derive(Debug)]
 pub(super) struct Admission {
     threads: Arc<Semaphore>,
@@ -74,19 +85,20 @@ impl Admission {
         THREADS_MAX - self.threads.available_permits()
     }
 
-    /// Waits for a seat for scripts that run one after the other. Scripts that `have_queued`
-    /// elsewhere, one at a time, skip the queue of their class while there is room for heavy runs.
+    /// Waits for a seat for scripts that run one after the other.
     pub(super) async fn admit(
         self: &Arc<Self>,
         scripts: &[ScriptHash],
-        have_queued: bool,
+        precedence: Precedence,
     ) -> Result<Seat, PoolRefusal> {
         loop {
             let class = self.highest_class(scripts)?;
+            let has_room = self.heavy_runs.available_permits() > 0;
             let queue = match class {
                 CostClass::Light => None,
                 CostClass::Runaway => Some(&self.runaway_queue),
-                _ if have_queued && self.heavy_runs.available_permits() > 0 => None,
+                CostClass::Unknown if precedence != Precedence::None && has_room => None,
+                CostClass::Heavy if precedence == Precedence::Claimant && has_room => None,
                 CostClass::Unknown => Some(&self.unknown_queue),
                 CostClass::Heavy => Some(&self.heavy_queue),
             };

@@ -15,6 +15,7 @@ mod admission;
 mod buffer;
 mod command;
 mod concatenation;
+mod foresight;
 mod host;
 mod json;
 mod limits;
@@ -32,7 +33,7 @@ mod tokens;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-pub(crate) use self::admission::{PoolRefusal, Seat};
+pub(crate) use self::admission::{PoolRefusal, Precedence, Seat};
 pub(crate) use self::limits::ELAPSED_MAX;
 pub(crate) use self::pool::ScriptPool;
 pub(crate) use self::reply::{CallReply, ItemKind, ReplyItem};
@@ -49,8 +50,8 @@ mod tests {
     use std::time::Duration;
 
     use super::{
-        CallReply, Invocation, ItemKind, PoolRefusal, ReplyItem, Script, ScriptEvent, ScriptPool,
-        ScriptRun,
+        CallReply, Invocation, ItemKind, PoolRefusal, Precedence, ReplyItem, Script, ScriptEvent,
+        ScriptPool, ScriptRun,
     };
 
     const MEMORY_BYTES: usize = 16 << 20;
@@ -67,7 +68,7 @@ mod tests {
 
     async fn start(pool: &ScriptPool, invocation: Invocation) -> ScriptRun {
         let seat = pool
-            .admit(&[invocation.script.hash()], false)
+            .admit(&[invocation.script.hash()], Precedence::None)
             .await
             .unwrap();
         pool.start(invocation, &seat).unwrap()
@@ -260,7 +261,7 @@ mod tests {
         let admission = Arc::new(super::admission::Admission::new());
         tokio::time::pause();
         let ticket = admission
-            .admit(&[[1; 20]], false)
+            .admit(&[[1; 20]], Precedence::None)
             .await
             .unwrap()
             .ticket([1; 20]);
@@ -268,12 +269,12 @@ mod tests {
         assert_eq!(run.next().await, ScriptEvent::Overdue);
         assert!(caller.is_gone());
         assert!(matches!(
-            admission.admit(&[[1; 20]], false).await,
+            admission.admit(&[[1; 20]], Precedence::None).await,
             Err(PoolRefusal::Overdue)
         ));
-        assert!(admission.admit(&[[2; 20]], false).await.is_ok());
+        assert!(admission.admit(&[[2; 20]], Precedence::None).await.is_ok());
         drop(ticket);
-        assert!(admission.admit(&[[1; 20]], false).await.is_ok());
+        assert!(admission.admit(&[[1; 20]], Precedence::None).await.is_ok());
     }
 
     #[tokio::test]
@@ -310,7 +311,10 @@ mod tests {
         running.push(until_call(&pool, &source(8)).await);
 
         let writer = invocation(&source(9));
-        let seat = pool.admit(&[writer.script.hash()], false).await.unwrap();
+        let seat = pool
+            .admit(&[writer.script.hash()], Precedence::None)
+            .await
+            .unwrap();
         seat.protect();
         assert!(matches!(
             pool.start(writer, &seat).unwrap().next().await,

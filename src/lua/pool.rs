@@ -4,7 +4,7 @@ use std::rc::Rc;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::sync::{Arc, Mutex, Weak};
 
-use super::admission::{Admission, Seat, Ticket};
+use super::admission::{Admission, Precedence, Seat, Ticket};
 use super::host::Host;
 use super::limits::{Limit, TimeMeter};
 use super::memory::{Allowance, MemoryBudget};
@@ -44,13 +44,13 @@ impl ScriptPool {
         }
     }
 
-    /// Waits a bounded time for a thread. See [`Admission::admit`].
+    /// Waits a bounded time for a thread.
     pub(crate) async fn admit(
         &self,
         scripts: &[ScriptHash],
-        have_queued: bool,
+        precedence: Precedence,
     ) -> Result<Seat, PoolRefusal> {
-        self.admission.admit(scripts, have_queued).await
+        self.admission.admit(scripts, precedence).await
     }
 
     /// Starts a script. The previous one on `seat` must have ended.

@@ -218,14 +218,27 @@ local function split_numeral(text, pattern)
   if type(text) == "string" and #text < 64 then return string.match(string.lower(text), pattern) end
 end
 
+--- Lua 5.4 wraps large hexadecimal numbers around, such as a part of a hash. 5.1 gives a float.
+local function unwrapped(number, digits)
+  if not number or not digits or #digits < 16 then return number end
+  local float = tonumber("0x" .. digits .. "p0")
+  return float >= 2 ^ 63 and float or number
+end
+
 function exposed.tonumber(value, base)
   base = base and support.integer(base, 2, "tonumber") or 10
   if base ~= 10 then
     value = support.text(value, 1, "tonumber")
-    return tonumber(base == 16 and split_numeral(value, "^%s*0x(%x+)%s*$") or value, base)
+    if base ~= 16 then return tonumber(value, base) end
+    local digits = split_numeral(value, "^%s*0x(%x+)%s*$") or split_numeral(value, "^%s*(%x+)%s*$")
+    local number = unwrapped(tonumber(digits or value, 16), digits)
+    return number and number > 2 ^ 64 and 2 ^ 64 or number
   end
   local number = tonumber(value)
   if math_type(number) == "float" then return whole(number) end
+  if number and value ~= number and #value > 17 then
+    return unwrapped(number, split_numeral(value, "^%s*0x(%x+)%s*$"))
+  end
   if number then return number end
   local sign, name = split_numeral(value, "^%s*([-+]?)(%a+)%s*$")
   number = NAMED_NUMBERS[name]

@@ -5,7 +5,7 @@
 //! [`Executor::call`] like those of a transaction. Both run as a [`group`].
 
 pub(crate) mod command;
-pub(crate) mod group;
+mod group;
 pub(crate) mod origin;
 pub(crate) mod queue;
 pub(crate) mod report;
@@ -13,6 +13,7 @@ mod room;
 pub(crate) mod route;
 mod runs;
 pub(crate) mod script;
+pub(crate) mod seating;
 pub(crate) mod transaction;
 pub(crate) mod turns;
 
@@ -326,15 +327,13 @@ impl Executor {
         turns.join(keys, kind)
     }
 
-    /// Waits for a turn at `keys` that only the other commands for `owner` share.
-    pub(crate) async fn share_turn(
+    /// Waits for the turn of commands that another node runs.
+    pub(crate) async fn take_turn(
         &self,
         keys: impl Iterator<Item = &Key>,
-        owner: Address,
+        kind: TurnKind,
     ) -> CommandResult<Turn<'_>> {
-        let turn = self
-            .turns
-            .join(self.turns.hashes(keys), TurnKind::DelegatedTo(owner));
+        let turn = self.turns.join(self.turns.hashes(keys), kind);
         self.await_turn(&turn).await?;
         Ok(turn)
     }

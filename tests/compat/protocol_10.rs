@@ -41,6 +41,7 @@ const APPENDED: &[&str] = &[
     "FrozenOperation::Query",
     "FrozenOutcome::Edited",
     "FrozenReceipt::Edited",
+    "FrozenReceipt::Judged",
     "Selection::Queries",
     "ForwardedOperation::ShrinkCache",
     "ForwardResponse::Shrinking",

@@ -2,7 +2,8 @@
 
 use causet::core::id::timestamp::Timestamp;
 use causet::core::metadata::{GroupRole, Metadata};
-use causet::core::request::{Change, CopyStep};
+use causet::core::request::{Change, CopyStep, KeyOutcome};
+use causet::core::wire::forward::WriteReceipt;
 use causet::core::wire::link::Frame;
 use causet::core::wire::relay::{
     Callback, Chunk, DetourId, DetourStep, RelayFrame, RelayedHistory, encode_head,
@@ -123,4 +124,12 @@ fn the_roles_in_a_group_keep_their_bytes() {
         ..RelayedHistory::default()
     });
     FIXTURES.assert_call("group-roles", &[histories]);
+}
+
+#[test]
+fn the_receipt_of_a_trial_keeps_its_bytes() {
+    FIXTURES.assert_call(
+        "trial-receipt",
+        &[WriteReceipt::new(KeyOutcome::Edited(300), None)],
+    );
 }

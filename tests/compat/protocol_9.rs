@@ -40,6 +40,7 @@ const APPENDED: &[&str] = &[
     "FrozenOperation::Query",
     "FrozenOutcome::Edited",
     "FrozenReceipt::Edited",
+    "FrozenReceipt::Judged",
     "Selection::Queries",
     "ForwardedOperation::Examine",
     "ForwardResponse::Examined",

@@ -7,7 +7,7 @@ use tokio::sync::oneshot;
 
 use super::Causality;
 use crate::core::Millis;
-use crate::core::replica::persistence::{DISK_HUNG_AFTER_MS, SyncPolicy};
+use crate::core::replica::persistence::{DISK_HUNG_AFTER_MS, SyncPolicy, deferral_for};
 use crate::core::replica::{ReplicaCheckpoint, ReplicaEvent};
 use crate::messages::causality::{AcknowledgementRequested, PersistTick, Persisted};
 use crate::messages::lifecycle::DiskStateChanged;
@@ -54,8 +54,7 @@ impl Causality {
     }
 
     pub(super) fn defer_checkpoint(&mut self, ctx: &mut Context<Self>) {
-        // While a script's thread runs, this one is idle, and one turn brings no write.
-        let wait_ms = u64::from(std::mem::take(&mut self.expects_groups));
+        let wait_ms = deferral_for(std::mem::take(&mut self.followers));
         let others_served = turn::pause(wait_ms).into_actor(self);
         ctx.spawn(others_served.map(|(), causality, ctx| {
             causality.pass_to_replica(ReplicaEvent::CheckpointTick, ctx);

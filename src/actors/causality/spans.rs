@@ -132,7 +132,7 @@ impl Handler<Mail<OpenGroup>> for Causality {
 
     fn handle(&mut self, mail: Mail<OpenGroup>, ctx: &mut Context<Self>) {
         let group = mail.open();
-        self.expects_groups = group.request.has_followers;
+        self.followers = group.request.followers;
         if group.request.wants_span {
             self.spans.enqueue(group.size, group);
             self.open_waiting_groups(ctx);

@@ -43,8 +43,8 @@ pub struct GroupRequest {
     pub wants_span: bool,
     /// True if it may write evictable keys.
     pub writes_cache: bool,
-    /// True if many commands wait for its keys. They run one by one, but can share a checkpoint.
-    pub has_followers: bool,
+    /// The commands that wait for its keys. They run one by one, but can share a checkpoint.
+    pub followers: usize,
 }
 
 /// A request's channel, together with the parts of its response that the gate has decided.

@@ -97,6 +97,13 @@ pub struct WrittenCheckpoint {
     pub is_compacting: bool,
 }
 
+/// Returns how long a deferred checkpoint waits for so many commands that queue behind a group.
+/// They run one by one, so a single turn of the thread brings none of their writes.
+pub fn deferral_for(followers: usize) -> Millis {
+    const FOLLOWERS_PER_MS: u64 = 6;
+    (followers as u64 / FOLLOWERS_PER_MS).min(DEFERRAL_MS)
+}
+
 /// Returns the growth of the log by a value. Compaction rewrites as many bytes as the value has.
 fn log_bytes(value_bytes: usize) -> u64 {
     2 * (value_bytes as u64 + VALUE_OVERHEAD_BYTES)

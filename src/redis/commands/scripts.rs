@@ -5,7 +5,9 @@ use std::sync::Arc;
 use super::call::Call;
 use super::context::Context;
 use crate::core::wire::relay::ScriptUse;
-use crate::lua::{Invocation, PoolRefusal, SOURCE_MAX_BYTES, Script, ScriptEvent, ScriptHash};
+use crate::lua::{
+    Invocation, PoolRefusal, Precedence, SOURCE_MAX_BYTES, Script, ScriptEvent, ScriptHash,
+};
 use crate::redis::resp::error::{CommandError, CommandResult};
 use crate::redis::resp::output::Aggregate;
 use crate::redis::resp::request::is_word;
@@ -63,7 +65,10 @@ async fn load(scripting: &Scripting, source: &[u8]) -> CommandResult<ScriptHash>
             is_resp3: false,
             only_compiles: true,
         };
-        let seat = scripting.pool.admit(&[script.hash()], false).await?;
+        let seat = scripting
+            .pool
+            .admit(&[script.hash()], Precedence::None)
+            .await?;
         seat.protect();
         result_of(scripting.pool.start(invocation, &seat)?.next().await)?;
     }
@@ -113,7 +118,7 @@ pub(crate) fn result_of(event: ScriptEvent) -> CommandResult<Vec<u8>> {
 }
 
 /// Returns the script for the first argument of EVAL or EVALSHA.
-fn named_by(
+pub(crate) fn named_by(
     scripting: &Scripting,
     argument: &[u8],
     usage: ScriptUse,

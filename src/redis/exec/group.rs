@@ -4,34 +4,26 @@
 //! its place in a span. So it holds nothing of the node back while it waits for another command.
 
 use std::cell::Cell;
-use std::pin::pin;
-use std::task::Poll;
-
-use futures::poll;
-use tokio::time::timeout;
 
 use super::command::Command;
 use super::origin::Origin;
+use super::seating::GroupScripts;
 use super::turns::Turn;
 use super::{Answered, Diversion, DiversionCause, Execution, Executor, Unit, Within, room};
 use crate::core::id::{Key, ShardId};
 use crate::core::sharding::routing::Topology;
 use crate::core::span::SpanSize;
-use crate::lua::{ScriptHash, Seat};
+use crate::lua::Seat;
 use crate::redis::commands::call::Outcome;
 use crate::redis::commands::context::Context;
 use crate::redis::commands::publishing::deferral;
-use crate::redis::commands::scripts;
-use crate::redis::commands::spec::{Flags, Handler};
+use crate::redis::commands::spec::Flags;
 use crate::redis::resp::error::{CommandError, CommandResult};
 use crate::redis::scripts::habits::Habit;
 use crate::service::{Group, GroupPlan, StepCause};
 
 /// A group can have to start again for the right to claim, and for the queue of slow scripts.
 const STARTS_MAX: usize = 3;
-
-/// Fewer commands behind a group would finish before a checkpoint that waits for them.
-const FOLLOWERS_MIN: usize = 6;
 
 /// The shards of the keys that a group names.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -94,13 +86,13 @@ pub(super) async fn execute(
         }
     }
     let _running = context.port.shutdown.count_group();
-    let scripts = scripts_of(unit.commands());
+    let scripts = GroupScripts::of(unit.commands(), context);
     let database = context.client.database;
     for _ in 0..STARTS_MAX {
         let run = GroupRun {
-            seat: take_seat(context, &turn, &scripts).await?,
+            seat: scripts.take_seat(context, &turn).await?,
             turn: &turn,
-            habit: habit_of(&scripts, context),
+            habit: scripts.habit(context),
             diversion: Cell::new(unit.keys(context).next().is_none().then_some(diversion)),
             diverted: Cell::new(None),
         };
@@ -145,67 +137,6 @@ pub(super) fn divert(
     ))
 }
 
-/// Returns the hashes of the scripts that `commands` run.
-pub(crate) fn scripts_of(commands: &[Command]) -> Vec<ScriptHash> {
-    let hash = |command: &Command| match command.spec().handler {
-        Handler::Evaluate(usage) if command.route.is_some() => {
-            Some(scripts::hash_of(command.request.argument(1), usage))
-        }
-        _ => None,
-    };
-    commands.iter().filter_map(hash).collect()
-}
-
-pub(crate) fn habit_of(scripts: &[ScriptHash], context: &Context) -> Habit {
-    let site = context.port.site.as_ref().filter(|_| !scripts.is_empty());
-    site.map(|it| it.scripting.habits().of(scripts))
-        .unwrap_or_default()
-}
-
-/// Waits for the right to claim, if this node is the home and knows that `scripts` need it.
-/// Returns true if so.
-pub(crate) async fn queue_for_claims(
-    context: &Context<'_>,
-    turn: &Turn<'_>,
-    scripts: &[ScriptHash],
-) -> CommandResult<bool> {
-    let needs_right = needs_right(scripts, context);
-    if needs_right && !turn.try_take_right() {
-        let wait = Box::pin(timeout(context.port.client_timeout(), turn.take_right()));
-        wait.await.map_err(|_| CommandError::NoUndeclaredTurn)?;
-    }
-    Ok(needs_right)
-}
-
-fn needs_right(scripts: &[ScriptHash], context: &Context) -> bool {
-    context.home.is_none() && habit_of(scripts, context).claims
-}
-
-/// Waits for a thread, and meanwhile holds nothing that the claiming script needs.
-async fn take_seat(
-    context: &Context<'_>,
-    turn: &Turn<'_>,
-    scripts: &[ScriptHash],
-) -> CommandResult<Option<Seat>> {
-    if scripts.is_empty() {
-        return Ok(None);
-    }
-    loop {
-        let has_right = queue_for_claims(context, turn, scripts).await?;
-        let mut admission = pin!(context.site()?.scripting.pool.admit(scripts, has_right));
-        if let Poll::Ready(seat) = poll!(&mut admission) {
-            return Ok(Some(seat?));
-        }
-        turn.park();
-        let seat = admission.await?;
-        if turn.try_resume() && has_right == needs_right(scripts, context) {
-            return Ok(Some(seat));
-        }
-        drop(seat);
-        Box::pin(turn.resume()).await;
-    }
-}
-
 fn plan(commands: &[Command], spread: Spread, run: &GroupRun, context: &Context) -> GroupPlan {
     let habit = run.habit;
     let writers = || {
@@ -228,7 +159,7 @@ fn plan(commands: &[Command], spread: Spread, run: &GroupRun, context: &Context)
         writes_cache: writers()
             .flat_map(|it| &it.keys)
             .any(|it| context.port.evictable.contains(it)),
-        has_followers: run.turn.followers() >= FOLLOWERS_MIN,
+        followers: run.turn.followers(),
         joins_late: habit.is_always_long(),
         steps: match spread {
             Spread::Here => {

@@ -72,7 +72,7 @@ pub(super) async fn evaluate(
     context.out.end_script();
     context.out.is_resp3 = is_resp3;
     context.client.database = database;
-    if evaluation.parts > 0 && result != Err(CommandError::Restart) {
+    if result != Err(CommandError::Restart) {
         evaluation.update(
             scripting.habits().entry(script.hash()),
             take_has_added(context),
@@ -177,12 +177,14 @@ impl Evaluation<'_> {
         let is_long = self
             .opened_at
             .is_some_and(|it| it.elapsed() > Duration::from_micros(SPAN_MAX_US));
-        habit.long_runs = if is_long {
-            habit.long_runs.saturating_add(1)
-        } else {
-            0
-        };
+        if !is_long {
+            habit.long_runs = 0;
+        } else if habit.long_runs > 0 || !self.group.habit.is_always_long() {
+            // Runs outside a span overlap, and may be long only for that reason.
+            habit.long_runs = habit.long_runs.saturating_add(1);
+        }
         habit.adds |= has_added;
+        habit.is_new = false;
         habit.parts = self.parts;
     }
 

@@ -13,20 +13,23 @@ const UNKNOWN_PARTS: usize = 250;
 /// The behaviour of a script, or of all those in a transaction.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Habit {
+    /// True until a run has ended.
+    pub(crate) is_new: bool,
     /// True if any run has used undeclared keys.
     pub(crate) claims: bool,
     /// True if any run has tried to add data.
     pub(crate) adds: bool,
     /// The number of the latest runs in a row that have outlasted a span.
-    pub(crate) long_runs: u8,
+    pub(crate) long_runs: u32,
     /// The arguments in all calls of the latest run.
     pub(crate) parts: usize,
 }
 
 impl Habit {
-    /// One long run may be an accident of the machine.
+    /// One long run may be an accident of the machine. So may several, which is why the script gets
+    /// a whole span again at growing intervals.
     pub(crate) fn is_always_long(self) -> bool {
-        self.long_runs >= 2
+        self.long_runs >= 2 && !(self.long_runs >= 8 && self.long_runs.is_power_of_two())
     }
 }
 
@@ -42,6 +45,7 @@ impl Habits {
             .iter()
             .map(|it| self.get(it))
             .fold(Habit::default(), |all, one| Habit {
+                is_new: all.is_new || one.is_new,
                 claims: all.claims || one.claims,
                 adds: all.adds || one.adds,
                 long_runs: all.long_runs.max(one.long_runs),
@@ -60,6 +64,7 @@ impl Habits {
     fn get(&self, script: &ScriptHash) -> Habit {
         let known = self.recent.get(script).or_else(|| self.older.get(script));
         known.copied().unwrap_or(Habit {
+            is_new: true,
             parts: UNKNOWN_PARTS,
             ..Habit::default()
         })

@@ -25,9 +25,10 @@ use crate::redis::commands::publishing::deferral;
 use crate::redis::commands::spec::Flags;
 use crate::redis::exec::command::Command;
 use crate::redis::exec::route::Route;
+use crate::redis::exec::seating::GroupScripts;
 use crate::redis::exec::transaction::Transaction;
-use crate::redis::exec::turns::Turn;
-use crate::redis::exec::{DiversionCause, Executor, group, script};
+use crate::redis::exec::turns::{Turn, TurnKind};
+use crate::redis::exec::{DiversionCause, Executor, script};
 use crate::redis::resp::error::CommandResult;
 use crate::redis::state::client::ClientState;
 use crate::service::SharedClient;
@@ -126,9 +127,31 @@ pub(super) async fn delegate(
         .iter()
         .flat_map(|it| &it.keys)
         .chain(context.watches.keys());
-    let turn = executor.share_turn(keys, owner).await?;
+    let scripts = GroupScripts::of(keyed, context);
+    // A script may have to wait for the right to claim. Others must then wait for its keys and its
+    // thread here, because at the owner they would count as running.
+    let may_claim = || {
+        let habit = scripts.habit(context);
+        habit.is_new || habit.claims
+    };
+    let is_exclusive = may_claim();
+    let turn = executor
+        .take_turn(
+            keys,
+            if is_exclusive {
+                TurnKind::Exclusive
+            } else {
+                TurnKind::DelegatedTo(owner)
+            },
+        )
+        .await?;
     let _running = context.port.shutdown.count_group();
-    group::queue_for_claims(context, &turn, &group::scripts_of(keyed)).await?;
+    let _seat = match (is_exclusive, may_claim()) {
+        (true, true) => scripts.take_seat(context, &turn).await?,
+        (false, false) => None,
+        // An earlier run has shown which kind of turn is right.
+        _ => return Ok(0),
+    };
     // The commands that came before may have moved to another owner.
     if owner_for(context, keyed, cause) != Some(owner) {
         return Ok(0);
@@ -144,6 +167,9 @@ pub(super) async fn delegate(
         result = exchange => result,
         never = serving => match never {},
     };
+    if result.as_ref().is_ok_and(|it| *it > 0) {
+        scripts.record_delegation(context);
+    }
     match result {
         // A group that the owner has refused whole must not run in steps.
         Err(error)

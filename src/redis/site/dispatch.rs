@@ -13,8 +13,9 @@ use crate::redis::commands::context::Context;
 use crate::redis::exec::origin::Origin;
 use crate::redis::exec::queue::CommandQueue;
 use crate::redis::exec::route::Route;
+use crate::redis::exec::seating::GroupScripts;
 use crate::redis::exec::transaction::Transaction;
-use crate::redis::exec::{Answered, Diversion, DiversionCause, Execution, Executor, group};
+use crate::redis::exec::{Answered, Diversion, DiversionCause, Execution, Executor};
 use crate::redis::resp::error::{CommandError, CommandResult};
 
 /// A group runs in steps after so many attempts to delegate it. Their pauses add up to 300 ms, in
@@ -90,7 +91,7 @@ fn has_long_script(
     context: &Context,
 ) -> bool {
     let commands = transaction.map_or(std::slice::from_ref(queue.first()), Transaction::commands);
-    group::habit_of(&group::scripts_of(commands), context).long_runs > 0
+    GroupScripts::of(commands, context).habit(context).long_runs > 0
 }
 
 /// Runs the first commands of `queue` here, or has an owner of their keys run them.

@@ -45,7 +45,7 @@ pub(crate) type MustFinish = Rc<Cell<bool>>;
 pub(crate) struct GroupPlan {
     pub(crate) size: SpanSize,
     pub(crate) writes_cache: bool,
-    pub(crate) has_followers: bool,
+    pub(crate) followers: usize,
     /// True if the group joins a span only at its first write.
     pub(crate) joins_late: bool,
     /// `None` if the group runs in a span.

@@ -64,7 +64,7 @@ impl SharedClient {
             },
             wants_span: may_join && group.plan.steps.is_none(),
             writes_cache: group.plan.writes_cache,
-            has_followers: group.plan.has_followers,
+            followers: group.plan.followers,
         };
         let size = group.plan.size;
         group.leave_span();

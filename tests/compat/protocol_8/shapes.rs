@@ -33,6 +33,7 @@ const APPENDED: &[&str] = &[
     "FrozenOperation::Query",
     "FrozenOutcome::Edited",
     "FrozenReceipt::Edited",
+    "FrozenReceipt::Judged",
     "Selection::Queries",
     "FrameShape::Operation",
     "Level::Strings",

@@ -393,6 +393,8 @@ pub enum FrozenReceipt {
         ttl_ms: u64,
     },
     Edited(WriteId, u32),
+    /// The outcome of a trial, which has no write. Only from protocol 12 on.
+    Judged(u32),
 }
 
 fn freeze_receipt(receipt: WriteReceipt) -> Option<FrozenReceipt> {
@@ -424,7 +426,9 @@ fn freeze_receipt(receipt: WriteReceipt) -> Option<FrozenReceipt> {
             }
         }
         KeyOutcome::Rejected(error) => FrozenReceipt::Rejected(error),
-        KeyOutcome::Edited(count) => FrozenReceipt::Edited(receipt.id?, count),
+        KeyOutcome::Edited(count) => receipt.id.map_or(FrozenReceipt::Judged(count), |id| {
+            FrozenReceipt::Edited(id, count)
+        }),
         KeyOutcome::Found => return None,
     })
 }
@@ -468,6 +472,7 @@ impl From<FrozenReceipt> for WriteReceipt {
             },
             FrozenReceipt::DeletedAbsent(id) => Self::new(KeyOutcome::DeletedAbsent, Some(id)),
             FrozenReceipt::Edited(id, count) => Self::new(KeyOutcome::Edited(count), Some(id)),
+            FrozenReceipt::Judged(bytes) => Self::new(KeyOutcome::Edited(bytes), None),
             FrozenReceipt::Rejected(error) => Self::new(KeyOutcome::Rejected(error), None),
         }
     }

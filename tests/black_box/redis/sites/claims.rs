@@ -3,7 +3,7 @@
 use std::thread;
 use std::time::Duration;
 
-use super::held_script::{HeldScript, foreign_names};
+use super::held_script::{HeldScript, foreign_names, peek};
 use super::{clients, counted, home_first};
 use crate::support::redis::{self, Client};
 use crate::support::waiting::sleep;
@@ -68,7 +68,7 @@ fn a_script_that_must_wait_for_the_right_to_claim_starts_again() {
         "redis.call('TYPE', 'a')",
         "redis.call('INCR', 'n')",
     );
-    let rewrite = "local n = redis.call('GET', KEYS[1]) or 0 redis.call('TYPE', 'b') redis.call('SET', KEYS[1], n + 1)";
+    let rewrite = "local n = redis.call('GET', KEYS[1]) or 0 local b = 'b' redis.call('TYPE', b) redis.call('SET', KEYS[1], n + 1)";
     let mut second = send_script(node, rewrite, "n");
     until(TIMEOUT, "the second script has read", || {
         counted(node, &["commands_total", "\"GET\""]) > 0
@@ -83,19 +83,24 @@ fn known_scripts_queue_before_they_begin_and_delay_no_unrelated_one() {
     let cluster = redis::site(1, &[]);
     let node = &cluster[0];
     let mut client = Client::of(node);
-    let pair = "redis.call('INCR', KEYS[1]) redis.call('TYPE', 'b') redis.call('INCR', KEYS[1])";
+    let pair = "redis.call('INCR', KEYS[1]) local b = 'b' redis.call('TYPE', b) redis.call('INCR', KEYS[1])";
     client.eval(pair, "1 earlier");
-    let halves = "local halves = 0 for _, n in ipairs(redis.call('MGET', 'n0', 'n1', 'before')) do halves = halves + (n or 0) % 2 end return halves";
-    let first = HeldScript::start(node, "latch", "redis.call('TYPE', 'a')", halves);
+
+    let first = HeldScript::start(node, "latch", "redis.call('TYPE', 'a')", "");
     client.run_all(["MULTI", "INCR before"]);
     client.eval(pair, "1 inside");
     client.send("INCR before\r\nEXEC\r\n").unwrap();
     let waiting: Vec<_> = (0..40)
         .map(|it| send_script(node, pair, &format!("n{it}")))
         .collect();
+    let mut new = send_script(node, &pair.replace(", b)", ", 'b')"), "new");
     sleep(HEAD_START);
+    for key in ["before", "n0", "new"] {
+        assert_ne!(peek(node, key), Some(1), "{key} is half done");
+    }
     send_script(node, "return redis.call('INCR', KEYS[1])", "unrelated").expect_next("1");
-    assert_eq!(first.finish(node).to_string(), "0");
+    first.finish(node);
+    new.expect_next("nil");
     for mut client in waiting {
         client.expect_next("nil");
     }
@@ -139,4 +144,35 @@ fn an_honest_script_finishes_beyond_the_bounds_of_a_span() {
         for _, item in ipairs(due) do redis.call('SADD', KEYS[2], item) end";
     assert_eq!(client.eval(migrate, "2 due ready").to_string(), "nil");
     client.expect_all(&[("SCARD ready", "30000"), ("DBSIZE", "1")]);
+}
+
+/// A wait in a cycle would end only when a script loses its claims, after 2 s. Those behind it
+/// would then exceed their timeout.
+#[test]
+fn the_first_runs_of_delegated_scripts_do_not_wait_for_each_other() {
+    slots::HEAVY.take_slot();
+    let cluster = redis::site(4, &[("shard-count", "2")]);
+    let [home] = home_first(&cluster).map(|it| &cluster[it]);
+    let keys: [String; 6] = foreign_names(home);
+    for round in 0..10 {
+        let source = format!(
+            "local other = ARGV[1] redis.call('INCR', KEYS[1]) redis.call('INCR', other) -- {round}"
+        );
+        let mut clients: Vec<_> = (0..24).map(|_| Client::of(home)).collect();
+        for (at, client) in clients.iter_mut().enumerate() {
+            client
+                .send(redis::encode(&[
+                    "EVAL",
+                    &source,
+                    "1",
+                    &keys[at % 6],
+                    &keys[(at + 1) % 6],
+                ]))
+                .unwrap();
+        }
+        for mut client in clients {
+            client.expect_next("nil");
+        }
+    }
+    Client::of(home).expect(&format!("MGET {}", keys.join(" ")), "[80 80 80 80 80 80]");
 }

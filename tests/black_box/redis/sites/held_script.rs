@@ -49,6 +49,11 @@ pub(super) fn foreign_names<const N: usize>(node: &Replica) -> [String; N] {
     std::array::from_fn(|_| foreign.next().unwrap())
 }
 
+/// Returns the number under a key, even in the middle of a script.
+pub(super) fn peek(node: &Replica, name: &str) -> Option<u64> {
+    node.get(&path_of(name), &Metadata::none()).json()["value"].as_u64()
+}
+
 fn path_of(name: &str) -> String {
     format!("redis%2F0%2F{name}")
 }

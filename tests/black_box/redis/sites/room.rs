@@ -111,3 +111,32 @@ fn a_transaction_that_exceeds_the_room_and_the_reserve_is_refused_whole() {
         client.expect("DBSIZE", keys);
     }
 }
+
+#[test]
+fn each_kind_of_write_passes_its_trial_at_another_shard() {
+    slots::HEAVY.take_slot();
+    let cluster = redis::site(4, &[SMALL_STORE, &[("shard-count", "2")]].concat());
+    let [mut client] = clients(&cluster);
+    let page = incompressible(50_000);
+    client.run_all(HASHES.map(|it| format!("SADD set-{it} x y")));
+    client.run_all([
+        "MULTI",
+        &format!("MSET {}", HASHES.map(|it| format!("{it} {page}")).join(" ")),
+        "DEL a b c d e",
+    ]);
+    let writes = "INCR n-*;SETEX s-* 900 v;SETNX t-* v;EXPIRE set-* 900;SREM set-* x;HSET h-* f v;ZADD z-* 1 m;SUNIONSTORE u-* set-*;RENAME set-* r-*";
+    for name in HASHES {
+        client.run_all(writes.replace('*', name).split(';'));
+    }
+    assert!(
+        client
+            .call("EXEC")
+            .items()
+            .iter()
+            .all(|it| it.code().is_none())
+    );
+    client.expect_all(&[
+        ("DBSIZE", "43"),
+        ("MGET n-a n-b n-c n-d n-e n-f", "[1 1 1 1 1 1]"),
+    ]);
+}

@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 use causet::core::id::ShardId;
 use causet::core::id::writer::ShardRange;
 use causet::core::sharding::placement::slot_of_str;
+use causet::core::wire::link::PUSH_MAX_BYTES;
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 
@@ -43,13 +44,13 @@ enum Target {
 }
 
 impl Target {
-    fn writes(&self, number: usize) -> String {
+    fn writes(&self, number: usize, padding: &str) -> String {
         match self {
             Self::Counter(key) => format!("MULTI; INCR {key}; EXPIRE {key} 3600; EXEC"),
             Self::Pair(one, other) => format!("MSET {one} {number} {other} {number}"),
             Self::Renamed(old, new) => format!("SET {old} v; RENAME {old} {new}"),
             Self::Hash(hash, copy) => format!(
-                "MULTI; DEL {hash}; HSET {hash} a {number}; SET {copy} {number}; HSET {hash} b {number} c{} x; EXEC",
+                "MULTI; DEL {hash}; HSET {hash} a {number}; SET {copy} {number}; HSET {hash} b {number} c{} {padding}; EXEC",
                 number % 2
             ),
         }
@@ -114,8 +115,16 @@ impl<'a> Groups<'a> {
             let number = self.sent.borrow().len();
             let target = draw_target(application, number, rng);
             self.sent.borrow_mut().push(target.clone());
+            // Peers fetch a large write by a call, so the rest of its span arrives long before it.
+            let has_room =
+                self.deployment.settings[0].limits.store_max_bytes > 100 * PUSH_MAX_BYTES as u64;
+            let padding = "x".repeat(if has_room && rng.random_bool(0.02) {
+                PUSH_MAX_BYTES
+            } else {
+                1
+            });
             if self
-                .call(&mut pool, &target.writes(number))
+                .call(&mut pool, &target.writes(number, &padding))
                 .await?
                 .is_some()
             {
@@ -194,7 +203,7 @@ impl<'a> Groups<'a> {
             Some("OOM") => self.judge.count("groups refused"),
             Some(code) => {
                 self.judge
-                    .anomaly(period, code, &format!("`{pipeline}` got `{replies}`"))?;
+                    .anomaly(period, code, &format!("`{pipeline:.200}` got `{replies}`"))?;
             }
         }
         Ok(None)

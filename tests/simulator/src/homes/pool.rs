@@ -105,7 +105,7 @@ impl<'a> Pool<'a> {
         self.nodes.rotate_left(1);
         let reply = self.exchange(self.nodes[0], pipeline).await;
         log::debug!(
-            "{} ms: n{} got `{pipeline}`: {reply:?}",
+            "{} ms: n{} got `{pipeline:.200}`: {reply:?}",
             self.judge.now_ms(),
             self.nodes[0]
         );

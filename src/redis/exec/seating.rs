@@ -1,0 +1,140 @@
+//! Gets the scripts of a group the right to claim and a thread, before the group begins.
+
+use std::pin::pin;
+use std::task::Poll;
+
+use futures::poll;
+use tokio::time::timeout;
+
+use super::command::Command;
+use super::turns::Turn;
+use crate::core::wire::relay::ScriptUse;
+use crate::lua::{Precedence, Script, ScriptHash, Seat};
+use crate::redis::commands::context::Context;
+use crate::redis::commands::signature::KeyPlaces;
+use crate::redis::commands::spec::Handler;
+use crate::redis::commands::{scripts, table};
+use crate::redis::resp::error::{CommandError, CommandResult};
+use crate::redis::scripts::habits::Habit;
+
+/// The sources of so many scripts of a transaction are examined.
+const EXAMINED_MAX: usize = 8;
+
+#[derive(Debug, Default)]
+pub(crate) struct GroupScripts {
+    hashes: Vec<ScriptHash>,
+    /// True if the source of a new script shows an undeclared key. Its first run would otherwise
+    /// have to wait there, perhaps after a write.
+    shows_claims: bool,
+    /// True if a script is new, and its source is at hand. A call that gets NOSCRIPT teaches
+    /// nothing.
+    is_first_run: bool,
+}
+
+impl GroupScripts {
+    pub(crate) fn of(commands: &[Command], context: &Context) -> Self {
+        let Some(site) = &context.port.site else {
+            return Self::default();
+        };
+        let named = || commands.iter().filter_map(named_script);
+        let mut found = Self {
+            hashes: named()
+                .map(|(name, usage)| scripts::hash_of(name, usage))
+                .collect(),
+            ..Self::default()
+        };
+        if found.habit(context).is_new {
+            let mut sources = named()
+                .take(EXAMINED_MAX)
+                .flat_map(|(name, usage)| scripts::named_by(&site.scripting, name, usage))
+                .peekable();
+            found.is_first_run = sources.peek().is_some();
+            found.shows_claims = sources.any(|it| shows_undeclared_key(&it));
+        }
+        found
+    }
+
+    pub(crate) fn habit(&self, context: &Context) -> Habit {
+        let site = context
+            .port
+            .site
+            .as_ref()
+            .filter(|_| !self.hashes.is_empty());
+        site.map(|it| it.scripting.habits().of(&self.hashes))
+            .unwrap_or_default()
+    }
+
+    /// Records that another node has run the scripts for this one.
+    pub(crate) fn record_delegation(&self, context: &Context) {
+        if let Some(site) = context.port.site.as_ref().filter(|_| self.is_first_run) {
+            for script in &self.hashes {
+                site.scripting.habits().entry(*script).is_new = false;
+            }
+        }
+    }
+
+    /// Waits for a thread, and meanwhile holds nothing that the claiming script needs. Returns
+    /// `None` without a script.
+    pub(crate) async fn take_seat(
+        &self,
+        context: &Context<'_>,
+        turn: &Turn<'_>,
+    ) -> CommandResult<Option<Seat>> {
+        if self.hashes.is_empty() {
+            return Ok(None);
+        }
+        loop {
+            let precedence = self.precedence(context);
+            if precedence == Precedence::Claimant && !turn.try_take_right() {
+                let wait = Box::pin(timeout(context.port.client_timeout(), turn.take_right()));
+                wait.await.map_err(|_| CommandError::NoUndeclaredTurn)?;
+            }
+            let mut admission = pin!(
+                context
+                    .site()?
+                    .scripting
+                    .pool
+                    .admit(&self.hashes, precedence)
+            );
+            if let Poll::Ready(seat) = poll!(&mut admission) {
+                return Ok(Some(seat?));
+            }
+            turn.park();
+            let seat = admission.await?;
+            if turn.try_resume() && precedence == self.precedence(context) {
+                return Ok(Some(seat));
+            }
+            drop(seat);
+            Box::pin(turn.resume()).await;
+        }
+    }
+
+    fn precedence(&self, context: &Context) -> Precedence {
+        if context.home.is_some() {
+            Precedence::Delegated
+        } else if self.shows_claims || self.habit(context).claims {
+            Precedence::Claimant
+        } else {
+            Precedence::None
+        }
+    }
+}
+
+fn named_script(command: &Command) -> Option<(&[u8], ScriptUse)> {
+    match command.spec().handler {
+        Handler::Evaluate(usage) if command.route.is_some() => {
+            Some((command.request.argument(1), usage))
+        }
+        _ => None,
+    }
+}
+
+fn shows_undeclared_key(script: &Script) -> bool {
+    let mut commands = script.commands_without_declared_key().into_iter();
+    commands.any(|it| {
+        matches!(
+            table::find(it).spec.signature.keys,
+            KeyPlaces::First | KeyPlaces::Each | KeyPlaces::Pairs
+        )
+    })
+}
