@@ -216,6 +216,8 @@ pub struct Causality {
     /// `None` between spans.
     span_handle: Option<Arc<SpanHandle>>,
     has_span_timer: bool,
+    /// The work that runs after the events that the open span keeps back.
+    sequels: Vec<spans::Sequel>,
     /// The followers of the latest group since the last deferral of a checkpoint.
     followers: usize,
     /// The replica's effects. The queue is empty between messages, and kept for its allocation.
@@ -282,6 +284,7 @@ impl Causality {
             spans: Spans::default(),
             span_handle: None,
             has_span_timer: false,
+            sequels: Vec::new(),
             followers: 0,
             effects: VecDeque::new(),
             reported: peers::Reported::default(),
@@ -298,7 +301,7 @@ impl Causality {
 
     fn tick(&mut self, ctx: &mut Context<Self>) {
         self.pass_to_replica(ReplicaEvent::Tick, ctx);
-        self.update_copy_gauges();
+        self.after_span(ctx, |causality, _| causality.update_copy_gauges());
     }
 }
 
@@ -319,8 +322,10 @@ impl Handler<Mail<ViewChanged>> for Causality {
         let members_up = as_gauge(membership.view.len());
         self.parts.metrics.members_up.set(members_up);
         self.pass_to_replica(ReplicaEvent::MembershipChanged(membership), ctx);
-        self.update_down_gauges();
-        self.update_map_gauges();
+        self.after_span(ctx, |causality, _| {
+            causality.update_down_gauges();
+            causality.update_map_gauges();
+        });
     }
 }
 
@@ -329,7 +334,10 @@ impl Handler<Mail<Drain>> for Causality {
 
     fn handle(&mut self, mail: Mail<Drain>, ctx: &mut Context<Self>) {
         self.pass_to_replica(ReplicaEvent::Stopping, ctx);
-        let _ = mail.open().reply.send(());
+        let reply = mail.open().reply;
+        self.after_span(ctx, |_, _| {
+            let _ = reply.send(());
+        });
     }
 }
 

@@ -175,10 +175,13 @@ impl Handler<Mail<DismissLosses>> for Causality {
         for shard in self.reported.data_losses.keys() {
             log::info!("an operator has dismissed the report of lost data in shard {shard}");
         }
-        self.report_data_losses(BTreeMap::new());
-        // The store answers after its next checkpoint, which the event requests.
-        self.parts.edges.dismiss_losses.tell(mail.open());
-        self.pass_to_replica(ReplicaEvent::LossesDismissed, ctx);
+        let request = mail.open();
+        self.after_span(ctx, |causality, ctx| {
+            causality.report_data_losses(BTreeMap::new());
+            // The store answers after its next checkpoint, which the event requests.
+            causality.parts.edges.dismiss_losses.tell(request);
+            causality.pass_to_replica(ReplicaEvent::LossesDismissed, ctx);
+        });
     }
 }
 

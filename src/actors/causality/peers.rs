@@ -88,6 +88,6 @@ impl Handler<Mail<PeerReported>> for Causality {
         let heartbeat = mail.open().heartbeat;
         self.update_clock_gauges(heartbeat.from.member, heartbeat.raw_wall_ms);
         self.pass_to_replica(ReplicaEvent::PeerReported(heartbeat), ctx);
-        self.update_level_gauge();
+        self.after_span(ctx, |causality, _| causality.update_level_gauge());
     }
 }

@@ -1,5 +1,6 @@
 //! Opens groups, and releases the work that their span has kept back.
 
+use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,7 +17,32 @@ use crate::messages::peers::{ExpeditePushes, PushSpan, PushWrite};
 use crate::messages::store::RecordSpans;
 use crate::metrics::as_gauge;
 
+type Work = dyn FnOnce(&mut Causality, &mut Context<Causality>);
+
+/// See [`Causality::after_span`].
+pub(super) struct Sequel(Box<Work>);
+
+impl fmt::Debug for Sequel {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("Sequel")
+    }
+}
+
 impl Causality {
+    /// Runs `sequel` once the replica has processed all events so far. A handler must use this for
+    /// any work that relies on its event, which an open span may keep back.
+    pub(super) fn after_span(
+        &mut self,
+        ctx: &mut Context<Self>,
+        sequel: impl FnOnce(&mut Self, &mut Context<Self>) + 'static,
+    ) {
+        if self.spans.is_open() {
+            self.sequels.push(Sequel(Box::new(sequel)));
+        } else {
+            sequel(self, ctx);
+        }
+    }
+
     /// Sends a write to the key's other owners, now or at the end of the span.
     pub(super) fn push(&mut self, pushed: PushedWrite, is_of_group: bool) {
         if let Some(pushed) = self.spans.hold_push(pushed, is_of_group) {
@@ -66,6 +92,9 @@ impl Causality {
         }
         for event in span.events {
             self.pass_to_replica(event, ctx);
+        }
+        for Sequel(sequel) in std::mem::take(&mut self.sequels) {
+            sequel(self, ctx);
         }
     }
 

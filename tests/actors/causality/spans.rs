@@ -11,11 +11,11 @@ use causet::core::span::SpanSize;
 use causet::core::wire::WriteBatch;
 use causet::core::write::Write;
 use causet::messages::causality::{
-    DeliverBatch, ExportSnapshot, GroupChanged, OpenGroup, OpenedGroup, PersistTick,
+    DeliverBatch, Drain, ExportSnapshot, GroupChanged, OpenGroup, OpenedGroup, PersistTick,
 };
 use tokio::sync::oneshot;
 
-use super::fixtures::{get, id, metadata, only, put, write};
+use super::fixtures::{get, id, member, metadata, only, put, write};
 use super::harness::{Harness, ToBroadcaster, ToStore};
 use super::persistence::serving_with_disk;
 use crate::support::{answered, in_virtual_time, pass};
@@ -100,6 +100,23 @@ fn nothing_leaves_or_enters_until_the_last_group_of_a_span_has_ended() {
         assert_eq!(node.applied(), [id(2, 1)]);
         only(take!(node.store, ToStore::Persist));
         only(take!(node.store, ToStore::ReadSnapshot));
+    });
+}
+
+#[test]
+fn gauges_and_replies_follow_the_events_that_a_span_has_kept_back() {
+    in_virtual_time(async {
+        let node = Harness::serving().await;
+        let group = node.open().await;
+        node.set_down(&[3]).await;
+        let mut drained = node.actor.request(|reply| Drain { reply });
+        pass(1).await;
+        assert!(drained.try_recv().is_err());
+
+        node.close(group).await;
+        drained.await.unwrap();
+        let label = member(3).to_string();
+        assert!(node.metrics.missed_since.with_label_values(&[&label]).get() > 0);
     });
 }
 

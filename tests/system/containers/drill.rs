@@ -86,7 +86,7 @@ fn a_site_in_two_regions_outlasts_cuts_losses_and_restarts() {
     let minutes = number_from("CAUSET_DRILL_MINUTES");
     let duration_ms = u64::from(minutes.unwrap_or(0)) * 60_000;
     let form = if minutes.is_some() { LONG } else { SHORT };
-    let shards = number_from("CAUSET_DRILL_SHARDS").map(|it| it.to_string());
+    let shards = shard_count().map(|it| it.to_string());
     let mut variables = form.variables.to_vec();
     variables.extend(shards.as_deref().map(|it| ("SHARD_COUNT", it)));
     let Some(machines) = Containers::launch(&variables) else {
@@ -179,6 +179,10 @@ fn a_site_in_two_regions_outlasts_cuts_losses_and_restarts() {
     }
     drill.operator.machines.assert_slow_disk();
     drill.operator.machines.assert_alive();
+}
+
+fn shard_count() -> Option<u32> {
+    number_from("CAUSET_DRILL_SHARDS")
 }
 
 fn serve<'a>(

@@ -153,10 +153,7 @@ impl Resp {
             let result = self.exchange(region, commands);
             let was_killed = !self.faults.kills(region).is_calm_since(epoch);
             match result {
-                // A relaying node may outlive its home for a moment.
-                Ok(replies)
-                    if was_killed && replies.iter().any(|it| it.code() == Some("INDOUBT")) =>
-                {
+                Ok(replies) if was_killed && replies.iter().any(follows_from_kill) => {
                     return Err(Failure::Unknown(format!("{replies:?}")));
                 }
                 Ok(replies) => return Ok(replies),
@@ -169,6 +166,12 @@ impl Resp {
             commands.join("; ")
         );
     }
+}
+
+/// A relaying node may outlive its home for a moment. With shards, a lone node lacks half the keys.
+fn follows_from_kill(reply: &Reply) -> bool {
+    reply.code() == Some("INDOUBT")
+        || super::shard_count().is_some() && reply.to_string().contains("no owner of the shard")
 }
 
 impl Timer for Resp {
