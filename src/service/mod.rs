@@ -63,6 +63,7 @@ mod tests {
     //! nodes 2, 4 and 6 own shard `s1`. Time is virtual.
 
     mod admin;
+    mod adoption;
     mod batches;
     mod distance;
     mod forwarding;

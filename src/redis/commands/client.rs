@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::call::{Call, Outcome, ReplicaWait};
 use super::context::Context;
 use super::server::REDIS_VERSION;
+use crate::core::home::Scope;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::metadata::Metadata;
 use crate::core::write::boxes::integer;
@@ -182,7 +183,9 @@ pub(crate) async fn await_token(
     let wait_ms = if call.may_wait { wait_ms } else { 0 };
     let _blocked = context.port.statistics.blocked.hold();
     let now = Timestamp::from_ms(SystemClock.now_ms());
-    if !context.store.adopt(token, wait_ms, now).await? {
+    let site = context.port.site.as_ref();
+    let home = site.and_then(|it| it.handle.read(|view, _| view.homes.home(Scope::Site)));
+    if !context.store.adopt_for(home, token, wait_ms, now).await? {
         return Err(CommandError::LostWrites);
     }
     context.out.ok();

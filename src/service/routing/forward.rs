@@ -19,14 +19,13 @@ use bytes::Bytes;
 use tokio::time::{Instant, sleep};
 
 use super::policy::{RoutingPolicy, SlowOwners};
-use crate::core::compat;
 use crate::core::id::Address;
 use crate::core::request::ClientRefusal;
 use crate::core::sharding::map::ShardMap;
 use crate::core::sharding::routing::{Distance, OwnerChoice, Topology};
-use crate::core::wire;
 use crate::core::wire::forward::{ForwardRequest, ForwardResponse, ForwardedOperation, Wait};
 use crate::core::wire::link::LinkRequest;
+use crate::core::{compat, wire};
 use crate::service::error::ServiceError;
 use crate::service::handle::NodeHandle;
 use crate::transport::{Call, CallError, PeerTransport};
@@ -212,7 +211,7 @@ impl Forwarder {
     }
 
     /// Forwards an operation to `owner` alone, which may wait as `wait` allows.
-    pub(super) async fn to_owner(
+    pub(in crate::service) async fn to_owner(
         &self,
         operation: &ForwardedOperation,
         owner: Address,

@@ -11,7 +11,7 @@ use super::retries::{ATTEMPT_WAIT_MS, is_transient};
 use super::shared_metadata::SharedMetadata;
 use crate::core::id::Address;
 use crate::core::id::timestamp::Timestamp;
-use crate::core::id::writer::ShardRange;
+use crate::core::id::writer::{Member, ShardRange};
 use crate::core::metadata::Metadata;
 use crate::core::request::ClientRefusal;
 use crate::core::wire::forward::{ForwardResponse, ForwardedOperation, Part, PartRequest, Wait};
@@ -111,12 +111,29 @@ impl SharedClient {
     /// A token may be forged, so its timestamp counts only up to `now` or to its latest write.
     pub(crate) async fn adopt(
         &self,
+        token: Metadata,
+        wait_ms: u64,
+        now: Timestamp,
+    ) -> Result<bool, ServiceError> {
+        self.adopt_for(None, token, wait_ms, now).await
+    }
+
+    /// Like [`Self::adopt`], for a caller whose commands run at `home`, which must have the writes
+    /// too. During a merge, it would not wait for those of a member that it had forgotten.
+    pub(crate) async fn adopt_for(
+        &self,
+        home: Option<Address>,
         mut token: Metadata,
         wait_ms: u64,
         now: Timestamp,
     ) -> Result<bool, ServiceError> {
         token.timestamp = token.timestamp.min(now).max(token.deps.latest());
         let deadline = Deadline::granted(Some(Wait::Stated(wait_ms)), self.handle());
+        if let Some(home) = home
+            && !Box::pin(self.await_at_home(home, &token, deadline)).await?
+        {
+            return Ok(false);
+        }
         let check = async |range| self.await_at_shard(range, &token, deadline).await;
         let parts = scatter::for_all_shards(self.handle(), check).await?;
         let is_whole = parts.iter().all(|part| part.lost.is_empty());
@@ -125,6 +142,37 @@ impl SharedClient {
             self.shared.lock().metadata.merge(&checked);
         }
         Ok(is_whole)
+    }
+
+    /// Returns false if `home` takes some of the writes for lost. A home that does not answer will
+    /// not run the caller's commands either.
+    async fn await_at_home(
+        &self,
+        home: Address,
+        token: &Metadata,
+        deadline: Deadline,
+    ) -> Result<bool, ServiceError> {
+        let topology = self.handle().topology();
+        let range = topology.map.range_of(Member::new(home));
+        let Some(range) = range.filter(|_| home != topology.own_address) else {
+            return Ok(true);
+        };
+        let wait = deadline.remaining();
+        let operation = ForwardedOperation::ReadPart(PartRequest::without_keys(
+            range,
+            token.clone(),
+            Some(wait),
+        ));
+        match self.router.forwarder.to_owner(&operation, home, wait).await {
+            Ok(ForwardResponse::Part(part)) => Ok(part.lost.is_empty()),
+            Ok(other) => match into_error(other) {
+                unmet @ ServiceError::Refused(ClientRefusal::UnmetDependencies { .. }) => {
+                    Err(unmet)
+                }
+                _ => Ok(true),
+            },
+            Err(_) => Ok(true),
+        }
     }
 
     /// No other owner stands in for this node, or the token would send all callers there. Nor does
