@@ -13,7 +13,14 @@ from pathlib import Path
 from local_cluster import Cluster
 
 from . import results, sites, subjects
-from .deployed_load import CONNECTIONS, KEYS, WINDOW_MEMBERS, Exchanges, ScriptCalls, fill_windows
+from .deployed_load import (
+    CONNECTIONS,
+    KEYS,
+    WINDOW_MEMBERS,
+    Exchanges,
+    ScriptCalls,
+    fill_windows,
+)
 from .footprint import SETTLE_SECONDS
 from .plan import Plan, turns
 from .processes import Servers, resident_bytes
