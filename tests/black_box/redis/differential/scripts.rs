@@ -10,6 +10,8 @@ use crate::support::{Cluster, slots};
 
 /// One script on each line.
 const SCRIPTS: &str = include_str!("scripts.txt");
+/// Further ones, for the kinds of result that are wrong at a home of 0.5.0.
+const CORRECTED_SCRIPTS: &str = include_str!("corrected_scripts.txt");
 const MANUAL: &str = include_str!("../../../../docs/reference/redis.md");
 
 /// Hides two differences that the manual lists: integers beyond 53 bits, and the sign of a zero.
@@ -40,12 +42,15 @@ fn compare_in(protocol: u64) {
 }
 
 pub(super) fn compare_at(cluster: &Cluster, protocol: u64) {
-    let [_, node] = home_first(cluster).map(|it| &cluster[it]);
+    let [home, node] = home_first(cluster).map(|it| &cluster[it]);
     let Some(mut pair) = Pair::start(node) else {
         return;
     };
     pair.compare(&[command(["HELLO", &protocol.to_string()])]);
-    for source in SCRIPTS.lines() {
+    let info = redis::Client::of(home).call("INFO server").to_string();
+    let has_corrections = !info.contains("causet_version:0.5.");
+    let corrected = CORRECTED_SCRIPTS.lines().filter(|_| has_corrections);
+    for source in SCRIPTS.lines().chain(corrected) {
         pair.compare(&[
             command(["EVAL", source, "2", "k1", "k2", "10", "text"]),
             command(["FLUSHALL"]),
