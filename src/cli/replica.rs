@@ -141,14 +141,7 @@ fn log_surprises(settings: &Settings, raw: &[RawSetting]) {
         }
     }
     for (flag, prefixes) in [
-        (
-            if settings.redis_sessions.iter().any(|it| it == "redis/1") {
-                "redis-sessions"
-            } else {
-                "evict"
-            },
-            &settings.evict,
-        ),
+        ("evict", &settings.evict),
         ("redis-local", &settings.redis_local),
         ("redis-global", &settings.redis_global),
     ] {

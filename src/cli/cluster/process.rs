@@ -152,9 +152,6 @@ fn command(plan: &ClusterPlan, address: Address) -> std::io::Result<Command> {
     for prefix in plan.redis_global.names() {
         command.args(["--redis-global", prefix]);
     }
-    for prefix in plan.redis_sessions.names() {
-        command.args(["--redis-sessions", prefix]);
-    }
     for prefix in plan.redis_local.names() {
         command.args(["--redis-local", prefix]);
     }

@@ -74,12 +74,7 @@ impl<C: ReplyChannel> Writing<C> {
         context: &mut WriteContext<'_, '_, C>,
     ) {
         if pending.write.needs_strings() {
-            let level = if pending.write.needs_shares() {
-                Level::Shares
-            } else {
-                Level::Strings
-            };
-            context.node.replica.adopt_level(level);
+            context.node.replica.adopt_level(Level::Strings);
         }
         if pending.metadata.role != GroupRole::Trial
             && !self.needs_check(&pending.write, context.node)

@@ -36,14 +36,9 @@ impl Score {
         }
     }
 
-    /// Returns the fewest digits that identify the score.
-    pub(crate) fn to_text(self) -> String {
-        format!("{:?}", self.0)
-    }
-
-    /// Returns the value of the member's field.
+    /// Returns the value of the member's field, with the fewest digits that identify the score.
     pub fn to_value(self) -> Value {
-        let text = self.to_text();
+        let text = format!("{:?}", self.0);
         Value::from_trusted(&["\"", text.strip_suffix(".0").unwrap_or(&text), "\""].concat())
     }
 

@@ -2,7 +2,6 @@
 
 pub(crate) mod deferral;
 mod delivery;
-pub(super) mod survey;
 
 use super::call::Call;
 use super::context::Context;

@@ -24,8 +24,8 @@ pub(crate) enum Usage {
     LocalReplace,
     /// Like `Update`, but a decision.
     LocalUpdate,
-    /// Like `Update`, by a share. It is a decision only for a key under `redis-global`.
-    Add,
+    /// Like `LocalUpdate`, for a key under `redis-global`.
+    GlobalUpdate,
     /// Runs a script, whose calls check their own grants.
     Script,
     /// Like `Script`, without any write.
@@ -40,7 +40,12 @@ impl Usage {
     pub(crate) fn reads(self) -> bool {
         matches!(
             self,
-            Self::Read | Self::Combine | Self::Count | Self::Update | Self::LocalUpdate | Self::Add
+            Self::Read
+                | Self::Combine
+                | Self::Count
+                | Self::Update
+                | Self::LocalUpdate
+                | Self::GlobalUpdate
         )
     }
 
@@ -62,7 +67,11 @@ impl Usage {
     pub(crate) fn is_decision(self) -> bool {
         matches!(
             self,
-            Self::LocalReplace | Self::LocalUpdate | Self::Script | Self::ReadScript
+            Self::LocalReplace
+                | Self::LocalUpdate
+                | Self::GlobalUpdate
+                | Self::Script
+                | Self::ReadScript
         )
     }
 

@@ -110,7 +110,7 @@ pub(crate) struct SharedClient {
     shared: SharedMetadata,
     pause_refusals: Rc<Cell<u64>>,
     /// True once the node was seen at level 4, from which it never falls.
-    known_level: Rc<Cell<Level>>,
+    has_strings: Rc<Cell<bool>>,
 }
 
 impl SharedClient {
@@ -121,7 +121,7 @@ impl SharedClient {
             router,
             shared,
             pause_refusals: Rc::default(),
-            known_level: Rc::default(),
+            has_strings: Rc::default(),
         }
     }
 
@@ -178,21 +178,15 @@ impl SharedClient {
 
     /// True if the cluster takes saves, raw strings, queries and edits.
     pub(crate) async fn has_strings(&self) -> Result<bool, ServiceError> {
-        self.has_level(Level::Strings).await
-    }
-
-    /// True if the cluster has at least this level.
-    pub(crate) async fn has_level(&self, level: Level) -> Result<bool, ServiceError> {
-        if self.known_level.get() < level {
-            let reported = Box::pin(self.level()).await?;
-            self.known_level.update(|it| it.max(reported));
+        if !self.has_strings.get() && Box::pin(self.level()).await? >= Level::Strings {
+            self.has_strings.set(true);
         }
-        Ok(self.known_level.get() >= level)
+        Ok(self.has_strings.get())
     }
 
     /// Like [`SharedClient::has_strings`], as of its latest call.
     pub(crate) fn is_known_to_have_strings(&self) -> bool {
-        self.known_level.get() >= Level::Strings
+        self.has_strings.get()
     }
 
     async fn level(&self) -> Result<Level, ServiceError> {

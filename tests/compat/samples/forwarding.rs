@@ -138,7 +138,6 @@ fn kvs_responses() -> impl Iterator<Item = KvsResponse> {
             "DeletedAbsent",
             "PatchedExpiring",
             "Edited",
-            "Added",
         ],
     );
     outcomes.map(response).map(|it| KvsResponse {

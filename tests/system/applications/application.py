@@ -22,7 +22,6 @@ EAST, WEST = SITES = (0, 1)
 FOLDER = Path(__file__).parent
 # scripts/redis-libraries installs them.
 PROGRAMS = FOLDER.parents[2] / "target/redis-applications/bin"
-PYTHON_PACKAGES = FOLDER.parents[2] / "target/redis-python"
 TIMEOUT = 120
 USERS = ("ada", "bob", "eve")
 PASSWORD = "only-for-this-test"
@@ -109,9 +108,9 @@ class Application:
 
         until("the server listens", listens)
 
-    def serve(self, *command: str | Path, **variables: str) -> None:
+    def serve(self, *command: str | Path) -> None:
         for site in SITES:
-            self.serve_at(site, *command, **variables)
+            self.serve_at(site, *command)
 
     def serve_php(self, *arguments: str | Path, **variables: str) -> None:
         for site in SITES:

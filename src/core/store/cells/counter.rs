@@ -1,12 +1,10 @@
 //! Counters: the sum of the version, the increments with an ID, and each writer's totals.
 
-use super::parts::LiveParts;
+use super::live::LiveParts;
 use super::query::PatchQuery;
 use super::stored::StoredCell;
-use super::sum::total_of;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::write::cell::NameRef;
-use crate::core::write::decimal::Decimal;
 use crate::core::write::life::{Basis, Life, LifeTag};
 use crate::core::write::patch::{PatchError, ReservedId};
 use crate::core::write::plan::{Fold, PatchPlan, PlannedLife, RunningTotal};
@@ -78,10 +76,7 @@ impl<'a> Counter<'a> {
         query: PatchQuery,
         plan: &mut PatchPlan,
     ) -> Result<(), PatchError> {
-        let shares = total_of(self.0.number_shares()).map_or(Some(0), Decimal::to_integer);
-        let counter = self
-            .sum()
-            .saturating_add(shares.ok_or(PatchError::WrongType)?.into());
+        let counter = self.sum();
         match id {
             Some(id) if id == ReservedId::Initial.label() => {
                 plan.is_named_by_life = query.context.has_strings;
@@ -150,7 +145,7 @@ impl<'a> Counter<'a> {
             }
             _ => false,
         };
-        // Totals sort by their first write, and only shares follow them.
+        // Totals sort last, and by their first write.
         let totals = self
             .0
             .between(NameRef::InitialOf(&Life::GREATEST), None)

@@ -24,13 +24,7 @@ fn traits(cell: &Cell) -> impl Ord {
         cell.is_tombstone(),
         matches!(cell.content, CellContent::Removed),
     );
-    let share = match (&cell.name, cell.share()) {
-        (CellName::Share(label, name), Some(share)) => {
-            Some((label.is_some(), name, &share.first.writer))
-        }
-        _ => None,
-    };
-    (content, name, &cell.id.writer, &cell.tag, share)
+    (content, name, &cell.id.writer, &cell.tag)
 }
 
 /// Compares `template` with the one that `cell` needs.
