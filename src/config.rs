@@ -53,8 +53,10 @@ pub struct Settings {
     pub membership: MembershipSettings,
     /// The limits on the resources that clients can use.
     pub limits: Limits,
-    /// The keys that the node may delete for room.
+    /// The keys that the node may delete for room. They include `redis_sessions`.
     pub evict: KeyPrefixes,
+    /// The evictable keys that merge like sessions.
+    pub redis_sessions: KeyPrefixes,
     /// The port for Redis clients, on the interface `listen`. `None` turns it off.
     pub redis_port: Option<u16>,
     /// The port that is only a sentinel. It needs `redis_port` and `redis_site`.
@@ -103,6 +105,7 @@ impl Settings {
             redis_port: None,
             redis_sentinel_port: None,
             redis_local: KeyPrefixes::default(),
+            redis_sessions: KeyPrefixes::default(),
             redis_site: None,
             redis_global: KeyPrefixes::default(),
             redis_announce: None,

@@ -126,6 +126,12 @@ impl Node {
         for prefix in settings.evict.names() {
             metrics.evictable_prefix.with_label_values(&[prefix]).set(1);
         }
+        for prefix in settings.redis_sessions.names() {
+            metrics
+                .redis_session_prefix
+                .with_label_values(&[prefix])
+                .set(1);
+        }
         for (name, value) in settings.named_limits() {
             metrics.set_limit(name, value);
         }
@@ -191,6 +197,7 @@ impl Node {
                 tombstones: limits.tombstones_max,
             },
             evictable: settings.evict.clone(),
+            sessions: settings.redis_sessions.clone(),
             pace: limits.job_pace,
             feed_limits: feed_limits(&limits),
             first_feed_id: initial.generation.as_u64(),

@@ -15,7 +15,15 @@ from typing import ClassVar
 from local_cluster import Client, Violation, wait_until
 
 from . import redis, samples
-from .collection_load import HASH, SET, SORTED_SET, PartCommands, Pipelines
+from .collection_load import (
+    COUNTS,
+    HASH,
+    RANKING,
+    SET,
+    SORTED_SET,
+    PartCommands,
+    Pipelines,
+)
 from .plan import Plan
 from .processes import Servers
 from .results import Section
@@ -43,12 +51,14 @@ Row = CommandCpu | FlushCpu
 COMMANDS = {
     "HGET": (HASH, "HGET {key} {name}"),
     "HSET": (HASH, None),
+    "HINCRBY": (COUNTS, None),
     "SISMEMBER": (SET, "SISMEMBER {key} {name}"),
     "SADD": (SET, None),
     "SCARD": (SET, "SCARD {key}"),
     "TTL": (HASH, "TTL {key}"),
     "EXISTS": (HASH, "EXISTS {key}"),
     "ZADD": (SORTED_SET, None),
+    "ZINCRBY": (RANKING, None),
     "ZRANGE": (SORTED_SET, "ZRANGE {key} {ten_ranks}"),
 }
 

@@ -29,6 +29,8 @@ HASH = Collection("HSET", "{name} {number}", ("HSET {key} {name} {number}",))
 # Redis would not replicate the SADD of an existing member.
 SET = Collection("SADD", "{name}", ("SADD {key} {new}", "SREM {key} {new}"))
 SORTED_SET = Collection("ZADD", "{number} {name}", ("ZADD {key} {number} {name}",))
+COUNTS = Collection("HSET", "{name} {number}", ("HINCRBY {key} {name} 1",))
+RANKING = Collection("ZADD", "{number} {name}", ("ZINCRBY {key} {number} {name}",))
 
 
 def part_name(number: int) -> str:
@@ -49,7 +51,9 @@ class PartCommands:
 
     @property
     def key(self) -> str:
-        return f"{self.collection.verb}:{self.parts}"
+        """Only rows with the same writes share a key, because increments change how it is stored."""
+        verb = self.collection.writes[0].split()[0]
+        return f"{verb}:{self.parts}"
 
     def prepare(self, servers: Servers, scale: float) -> None:
         """Fills the key unless an earlier row has, and warms up the servers."""

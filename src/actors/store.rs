@@ -61,6 +61,8 @@ pub struct StoreParts {
     pub limits: StoreLimits,
     /// The keys that the node may delete for room.
     pub evictable: KeyPrefixes,
+    /// Those of them that merge like sessions.
+    pub sessions: KeyPrefixes,
     /// The size of the steps of background jobs.
     pub pace: JobPace,
     /// The limits of the feeds for watches.
@@ -112,6 +114,7 @@ impl Store {
     /// Creates the actor with the versions in `parts`.
     pub fn new(mut parts: StoreParts) -> Self {
         let mut versions = std::mem::take(&mut parts.versions);
+        versions.declare_sessions(parts.sessions.clone());
         let cache_bytes = versions.configure(parts.evictable.clone(), parts.limits);
         parts
             .metrics

@@ -15,10 +15,11 @@ use crate::tools::admin::{AdminError, LevelOutcome, Target, with_hint};
 ///
 /// Level 1 has puts and deletes. Level 2 adds patches, and refuses nodes before release 0.2.0.
 /// Level 3 adds touches and --if-exists, and refuses nodes before 0.3.0. Level 4 stores the strings
-/// of the Redis port compactly, merges them better, and refuses nodes before 0.5.0. A level cannot
+/// of the Redis port compactly, merges them better, and refuses nodes before 0.5.0. Level 5 adds the
+/// remaining Redis data commands, and refuses nodes before 0.6.0. A level cannot
 /// be lowered.
 ///
-/// A new cluster takes level 4 by itself. In an upgraded one, the level rises only while every
+/// A new cluster takes level 5 by itself. In an upgraded one, the level rises only while every
 /// member is up and upgraded. The first write that needs level 2 or 3 raises it too, but fails if a
 /// member is down at that time. So raise it at the end of an upgrade.
 #[derive(Debug, clap::Args)]
@@ -38,7 +39,7 @@ const AFTER_HELP: &str = "\
 Examples:
 
   causet level
-  causet level 4 --node http://127.0.0.1:8082
+  causet level 5 --node http://127.0.0.1:8082
 
 A token needs the grant monitor to print the level, and admin to raise it.
 

@@ -141,7 +141,14 @@ fn log_surprises(settings: &Settings, raw: &[RawSetting]) {
         }
     }
     for (flag, prefixes) in [
-        ("evict", &settings.evict),
+        (
+            if settings.redis_sessions.iter().any(|it| it == "redis/1") {
+                "redis-sessions"
+            } else {
+                "evict"
+            },
+            &settings.evict,
+        ),
         ("redis-local", &settings.redis_local),
         ("redis-global", &settings.redis_global),
     ] {

@@ -71,9 +71,10 @@ impl FromArgMatches for SettingsArgs {
 
 fn argument(setting: &'static Setting) -> Arg {
     let action = match setting.kind {
-        SettingKind::Prefixes | SettingKind::RedisPrefixes | SettingKind::RedisGlobal => {
-            ArgAction::Append
-        }
+        SettingKind::Prefixes
+        | SettingKind::RedisPrefixes
+        | SettingKind::RedisSessions
+        | SettingKind::RedisGlobal => ArgAction::Append,
         _ => ArgAction::Set,
     };
     Arg::new(setting.flag)
@@ -107,7 +108,10 @@ fn value_name(kind: &SettingKind) -> &'static str {
         SettingKind::View => "HOST:PORT,…",
         SettingKind::Listen => "IP",
         SettingKind::Origins => "ORIGIN,…",
-        SettingKind::Prefixes | SettingKind::RedisPrefixes | SettingKind::RedisGlobal => "PREFIX",
+        SettingKind::Prefixes
+        | SettingKind::RedisPrefixes
+        | SettingKind::RedisSessions
+        | SettingKind::RedisGlobal => "PREFIX",
         SettingKind::RedisAnnounce => "HOST[:PORT]",
         SettingKind::RedisPort | SettingKind::RedisSentinelPort => "PORT",
         SettingKind::Log => "FILTER",

@@ -45,6 +45,8 @@ pub enum SettingKind {
     RedisSentinelPort,
     /// Like [`Prefixes`](Self::Prefixes), for keys of the Redis port.
     RedisPrefixes,
+    /// Like [`RedisPrefixes`](Self::RedisPrefixes), for evictable sessions.
+    RedisSessions,
     /// The name of a site. A blank value means no site.
     RedisSite,
     /// Like [`RedisPrefixes`](Self::RedisPrefixes), for global keys. A blank value means none.
@@ -157,6 +159,7 @@ impl Setting {
             | SettingKind::Origins
             | SettingKind::Prefixes
             | SettingKind::RedisPrefixes
+            | SettingKind::RedisSessions
             | SettingKind::RedisSite
             | SettingKind::RedisGlobal
             | SettingKind::ClusterName
@@ -251,13 +254,14 @@ pub static SETTINGS: &[Setting] = &[
     text!("view", "VIEW", View, "Addresses of all initial members, comma-separated; this replica is added if missing"),
     text!("shard-count", "SHARD_COUNT", ShardCount, "Number of shards of a new cluster, each with at least two nodes of VIEW; leave unset on nodes that join an existing cluster"),
     text!("zone", "CAUSET_ZONE", Zone, "Region, data centre or rack of this node, such as eu-west-1a; a reshard spreads each shard's replicas over the zones"),
-    number!("level", "LEVEL", Count("levels"), 1..=4, U64 level, "Least level of the cluster, which cannot be lowered; 2 allows PATCH, 3 touches, and 4 compact Redis strings. A node raises it once all members are up and upgraded, or if it starts empty and reaches no older node"),
+    number!("level", "LEVEL", Count("levels"), 1..=5, U64 level, "Least level of the cluster, which cannot be lowered; 2 allows PATCH, 3 touches, 4 compact Redis strings, and 5 all Redis data commands. A node raises it once all members are up and upgraded, or if it starts empty and reaches no older node"),
     text!("listen", "CAUSET_LISTEN", Listen, "Interface to listen on, for clients and peers"),
     text!("redis-port", "CAUSET_REDIS_PORT", RedisPort, "Port for the Redis clients of sessions, caches and counters, such as 6379; it raises the defaults of --level to 3, of --key-max-chars to 1024 and of --connections-max to at most 10752"),
     text!("redis-site", "CAUSET_REDIS_SITE", RedisSite, "Name that the nodes of one region share, such as east; they run all Redis commands at one of them, which allows any load balancer, Sentinel clients and locks"),
     text!("redis-global", "CAUSET_REDIS_GLOBAL", RedisGlobal, "Prefixes of the keys, such as redis/0/global:, whose commands run at one node for all sites; comma-separated, or repeat the flag"),
     text!("redis-sentinel-port", "CAUSET_REDIS_SENTINEL_PORT", RedisSentinelPort, "Further port that is only a sentinel, such as 26379, for clients that tell a sentinel from a server"),
     text!("redis-announce", "CAUSET_REDIS_ANNOUNCE", RedisAnnounce, "Address at which Sentinel clients reach this node's Redis port, if it is behind NAT"),
+    text!("redis-sessions", "CAUSET_REDIS_SESSIONS", RedisSessions, "Prefixes of the keys, such as redis/0/, that are evicted for room but merge like sessions; comma-separated, or repeat the flag"),
     text!("redis-local", "CAUSET_REDIS_LOCAL", RedisPrefixes, "Prefixes of the keys, such as redis/1/, that take SET with NX or GET, SETNX, GETSET and GETDEL without a site; each replica decides these by its own copy, so they are no locks; comma-separated, or repeat the flag"),
     text!("allowed-origins", "CAUSET_ALLOWED_ORIGINS", Origins, "Web origins whose scripts may call this replica, such as https://example.org, comma-separated; * allows all"),
     text!("log", "CAUSET_LOG", Log, "Log filter: LEVEL or MODULE=LEVEL, comma-separated; the levels are off, error, warn, info, debug, trace"),

@@ -178,6 +178,8 @@ impl Settings {
                 apply(&mut settings, setting, text)?;
             }
         }
+        settings.evict =
+            KeyPrefixes::new(settings.evict.iter().chain(settings.redis_sessions.iter()));
         redis::raise_defaults(&mut settings, given)?;
         check_rules(&settings, given)?;
         security::check_rules(&settings, given)?;
@@ -215,6 +217,7 @@ fn apply(
             settings.redis_sentinel_port = redis::sentinel_port(given, settings)?;
         }
         SettingKind::RedisPrefixes => settings.redis_local = redis::prefixes(given)?,
+        SettingKind::RedisSessions => settings.redis_sessions = redis::prefixes(given)?,
         SettingKind::RedisSite => settings.redis_site = redis::site(given)?,
         SettingKind::RedisGlobal => settings.redis_global = redis::global(given, settings)?,
         SettingKind::RedisAnnounce => settings.redis_announce = redis::announce(given, settings)?,

@@ -587,6 +587,11 @@ impl Replica {
         let (expire_upto, presumed_expiry) = self.time.expired_upto(&self.peers, now, wall);
         let gc_horizon = self.slots.gc_horizon(self.peers.cluster());
         (self.writer).record_progress(self.peers.heard_owners_at(now), gc_horizon);
+        let is_any_away = self.peers.cluster().away_members().next().is_some();
+        self.writer.review_inheritance(
+            self.time.hlc().max(Timestamp::from_ms(wall.ms)),
+            is_any_away,
+        );
         let recent = self
             .slots
             .iter()

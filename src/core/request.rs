@@ -15,7 +15,7 @@ mod write;
 pub(crate) use self::answer::AnswerWriter;
 pub use self::answer::{Answer, AnswerHead, AnswerPart, Extent};
 pub use self::copy::CopyStep;
-pub use self::edit::{Edit, PARTS_PER_STEP, ScoreOptions};
+pub use self::edit::{Addition, Edit, PARTS_PER_STEP, ScoreOptions};
 pub use self::outcome::{KeyOutcome, KeyResult};
 pub use self::query::{Edge, KeyQuery, MemberRange, RedisType};
 pub use self::refusal::ClientRefusal;

@@ -376,6 +376,11 @@ impl Store {
 
 /// Memory and garbage.
 impl Store {
+    /// Declares the evictable keys that merge like sessions.
+    pub fn declare_sessions(&mut self, prefixes: KeyPrefixes) {
+        self.keyspace.declare_sessions(prefixes);
+    }
+
     /// Declares the evictable keys, and sizes the cache of merged values. Returns the cache's
     /// limit. A store is configured at most once.
     pub fn configure(&mut self, evictable: KeyPrefixes, limits: StoreLimits) -> usize {

@@ -253,7 +253,7 @@ pub(crate) fn write_for(
     write_in(context, store, request, id, now)
 }
 
-/// Like [`write_for`], at level 4, where the request may also be a save.
+/// Like [`write_for`], at level 5, where the request may also be a save.
 pub(crate) fn write_with_strings(
     store: &Store,
     request: &ClientWrite,
@@ -263,6 +263,7 @@ pub(crate) fn write_with_strings(
     let context = PatchContext {
         has_lives: true,
         has_strings: true,
+        has_shares: true,
         ..PatchContext::of(id.writer)
     };
     write_in(context, store, request, id, now)

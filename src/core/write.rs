@@ -10,12 +10,14 @@ pub mod boxes;
 pub mod cell;
 mod cell_name;
 pub(crate) mod compression;
+pub mod decimal;
 pub(crate) mod label;
 pub mod life;
 mod nesting;
 pub mod patch;
 pub mod plan;
 pub mod score;
+pub mod share;
 mod string;
 pub mod value;
 

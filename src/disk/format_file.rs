@@ -13,8 +13,8 @@ use crate::core::wire::Level;
 
 /// The format of a directory at the lowest level. Each further level has the next format.
 const PLAIN_FORMAT: u32 = 2;
-/// The format whose log may hold strings. This version reads all earlier ones too.
-const FORMAT: u32 = 5;
+/// The format whose log may hold shares. This version reads all earlier ones too.
+const FORMAT: u32 = 6;
 pub(super) const FILE_NAME: &str = "causet-format";
 /// File systems, storage appliances and desktops put these entries on a new volume. They, and all
 /// names that start with a dot, do not keep a directory from counting as empty.

@@ -5,10 +5,12 @@
 //! [`ops`], and writes its reply to the context's output. It does not know whether a client, a
 //! peer, a transaction or a script has sent it.
 
+mod bitmaps;
 pub(crate) mod call;
 mod client;
 pub(crate) mod context;
 mod hashes;
+pub(crate) mod increments;
 pub(crate) mod keys;
 pub(crate) mod ops;
 pub(crate) mod publishing;

@@ -6,6 +6,7 @@
 
 pub(crate) mod command;
 mod group;
+mod listed;
 pub(crate) mod origin;
 pub(crate) mod queue;
 pub(crate) mod report;
@@ -33,6 +34,7 @@ use self::transaction::Transaction;
 use self::turns::{KeyTurns, Turn, TurnKind};
 use super::commands::call::{Call, Outcome};
 use super::commands::context::Context;
+use super::commands::increments;
 use super::commands::signature::Signature;
 use super::commands::spec::Handler;
 use super::commands::table::{self, Row};
@@ -41,6 +43,7 @@ use super::resp::output::Output;
 use super::state::PortState;
 use super::state::client::ClientState;
 use super::state::pace::Pace;
+use super::state::usage::Usage;
 use super::state::watches::Watches;
 use crate::core::id::{Address, Key, ShardId};
 use crate::metrics::Metrics;
@@ -223,6 +226,7 @@ impl Executor {
             counts_lookups: false,
             watches: Watches::new(&port.bodies),
             script: None,
+            listings: None,
             subscriber: None,
             messages: None,
             home: None,
@@ -389,6 +393,11 @@ impl Executor {
             Handler::Ask(parse) => Box::pin(parse(call)?.ask(context, call.key()))
                 .await
                 .map(Outcome::from),
+            Handler::Edit(_) if command.usage == Usage::Add => {
+                Box::pin(increments::zadd_incr(context, call))
+                    .await
+                    .map(Outcome::from)
+            }
             Handler::Edit(edit) => Box::pin(edit.run(context, call)).await.map(Outcome::from),
             Handler::Evaluate(usage) => {
                 let Within::Group(run) = within else {

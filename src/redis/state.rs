@@ -3,6 +3,7 @@
 pub(crate) mod client;
 mod delegated;
 pub(crate) mod home_link;
+pub(crate) mod listings;
 pub(crate) mod pace;
 pub(crate) mod shutdown;
 pub(crate) mod site;

@@ -56,6 +56,7 @@ impl Diagnosis {
         warnings.extend(unassigned_nodes(cluster));
         warnings.extend(confined_shards(cluster));
         warnings.extend(prefixes::differing_evictable(cluster));
+        warnings.extend(prefixes::differing_sessions(cluster));
         warnings.extend(prefixes::differing_global(cluster));
         warnings.extend(sites::warnings(cluster));
         warnings.extend(redis::refused_commands(cluster));

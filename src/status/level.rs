@@ -1,6 +1,5 @@
-//! The level of a cluster, which tells the kinds of writes in use: 1 is PUT and DELETE, 2 adds
-//! PATCH, 3 touches, and 4 the strings of the Redis port. A cluster is healthy at any level, so it
-//! never changes the verdict.
+//! The [`Level`] of a cluster, which tells the kinds of writes in use. A cluster is healthy at any
+//! level, so it never changes the verdict.
 
 use super::finding::Finding;
 use super::snapshot::{ClusterSnapshot, ReplicaSnapshot};
@@ -9,7 +8,7 @@ use crate::core::wire::Level;
 /// The lowest level, and that of a node whose release reports none.
 pub(crate) const LEVEL_MIN: u64 = 1;
 /// The highest level of this release.
-pub(crate) const LEVEL_MAX: u64 = 4;
+pub(crate) const LEVEL_MAX: u64 = 5;
 
 impl ReplicaSnapshot {
     /// Returns the member's level, or `None` if it has not responded.
@@ -31,7 +30,7 @@ pub(crate) fn note(cluster: &ClusterSnapshot) -> Option<Finding> {
     let level = cluster.level();
     let can_rise = |it: &ReplicaSnapshot| {
         let version = it.gauges.version.as_deref().unwrap_or_default();
-        let is_outdated = ["0.2.", "0.3.", "0.4."]
+        let is_outdated = ["0.2.", "0.3.", "0.4.", "0.5."]
             .iter()
             .any(|it| version.starts_with(it));
         it.gauges.level == Some(level) && !is_outdated && !it.is_down()

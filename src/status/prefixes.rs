@@ -18,6 +18,16 @@ pub(super) fn differing_evictable(cluster: &ClusterSnapshot) -> Option<Finding> 
     ))
 }
 
+/// Likewise for the prefixes of evictable sessions.
+pub(super) fn differing_sessions(cluster: &ClusterSnapshot) -> Option<Finding> {
+    let reported = cluster.flagged(|it| !it.is_empty());
+    let settings = differences(reported, |it| &it.redis_session_prefixes)?;
+    Some(Finding::new(
+        format!("the nodes have different prefixes for sessions ({settings})"),
+        "give all nodes the same --redis-sessions; until then, a partition can end logins",
+    ))
+}
+
 /// Warns if the nodes with a Redis port do not all have the same global prefixes.
 pub(super) fn differing_global(cluster: &ClusterSnapshot) -> Option<Finding> {
     let ports = cluster.flagged(|it| it.redis_port.is_some());

@@ -120,6 +120,7 @@ impl Fixture {
             evictable: setup.evictable,
             evict_keys,
             share_reads,
+            sessions: KeyPrefixes::default(),
             pace: setup.pace,
             first_feed_id: 0,
             usage_changed,

@@ -2,13 +2,18 @@
 
 use causet::core::id::timestamp::Timestamp;
 use causet::core::metadata::{GroupRole, Metadata};
-use causet::core::request::{Change, CopyStep, KeyOutcome};
+use causet::core::request::{Addition, Change, CopyStep, Edit, KeyOutcome, KeyQuery, RedisType};
 use causet::core::wire::forward::WriteReceipt;
+use causet::core::wire::forward::frozen::FrozenOutcome;
 use causet::core::wire::link::Frame;
 use causet::core::wire::relay::{
-    Callback, Chunk, DetourId, DetourStep, RelayFrame, RelayedHistory, encode_head,
+    Callback, Chunk, DetourId, DetourStep, RelayFrame, RelayedHistory, SubscriptionQuery,
+    encode_head,
 };
-use causet::core::wire::{RepairQuery, RequestedRange};
+use causet::core::wire::{Level, RepairQuery, RequestedRange};
+use causet::core::write::decimal::Decimal;
+use causet::core::write::plan::{PatchPlan, PlannedLife, PlannedShare};
+use causet::core::write::share::{Share, ShareAuthor};
 
 use crate::fixture::Fixtures;
 use crate::samples::{self, address};
@@ -131,5 +136,68 @@ fn the_receipt_of_a_trial_keeps_its_bytes() {
     FIXTURES.assert_call(
         "trial-receipt",
         &[WriteReceipt::new(KeyOutcome::Edited(300), None)],
+    );
+}
+
+#[test]
+fn the_cells_of_shares_keep_their_bytes() {
+    let author = ShareAuthor::new(samples::writer(1), Timestamp::ZERO);
+    let changes = |share, ms| {
+        let plan = PatchPlan {
+            life: PlannedLife::New,
+            shares: [share].into(),
+            ..PatchPlan::default()
+        };
+        plan.changes(None, samples::write_id(ms))
+    };
+    let [field, number] = [Some("f".into()), None]
+        .map(|label| changes(PlannedShare::Begin(label, author, (-3).into()), 1));
+    let (name, first) = field[0].identity();
+    let [continued, ended] = [Decimal::parse(b"0.25"), None].map(|amount| {
+        changes(
+            PlannedShare::Continue(name.clone(), Share { first, amount }),
+            2,
+        )
+    });
+    FIXTURES.assert_call(
+        "shares",
+        &[(Level::Shares, [field, number, continued, ended])],
+    );
+}
+
+#[test]
+fn the_edits_of_level_5_and_their_outcome_keep_their_bytes() {
+    let addition = Addition {
+        kind: RedisType::Hash,
+        label: Some("f".into()),
+        amount: 7.into(),
+        is_integer: true,
+    };
+    let outcome = postcard::to_stdvec(&FrozenOutcome::Added(9.into())).unwrap();
+    FIXTURES.assert_call(
+        "additions",
+        &[([Edit::Add(addition), Edit::Empty], outcome)],
+    );
+}
+
+#[test]
+fn the_questions_about_subscriptions_keep_their_bytes() {
+    let queries = every_variant([
+        SubscriptionQuery::Channels(vec!["news".into()]),
+        SubscriptionQuery::Prefix("n".into()),
+        SubscriptionQuery::Patterns,
+    ]);
+    FIXTURES.assert_call("subscription-queries", &[queries.collect::<Vec<_>>()]);
+}
+
+#[test]
+fn the_sample_of_any_collection_keeps_its_bytes() {
+    FIXTURES.assert_call(
+        "part-sample",
+        &[KeyQuery::PartSample {
+            seed: 11,
+            count: 3,
+            may_repeat: true,
+        }],
     );
 }

@@ -9,7 +9,8 @@ use causet::core::clock::vector_clock::VectorClock;
 use causet::core::id::Key;
 use causet::core::id::timestamp::Timestamp;
 use causet::core::request::{
-    Change, ClientWrite, Edge, Edit, Expire, KeyQuery, MemberRange, RedisType, ScoreOptions,
+    Addition, Change, ClientWrite, Edge, Edit, Expire, KeyQuery, MemberRange, RedisType,
+    ScoreOptions,
 };
 use causet::core::sharding::placement::slot_of;
 use causet::core::sharding::slots::SlotSet;
@@ -36,6 +37,8 @@ enum KeyType {
     Hash,
     Set,
     SortedSet,
+    /// A sorted set whose only member has a share in each life.
+    Shares,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -127,6 +130,15 @@ impl AgeingKey {
             KeyType::Hash => ClientWrite::edit(
                 key,
                 Edit::SetFields(vec![(label, Value::new("\"v\"").unwrap())]),
+            ),
+            KeyType::Shares => ClientWrite::edit(
+                key,
+                Edit::Add(Addition {
+                    kind: RedisType::SortedSet,
+                    label: Some("$z:m".into()),
+                    amount: 1.into(),
+                    is_integer: false,
+                }),
             ),
             KeyType::Set => ClientWrite::edit(key, Edit::AddMembers(vec![label])),
             KeyType::SortedSet => ClientWrite::edit(
@@ -274,6 +286,7 @@ fn assert_bounded_work(key_type: KeyType, ending: Ending, rounds: u64) {
     let cells = aged.store.summary().cells;
     let mut member = aged.repair_member();
     let expected = match key_type {
+        KeyType::Shares => r#"{"$z:m":"1"}"#.to_owned(),
         KeyType::Counter => "1".to_owned(),
         KeyType::Session => format!(r#"{{"$10000000":"m{rounds}"}}"#),
         KeyType::Hash => format!(r#"{{"m{rounds}":"v"}}"#),
@@ -303,7 +316,7 @@ fn assert_bounded_work(key_type: KeyType, ending: Ending, rounds: u64) {
 
 fn age_each_type(rounds: u64) {
     use KeyType::{Counter, Hash, Session, Set, SortedSet};
-    for key_type in [Counter, Session, Hash, Set, SortedSet] {
+    for key_type in [Counter, Session, Hash, Set, SortedSet, KeyType::Shares] {
         assert_bounded_work(key_type, Ending::Expiry, rounds);
         assert_bounded_work(key_type, Ending::Delete, rounds);
     }

@@ -106,6 +106,19 @@ impl Cluster {
         });
     }
 
+    /// Waits until a new cluster has taken its level, which is 4 if a node runs 0.5.0.
+    #[track_caller]
+    pub(crate) fn await_highest_level(&self) {
+        until(
+            TIMEOUT,
+            "all replicas have the level of a new cluster",
+            || {
+                let first = self[0].level();
+                first >= 4 && self.iter().all(|it| it.level() == first)
+            },
+        );
+    }
+
     pub(crate) fn iter(&self) -> std::slice::Iter<'_, Replica> {
         self.replicas.iter()
     }

@@ -44,7 +44,7 @@ pub(crate) fn sharded(settings: &[(&str, &str)]) -> Cluster {
             .collect(),
     );
     cluster.await_connected();
-    cluster.await_level(4);
+    cluster.await_highest_level();
     cluster
 }
 
@@ -74,7 +74,7 @@ pub(crate) fn site(count: usize, settings: &[(&str, &str)]) -> Cluster {
 pub(crate) fn site_of(nodes: impl IntoIterator<Item = ReplicaBuilder>) -> Cluster {
     let cluster = Cluster::spawn(nodes.into_iter().collect());
     cluster.await_connected();
-    cluster.await_level(4);
+    cluster.await_highest_level();
     await_home(&cluster);
     cluster
 }
@@ -147,9 +147,9 @@ impl TwoSites {
     pub(crate) fn with_settings(settings: &[(&str, &str)]) -> Self {
         let (cluster, proxy) =
             Cluster::behind_proxy((0..2).map(|_| Self::site().settings(settings)));
-        // With 0.4.0 in `CAUSET_TEST_BINARY`, a test must fail at a wrong answer, and not here.
-        let knows_level_4 = cluster[0].request(&raise_level_to(4)).status != 400;
-        cluster.await_level(if knows_level_4 { 4 } else { 3 });
+        // With an earlier `CAUSET_TEST_BINARY`, a test must fail at a wrong answer, and not here.
+        let is_known = |it: &_| cluster[0].request(&raise_level_to(*it)).status != 400;
+        cluster.await_level([5, 4].into_iter().find(is_known).unwrap_or(3));
         Self { cluster, proxy }
     }
 

@@ -17,7 +17,8 @@ use crate::node::is_volume_entry;
 
 /// The replica settings whose values `causet cluster` chooses itself. It passes the values as
 /// flags, which override the environment variables that the replicas inherit.
-const OVERRIDDEN_SETTINGS: [&str; 13] = [
+const OVERRIDDEN_SETTINGS: [&str; 14] = [
+    "redis-sessions",
     "redis-port",
     "redis-sentinel-port",
     "redis-site",
@@ -65,6 +66,8 @@ pub(crate) struct ClusterArgs {
     redis_global: Vec<RawSetting>,
     #[arg(long, value_name = "PREFIX", value_parser = RawParser("redis-local"), help = "Prefix of the keys, such as redis/1/, that take SETNX and similar commands without a site; may be repeated [env: CAUSET_REDIS_LOCAL] [default: none]")]
     redis_local: Vec<RawSetting>,
+    #[arg(long, value_name = "PREFIX", value_parser = RawParser("redis-sessions"), help = "Prefix of the keys, such as redis/0/, that are evicted for room but merge like sessions; may be repeated [env: CAUSET_REDIS_SESSIONS] [default: none]")]
+    redis_sessions: Vec<RawSetting>,
     #[arg(long, value_name = "FILTER", value_parser = RawParser("log"), help = "Log filter of the replicas; see `causet replica --help` [env: CAUSET_LOG]")]
     log: Option<RawSetting>,
     #[arg(long, value_name = "text|json", value_parser = RawParser("log-format"), help = "Form of the replicas' merged log [env: CAUSET_LOG_FORMAT] [default: text]")]
@@ -81,6 +84,7 @@ impl ClusterArgs {
     fn with_variables(&self, variables: &Variables) -> Self {
         let evict = RawSetting::joined(&self.evict);
         let redis_global = RawSetting::joined(&self.redis_global);
+        let redis_sessions = RawSetting::joined(&self.redis_sessions);
         let redis_local = RawSetting::joined(&self.redis_local);
         Self {
             evict: Vec::from_iter(variables.flag_or(evict.as_ref(), "evict", "CAUSET_EVICT")),
@@ -103,6 +107,11 @@ impl ClusterArgs {
                 redis_global.as_ref(),
                 "redis-global",
                 "CAUSET_REDIS_GLOBAL",
+            )),
+            redis_sessions: Vec::from_iter(variables.flag_or(
+                redis_sessions.as_ref(),
+                "redis-sessions",
+                "CAUSET_REDIS_SESSIONS",
             )),
             redis_local: Vec::from_iter(variables.flag_or(
                 redis_local.as_ref(),
@@ -190,6 +199,8 @@ pub(super) struct ClusterPlan {
     pub(super) redis_global: KeyPrefixes,
     /// The replicas' `redis-local` setting.
     pub(super) redis_local: KeyPrefixes,
+    /// The replicas' `redis-sessions` setting.
+    pub(super) redis_sessions: KeyPrefixes,
     /// The replicas' log filter, or `None` for the default.
     pub(super) log: Option<String>,
     /// The form of the replicas' logs and of the merged log.
@@ -273,6 +284,7 @@ impl ClusterPlan {
             redis_site: None,
             redis_global: KeyPrefixes::default(),
             redis_local: KeyPrefixes::default(),
+            redis_sessions: KeyPrefixes::default(),
             log: args.log.as_ref().map(|raw| raw.text.clone()),
             log_format: LogFormat::Text,
             map: ShardMap::unsharded(),
@@ -288,6 +300,7 @@ impl ClusterPlan {
         plan.evictable = settings.evict.clone();
         plan.redis_site.clone_from(&settings.redis_site);
         plan.redis_global = settings.redis_global.clone();
+        plan.redis_sessions = settings.redis_sessions.clone();
         plan.redis_local = settings.redis_local.clone();
         if let Some((raw, first)) = args.redis_port.as_ref().zip(settings.redis_port) {
             plan.redis_ports = redis_ports(raw, first, &args.ports()?)?;
@@ -327,6 +340,7 @@ impl ClusterPlan {
                 redis_site: None,
                 redis_global: KeyPrefixes::default(),
                 redis_local: KeyPrefixes::default(),
+                redis_sessions: KeyPrefixes::default(),
                 log: Some("error".to_owned()),
                 log_format: LogFormat::Text,
                 map: ShardMap::unsharded(),
@@ -363,6 +377,7 @@ impl ClusterPlan {
         raw.extend(args.redis_sentinel_port.clone());
         raw.extend(args.redis_global.clone());
         raw.extend(args.redis_local.clone());
+        raw.extend(args.redis_sessions.clone());
         raw.extend(shards);
         raw.extend(
             variables

@@ -152,6 +152,9 @@ fn command(plan: &ClusterPlan, address: Address) -> std::io::Result<Command> {
     for prefix in plan.redis_global.names() {
         command.args(["--redis-global", prefix]);
     }
+    for prefix in plan.redis_sessions.names() {
+        command.args(["--redis-sessions", prefix]);
+    }
     for prefix in plan.redis_local.names() {
         command.args(["--redis-local", prefix]);
     }

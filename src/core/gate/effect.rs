@@ -17,6 +17,10 @@ use crate::core::write::{PushedWrite, Write};
 
 /// An input of the gate: a request, or a change at the node that concerns requests.
 #[derive(Debug)]
+#[expect(
+    clippy::large_enum_variant,
+    reason = "events are not stored, and a box would cost each write an allocation"
+)]
 pub enum GateEvent<C> {
     /// A client's request has arrived.
     Request(GateRequest<C>),

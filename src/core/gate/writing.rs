@@ -74,7 +74,12 @@ impl<C: ReplyChannel> Writing<C> {
         context: &mut WriteContext<'_, '_, C>,
     ) {
         if pending.write.needs_strings() {
-            context.node.replica.adopt_level(Level::Strings);
+            let level = if pending.write.needs_shares() {
+                Level::Shares
+            } else {
+                Level::Strings
+            };
+            context.node.replica.adopt_level(level);
         }
         if pending.metadata.role != GroupRole::Trial
             && !self.needs_check(&pending.write, context.node)

@@ -33,6 +33,17 @@ impl TryFrom<u64> for Timestamp {
     }
 }
 
+/// The form in which a text in memory holds a timestamp.
+impl Timestamp {
+    pub(crate) fn to_bytes(self) -> [u8; 8] {
+        self.0.to_ne_bytes()
+    }
+
+    pub(crate) fn from_bytes(bytes: [u8; 8]) -> Self {
+        Self(u64::from_ne_bytes(bytes))
+    }
+}
+
 impl Timestamp {
     /// A timestamp that is earlier than every write.
     pub const ZERO: Self = Self(0);

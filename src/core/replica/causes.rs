@@ -3,6 +3,7 @@
 use crate::core::clock::range_state::RangeState;
 use crate::core::id::writer::{ShardRange, WriteId};
 use crate::core::sharding::placement::{Slot, slot_of};
+use crate::core::write::cell::CellChange;
 use crate::core::write::{PushedWrite, Write};
 
 /// True if `own` has applied the writer's write before `pushed`.
@@ -44,10 +45,10 @@ pub(super) fn awaited_causes(
     causes.chain(slot.and_then(|_| missing_origin(range_state, write)))
 }
 
-/// Returns the first write of a string's life that `write` continues, if the replica lacks one. It
-/// waits for that even below the watermark, because it would take the life for erased.
+/// Returns the first write of a string or share that `write` continues, if the replica lacks one.
+/// It waits for that even below the watermark, because it would take the cell for erased.
 fn missing_origin(range_state: &RangeState, write: &Write) -> Option<WriteId> {
     let changes = write.version.content.cell_changes()?.iter();
-    let mut origins = changes.filter_map(|it| it.identity().0.string_origin());
+    let mut origins = changes.filter_map(CellChange::origin);
     origins.find(|it| it.writer != write.id().writer && !range_state.coverage.clock.covers(it))
 }

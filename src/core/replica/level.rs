@@ -196,7 +196,9 @@ fn level_of(content: &Content) -> Level {
         return if is_raw { Level::Strings } else { Level::Plain };
     };
     let cells = || changes.iter().filter_map(CellChange::cell);
-    if cells().any(|it| it.needs_strings()) {
+    if cells().any(|it| it.share().is_some()) {
+        Level::Shares
+    } else if cells().any(|it| it.needs_strings()) {
         Level::Strings
     } else if cells().any(|it| it.has_life()) {
         Level::Lives

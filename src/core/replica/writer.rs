@@ -32,6 +32,10 @@ pub(super) struct LocalWriter {
     heard_at: Millis,
     /// The GC horizon at the latest tick.
     gc_horizon: Timestamp,
+    /// The time of the current identity's first tick; `None` before that.
+    started: Option<Timestamp>,
+    /// See [`PatchContext::inherits_shares`].
+    inherits_shares: bool,
 }
 
 impl LocalWriter {
@@ -45,6 +49,8 @@ impl LocalWriter {
             totals_ended: Timestamp::ZERO,
             heard_at: now,
             gc_horizon: Timestamp::ZERO,
+            started: None,
+            inherits_shares: false,
         }
     }
 
@@ -55,6 +61,8 @@ impl LocalWriter {
             return;
         }
         self.last_written = Timestamp::ZERO;
+        self.started = None;
+        self.inherits_shares = false;
         self.current = range.map(|range| Writer {
             range,
             member: self.member,
@@ -88,6 +96,13 @@ impl LocalWriter {
         self.gc_horizon = gc_horizon;
     }
 
+    /// Decides at a tick whether the replica has all writes of this node's earlier identities. A
+    /// member that is away may have some, and does not hold the horizon back.
+    pub(super) fn review_inheritance(&mut self, now: Timestamp, is_any_away: bool) {
+        let started = *self.started.get_or_insert(now);
+        self.inherits_shares |= self.gc_horizon > started && !is_any_away;
+    }
+
     pub(super) fn current(&self) -> Option<Writer> {
         self.current
     }
@@ -102,6 +117,8 @@ impl LocalWriter {
             gc_horizon: self.gc_horizon,
             has_lives: level >= Level::Lives,
             has_strings: level >= Level::Strings,
+            has_shares: level >= Level::Shares,
+            inherits_shares: self.inherits_shares,
         })
     }
 }

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::query::{MemberRange, RedisType};
 use crate::core::write::Value;
 use crate::core::write::cell::FIXED_BYTES;
+use crate::core::write::decimal::Decimal;
 use crate::core::write::score::Score;
 
 /// So many parts fit into one step of the store. An edit removes no more of a range.
@@ -25,6 +26,23 @@ pub enum Edit {
     Remove(RedisType, Vec<Arc<str>>),
     /// Removes and counts the first [`PARTS_PER_STEP`] members of a range.
     RemoveRange(MemberRange),
+    /// Adds to a number by a share. It needs level 5, like the next one.
+    Add(Addition),
+    /// Removes the members of a set or sorted set, and deletes any other key. It counts the key.
+    Empty,
+}
+
+/// An increment of a field, a score or a string.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Addition {
+    /// The type that an existing key must have.
+    pub kind: RedisType,
+    /// The field or member; `None` for a string.
+    pub label: Option<Arc<str>>,
+    /// The number to add.
+    pub amount: Decimal,
+    /// True if the value must be an integer of 64 bits, before and afterwards.
+    pub is_integer: bool,
 }
 
 /// The options of ZADD.
@@ -48,19 +66,20 @@ impl ScoreOptions {
 }
 
 impl Edit {
-    /// Returns the type that an existing key must have.
-    pub fn kind(&self) -> RedisType {
+    /// True if the edit applies to an existing key of this type.
+    pub fn takes(&self, kind: RedisType) -> bool {
         match self {
-            Self::SetFields(_) => RedisType::Hash,
-            Self::AddMembers(_) => RedisType::Set,
-            Self::SetScores(..) | Self::RemoveRange(_) => RedisType::SortedSet,
-            Self::Remove(kind, _) => *kind,
+            Self::SetFields(_) => kind == RedisType::Hash,
+            Self::AddMembers(_) => kind == RedisType::Set,
+            Self::SetScores(..) | Self::RemoveRange(_) => kind == RedisType::SortedSet,
+            Self::Remove(own, _) | Self::Add(Addition { kind: own, .. }) => kind == *own,
+            Self::Empty => true,
         }
     }
 
     /// True if the edit needs no room.
     pub fn only_removes(&self) -> bool {
-        matches!(self, Self::Remove(..) | Self::RemoveRange(_))
+        matches!(self, Self::Remove(..) | Self::RemoveRange(_) | Self::Empty)
     }
 
     /// Returns the number of parts that the edit names.
@@ -69,7 +88,8 @@ impl Edit {
             Self::SetFields(fields) => fields.len(),
             Self::AddMembers(labels) | Self::Remove(_, labels) => labels.len(),
             Self::SetScores(scores, _) => scores.len(),
-            Self::RemoveRange(_) => 0,
+            Self::Add(_) => 1,
+            Self::RemoveRange(_) | Self::Empty => 0,
         }
     }
 
@@ -86,6 +106,8 @@ impl Edit {
                 }
                 Self::SetScores(scores, _) => scores.iter().map(|(label, _)| label.len()).sum(),
                 Self::RemoveRange(range) => range.weight(),
+                Self::Add(addition) => addition.label.as_deref().map_or(0, str::len),
+                Self::Empty => 0,
             }
     }
 }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use crate::core::write::Version;
+use crate::core::write::decimal::Decimal;
 use crate::core::write::patch::PatchError;
 
 /// The result of a read or write of one key that an owner has executed.
@@ -27,6 +28,8 @@ pub enum KeyOutcome {
     },
     /// An edit was written, and has counted so many parts.
     Edited(u32),
+    /// An [addition](super::Addition) was written, and has led to this number.
+    Added(Decimal),
     /// The key has changed since the client read it. Nothing was written.
     Conflict,
     /// The key does not take the patch. Nothing was written.
@@ -42,6 +45,7 @@ impl KeyOutcome {
             | Self::Deleted
             | Self::DeletedAbsent
             | Self::Edited(_)
+            | Self::Added(_)
             | Self::Patched { .. } => true,
             Self::Found | Self::Absent | Self::Conflict | Self::Rejected(_) => false,
         }

@@ -83,6 +83,15 @@ pub enum KeyQuery {
         /// The most members.
         limit: usize,
     },
+    /// Like `Sample`, for any collection, and with contents. It needs level 5.
+    PartSample {
+        /// Decides the choice.
+        seed: u64,
+        /// The most parts.
+        count: usize,
+        /// True if a part may be chosen again.
+        may_repeat: bool,
+    },
 }
 
 impl KeyQuery {
@@ -91,7 +100,11 @@ impl KeyQuery {
         const FIXED_BYTES: usize = 32;
         FIXED_BYTES
             + match self {
-                Self::Outline | Self::Memory | Self::String | Self::Sample { .. } => 0,
+                Self::Outline
+                | Self::Memory
+                | Self::String
+                | Self::Sample { .. }
+                | Self::PartSample { .. } => 0,
                 Self::Named { labels, .. } => labels.iter().map(|it| it.len() + 2).sum(),
                 Self::Page { after, .. } => after.as_deref().map_or(0, str::len),
                 Self::Rank(label) => label.len(),

@@ -149,6 +149,11 @@ impl ClientWrite {
         }
     }
 
+    /// Like [`ClientWrite::needs_strings`], for level 5.
+    pub fn needs_shares(&self) -> bool {
+        matches!(&self.change, Change::Edit(edit) if matches!(**edit, Edit::Add(_) | Edit::Empty))
+    }
+
     /// True if the write depends on the state of its key, so that the store must check it first.
     pub fn needs_check(&self) -> bool {
         self.if_unchanged.is_some() || !matches!(self.change, Change::Put(_))

@@ -19,6 +19,7 @@
 //!
 //! No request and no step visits all ended lives, which an outage lets grow without bound (ADR 53).
 
+mod adding;
 mod answering;
 mod base;
 mod causes;
@@ -33,9 +34,9 @@ mod json_text;
 mod key_view;
 mod leases;
 mod list;
-mod live;
 mod lives;
 mod lone_string;
+mod number;
 mod object;
 mod overlaps;
 mod packed;
@@ -51,6 +52,7 @@ mod sequence;
 mod set;
 mod stored;
 mod strings;
+mod sum;
 mod templates;
 mod time_bounds;
 mod version_parts;
@@ -59,6 +61,7 @@ mod visits;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+pub(super) use self::adding::CheckedAddition;
 pub(super) use self::answering::AnswerBudget;
 use self::causes::Causes;
 pub use self::editing::ResolvedEdit;
@@ -142,11 +145,20 @@ impl KeyCells {
     }
 
     fn accepts(&self, change: &CellChange, cell: &Cell) -> bool {
-        let is_later = match self.id_of(&cell.name) {
-            Some(old) => old < cell.id,
-            None => !matches!(change, CellChange::Continue(_)),
+        let is_later = if cell.share().is_some() {
+            // The end of a share must win against all its increments, or the count would return.
+            let old = self
+                .parts
+                .as_ref()
+                .and_then(|it| it.cells().get((&cell.name).into()));
+            old.map(|it| {
+                (it.first_id(), it.is_tombstone(), it.id())
+                    < (cell.first_id(), cell.is_tombstone(), cell.id)
+            })
+        } else {
+            self.id_of(&cell.name).map(|old| old < cell.id)
         };
-        is_later && self.lives.admits(cell)
+        is_later.unwrap_or(!matches!(change, CellChange::Continue(_))) && self.lives.admits(cell)
     }
 
     /// Stores a cell in place of any with its name. Returns the time from which readers can tell.
@@ -273,7 +285,7 @@ impl KeyCells {
         if let Some(parts) = &mut self.parts {
             let parts = Arc::make_mut(parts);
             parts.follow(before, None, &self.lives);
-            parts.expire(upto);
+            parts.expire(upto, &self.lives);
         }
     }
 
@@ -322,6 +334,11 @@ impl KeyCells {
         self.lives.version_id()
     }
 
+    /// True if the key has been touched, or saved with a new deadline.
+    pub(super) fn has_lease(&self) -> bool {
+        self.lives.leases().len() > 0
+    }
+
     /// True if the value at `now` is too large for one response.
     pub(super) fn is_oversized(&self, now: Timestamp) -> bool {
         self.cell_bytes(now) > WHOLE_BYTES_MAX
@@ -329,7 +346,7 @@ impl KeyCells {
 
     /// Returns the size of the parts that are live at `now`, in a message.
     pub(super) fn cell_bytes(&self, now: Timestamp) -> usize {
-        self.live_parts(now).map_or(0, live::LiveParts::cell_bytes)
+        self.live_parts(now).map_or(0, parts::LiveParts::cell_bytes)
     }
 
     fn stored_cells(&self) -> impl Iterator<Item = &stored::StoredCell> {
@@ -459,12 +476,14 @@ impl KeyCells {
         if is_selected(self.lives.term().live_until()) {
             sum = sum.wrapping_add(parts.hidden().hash);
         }
-        // No reader sees the parts that follow a string, and another replica may have collected
-        // them.
-        if self.lives.leader().is_some() {
+        // Of the parts that follow a string, readers see only the shares of its life. Another replica
+        // may have collected the rest.
+        if let Some(leader) = self.lives.leader() {
+            let is_unseen = |it: &&Group| it.sums.shares == 0 || it.key.life != leader.life;
             for group in parts
                 .groups()
                 .followers()
+                .filter(is_unseen)
                 .filter(|it| is_selected(it.live_until()))
             {
                 sum = sum.wrapping_sub(group.sums.hash);

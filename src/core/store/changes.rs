@@ -16,6 +16,7 @@ use super::cells::KeyCells;
 use super::contents::Contents;
 use crate::core::clock::Clock;
 use crate::core::id::Key;
+use crate::core::id::writer::WriteId;
 use crate::core::sharding::placement::Slot;
 use crate::core::sharding::slots::SlotSet;
 use crate::core::write::cell::{CellChange, CellName};
@@ -132,10 +133,14 @@ fn encoded_size(write: &Write) -> usize {
     LENGTH_BYTES + size.unwrap_or_default()
 }
 
-/// Returns the name of the total that `write` continues, if it changes nothing else.
-fn continued_total(write: &Write) -> Option<&CellName> {
+/// Identifies the total or share that `write` continues, if it changes nothing else.
+fn continued_total(write: &Write) -> Option<(&CellName, WriteId)> {
     match &write.version.content.cell_changes()?[..] {
-        [CellChange::Continue(cell)] if matches!(cell.name, CellName::Total(_)) => Some(&cell.name),
+        [change @ CellChange::Continue(cell)]
+            if matches!(cell.name, CellName::Total(_) | CellName::Share(..)) =>
+        {
+            Some(change.identity())
+        }
         _ => None,
     }
 }

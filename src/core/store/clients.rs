@@ -1,8 +1,11 @@
 //! The store's part in a request for one key: the read, the check of a write, and the write.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
-use super::cells::{Detail, KeyCells, KeyView, PatchContext, PatchQuery, Planner, Save, SaveKind};
+use super::cells::{
+    CheckedAddition, Detail, KeyCells, KeyView, PatchContext, PatchQuery, Planner, Save, SaveKind,
+};
 use super::claims::CLAIM_BYTES_MAX;
 use super::conflicts::is_cache_entry;
 use super::contents::Contents;
@@ -12,8 +15,10 @@ use super::{ApplyOutcome, weights};
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::metadata::token_at;
-use crate::core::request::{Change, ClientRefusal, ClientWrite, CopyStep, KeyOutcome, KeyResult};
-use crate::core::write::patch::{Patch, WHOLE_BYTES_MAX};
+use crate::core::request::{
+    Addition, Change, ClientRefusal, ClientWrite, CopyStep, Edit, KeyOutcome, KeyResult, RedisType,
+};
+use crate::core::write::patch::{Patch, PatchError, WHOLE_BYTES_MAX};
 use crate::core::write::plan::PatchPlan;
 use crate::core::write::{Value, Version, Write};
 
@@ -98,6 +103,10 @@ pub(super) fn check_write(
         }
         Change::Save(value) => Ok(plan_save(contents, key, value, query)),
         Change::Edit(edit) => {
+            if let Edit::Add(addition) = &**edit {
+                let plan = plan_addition(contents, key, addition, query);
+                return plan.map_err(|it| failure(KeyOutcome::Rejected(it), Detail::Outline));
+            }
             let view = contents.view_of(key, contents.cells_or_none(key), now);
             let resolved = KeyView::resolve(view.as_ref(), key, edit);
             let resolved = resolved.map_err(|it| failure(it, Detail::Outline))?;
@@ -169,13 +178,37 @@ fn plan_cells(planner: &Planner, plan: (PatchPlan, usize), is_created: bool) -> 
     }
 }
 
+fn plan_addition(
+    contents: &Contents,
+    key: &Key,
+    addition: &Addition,
+    mut query: PatchQuery,
+) -> Result<WritePlan, PatchError> {
+    let cells = contents.cells_or_none(key);
+    let view = contents.view_of(key, Cow::Borrowed(&cells), query.now);
+    let checked = CheckedAddition::of(addition, view.as_ref(), &cells, query.now)?;
+    // A hash may be a session, of which no part must outlast a concurrent logout.
+    query.options.if_exists = view.is_some() && addition.kind == RedisType::Hash;
+    contents.meter.count_keys(1);
+    let planner = Planner::new(key, &cells, query);
+    Ok(WritePlan {
+        outcome: Some(KeyOutcome::Added(checked.result)),
+        ..plan_cells(&planner, planner.plan_addition(checked), false)
+    })
+}
+
 fn plan_save(contents: &Contents, key: &Key, value: &Value, query: PatchQuery) -> WritePlan {
     let cells = contents.cells_or_none(key);
     let planner = Planner::new(key, &cells, query);
     let deadline = planner.deadline();
     let value = value.with_box(deadline.is_some());
+    let is_live_session = || {
+        query.context.has_shares
+            && contents.sessions.contains(key)
+            && query.now < cells.live_until()
+    };
     // In a cache, a SET of the old bytes must not lose against a concurrent change.
-    let kind = if contents.ledger.evictable.contains(key) {
+    let kind = if contents.ledger.evictable.contains(key) && !is_live_session() {
         SaveKind::Put
     } else {
         Save::over(&cells, query.now).kind(&value, deadline)

@@ -10,8 +10,8 @@ use std::cell::{Cell, RefCell};
 use std::hint::black_box;
 use std::sync::Arc;
 
-use super::cells::SMALL_CELLS_MAX;
-use super::cells::{Detail, KeyCells, KeyView, PartSpans};
+use super::KeyPrefixes;
+use super::cells::{Detail, KeyCells, KeyView, PartSpans, SMALL_CELLS_MAX};
 use super::databases::is_redis_key;
 use super::ledger::Ledger;
 use super::list::{KeyIndex, Listing};
@@ -53,6 +53,8 @@ pub(super) struct Contents {
     pub(super) recent_deletes: RecentDeletes,
     /// `None` if no key is evictable.
     pub(super) recent_use: Option<RecentUse>,
+    /// The evictable keys that merge like sessions.
+    pub(super) sessions: KeyPrefixes,
     pub(super) merge_cache: RefCell<MergeCache>,
     /// The number of times that an object or a set was merged for a reader.
     pub(super) merges: Cell<u64>,
@@ -69,6 +71,7 @@ impl Default for Contents {
             collected: Clock::default(),
             recent_deletes: RecentDeletes::default(),
             recent_use: None,
+            sessions: KeyPrefixes::default(),
             merge_cache: RefCell::default(),
             merges: Cell::new(0),
             meter: WorkMeter::default(),

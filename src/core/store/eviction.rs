@@ -51,6 +51,8 @@ pub(super) struct Eviction {
     ticks_since_cooling: u32,
     /// The size of the hot keys that the hand has spared in this revolution.
     hot_bytes: u64,
+    /// The part of those that are sessions, which another site may be using.
+    session_bytes: u64,
     /// The revolutions that have ended since the last victim or tick.
     idle_revolutions: u32,
     /// The revolutions since the last victim that have cooled the hot keys.
@@ -124,7 +126,7 @@ impl Eviction {
         // The first revolution may only clear the bits.
         while has_work && self.idle_revolutions < IDLE_REVOLUTIONS_MAX && !contents.meter.is_spent()
         {
-            self.hand = self.sweep(contents, excess, &mut victims);
+            self.hand = self.sweep(store, excess, &mut victims);
             if self.hand.is_none() {
                 self.end_revolution(store);
             }
@@ -140,6 +142,7 @@ impl Eviction {
     /// Cools the hot keys if they leave too little of the cache to new ones.
     fn end_revolution(&mut self, store: &Store) {
         self.idle_revolutions += 1;
+        self.session_bytes = 0;
         if std::mem::take(&mut self.hot_bytes) > store.usage().reclaimable_bytes() / 2
             && let Some(recent_use) = &store.contents().recent_use
         {
@@ -150,12 +153,14 @@ impl Eviction {
 
     /// Moves the hand until the victims have `excess` bytes, or its revolution ends. Returns the
     /// new position of the hand.
-    fn sweep(
-        &mut self,
-        contents: &Contents,
-        mut excess: u64,
-        victims: &mut Vec<Key>,
-    ) -> Option<Key> {
+    fn sweep(&mut self, store: &Store, mut excess: u64, victims: &mut Vec<Key>) -> Option<Key> {
+        let contents = store.contents();
+        // A member that is down cannot share its reads.
+        let session_bytes_max = if store.is_collection_held_back {
+            store.usage().reclaimable_bytes() / 2
+        } else {
+            0
+        };
         let listing = contents.listing()?;
         let recent_use = contents.recent_use.as_ref()?;
         let after = self.hand.as_ref().map_or("", Key::as_str);
@@ -169,6 +174,10 @@ impl Eviction {
                 && may_be_lock(contents, hash, key);
             if is_claimed || recent_use.is_hot(hash) {
                 self.hot_bytes += owned_size(contents, hash, key).unwrap_or(0);
+            } else if self.session_bytes < session_bytes_max && is_saved_session(contents, key) {
+                let bytes = owned_size(contents, hash, key).unwrap_or(0);
+                self.session_bytes += bytes;
+                self.hot_bytes += bytes;
             } else if !was_used && let Some(bytes) = owned_size(contents, hash, key) {
                 victims.push(key.clone());
                 excess = excess.saturating_sub(bytes);
@@ -179,6 +188,13 @@ impl Eviction {
         }
         None
     }
+}
+
+fn is_saved_session(contents: &Contents, key: &Key) -> bool {
+    contents.sessions.contains(key)
+        && contents
+            .patched(key)
+            .is_some_and(|it| it.cells().has_lease())
 }
 
 /// True if the key is small, and the removal of expired values has left it.

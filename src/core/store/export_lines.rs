@@ -61,7 +61,7 @@ impl LongLine {
             push_string(lines, &part.label);
             if !is_set {
                 lines.push(':');
-                push_json(lines, str::from_utf8(part.json).unwrap_or("null"));
+                push_json(lines, str::from_utf8(&part.json).unwrap_or("null"));
             }
             if lines.len() >= bytes {
                 self.after = Some(part.label.into_owned());

@@ -637,6 +637,10 @@ impl Keyspace {
         }
     }
 
+    pub(super) fn declare_sessions(&mut self, prefixes: KeyPrefixes) {
+        self.contents.sessions = prefixes;
+    }
+
     /// Moves the summaries to `cutoff`, as far as the step's budget allows. Returns true once all
     /// have it.
     pub(super) fn move_digest_cutoff(&mut self, cutoff: Timestamp) -> bool {

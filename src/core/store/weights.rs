@@ -34,6 +34,8 @@ pub(super) const PACKED_LIVES: usize = 160;
 pub(super) const PACKED_CELL: usize = 14;
 /// The name of a packed total.
 pub(super) const PACKED_TOTAL: usize = 18;
+/// The further bytes of a packed share: its author, its first write and its amount.
+pub(super) const PACKED_SHARE: usize = 28;
 /// A key with only a string, and its entries in the slot and in the key index.
 pub(super) const LONE_STRING: usize = 176;
 /// The lease of such a key, unless its latest save has written that.

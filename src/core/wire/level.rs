@@ -11,6 +11,8 @@ pub const PATCH_VERSION: u8 = 8;
 pub const LIVES_VERSION: u8 = 9;
 /// The first protocol version that has strings.
 pub const STRINGS_VERSION: u8 = 11;
+/// The first protocol version that has shares.
+const SHARES_VERSION: u8 = 12;
 
 /// The kinds of write in use. It only rises, and the highest level of any node wins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
@@ -24,11 +26,13 @@ pub enum Level {
     Lives,
     /// Also the strings of the Redis port, and cells that are named after their life.
     Strings,
+    /// Also shares, and the merges of tags and of evictable sessions.
+    Shares,
 }
 
 impl Level {
     /// The level of a new cluster.
-    pub const HIGHEST: Self = Self::Strings;
+    pub const HIGHEST: Self = Self::Shares;
 
     /// Returns the number by which operators know the level.
     pub fn number(self) -> u8 {
@@ -37,12 +41,20 @@ impl Level {
             Self::Mergeable => 2,
             Self::Lives => 3,
             Self::Strings => 4,
+            Self::Shares => 5,
         }
     }
 
     /// Returns the level with this number, if there is one.
     pub fn from_number(number: u64) -> Option<Self> {
-        let mut levels = [Self::Plain, Self::Mergeable, Self::Lives, Self::Strings].into_iter();
+        let mut levels = [
+            Self::Plain,
+            Self::Mergeable,
+            Self::Lives,
+            Self::Strings,
+            Self::Shares,
+        ]
+        .into_iter();
         levels.find(|level| u64::from(level.number()) == number)
     }
 
@@ -53,6 +65,7 @@ impl Level {
             Self::Mergeable => "0.2.0",
             Self::Lives => "0.3.0",
             Self::Strings => "0.5.0",
+            Self::Shares => "0.6.0",
         }
     }
 
@@ -63,6 +76,7 @@ impl Level {
             Self::Mergeable => PATCH_VERSION,
             Self::Lives => LIVES_VERSION,
             Self::Strings => STRINGS_VERSION,
+            Self::Shares => SHARES_VERSION,
         }
     }
 }

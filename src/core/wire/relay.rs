@@ -198,6 +198,18 @@ impl Publication {
     }
 }
 
+/// The payload of a [question](Publication::is_question) for PUBSUB. The response lists names, each
+/// with its number of subscribers.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum SubscriptionQuery {
+    /// These channels.
+    Channels(Vec<Bytes>),
+    /// The channels that begin with these bytes.
+    Prefix(Bytes),
+    /// All patterns.
+    Patterns,
+}
+
 /// Consecutive bytes of a message. The chunks of different messages may alternate.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Chunk {

@@ -12,8 +12,11 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::WriteId;
 pub use crate::core::write::cell_name::{CellName, ValueType};
-pub(crate) use crate::core::write::cell_name::{FIXED_BYTES, NameRef, WRITE_ID_BYTES};
+pub(crate) use crate::core::write::cell_name::{
+    FIXED_BYTES, FieldCopy, NameRef, SHARE_BYTES, WRITE_ID_BYTES,
+};
 use crate::core::write::life::LifeTag;
+use crate::core::write::share::Share;
 use crate::core::write::value::Value;
 
 /// The state of a cell.
@@ -33,6 +36,8 @@ pub enum CellContent {
     /// A lease, with a copy of the value if its life is that of a PUT. Another replica may have
     /// removed that value before the lease arrives.
     Lease(Option<Value>),
+    /// A share, or its tombstone.
+    Share(Box<Share>),
 }
 
 impl CellContent {
@@ -63,18 +68,29 @@ pub struct Cell {
 }
 
 impl Cell {
-    /// Returns the write that dates the cell: a later version erases the cell. For a total, this
-    /// is its first increment, and for a string its first save.
+    /// Returns the write that dates the cell: a later version erases the cell. For a total or a
+    /// share, this is its first increment, and for a string its first save.
     pub fn first_id(&self) -> WriteId {
         match self.name {
             CellName::Total(first) | CellName::String(first) => first,
-            _ => self.id,
+            _ => self.share().map_or(self.id, |it| it.first),
+        }
+    }
+
+    /// Returns the content of a share or its tombstone.
+    pub fn share(&self) -> Option<&Share> {
+        match &self.content {
+            CellContent::Share(share) => Some(share),
+            _ => None,
         }
     }
 
     /// True for the tombstone of a removal or an expiry.
     pub fn is_tombstone(&self) -> bool {
-        matches!(self.content, CellContent::Removed | CellContent::Expired)
+        match &self.content {
+            CellContent::Share(share) => share.amount.is_none(),
+            other => matches!(other, CellContent::Removed | CellContent::Expired),
+        }
     }
 
     /// True if only nodes at level 3 can store the cell.
@@ -123,8 +139,8 @@ pub(crate) fn hash_with_id(bytes: &[u8], id: WriteId) -> u64 {
 pub enum CellChange {
     /// Stores the cell, unless the key has a later one with its name or a later version.
     Set(Arc<Cell>),
-    /// Like `Set`, for a total or a string whose first write the replica has had. If the replica
-    /// lacks the cell, a version has erased it, and it must not return.
+    /// Like `Set`, for a total, share or string whose first write the replica has had. If the
+    /// replica lacks the cell, that was erased, and must not return.
     Continue(Arc<Cell>),
     /// Changes nothing. A full repair lists each cell that the requester already has, by its name
     /// and [first ID](Cell::first_id).
@@ -149,6 +165,14 @@ impl CellChange {
         match self {
             Self::Set(cell) | Self::Continue(cell) => Some(cell),
             Self::Keep(..) => None,
+        }
+    }
+
+    /// Returns the first write of a share or of a string's life. Other writers continue those cells.
+    pub fn origin(&self) -> Option<WriteId> {
+        match self.identity() {
+            (CellName::Share(..), first) => Some(first),
+            (name, _) => name.string_origin(),
         }
     }
 

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::core::id::writer::WriteId;
 use crate::core::write::life::Life;
+use crate::core::write::share::ShareName;
 
 /// The most bytes that a cell takes in a message, apart from its name and its value.
 pub(crate) const FIXED_BYTES: usize = 80;
@@ -14,6 +15,8 @@ pub(crate) const FIXED_BYTES: usize = 80;
 const LIFE_BYTES: usize = 20;
 /// The most bytes that a write ID takes in a message.
 pub(crate) const WRITE_ID_BYTES: usize = 48;
+/// The most bytes that a share takes beyond a field without a value.
+pub(crate) const SHARE_BYTES: usize = WRITE_ID_BYTES + 48;
 
 /// The type of a value. If a key without a version has cells of several types, the first wins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -28,7 +31,7 @@ pub enum ValueType {
     Other,
 }
 
-/// Identifies a cell within its key. The variants after `Lease` need level 4.
+/// Identifies a cell within its key. The variants after `Lease` need level 4, and `Share` level 5.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CellName {
     /// A top-level field of an object.
@@ -49,6 +52,8 @@ pub enum CellName {
     FieldOf(Arc<str>, Life),
     /// The initial value of a counter in one life.
     InitialOf(Life),
+    /// A share of a field. Without a label, it adds to the number that is the key's value.
+    Share(Option<Arc<str>>, ShareName),
 }
 
 impl CellName {
@@ -62,17 +67,19 @@ impl CellName {
         match self {
             Self::Field(label)
             | Self::FieldOf(label, _)
+            | Self::Share(Some(label), _)
             | Self::Member(label)
             | Self::Increment(label) => label,
             _ => "",
         }
     }
 
-    /// Returns the name of a field or member of the same kind, with another label.
+    /// Returns the name of a field, member or share of the same kind, with another label.
     pub(crate) fn with_label(&self, label: Arc<str>) -> Self {
         match self {
             Self::Field(_) => Self::Field(label),
             Self::FieldOf(_, life) => Self::FieldOf(label, *life),
+            Self::Share(old, name) => Self::Share(old.as_ref().map(|_| label), *name),
             _ => Self::Member(label),
         }
     }
@@ -97,6 +104,7 @@ impl CellName {
             + match self {
                 Self::Total(_) | Self::String(_) | Self::Rewrite(_) => WRITE_ID_BYTES,
                 Self::Lease(_) => LIFE_BYTES,
+                Self::Share(..) => SHARE_BYTES + self.label().len(),
                 _ => self.label().len(),
             }
     }
@@ -114,14 +122,24 @@ impl PartialOrd for CellName {
     }
 }
 
+/// Tells the cells of one field apart.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum FieldCopy<'a> {
+    /// The one for all lives. Only it hides the field of a version.
+    Common,
+    Share(&'a ShareName),
+    OfLife(&'a Life),
+}
+
 /// A borrowed [`CellName`]. It defines the order, in which the copies of a field are neighbours.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum NameRef<'a> {
-    Field(&'a [u8], Option<&'a Life>),
+    Field(&'a [u8], FieldCopy<'a>),
     Member(&'a [u8]),
     Increment(&'a [u8]),
     InitialOf(&'a Life),
     Total(&'a WriteId),
+    NumberShare(&'a ShareName),
     Lease(&'a Life),
     String(&'a WriteId),
     Rewrite(&'a WriteId),
@@ -130,8 +148,14 @@ pub(crate) enum NameRef<'a> {
 impl<'a> From<&'a CellName> for NameRef<'a> {
     fn from(name: &'a CellName) -> Self {
         match name {
-            CellName::Field(label) => Self::Field(label.as_bytes(), None),
-            CellName::FieldOf(label, life) => Self::Field(label.as_bytes(), Some(life)),
+            CellName::Field(label) => Self::Field(label.as_bytes(), FieldCopy::Common),
+            CellName::FieldOf(label, life) => {
+                Self::Field(label.as_bytes(), FieldCopy::OfLife(life))
+            }
+            CellName::Share(Some(label), name) => {
+                Self::Field(label.as_bytes(), FieldCopy::Share(name))
+            }
+            CellName::Share(None, name) => Self::NumberShare(name),
             CellName::Member(label) => Self::Member(label.as_bytes()),
             CellName::Increment(label) => Self::Increment(label.as_bytes()),
             CellName::InitialOf(life) => Self::InitialOf(life),
@@ -148,8 +172,10 @@ impl<'a> NameRef<'a> {
         // Every label stems from a `str`.
         let text = || String::from_utf8_lossy(self.label()).into();
         match self {
-            Self::Field(_, None) => CellName::Field(text()),
-            Self::Field(_, Some(life)) => CellName::FieldOf(text(), *life),
+            Self::Field(_, FieldCopy::Share(name)) => CellName::Share(Some(text()), *name),
+            Self::NumberShare(name) => CellName::Share(None, *name),
+            Self::Field(_, FieldCopy::Common) => CellName::Field(text()),
+            Self::Field(_, FieldCopy::OfLife(life)) => CellName::FieldOf(text(), *life),
             Self::Member(_) => CellName::Member(text()),
             Self::Increment(_) => CellName::Increment(text()),
             Self::InitialOf(life) => CellName::InitialOf(*life),
@@ -172,7 +198,9 @@ impl<'a> NameRef<'a> {
         match self {
             Self::Field(..) => ValueType::Object,
             Self::Member(_) => ValueType::Set,
-            Self::Increment(_) | Self::InitialOf(_) | Self::Total(_) => ValueType::Counter,
+            Self::Increment(_) | Self::InitialOf(_) | Self::Total(_) | Self::NumberShare(_) => {
+                ValueType::Counter
+            }
             Self::Lease(_) | Self::String(_) | Self::Rewrite(_) => ValueType::Other,
         }
     }

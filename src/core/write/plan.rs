@@ -9,9 +9,11 @@ use std::sync::Arc;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::WriteId;
 use crate::core::write::cell::{Cell, CellChange, CellContent, CellName};
+use crate::core::write::decimal::Decimal;
 use crate::core::write::life::{Basis, Life, LifeTag};
 use crate::core::write::patch::Patch;
 use crate::core::write::score::has_marker;
+use crate::core::write::share::{Share, ShareAuthor, ShareName};
 use crate::core::write::value::Value;
 
 /// The facts about a key that a replica needs to write a patch or a touch.
@@ -40,6 +42,8 @@ pub struct PatchPlan {
     pub string: Option<Box<PlannedString>>,
     /// The strings or fields of other lives, which become tombstones.
     pub ended: Vec<CellName>,
+    /// The share that an increment writes, or those that a patch ends.
+    pub shares: Box<[PlannedShare]>,
     /// True if the patch's fields, or its initial value, are named after their life.
     pub is_named_by_life: bool,
 }
@@ -51,6 +55,15 @@ pub struct PlannedString {
     pub name: Option<CellName>,
     /// The new value.
     pub value: Value,
+}
+
+/// The change of one share.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum PlannedShare {
+    /// Begins a share of this field, or else of the key's number, in the life of the plan.
+    Begin(Option<Arc<str>>, ShareAuthor, Decimal),
+    /// Continues or ends a share.
+    Continue(CellName, Share),
 }
 
 /// The life to which the cells of a patch belong.
@@ -98,7 +111,8 @@ impl PatchPlan {
         };
         let leases = self.leases.iter().map(lease);
         let end = |name: &CellName| cells.change(name.clone(), CellContent::Removed);
-        let others = leases.chain(self.ended.iter().map(end));
+        let shares = self.shares.iter().map(|it| cells.share(it));
+        let others = leases.chain(self.ended.iter().map(end)).chain(shares);
         if let Some(string) = &self.string {
             let name = string.name.clone().unwrap_or(CellName::String(id));
             let saved = cells.change(name, CellContent::Field(string.value.clone()));
@@ -178,23 +192,44 @@ impl CellFactory<'_> {
     }
 
     fn make(&self, name: CellName, content: CellContent) -> Arc<Cell> {
-        let tag = match (&content, &self.plan.life) {
-            _ if !name.is_part() => None,
-            (CellContent::Removed, _) | (_, PlannedLife::Untagged) => None,
-            (_, PlannedLife::New) => Some(LifeTag {
+        let mut cell = Cell {
+            name,
+            id: self.id,
+            deadline: None,
+            content,
+            tag: None,
+        };
+        if !cell.is_tombstone() {
+            cell.deadline = self.plan.deadline;
+            cell.tag = cell.name.is_part().then(|| self.tag()).flatten();
+        }
+        Arc::new(cell)
+    }
+
+    fn tag(&self) -> Option<LifeTag> {
+        match &self.plan.life {
+            PlannedLife::Untagged => None,
+            PlannedLife::New => Some(LifeTag {
                 life: Life::begun_by(self.id),
                 basis: Basis::Nothing,
             }),
-            (_, PlannedLife::Joined(tag)) => Some(tag.clone()),
+            PlannedLife::Joined(tag) => Some(tag.clone()),
+        }
+    }
+
+    fn share(&self, planned: &PlannedShare) -> CellChange {
+        let (name, share) = match planned.clone() {
+            PlannedShare::Begin(label, author, amount) => {
+                let life = self.tag().map_or(Life::begun_by(self.id), |it| it.life);
+                let share = Share {
+                    first: self.id,
+                    amount: Some(amount),
+                };
+                (CellName::Share(label, ShareName { life, author }), share)
+            }
+            PlannedShare::Continue(name, share) => (name, share),
         };
-        let is_removal = content == CellContent::Removed;
-        Arc::new(Cell {
-            name,
-            id: self.id,
-            deadline: self.plan.deadline.filter(|_| !is_removal),
-            content,
-            tag,
-        })
+        self.change(name, CellContent::Share(share.into()))
     }
 
     fn increment(&self, amount: i128, label: Option<&Arc<str>>) -> CellChange {

@@ -36,9 +36,14 @@ impl Score {
         }
     }
 
-    /// Returns the value of the member's field, with the fewest digits that identify the score.
+    /// Returns the fewest digits that identify the score.
+    pub(crate) fn to_text(self) -> String {
+        format!("{:?}", self.0)
+    }
+
+    /// Returns the value of the member's field.
     pub fn to_value(self) -> Value {
-        let text = format!("{:?}", self.0);
+        let text = self.to_text();
         Value::from_trusted(&["\"", text.strip_suffix(".0").unwrap_or(&text), "\""].concat())
     }
 

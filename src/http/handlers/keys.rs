@@ -17,9 +17,8 @@ use crate::http::precondition::Precondition;
 use crate::http::request::{ClientBody, METADATA_MEMBER, Request};
 use crate::http::response::{self, JsonParts};
 use crate::http::{json, target};
-use crate::service::ServiceError;
 use crate::service::availability::{self, Served};
-use crate::service::conversion;
+use crate::service::{ServiceError, conversion};
 
 /// The bytes to reserve for a typical response, in addition to its value and metadata.
 const OTHER_MEMBERS_BYTES: usize = 96;
@@ -308,9 +307,9 @@ pub(super) fn describe(outcome: KeyOutcome) -> (StatusCode, &'static str) {
         KeyOutcome::Created | KeyOutcome::Patched { is_created: true } => {
             (StatusCode::CREATED, r#""result":"created""#)
         }
-        KeyOutcome::Patched { is_created: false } | KeyOutcome::Edited(_) => {
-            (StatusCode::OK, r#""result":"updated""#)
-        }
+        KeyOutcome::Patched { is_created: false }
+        | KeyOutcome::Edited(_)
+        | KeyOutcome::Added(_) => (StatusCode::OK, r#""result":"updated""#),
         KeyOutcome::Replaced => (StatusCode::OK, r#""result":"replaced""#),
         KeyOutcome::Deleted => (StatusCode::OK, r#""result":"deleted""#),
         KeyOutcome::DeletedAbsent => (StatusCode::OK, r#""result":"absent""#),

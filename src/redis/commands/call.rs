@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::write::boxes::integer;
-use crate::redis::resp::error::{CommandResult, NOT_AN_INTEGER};
+use crate::redis::resp::error::{CommandError, CommandResult, NOT_AN_INTEGER};
 use crate::redis::resp::request::{Request, is_word};
 
 /// A command that has passed its checks.
@@ -15,6 +15,8 @@ pub(crate) struct Call<'a> {
     pub(crate) request: &'a Request,
     /// The stored keys, in the order of the arguments.
     pub(crate) keys: &'a [Key],
+    /// For a DEL, the indexes of the keys that its client has just listed, in order.
+    pub(crate) listed: &'a [usize],
     /// The time of the command's transaction, if it has one.
     pub(crate) as_of: Option<Timestamp>,
     /// False in a transaction or a script, where a wait would hold up the other clients of its
@@ -34,6 +36,28 @@ impl<'a> Call<'a> {
     /// True if the command may have the option PXAT.
     pub(crate) fn has_exact_deadline(self) -> bool {
         self.request.arguments(2).any(|it| is_word(it, "PXAT"))
+    }
+
+    /// Parses a number that must be at least `least`. Any other argument gets `error`.
+    pub(crate) fn count(
+        self,
+        index: usize,
+        least: usize,
+        error: &'static str,
+    ) -> CommandResult<usize> {
+        let count = integer(self.argument(index)).and_then(|it| usize::try_from(it).ok());
+        count
+            .filter(|it| *it >= least)
+            .ok_or(CommandError::invalid(error))
+    }
+
+    /// Returns the meaning of a keyword, if the argument exists and is one of `words`.
+    pub(crate) fn choice<T: Copy>(self, index: usize, words: &[(&str, T)]) -> Option<T> {
+        let argument = self.request.arguments(index).next()?;
+        words
+            .iter()
+            .find(|it| is_word(argument, it.0))
+            .map(|it| it.1)
     }
 
     pub(crate) fn integer(self, index: usize) -> CommandResult<i64> {

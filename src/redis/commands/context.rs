@@ -1,12 +1,13 @@
 //! A running command's client, its reply, and its access to the store.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
 use super::call::Call;
 use super::signature::Signature;
 use crate::core::batch::BATCH_MAX;
 use crate::core::id::Key;
 use crate::core::request::{ClientRefusal, ClientWrite, KeyOutcome};
+use crate::core::sharding::placement::key_hash;
 use crate::core::snapshot::Snapshot;
 use crate::core::store::PartEntry;
 use crate::core::wire::forward::{KvsOperation, KvsResponse};
@@ -19,6 +20,7 @@ use crate::redis::resp::output::Output;
 use crate::redis::state::PortState;
 use crate::redis::state::client::ClientState;
 use crate::redis::state::home_link::HomeLink;
+use crate::redis::state::listings::Listings;
 use crate::redis::state::pace::Pace;
 use crate::redis::state::site::SiteState;
 use crate::redis::state::watches::Watches;
@@ -38,12 +40,28 @@ pub(crate) struct KeyState {
 pub(crate) struct ScriptState {
     /// The latest keys that it has found absent.
     absent: VecDeque<Key>,
+    /// The hashes of the keys whose values or scores it has read.
+    read: BTreeSet<u64>,
+    /// `None` while it has none.
+    pub(crate) listings: Option<Box<Listings>>,
     /// The reply of TIME, which stands still; `None` before the first.
     pub(crate) time_us: Option<u64>,
 }
 
 impl ScriptState {
     const ABSENT_MAX: usize = 64;
+    /// A script that has read more keys counts as having read all.
+    const READ_MAX: usize = 10_000;
+
+    pub(crate) fn has_read(&self, key: &Key) -> bool {
+        self.read.len() == Self::READ_MAX || self.read.contains(&key_hash(key.as_bytes()))
+    }
+
+    pub(crate) fn add_read(&mut self, key: &Key) {
+        if self.read.len() < Self::READ_MAX {
+            self.read.insert(key_hash(key.as_bytes()));
+        }
+    }
 
     pub(crate) fn has_found_absent(&self, key: &Key) -> bool {
         self.absent.contains(key)
@@ -71,6 +89,8 @@ pub(crate) struct Context<'a> {
 
     pub(crate) watches: Watches<'a>,
 
+    /// Those of the connection; `None` while it has none.
+    pub(crate) listings: Option<Box<Listings>>,
     /// `None` outside a script.
     pub(crate) script: Option<ScriptState>,
     /// `None` without a subscription.

@@ -12,24 +12,33 @@ use super::context::{Context, WriteProgress, deletion};
 use super::ops::answers;
 use super::ops::queries::{KeyFact, Query, ReplyForm};
 use crate::core::batch::BATCH_MAX;
-use crate::core::request::KeyQuery;
+use crate::core::request::{ClientWrite, Edit, KeyQuery};
 use crate::core::write::boxes::integer;
 use crate::redis::resp::error::{CommandError, CommandResult, NOT_AN_INTEGER, SYNTAX};
 use crate::redis::resp::request::is_word;
 
 pub(crate) async fn del(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
     let mut progress = WriteProgress::default();
-    if let [key] = call.keys {
-        progress.record(context.write(deletion(key)).await?);
+    if call.keys.len() == 1 {
+        progress.record(context.try_write(removal(call, 0)).await?.outcome);
     } else {
         let mut seen = BTreeSet::new();
-        let distinct = call.keys.iter().filter(|key| seen.insert(*key));
+        let distinct = (0..call.keys.len()).filter(|it| seen.insert(&call.keys[*it]));
         context
-            .write_all(distinct.map(deletion), &mut progress)
+            .write_all(distinct.map(|it| removal(call, it)), &mut progress)
             .await?;
     }
     context.out.integer(progress.count);
     Ok(())
+}
+
+/// Returns the write of a DEL for one of its keys.
+pub(super) fn removal(call: Call, index: usize) -> ClientWrite {
+    let key = &call.keys[index];
+    match call.listed.binary_search(&index) {
+        Ok(_) => ClientWrite::edit(key.clone(), Edit::Empty),
+        Err(_) => deletion(key),
+    }
 }
 
 pub(crate) async fn exists(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {

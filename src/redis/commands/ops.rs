@@ -6,4 +6,6 @@ pub(crate) mod edits;
 pub(super) mod level_3;
 pub(super) mod lifetime;
 pub(super) mod parts;
+pub(super) mod pops;
 pub(crate) mod queries;
+pub(super) mod string_edit;

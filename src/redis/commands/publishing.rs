@@ -2,6 +2,7 @@
 
 pub(crate) mod deferral;
 mod delivery;
+pub(super) mod survey;
 
 use super::call::Call;
 use super::context::Context;

@@ -1,46 +1,57 @@
-//! The commands that sample a set, or combine several.
+//! The commands that pop or move the members of a set, or combine several sets.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::sync::Arc;
 
 use super::call::Call;
-use super::context::{Context, deletion};
-use super::ops::queries::{Query, ReplyForm, Shown, check_whole};
-use super::ops::{answers, edits};
+use super::context::Context;
+use super::ops::parts::NamedPart;
+use super::ops::queries::{ReplyForm, Shown, check_whole};
+use super::ops::{answers, edits, pops};
+use crate::budget::Reservation;
 use crate::core::id::Key;
-use crate::core::request::{
-    Answer, ClientWrite, Edit, Extent, KeyQuery, PARTS_PER_STEP, RedisType,
-};
+use crate::core::request::{Answer, Edit, Extent, KeyQuery, PARTS_PER_STEP, RedisType};
 use crate::redis::keyspace::stored;
-use crate::redis::resp::error::{CommandError, CommandResult, SYNTAX};
+use crate::redis::resp::error::{CommandError, CommandResult};
 use crate::redis::resp::output::{Aggregate, Output};
 use crate::redis::resp::request::ARGUMENT_WEIGHT;
 
-pub(crate) fn srandmember(call: Call) -> CommandResult<Query> {
-    let (count, reply) = match call.request.count() {
-        2 => (1, ReplyForm::Part(RedisType::Set, Shown::Name)),
-        3 => (
-            call.integer(2)?,
-            ReplyForm::Parts(RedisType::Set, Shown::Name, Aggregate::Array),
-        ),
-        _ => return Err(SYNTAX),
-    };
-    let magnitude = count.checked_abs().ok_or_else(|| {
-        CommandError::invalid(format!(
-            "value is out of range, value must between -{0} and {0}",
-            i64::MAX
-        ))
-    })?;
+pub(crate) async fn spop(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
+    let count = pops::optional_count(call)?;
     let query = KeyQuery::Sample {
         seed: rand::random(),
-        count: usize::try_from(magnitude).unwrap_or(usize::MAX),
-        may_repeat: count < 0,
+        count: count.unwrap_or(1),
+        may_repeat: false,
     };
-    Ok(Query {
-        request: query,
-        reply,
-    })
+    let reply = match count {
+        Some(_) => ReplyForm::Parts(RedisType::Set, Shown::Name, Aggregate::Set),
+        None => ReplyForm::Part(RedisType::Set, Shown::Name),
+    };
+    let answer = answers::one(context, call.key(), query).await?;
+    reply.write(context, answer.as_ref()).await?;
+    pops::remove(context, call.key(), answer).await
+}
+
+/// Adds before it removes, so that a crash between two shards loses no member.
+pub(crate) async fn smove(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
+    let source = call.key();
+    let target = &call.keys[1];
+    let member = NamedPart::new(source, RedisType::Set, call.argument(3));
+    let is_found = member.read(context, false, |_| Ok(())).await?.is_some();
+    if is_found && source != target {
+        let labels = vec![member.label];
+        edits::write_after_read(context, target, Edit::AddMembers(labels.clone()), false).await?;
+        let removed =
+            edits::write(context, source, Edit::Remove(RedisType::Set, labels), false).await;
+        removed.map_err(CommandError::after_some_writes)?;
+    } else if let [Some(_), target] =
+        &answers::each(context, call.keys, &KeyQuery::Outline).await?[..]
+    {
+        answers::check_type(target.as_ref(), RedisType::Set)?;
+    }
+    context.out.flag(is_found);
+    Ok(())
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -78,30 +89,28 @@ pub(crate) async fn store(
     let room = port.bodies.reservation();
     let mut labels: Vec<Arc<str>> = Vec::new();
     let collect = |_: &mut Output, label: &str| {
-        let weight = ARGUMENT_WEIGHT + label.len();
-        if weight > room.growth_max() {
-            return Err(CommandError::unsupported(
-                "the members exceed --bodies-max-bytes",
-            ));
-        }
         labels.push(label.into());
-        room.grow(weight).map_err(|_| CommandError::NoRoom)
+        reserve_member(&room, ARGUMENT_WEIGHT + label.len())
     };
     let count = each_member(context, &call.keys[1..], combination, collect).await?;
-    context.write(deletion(call.key())).await?;
-    for piece in edits::pieces(count, |it| labels[it].len(), port.limits.body_max_bytes / 4) {
-        // If the key is evicted meanwhile, the later pieces must not pass for all of it.
-        let must_exist = piece.start > 0 && port.evictable.contains(call.key());
-        let mut write =
-            ClientWrite::edit(call.key().clone(), Edit::AddMembers(labels[piece].to_vec()));
-        write.options.if_exists = must_exist;
-        context
-            .try_write(write)
-            .await
-            .map_err(CommandError::after_some_writes)?;
+    edits::replace(
+        context,
+        call.key(),
+        count,
+        |it| labels[it].len(),
+        |piece| Edit::AddMembers(labels[piece].to_vec()),
+    )
+    .await
+}
+
+/// Accounts for a member that a command holds in memory.
+pub(super) fn reserve_member(room: &Reservation, weight: usize) -> CommandResult {
+    if weight > room.growth_max() {
+        return Err(CommandError::unsupported(
+            "the members exceed --bodies-max-bytes",
+        ));
     }
-    context.out.integer(count);
-    Ok(())
+    room.grow(weight).map_err(|_| CommandError::NoRoom)
 }
 
 /// Passes the label of each member of a combination to `visit`, and returns their number.

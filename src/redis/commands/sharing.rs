@@ -1,7 +1,7 @@
 //! The forms in which consecutive commands of a pipeline can travel together.
 
 use super::call::Call;
-use super::context::deletion;
+use super::keys;
 use super::keys::expiry;
 use super::ops::edits::EditCommand;
 use super::ops::lifetime::TimeUnit;
@@ -40,7 +40,7 @@ impl SingleWrite {
             Self::Set => set::to_write(call, None, limit).await,
             Self::SetFor(unit) => set::to_write(call, Some(unit), limit).await,
             Self::Expire(unit) => expiry::to_write(call, unit),
-            Self::Delete => Some(deletion(call.key())),
+            Self::Delete => Some(keys::removal(call, 0)),
             Self::Edit(command) => command.to_write(call, limit),
         }
     }

@@ -1,6 +1,7 @@
 //! The shape of a command's arguments, which COMMAND reports.
 
 use crate::core::write::boxes::integer;
+use crate::redis::keyspace::names::Database;
 use crate::redis::resp::error::{CommandError, CommandResult};
 use crate::redis::resp::request::{Request, is_word};
 use crate::redis::state::usage::Usage;
@@ -17,6 +18,17 @@ pub(crate) enum KeyPlaces {
     AfterUsage,
     /// The keys follow a script and their number.
     Counted,
+    FirstTwo,
+    /// The keys follow an operator.
+    FromSecond,
+    /// The keys follow their number.
+    Sources,
+    /// A target precedes that number.
+    TargetAndSources,
+    /// The key is followed by a database, in which it names a second key.
+    Moved,
+    /// Like `FirstTwo`. The option DB gives the database of the second.
+    Copied,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -49,21 +61,47 @@ impl Signature {
         Ok(())
     }
 
+    /// Iterates over the keys that a client of `database` names. A bad number names none, and the
+    /// command's function reports it.
     pub(crate) fn key_names<'a>(
         &self,
         request: &'a Request,
-    ) -> impl ExactSizeIterator<Item = &'a [u8]> + use<'a> {
+        database: Database,
+    ) -> impl Iterator<Item = (Database, &'a [u8])> + use<'a> {
+        let counted = |index: usize| {
+            let count = integer(request.argument(index)).and_then(|it| it.try_into().ok());
+            (index + 1, 1, count.unwrap_or(0))
+        };
         let (first, step, count) = match self.keys {
             KeyPlaces::Keyless => (1, 1, 0),
-            KeyPlaces::First => (1, 1, 1),
+            KeyPlaces::First | KeyPlaces::Moved => (1, 1, 1),
+            KeyPlaces::FirstTwo => (1, 1, 2),
+            KeyPlaces::Copied => (2, 1, 1),
             KeyPlaces::Each => (1, 1, usize::MAX),
+            KeyPlaces::FromSecond => (2, 1, usize::MAX),
             KeyPlaces::Pairs => (1, 2, usize::MAX),
-            KeyPlaces::Counted => {
-                let count = integer(request.argument(2)).and_then(|it| it.try_into().ok());
-                (3, 1, count.unwrap_or(0))
-            }
+            KeyPlaces::Sources => counted(1),
+            KeyPlaces::Counted | KeyPlaces::TargetAndSources => counted(2),
             KeyPlaces::AfterUsage => (2, 1, is_word(request.argument(1), "USAGE").into()),
         };
-        request.arguments(first).step_by(step).take(count)
+        let has_leading = matches!(
+            self.keys,
+            KeyPlaces::Moved | KeyPlaces::Copied | KeyPlaces::TargetAndSources
+        );
+        let leading = has_leading.then(|| (database, request.argument(1)));
+        let other = self.other_database(request).unwrap_or(database);
+        let rest = request.arguments(first).step_by(step).take(count);
+        leading.into_iter().chain(rest.map(move |it| (other, it)))
+    }
+
+    fn other_database(&self, request: &Request) -> Option<Database> {
+        let index = match self.keys {
+            KeyPlaces::Moved => 2,
+            KeyPlaces::Copied => {
+                (4..request.count()).rfind(|it| is_word(request.argument(it - 1), "DB"))?
+            }
+            _ => return None,
+        };
+        Database::new(integer(request.argument(index))?)
     }
 }

@@ -1,21 +1,26 @@
 //! The commands for sorted sets, and their ranges.
 
+pub(super) mod combinations;
+
 use std::sync::Arc;
 
 use super::call::Call;
 use super::context::{Context, WriteProgress};
-use super::ops::edits;
-use super::ops::parts::NamedPart;
 use super::ops::queries::{KeyFact, Query, ReplyForm, Shown};
-use crate::core::request::RedisType::{self, SortedSet};
-use crate::core::request::{Edge, Edit, KeyQuery, MemberRange, PARTS_PER_STEP, ScoreOptions};
+use super::ops::{answers, edits, pops, queries};
+use super::sets::reserve_member;
+use crate::core::id::Key;
+use crate::core::request::RedisType::SortedSet;
+use crate::core::request::{
+    Answer, Edge, Edit, KeyQuery, MemberRange, PARTS_PER_STEP, ScoreOptions,
+};
 use crate::core::write::boxes::integer;
 use crate::core::write::score::Score;
 use crate::redis::keyspace::stored;
 use crate::redis::resp::doubles;
 use crate::redis::resp::error::{CommandError, CommandResult, NOT_AN_INTEGER, SYNTAX};
 use crate::redis::resp::output::Aggregate;
-use crate::redis::resp::request::is_word;
+use crate::redis::resp::request::{ARGUMENT_WEIGHT, is_word};
 
 /// The meaning of a range's two arguments.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -26,9 +31,10 @@ pub(crate) enum RangeBy {
 }
 
 impl RangeBy {
-    /// Parses the arguments after the key. A reversed range names its upper end first.
+    /// Parses the arguments after the keys. A reversed range names its upper end first.
     pub(crate) fn parse(self, call: Call, is_reversed: bool) -> CommandResult<MemberRange> {
-        let [low, high] = if is_reversed { [3, 2] } else { [2, 3] }.map(|it| call.argument(it));
+        let [low, high] =
+            if is_reversed { [2, 1] } else { [1, 2] }.map(|it| call.argument(call.keys.len() + it));
         match self {
             Self::Rank => {
                 let rank = |text| {
@@ -91,7 +97,7 @@ pub(crate) fn count(call: Call, by: RangeBy) -> CommandResult<Query> {
     })
 }
 
-/// ZRANGE if `by` is `None`, and otherwise one of its older forms.
+/// ZRANGE or ZRANGESTORE if `by` is `None`, and otherwise one of the older forms.
 pub(crate) fn range(
     call: Call,
     mut by: Option<RangeBy>,
@@ -101,9 +107,9 @@ pub(crate) fn range(
     let mut has_scores = false;
     let mut offset = 0;
     let mut limit = -1;
-    let mut options = call.request.arguments(4);
+    let mut options = call.request.arguments(call.keys.len() + 3);
     while let Some(option) = options.next() {
-        if is_word(option, "WITHSCORES") {
+        if is_word(option, "WITHSCORES") && call.keys.len() == 1 {
             has_scores = true;
         } else if is_word(option, "LIMIT") && options.len() >= 2 {
             offset = options.next().and_then(integer).ok_or(NOT_AN_INTEGER)?;
@@ -170,17 +176,94 @@ pub(crate) async fn remove_range(
     Ok(())
 }
 
-pub(crate) async fn zincrby(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
-    let amount = doubles::parse(call.argument(2))
-        .ok_or(CommandError::invalid("value is not a valid float"))?;
-    let member = NamedPart::new(call.key(), RedisType::SortedSet, call.argument(3));
-    let old = member.read(context, true, stored::score).await?;
-    let sum = Score::try_from(old.map_or(0.0, Score::get) + amount.get())
-        .map_err(|_| CommandError::invalid("resulting score is not a number (NaN)"))?;
-    // For a new member, Redis repeats the amount, even with the sign of a zero.
-    let echo = doubles::parse_bound(call.argument(2)).filter(|_| old.is_none());
-    // The reply comes first, because a command that finds no room for it starts again.
-    context.out.score(echo.unwrap_or(sum))?;
-    let edit = Edit::SetScores(vec![(member.label, sum)], ScoreOptions::default());
-    edits::write_after_read(context, call.key(), edit, old.is_some()).await
+pub(crate) async fn store_range(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
+    let answer = answers::one(context, &call.keys[1], range(call, None, false)?.request).await?;
+    answers::check_type(answer.as_ref(), SortedSet)?;
+    queries::check_whole(answer.as_ref())?;
+    let room = context.port.bodies.reservation();
+    let mut members = Vec::new();
+    for part in answer.iter().flat_map(Answer::parts).flatten() {
+        reserve_member(&room, ARGUMENT_WEIGHT + part.label.len())?;
+        members.push((part.label.into(), stored::score(part)?));
+        context.pace.spend(part.label.len()).await;
+    }
+    store(context, call.key(), &members).await
+}
+
+async fn store(
+    context: &mut Context<'_>,
+    key: &Key,
+    members: &[(Arc<str>, Score)],
+) -> CommandResult {
+    edits::replace(
+        context,
+        key,
+        members.len(),
+        |it| members[it].0.len(),
+        |piece| Edit::SetScores(members[piece].to_vec(), ScoreOptions::default()),
+    )
+    .await
+}
+
+/// Returns the query for the members with the lowest or the highest scores.
+fn extremes(count: usize, is_highest: bool) -> KeyQuery {
+    KeyQuery::Range {
+        range: MemberRange::Ranks(0, -1),
+        is_reversed: is_highest,
+        offset: 0,
+        limit: count,
+    }
+}
+
+/// ZPOPMIN and ZPOPMAX.
+pub(crate) async fn pop(
+    context: &mut Context<'_>,
+    call: Call<'_>,
+    is_highest: bool,
+) -> CommandResult {
+    let count = pops::optional_count(call)?;
+    let answer = answers::one(
+        context,
+        call.key(),
+        extremes(count.unwrap_or(1), is_highest),
+    )
+    .await?;
+    let reply = match (count, &answer) {
+        (None, Some(_)) => ReplyForm::Part(SortedSet, Shown::Pair),
+        _ => ReplyForm::Parts(SortedSet, Shown::Both, Aggregate::Pairs),
+    };
+    reply.write(context, answer.as_ref()).await?;
+    pops::remove(context, call.key(), answer).await
+}
+
+pub(crate) async fn zmpop(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
+    let end = call
+        .count(1, 1, "numkeys should be greater than 0")?
+        .saturating_add(2);
+    let is_highest = call
+        .choice(end, &[("MIN", false), ("MAX", true)])
+        .ok_or(SYNTAX)?;
+    let mut count = None;
+    let mut indexes = end + 1..call.request.count();
+    while let Some(option) = indexes.next().map(|it| call.argument(it)) {
+        let index = indexes
+            .next()
+            .filter(|_| count.is_none() && is_word(option, "COUNT"))
+            .ok_or(SYNTAX)?;
+        count = Some(call.count(index, 1, "count should be greater than 0")?);
+    }
+    for (key, name) in call.keys.iter().zip(call.request.arguments(2)) {
+        if let answer @ Some(_) =
+            answers::one(context, key, extremes(count.unwrap_or(1), is_highest)).await?
+        {
+            context.out.begin(Aggregate::Array, 2);
+            context.out.bulk(name)?;
+            ReplyForm::Parts(SortedSet, Shown::Pair, Aggregate::Array)
+                .write(context, answer.as_ref())
+                .await?;
+            return pops::remove(context, key, answer).await;
+        }
+    }
+    context.out.null_array();
+    Ok(())
 }

@@ -84,6 +84,17 @@ impl Flags {
     /// It only removes, and so waits for no eviction.
     pub(crate) const REMOVES: Self = Self(1 << 17);
 
+    /// It is refused below level 5.
+    pub(crate) const LEVEL_5: Self = Self(1 << 18);
+    /// It lists the members of a set or a sorted set.
+    pub(crate) const LISTS: Self = Self(1 << 19);
+    /// It deletes its keys, or empties those that its client has just listed.
+    pub(crate) const DELETES: Self = Self(1 << 20);
+    /// An offset decides how many bytes it adds.
+    pub(crate) const PADS: Self = Self(1 << 21);
+    /// Its reply shows the values of fields, or scores, without an option that asks for them.
+    pub(crate) const VALUES: Self = Self(1 << 22);
+
     pub(crate) fn has(self, flag: Self) -> bool {
         self.0 & flag.0 != 0
     }
@@ -136,6 +147,17 @@ pub(super) const fn command(
         flags: Flags(0),
         forms: &[],
     }
+}
+
+/// Like [`command`], for one that the port serves from level 5 on.
+pub(super) const fn level_5(
+    name: &'static str,
+    arity: i8,
+    keys: KeyPlaces,
+    usage: Usage,
+    handler: Handler,
+) -> CommandSpec {
+    command(name, arity, keys, usage, handler).with(Flags::LEVEL_5)
 }
 
 /// Returns the row of a command that the port refuses, whatever its arguments are.
@@ -224,7 +246,8 @@ impl CommandSpec {
 
     /// True if the command's reads count as hits and misses.
     pub(crate) fn counts_lookups(&self, usage: Usage) -> bool {
-        matches!(usage, Usage::Read | Usage::Combine | Usage::LocalUpdate)
+        matches!(usage, Usage::Read | Usage::Combine)
+            || usage == Usage::LocalUpdate && !self.has(Flags::LEVEL_5)
             || self.has(Flags::LOOKUP)
     }
 

@@ -1,19 +1,20 @@
-//! The commands that read strings, and those for counters.
+//! The commands that read or edit strings, and those for counters.
 
 pub(crate) mod set;
 
 use super::call::Call;
 use super::context::{Context, deletion};
+use super::increments;
 use super::ops::answers;
 use super::ops::lifetime::{Lifetime, TimeOption};
+use super::ops::string_edit::{self, StringEdit};
 use crate::core::request::{ClientWrite, KeyOutcome, RedisType};
-use crate::core::write::Value;
 use crate::core::write::patch::Patch;
 use crate::redis::keyspace::stored;
-use crate::redis::resp::error::{CommandError, CommandResult, NOT_AN_INTEGER, SYNTAX};
+use crate::redis::resp::error::{CommandError, CommandResult, SYNTAX};
 use crate::redis::resp::output::Aggregate;
 use crate::redis::resp::request::is_word;
-use crate::service::{ServiceError, conversion};
+use crate::service::ServiceError;
 
 pub(crate) async fn get(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
     let state = context.read(call.key()).await?;
@@ -42,24 +43,44 @@ pub(crate) async fn strlen(context: &mut Context<'_>, call: Call<'_>) -> Command
 pub(crate) async fn getrange(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
     let first = call.integer(2)?;
     let last = call.integer(3)?;
-    let Some(mut value) = context.read(call.key()).await?.value else {
+    let Some(value) = context.read(call.key()).await?.value else {
         return context.out.bulk("");
     };
-    context.hold(value.expanded_size()).await?;
-    conversion::convert(vec![&mut value], Value::expanded).await;
+    let value = string_edit::expanded(context, value).await?;
     let bytes = stored::string(&value)?;
-    let index = |offset: i64| {
-        let distance = usize::try_from(offset.unsigned_abs()).unwrap_or(usize::MAX);
-        if offset < 0 {
-            bytes.len().saturating_sub(distance)
-        } else {
-            distance
-        }
-    };
-    let range = index(first)..index(last).saturating_add(1).min(bytes.len());
+    let range = string_edit::range_of(bytes.len(), first, last);
     // Two offsets before the start both stand for the first byte, unless they are out of order.
     let selected = bytes.get(range).filter(|_| first >= 0 || first <= last);
     context.out.bulk(selected.unwrap_or_default())
+}
+
+pub(crate) async fn append(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
+    let string = StringEdit::read(context, call.key()).await?;
+    let end = string.bytes.len();
+    overwrite(context, string, end, call.argument(2)).await
+}
+
+pub(crate) async fn setrange(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
+    let offset = usize::try_from(call.integer(2)?)
+        .map_err(|_| CommandError::invalid("offset is out of range"))?;
+    if call.argument(3).is_empty() {
+        return strlen(context, call).await;
+    }
+    let string = StringEdit::read(context, call.key()).await?;
+    overwrite(context, string, offset, call.argument(3)).await
+}
+
+async fn overwrite(
+    context: &mut Context<'_>,
+    mut string: StringEdit<'_>,
+    offset: usize,
+    bytes: &[u8],
+) -> CommandResult {
+    let end = offset.saturating_add(bytes.len());
+    string.pad(context, end)?;
+    string.bytes[offset..end].copy_from_slice(bytes);
+    context.out.integer(string.bytes.len());
+    string.write(context).await
 }
 
 pub(crate) async fn getex(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
@@ -115,15 +136,20 @@ pub(crate) async fn incr(context: &mut Context<'_>, call: Call<'_>, amount: i64)
     let response = match context.try_write(write).await {
         Err(CommandError::WrongType) => {
             let head = Box::pin(answers::outline(context, call.key())).await?;
-            return Err(match head.map(|it| it.kind) {
-                Some(RedisType::String) => NOT_AN_INTEGER,
-                Some(_) => CommandError::WrongType,
-                None => CommandError::Changed,
-            });
+            return match head.map(|it| it.kind) {
+                Some(RedisType::String) => {
+                    Box::pin(increments::add_to_string(context, call.key(), amount)).await
+                }
+                Some(_) => Err(CommandError::WrongType),
+                None => Err(CommandError::Changed),
+            };
         }
         result => result?,
     };
-    let sum = response.value.and_then(|it| it.value.json().parse().ok());
+    // Another site's fraction may have arrived since the check.
+    let sum = response
+        .value
+        .and_then(|it| it.value.json().split('.').next()?.parse().ok());
     let count = reported_count(response.outcome, amount, sum);
     context
         .out

@@ -3,7 +3,6 @@
 use super::spec::Flags;
 use super::{reasons, table};
 use crate::redis::resp::request::Request;
-use crate::redis::state::usage::Usage;
 
 /// The treatment of a command in a site.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -11,8 +10,7 @@ pub(crate) enum CommandSupport {
     Served,
     /// Served, with the grant `script` on a secured node.
     Script,
-    /// Served only within a script, or for a global key.
-    ScriptOrGlobal,
+
     /// Refused, but applications do without it.
     Operational,
     /// Refused for this reason.
@@ -32,7 +30,6 @@ impl CommandSupport {
             .refusal(true)
             .or(lacks_subcommand.then_some(reasons::NOT_SERVED));
         match (refusal, spec.signature.usage) {
-            (None, Usage::GlobalUpdate) => Self::ScriptOrGlobal,
             (None, usage) if usage.needs_script_grant() => Self::Script,
             (None, _) => Self::Served,
             _ if flags.has(Flags::OPERATIONAL) && !flags.has(Flags::ESSENTIAL) => Self::Operational,
@@ -43,7 +40,7 @@ impl CommandSupport {
 
 #[cfg(test)]
 mod tests {
-    use super::CommandSupport::{Operational, Refused, Script, ScriptOrGlobal, Served};
+    use super::CommandSupport::{Operational, Refused, Script, Served};
     use super::*;
 
     #[test]
@@ -56,7 +53,7 @@ mod tests {
             ("CLIENT TRACKING", Refused(reasons::NOT_SERVED)),
             ("CONFIG RESETSTAT", Operational),
             ("SCRIPT LOAD", Script),
-            ("HINCRBY", ScriptOrGlobal),
+            ("HINCRBY", Served),
             ("JSON.SET", Refused(reasons::NOT_SERVED)),
         ] {
             assert_eq!(CommandSupport::of(name), expected, "{name}");

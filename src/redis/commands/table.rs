@@ -7,26 +7,32 @@
 mod index;
 
 pub(crate) use self::index::{Row, find, rows};
+use super::bitmaps::{self, fields};
 use super::keys::{self, expiry, rename, scans, watch};
-use super::ops::edits::EditCommand;
+use super::ops::edits::{self, EditCommand};
 use super::ops::lifetime::TimeUnit::{Millis, Seconds, UnixMillis, UnixSeconds};
 use super::ops::queries::Shown::{Both, Content, ContentLength, Name, Presence};
 use super::ops::queries::{KeyFact, Query};
+use super::publishing::{self, survey};
 use super::server::{self, info, sentinel};
 use super::sets::{self, Combination};
 use super::sharing::{Sharing, SingleWrite};
-use super::signature::KeyPlaces::{AfterUsage, Counted, Each, First, Keyless, Pairs};
-use super::sorted_sets::{self, RangeBy};
+use super::signature::KeyPlaces::{
+    AfterUsage, Copied, Counted, Each, First, FirstTwo, FromSecond, Keyless, Moved, Pairs, Sources,
+    TargetAndSources,
+};
+use super::sorted_sets::{self, RangeBy, combinations};
 use super::spec::Handler::{self, Ask, Edit, Evaluate, Immediate, Session};
-use super::spec::{CommandSpec, Control, Flags, command, refused};
+use super::spec::{CommandSpec, Control, Flags, command, level_5, refused};
 use super::strings::{self, set};
-use super::{client, hashes, publishing, reasons, scripts};
+use super::{client, hashes, increments, reasons, scripts};
 use crate::core::request::RedisType::{Hash, Set, SortedSet};
+use crate::core::request::ScoreOptions;
 use crate::core::wire::relay::ScriptUse;
 use crate::redis::pubsub::channels::Topic;
 use crate::redis::state::usage::Usage::{
-    Combine, Count, GlobalUpdate, History, LocalReplace, LocalUpdate, Login, Nothing, Read,
-    ReadScript, Replace, Script, ScriptCache, Subscription, Update, Write,
+    Add, Combine, Count, History, LocalReplace, LocalUpdate, Login, Nothing, Read, ReadScript,
+    Replace, Script, ScriptCache, Subscription, Update, Write,
 };
 
 macro_rules! awaited {
@@ -90,19 +96,21 @@ const STRINGS: &[CommandSpec] = &[
     command("SETNX", 3, First, LocalReplace, awaited!(set::setnx)),
     command("GETSET", 3, First, LocalUpdate, awaited!(set::getset)),
     command("GETDEL", 2, First, LocalUpdate, awaited!(strings::getdel)),
-    refused("APPEND", reasons::STRING_EDITS),
-    refused("INCRBYFLOAT", reasons::FRACTIONS),
-    refused("LCS", reasons::NOT_SERVED),
-    refused("MSETNX", reasons::RACES),
-    refused("SETRANGE", reasons::STRING_EDITS),
+    level_5("INCRBYFLOAT", 3, First, Add, awaited!(increments::incrbyfloat)),
+    level_5("MSETNX", -3, Pairs, LocalReplace, awaited!(set::msetnx)),
+    level_5("APPEND", 3, First, LocalUpdate, awaited!(strings::append))
+        .with(Flags::COPIES),
+    level_5("SETRANGE", 4, First, LocalUpdate, awaited!(strings::setrange))
+        .with(Flags::PADS),
+    refused("LCS", reasons::COMPUTATIONS),
 ];
 
 #[rustfmt::skip]
 const KEYS: &[CommandSpec] = &[
     command("DEL", -2, Each, Write, awaited!(keys::del)).with(Flags::REMOVES)
-        .sharing(Sharing::Write(SingleWrite::Delete)),
+        .sharing(Sharing::Write(SingleWrite::Delete)).with(Flags::DELETES),
     command("UNLINK", -2, Each, Write, awaited!(keys::del)).with(Flags::REMOVES)
-        .sharing(Sharing::Write(SingleWrite::Delete)),
+        .sharing(Sharing::Write(SingleWrite::Delete)).with(Flags::DELETES),
     command("EXISTS", -2, Each, Read, awaited!(keys::exists))
         .sharing(Sharing::Query(|_| Ok(Query::about(KeyFact::Exists)))),
     command("TOUCH", -2, Each, Read, awaited!(keys::exists)),
@@ -132,16 +140,19 @@ const KEYS: &[CommandSpec] = &[
     command("DBSIZE", 1, Keyless, Read, awaited!(scans::dbsize)),
     command("FLUSHDB", -1, Keyless, Update, awaited!(scans::flushdb)).with(Flags::SWEEPS),
     command("FLUSHALL", -1, Keyless, Update, awaited!(scans::flushall)).with(Flags::SWEEPS),
-    refused("COPY", reasons::NOT_SERVED),
-    refused("DUMP", reasons::ADMINISTRATION),
-    refused("MIGRATE", reasons::ADMINISTRATION),
-    refused("MOVE", reasons::NOT_SERVED),
-    refused("OBJECT", reasons::ADMINISTRATION).with(Flags::PROBE).with(Flags::OPERATIONAL),
-    refused("RANDOMKEY", reasons::NOT_SERVED),
-    refused("RENAMENX", reasons::RACES),
-    refused("RESTORE", reasons::ADMINISTRATION),
-    refused("SORT", reasons::NOT_SERVED),
-    refused("SORT_RO", reasons::NOT_SERVED),
+    level_5("RANDOMKEY", 1, Keyless, Read, awaited!(scans::randomkey)),
+    level_5("RENAMENX", 3, Each, LocalUpdate, awaited!(rename::renamenx))
+        .with(Flags::COPIES),
+    level_5("COPY", -3, Copied, LocalUpdate, awaited!(rename::copy))
+        .with(Flags::COPIES),
+    level_5("MOVE", 3, Moved, LocalUpdate, awaited!(rename::move_key))
+        .with(Flags::COPIES),
+    refused("DUMP", reasons::ENCODINGS),
+    refused("MIGRATE", reasons::ENCODINGS),
+    refused("OBJECT", reasons::ENCODINGS).with(Flags::PROBE).with(Flags::OPERATIONAL),
+    refused("RESTORE", reasons::ENCODINGS),
+    refused("SORT", reasons::COMPUTATIONS),
+    refused("SORT_RO", reasons::COMPUTATIONS),
 ];
 
 #[rustfmt::skip]
@@ -149,91 +160,117 @@ const HASHES: &[CommandSpec] = &[
     command("HSET", -4, First, Update, Edit(EditCommand::Hset)),
     command("HMSET", -4, First, Replace, Edit(EditCommand::Hmset)),
     command("HDEL", -3, First, Update, Edit(EditCommand::Remove(Hash))).with(Flags::REMOVES),
-    command("HGET", 3, First, Read, Ask(|call| Ok(Query::for_part(call, Hash, Content)))),
-    command("HMGET", -3, First, Read, Ask(|call| Ok(Query::for_parts(call, Hash, Content)))),
+    command("HGET", 3, First, Read, Ask(|call| Ok(Query::for_part(call, Hash, Content))))
+        .with(Flags::VALUES),
+    command("HMGET", -3, First, Read, Ask(|call| Ok(Query::for_parts(call, Hash, Content))))
+        .with(Flags::VALUES),
     command("HEXISTS", 3, First, Read, Ask(|call| Ok(Query::for_part(call, Hash, Presence)))),
     command("HSTRLEN", 3, First, Read, Ask(|call| Ok(Query::for_part(call, Hash, ContentLength)))),
-    command("HGETALL", 2, First, Read, Ask(|_| Ok(Query::for_all(Hash, Both)))),
+    command("HGETALL", 2, First, Read, Ask(|_| Ok(Query::for_all(Hash, Both)))).with(Flags::VALUES),
     command("HKEYS", 2, First, Read, Ask(|_| Ok(Query::for_all(Hash, Name)))),
-    command("HVALS", 2, First, Read, Ask(|_| Ok(Query::for_all(Hash, Content)))),
+    command("HVALS", 2, First, Read, Ask(|_| Ok(Query::for_all(Hash, Content))))
+        .with(Flags::VALUES),
     command("HLEN", 2, First, Read, fact!(KeyFact::Length(Hash))),
-    command("HSCAN", -3, First, Read, awaited!(scans::scan_parts, Hash)).with(Flags::SCAN),
+    command("HSCAN", -3, First, Read, awaited!(scans::scan_parts, Hash)).with(Flags::SCAN)
+        .with(Flags::VALUES),
     command("HSETNX", 4, First, LocalUpdate, awaited!(hashes::hsetnx))
         .only_in_site(reasons::DECISIONS),
-    command("HINCRBY", 4, First, GlobalUpdate, awaited!(hashes::hincrby))
-        .only_in_site(reasons::PART_COUNTS),
-    refused("HEXPIRE", reasons::NOT_SERVED),
-    refused("HGETDEL", reasons::NOT_SERVED),
-    refused("HGETEX", reasons::NOT_SERVED),
-    refused("HINCRBYFLOAT", reasons::FRACTIONS),
-    refused("HPEXPIRE", reasons::NOT_SERVED),
-    refused("HRANDFIELD", reasons::NOT_SERVED),
-    refused("HSETEX", reasons::NOT_SERVED),
-    refused("HTTL", reasons::NOT_SERVED),
+    command("HINCRBY", 4, First, Add, awaited!(increments::hincrby)),
+    level_5("HINCRBYFLOAT", 4, First, Add, awaited!(increments::hincrbyfloat)),
+    level_5("HRANDFIELD", -2, First, Read, Ask(|call| Query::for_sample(call, Hash, Some("WITHVALUES")))),
+    refused("HEXPIRE", reasons::LATER),
+    refused("HGETDEL", reasons::LATER),
+    refused("HGETEX", reasons::LATER),
+    refused("HPEXPIRE", reasons::LATER),
+    refused("HSETEX", reasons::LATER),
+    refused("HTTL", reasons::LATER),
 ];
 
 #[rustfmt::skip]
 const SETS: &[CommandSpec] = &[
     command("SADD", -3, First, Update, Edit(EditCommand::Sadd)),
     command("SREM", -3, First, Update, Edit(EditCommand::Remove(Set))).with(Flags::REMOVES),
-    command("SMEMBERS", 2, First, Read, Ask(|_| Ok(Query::for_all(Set, Name)))),
+    command("SMEMBERS", 2, First, Read, Ask(|_| Ok(Query::for_all(Set, Name)))).with(Flags::LISTS),
     command("SISMEMBER", 3, First, Read, Ask(|call| Ok(Query::for_part(call, Set, Presence)))),
     command("SMISMEMBER", -3, First, Read, Ask(|call| Ok(Query::for_parts(call, Set, Presence)))),
     command("SCARD", 2, First, Read, fact!(KeyFact::Length(Set))),
-    command("SRANDMEMBER", -2, First, Read, Ask(sets::srandmember)),
-    command("SUNION", -2, Each, Combine, awaited!(sets::combine, Combination::Union)),
-    command("SINTER", -2, Each, Combine, awaited!(sets::combine, Combination::Intersection)),
-    command("SDIFF", -2, Each, Combine, awaited!(sets::combine, Combination::Difference)),
-    command("SSCAN", -3, First, Read, awaited!(scans::scan_parts, Set)).with(Flags::SCAN),
+    command("SRANDMEMBER", -2, First, Read, Ask(|call| Query::for_sample(call, Set, None))),
+    command("SUNION", -2, Each, Combine, awaited!(sets::combine, Combination::Union))
+        .with(Flags::LISTS),
+    command("SINTER", -2, Each, Combine, awaited!(sets::combine, Combination::Intersection))
+        .with(Flags::LISTS),
+    command("SDIFF", -2, Each, Combine, awaited!(sets::combine, Combination::Difference))
+        .with(Flags::LISTS),
+    command("SSCAN", -3, First, Read, awaited!(scans::scan_parts, Set)).with(Flags::SCAN)
+        .with(Flags::LISTS),
     command("SUNIONSTORE", -3, Each, Update, awaited!(sets::store, Combination::Union)).with(Flags::COPIES)
         .only_in_site(reasons::DECISIONS),
     command("SINTERSTORE", -3, Each, Update, awaited!(sets::store, Combination::Intersection)).with(Flags::COPIES)
         .only_in_site(reasons::DECISIONS),
     command("SDIFFSTORE", -3, Each, Update, awaited!(sets::store, Combination::Difference)).with(Flags::COPIES)
         .only_in_site(reasons::DECISIONS),
-    refused("SINTERCARD", reasons::NOT_SERVED),
-    refused("SMOVE", reasons::RACES),
-    refused("SPOP", reasons::RACES),
+    level_5("SINTERCARD", -3, Sources, Combine, awaited!(combinations::sintercard)),
+    level_5("SMOVE", 4, FirstTwo, LocalUpdate, awaited!(sets::smove)),
+    level_5("SPOP", -2, First, LocalUpdate, awaited!(sets::spop))
+        .with(Flags::REMOVES).with(Flags::SWEEPS),
 ];
 
 #[rustfmt::skip]
 const SORTED_SETS: &[CommandSpec] = &[
-    command("ZADD", -4, First, Update, Edit(EditCommand::Zadd)),
+    command("ZADD", -4, First, Update, Edit(EditCommand::Zadd)).with_options(edits::zadd_usage),
     command("ZREM", -3, First, Update, Edit(EditCommand::Remove(SortedSet))).with(Flags::REMOVES),
     command("ZREMRANGEBYSCORE", 4, First, Update, awaited!(sorted_sets::remove_range, RangeBy::Score)).with(Flags::REMOVES).with(Flags::SWEEPS),
     command("ZREMRANGEBYRANK", 4, First, Update, awaited!(sorted_sets::remove_range, RangeBy::Rank)).with(Flags::REMOVES).with(Flags::SWEEPS),
     command("ZREMRANGEBYLEX", 4, First, Update, awaited!(sorted_sets::remove_range, RangeBy::Name)).with(Flags::REMOVES).with(Flags::SWEEPS),
-    command("ZSCORE", 3, First, Read, Ask(|call| Ok(Query::for_part(call, SortedSet, Content)))),
-    command("ZMSCORE", -3, First, Read, Ask(|call| Ok(Query::for_parts(call, SortedSet, Content)))),
+    command("ZSCORE", 3, First, Read, Ask(|call| Ok(Query::for_part(call, SortedSet, Content))))
+        .with(Flags::VALUES),
+    command("ZMSCORE", -3, First, Read, Ask(|call| Ok(Query::for_parts(call, SortedSet, Content))))
+        .with(Flags::VALUES),
     command("ZCARD", 2, First, Read, fact!(KeyFact::Length(SortedSet))),
     command("ZCOUNT", 4, First, Read, Ask(|call| sorted_sets::count(call, RangeBy::Score))),
     command("ZLEXCOUNT", 4, First, Read, Ask(|call| sorted_sets::count(call, RangeBy::Name))),
     command("ZRANK", 3, First, Read, Ask(|call| Ok(sorted_sets::rank(call, false)))),
     command("ZREVRANK", 3, First, Read, Ask(|call| Ok(sorted_sets::rank(call, true)))),
-    command("ZRANGE", -4, First, Read, Ask(|call| sorted_sets::range(call, None, false))),
-    command("ZREVRANGE", -4, First, Read, Ask(|call| sorted_sets::range(call, Some(RangeBy::Rank), true))),
-    command("ZRANGEBYSCORE", -4, First, Read, Ask(|call| sorted_sets::range(call, Some(RangeBy::Score), false))),
-    command("ZREVRANGEBYSCORE", -4, First, Read, Ask(|call| sorted_sets::range(call, Some(RangeBy::Score), true))),
-    command("ZRANGEBYLEX", -4, First, Read, Ask(|call| sorted_sets::range(call, Some(RangeBy::Name), false))),
-    command("ZREVRANGEBYLEX", -4, First, Read, Ask(|call| sorted_sets::range(call, Some(RangeBy::Name), true))),
-    command("ZSCAN", -3, First, Read, awaited!(scans::scan_parts, SortedSet)).with(Flags::SCAN),
-    command("ZINCRBY", 4, First, GlobalUpdate, awaited!(sorted_sets::zincrby))
-        .only_in_site(reasons::PART_COUNTS),
-    refused("BZMPOP", reasons::NOT_SERVED),
-    refused("BZPOPMAX", reasons::RACES),
-    refused("BZPOPMIN", reasons::RACES),
-    refused("ZDIFF", reasons::NOT_SERVED),
-    refused("ZDIFFSTORE", reasons::NOT_SERVED),
-    refused("ZINTER", reasons::NOT_SERVED),
-    refused("ZINTERCARD", reasons::NOT_SERVED),
-    refused("ZINTERSTORE", reasons::COMBINATIONS),
-    refused("ZMPOP", reasons::RACES),
-    refused("ZPOPMAX", reasons::RACES),
-    refused("ZPOPMIN", reasons::RACES),
-    refused("ZRANDMEMBER", reasons::NOT_SERVED),
-    refused("ZRANGESTORE", reasons::COMBINATIONS),
-    refused("ZUNION", reasons::NOT_SERVED),
-    refused("ZUNIONSTORE", reasons::COMBINATIONS),
+    command("ZRANGE", -4, First, Read, Ask(|call| sorted_sets::range(call, None, false)))
+        .with(Flags::LISTS),
+    command("ZREVRANGE", -4, First, Read, Ask(|call| sorted_sets::range(call, Some(RangeBy::Rank), true)))
+        .with(Flags::LISTS),
+    command("ZRANGEBYSCORE", -4, First, Read, Ask(|call| sorted_sets::range(call, Some(RangeBy::Score), false)))
+        .with(Flags::LISTS),
+    command("ZREVRANGEBYSCORE", -4, First, Read, Ask(|call| sorted_sets::range(call, Some(RangeBy::Score), true)))
+        .with(Flags::LISTS),
+    command("ZRANGEBYLEX", -4, First, Read, Ask(|call| sorted_sets::range(call, Some(RangeBy::Name), false)))
+        .with(Flags::LISTS),
+    command("ZREVRANGEBYLEX", -4, First, Read, Ask(|call| sorted_sets::range(call, Some(RangeBy::Name), true)))
+        .with(Flags::LISTS),
+    command("ZSCAN", -3, First, Read, awaited!(scans::scan_parts, SortedSet)).with(Flags::SCAN)
+        .with(Flags::LISTS).with(Flags::VALUES),
+    command("ZINCRBY", 4, First, Add, awaited!(increments::zincrby, ScoreOptions::default())),
+    level_5("ZRANDMEMBER", -2, First, Read, Ask(|call| Query::for_sample(call, SortedSet, Some("WITHSCORES")))),
+    level_5("ZPOPMIN", -2, First, LocalUpdate, awaited!(sorted_sets::pop, false))
+        .with(Flags::REMOVES).with(Flags::SWEEPS).with(Flags::VALUES),
+    level_5("ZPOPMAX", -2, First, LocalUpdate, awaited!(sorted_sets::pop, true))
+        .with(Flags::REMOVES).with(Flags::SWEEPS).with(Flags::VALUES),
+    level_5("ZMPOP", -4, Sources, LocalUpdate, awaited!(sorted_sets::zmpop))
+        .with(Flags::REMOVES).with(Flags::SWEEPS).with(Flags::VALUES),
+    level_5("ZUNION", -3, Sources, Combine, awaited!(combinations::combine, Combination::Union))
+        .with(Flags::LISTS),
+    level_5("ZINTER", -3, Sources, Combine, awaited!(combinations::combine, Combination::Intersection))
+        .with(Flags::LISTS),
+    level_5("ZDIFF", -3, Sources, Combine, awaited!(combinations::combine, Combination::Difference))
+        .with(Flags::LISTS),
+    level_5("ZINTERCARD", -3, Sources, Combine, awaited!(combinations::zintercard)),
+    level_5("ZUNIONSTORE", -4, TargetAndSources, LocalUpdate, awaited!(combinations::store, Combination::Union))
+        .with(Flags::COPIES),
+    level_5("ZINTERSTORE", -4, TargetAndSources, LocalUpdate, awaited!(combinations::store, Combination::Intersection))
+        .with(Flags::COPIES),
+    level_5("ZDIFFSTORE", -4, TargetAndSources, LocalUpdate, awaited!(combinations::store, Combination::Difference))
+        .with(Flags::COPIES),
+    level_5("ZRANGESTORE", -5, FirstTwo, LocalUpdate, awaited!(sorted_sets::store_range))
+        .with(Flags::COPIES),
+    refused("BZMPOP", reasons::QUEUES),
+    refused("BZPOPMAX", reasons::QUEUES),
+    refused("BZPOPMIN", reasons::QUEUES),
 ];
 
 #[rustfmt::skip]
@@ -277,38 +314,41 @@ const STREAMS: &[CommandSpec] = &[
     refused("XREAD", reasons::QUEUES),
     refused("XREADGROUP", reasons::QUEUES),
     refused("XREVRANGE", reasons::QUEUES),
-    refused("XSETID", reasons::NOT_SERVED),
+    refused("XSETID", reasons::QUEUES),
     refused("XTRIM", reasons::QUEUES),
 ];
 
 #[rustfmt::skip]
 const BITMAPS: &[CommandSpec] = &[
-    refused("BITCOUNT", reasons::NOT_SERVED),
-    refused("BITFIELD", reasons::STRING_EDITS),
-    refused("BITFIELD_RO", reasons::NOT_SERVED),
-    refused("BITOP", reasons::STRING_EDITS),
-    refused("BITPOS", reasons::NOT_SERVED),
-    refused("GETBIT", reasons::NOT_SERVED),
-    refused("SETBIT", reasons::STRING_EDITS),
+    level_5("GETBIT", 3, First, Read, awaited!(bitmaps::getbit)),
+    level_5("SETBIT", 4, First, LocalUpdate, awaited!(bitmaps::setbit))
+        .with(Flags::PADS),
+    level_5("BITCOUNT", -2, First, Read, awaited!(bitmaps::bitcount)),
+    level_5("BITPOS", -3, First, Read, awaited!(bitmaps::bitpos)),
+    level_5("BITOP", -4, FromSecond, LocalUpdate, awaited!(bitmaps::bitop))
+        .with(Flags::COPIES),
+    level_5("BITFIELD", -2, First, LocalUpdate, awaited!(fields::bitfield, true))
+        .with(Flags::PADS),
+    level_5("BITFIELD_RO", -2, First, Read, awaited!(fields::bitfield, false)),
 ];
 
 #[rustfmt::skip]
 const OTHER_TYPES: &[CommandSpec] = &[
-    refused("GEOADD", reasons::NOT_SERVED),
-    refused("GEODIST", reasons::NOT_SERVED),
-    refused("GEOHASH", reasons::NOT_SERVED),
-    refused("GEOPOS", reasons::NOT_SERVED),
-    refused("GEORADIUS", reasons::NOT_SERVED),
-    refused("GEORADIUSBYMEMBER", reasons::NOT_SERVED),
-    refused("GEORADIUSBYMEMBER_RO", reasons::NOT_SERVED),
-    refused("GEORADIUS_RO", reasons::NOT_SERVED),
-    refused("GEOSEARCH", reasons::NOT_SERVED),
-    refused("GEOSEARCHSTORE", reasons::NOT_SERVED),
-    refused("PFADD", reasons::STRING_EDITS),
-    refused("PFCOUNT", reasons::NOT_SERVED),
-    refused("PFDEBUG", reasons::NOT_SERVED),
-    refused("PFMERGE", reasons::STRING_EDITS),
-    refused("PFSELFTEST", reasons::NOT_SERVED),
+    refused("GEOADD", reasons::PLACES),
+    refused("GEODIST", reasons::PLACES),
+    refused("GEOHASH", reasons::PLACES),
+    refused("GEOPOS", reasons::PLACES),
+    refused("GEORADIUS", reasons::PLACES),
+    refused("GEORADIUSBYMEMBER", reasons::PLACES),
+    refused("GEORADIUSBYMEMBER_RO", reasons::PLACES),
+    refused("GEORADIUS_RO", reasons::PLACES),
+    refused("GEOSEARCH", reasons::PLACES),
+    refused("GEOSEARCHSTORE", reasons::PLACES),
+    refused("PFADD", reasons::SKETCHES),
+    refused("PFCOUNT", reasons::SKETCHES),
+    refused("PFDEBUG", reasons::SKETCHES),
+    refused("PFMERGE", reasons::SKETCHES),
+    refused("PFSELFTEST", reasons::SKETCHES),
 ];
 
 #[rustfmt::skip]
@@ -364,10 +404,12 @@ const PUBLISHING: &[CommandSpec] = &[
         .with(Flags::AT_SENTINEL)
         .only_in_site(reasons::CHANNELS)
         .with(Flags::PROBE),
-    refused("PUBSUB", reasons::OTHER_CHANNELS).with(Flags::OPERATIONAL),
+    level_5("PUBSUB", -2, Keyless, Read, awaited!(survey::pubsub))
+        .only_in_site(reasons::CHANNELS).with(Flags::OPERATIONAL)
+        .with_forms(&[(Flags::SERVED, &["CHANNELS", "NUMSUB", "NUMPAT"])]),
     refused("SPUBLISH", reasons::OTHER_CHANNELS),
     refused("SSUBSCRIBE", reasons::OTHER_CHANNELS),
-    refused("SUNSUBSCRIBE", reasons::NOT_SERVED),
+    refused("SUNSUBSCRIBE", reasons::OTHER_CHANNELS),
 ];
 
 #[rustfmt::skip]
@@ -451,7 +493,7 @@ const SERVER: &[CommandSpec] = &[
     refused("PSYNC", reasons::REPLICATION).with(Flags::OPERATIONAL),
     refused("REPLCONF", reasons::REPLICATION).with(Flags::OPERATIONAL),
     refused("REPLICAOF", reasons::REPLICATION).with(Flags::OPERATIONAL),
-    refused("RESTORE-ASKING", reasons::NOT_SERVED),
+    refused("RESTORE-ASKING", reasons::ENCODINGS),
     refused("SAVE", reasons::ADMINISTRATION).with(Flags::OPERATIONAL),
     refused("SHUTDOWN", reasons::ADMINISTRATION).with(Flags::OPERATIONAL),
     refused("SLAVEOF", reasons::REPLICATION).with(Flags::OPERATIONAL),
@@ -507,6 +549,24 @@ mod tests {
             listed, expected,
             "set CAUSET_WRITE_MANUAL=1 to update the list"
         );
+    }
+
+    #[test]
+    fn the_manual_gives_the_merge_of_each_write() {
+        let page = std::fs::read_to_string(MANUAL).unwrap();
+        let table = page
+            .split("\n\n")
+            .find(|it| it.starts_with("| way |"))
+            .unwrap();
+        for signature in rows().map(|it| it.spec.signature) {
+            let is_write = signature.usage.writes() && !matches!(signature.keys, Keyless | Counted);
+            assert_eq!(
+                table.split([' ', ',']).any(|it| it == signature.name),
+                is_write,
+                "{}",
+                signature.name
+            );
+        }
     }
 
     #[test]

@@ -1,7 +1,9 @@
 //! A request with its row in the table, its stored keys and its route. A node derives them once.
 
+use super::listed;
 use super::route::Route;
 use crate::core::id::{Key, Scope};
+use crate::core::wire::Level;
 use crate::redis::commands::call::Call;
 use crate::redis::commands::context::Context;
 use crate::redis::commands::ops::edits;
@@ -22,6 +24,8 @@ pub(crate) struct Command {
     pub(crate) usage: Usage,
     /// The stored keys, in the order of the arguments.
     pub(crate) keys: Vec<Key>,
+    /// See [`Call::listed`].
+    pub(super) listed: Box<[usize]>,
     /// `None` if the client's own node answers the command.
     pub(crate) route: Option<Route>,
     /// The reason why no client could run it. Only one that has logged in learns that.
@@ -34,7 +38,13 @@ impl Command {
         database: Database,
         context: &mut Context<'_>,
     ) -> Self {
-        let row = table::find(request.argument(0));
+        let is_relayed = context.client.is_relayed() && context.script.is_none();
+        let (name, listed) = if is_relayed {
+            listed::split_name(request.argument(0))
+        } else {
+            (request.argument(0), Box::default())
+        };
+        let row = table::find(name);
         let usage = row.spec.usage_in(&request);
         let (keys, defect) = match stored_keys(row.spec, &request, database, context).await {
             Ok(keys) => (keys, None),
@@ -44,13 +54,32 @@ impl Command {
             defect.is_none() && !usage.stays_at_node() && !context.client.is_at_sentinel
         });
         let route = site.map(|it| Route::new(it.scope_of(&keys), usage));
-        Self {
+        let mut command = Self {
             request,
             row,
             usage,
             keys,
+            listed,
             route,
             defect,
+        };
+        if !is_relayed {
+            let listed = listed::follow(row.spec, &command.keys, context);
+            if !listed.is_empty() && context.store.has_level(Level::Shares).await == Ok(true) {
+                command.listed = listed;
+            }
+        }
+        command
+    }
+
+    /// Appends the request for another node.
+    pub(crate) fn encode(&self, output: &mut Vec<u8>) {
+        match &*self.listed {
+            [] => self.request.encode(output),
+            indexes => self.request.encode_as(
+                listed::join_name(self.spec().signature.name, indexes).as_bytes(),
+                output,
+            ),
         }
     }
 
@@ -85,7 +114,22 @@ impl Command {
             )));
         }
         self.check_grants(context).await?;
+        if self.spec().has(Flags::LEVEL_5) || self.usage == Usage::Add {
+            self.check_level(context).await?;
+        }
         self.check_decision(context)
+    }
+
+    async fn check_level(&self, context: &Context<'_>) -> CommandResult {
+        if context.store.has_level(Level::Shares).await? {
+            Ok(())
+        } else if self.spec().has(Flags::LEVEL_5) || self.spec().signature.usage != Usage::Add {
+            Err(CommandError::unsupported(reasons::LEVEL_5))
+        } else if context.script.is_none() && self.scope() != Some(Scope::Global) {
+            Err(CommandError::unsupported(reasons::PART_COUNTS))
+        } else {
+            Ok(())
+        }
     }
 
     /// Checks a queued command against its client's present token.
@@ -135,12 +179,7 @@ impl Command {
                  with --redis-site NAME, or for a cache or a counter, allow that with --redis-local {prefix}"
             )));
         }
-        if self.usage == Usage::GlobalUpdate
-            && context.script.is_none()
-            && self.scope() != Some(Scope::Global)
-        {
-            return Err(CommandError::unsupported(reasons::PART_COUNTS));
-        }
+
         Ok(())
     }
 
@@ -171,6 +210,7 @@ impl Command {
     pub(super) fn is_exclusive(&self, context: &Context) -> bool {
         // From level 4 on, the key's owner makes a small edit in one step.
         let is_one_edit = matches!(self.spec().handler, Handler::Edit(_))
+            && self.usage != Usage::Add
             && context.store.is_known_to_have_strings()
             && self.request.weight() <= FREE_WEIGHT;
         // Another owner may stand in for a home at any moment, and would repeat a number.
@@ -185,6 +225,7 @@ impl Command {
             name: self.spec().signature.name,
             request: &self.request,
             keys: &self.keys,
+            listed: &self.listed,
             as_of: context.caller.as_of(),
             may_wait: false,
         }
@@ -203,9 +244,9 @@ async fn stored_keys(
     }
     spec.signature.check_arity(request)?;
     context.pace.spend(request.size()).await;
-    let key_names = spec.signature.key_names(request);
-    let mut keys = Vec::with_capacity(key_names.len());
-    for name in key_names {
+    let key_names = spec.signature.key_names(request, database);
+    let mut keys = Vec::with_capacity(key_names.size_hint().0);
+    for (database, name) in key_names {
         context.pace.spend(name.len()).await;
         keys.push(database.key(name, port.limits.key_max_chars)?);
     }

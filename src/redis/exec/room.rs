@@ -34,6 +34,9 @@ pub(super) async fn judge(
     let mut bytes = 0;
     for command in writers() {
         bytes += EXPANSION * command.request.weight();
+        if command.spec().has(Flags::PADS) {
+            bytes += context.port.limits.body_max_bytes;
+        }
         if command.spec().has(Flags::COPIES) {
             bytes += 2 * Box::pin(stored_bytes(context, command)).await?;
         }

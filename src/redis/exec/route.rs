@@ -23,7 +23,7 @@ impl Route {
     pub(crate) fn new(scope: Scope, usage: Usage) -> Self {
         Self {
             scope,
-            is_decision: usage.is_decision(),
+            is_decision: usage.is_decision() || usage == Usage::Add && scope == Scope::Global,
             writes: usage.writes(),
         }
     }

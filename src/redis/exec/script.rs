@@ -22,7 +22,7 @@ use crate::redis::commands::context::{Context, ScriptState};
 use crate::redis::commands::scripts;
 use crate::redis::commands::spec::Flags;
 use crate::redis::resp::error::{CommandError, CommandResult};
-use crate::redis::resp::request::Request;
+use crate::redis::resp::request::{Request, is_word};
 use crate::redis::scripts::habits::Habit;
 use crate::redis::state::home_link::HomeLink;
 
@@ -90,6 +90,15 @@ pub(super) async fn evaluate(
         CommandError::NoRoom if context.messages.is_some() => CommandError::Restart,
         error => error,
     })
+}
+
+fn shows_values(command: &Command) -> bool {
+    command.spec().has(Flags::VALUES)
+        || !command.usage.writes()
+            && command
+                .request
+                .arguments(3)
+                .any(|it| is_word(it, "WITHSCORES") || is_word(it, "WITHVALUES"))
 }
 
 fn take_has_added(context: &mut Context) -> bool {
@@ -201,6 +210,9 @@ impl Evaluation<'_> {
         }
         context.pin_time().await?;
         self.opened_at.get_or_insert_with(Instant::now);
+        if let Some(script) = context.script.as_mut().filter(|_| shows_values(command)) {
+            command.keys.iter().for_each(|it| script.add_read(it));
+        }
         if let Some(group) = &mut context.caller.group {
             group.follow_keys(&command.keys);
             if command.writes_keys() && !group.has_written() {

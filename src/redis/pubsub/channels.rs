@@ -7,6 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use crate::core::wire::relay::SubscriptionQuery;
+use bytes::Bytes;
+
 use super::mailbox::{Piece, SubscriberMailbox};
 use crate::budget::ResponseBudget;
 use crate::config::SiteMemory;
@@ -113,6 +116,31 @@ impl Channels {
         self.matches(&self.lock(), channel)
             .map(|it| it.1.len())
             .sum()
+    }
+
+    /// Returns the names that `query` selects and that have subscribers, with their numbers.
+    pub(crate) fn survey(&self, query: &SubscriptionQuery) -> BTreeMap<Bytes, usize> {
+        let Subscriptions {
+            channels, patterns, ..
+        } = &*self.lock();
+        let entry =
+            |(name, recipients): (&Vec<u8>, &Recipients)| (name.clone().into(), recipients.len());
+        match query {
+            SubscriptionQuery::Channels(names) => names
+                .iter()
+                .filter_map(|it| channels.get_key_value(&it[..]))
+                .map(entry)
+                .collect(),
+            SubscriptionQuery::Prefix(prefix) => channels
+                .range(prefix.to_vec()..)
+                .take_while(|it| it.0.starts_with(prefix))
+                .map(entry)
+                .collect(),
+            SubscriptionQuery::Patterns => patterns
+                .iter()
+                .map(|(name, it)| entry((name, &it.1)))
+                .collect(),
+        }
     }
 
     /// False if no subscription matches `channel`. It compares no pattern.

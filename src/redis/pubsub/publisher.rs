@@ -2,18 +2,21 @@
 //!
 //! A queue that overflows drops its messages. The peer sees the gap in the next number.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::join_all;
+use serde::de::DeserializeOwned;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::core::id::Zone;
 use crate::core::metadata::Metadata;
-use crate::core::wire::relay::{Chunk, Publication, RelayFrame, RelayId, decode_head, encode_head};
+use crate::core::wire::relay::{
+    Chunk, Publication, RelayFrame, RelayId, SubscriptionQuery, decode_head, encode_head,
+};
 use crate::service::site::RelayChannel;
 
 /// PUBLISH waits this long for the other nodes of its site to count their subscribers.
@@ -135,6 +138,20 @@ impl Publisher {
     /// Returns the subscriptions to `channel` at the site's other nodes, which must have protocol
     /// 12.
     pub(crate) async fn count_elsewhere(&self, channel: &[u8]) -> usize {
+        let counts = self.ask_site(channel, &[]).await;
+        counts.into_iter().fold(0, usize::saturating_add)
+    }
+
+    /// Returns the answers of those nodes to `query`.
+    pub(crate) async fn survey_elsewhere(
+        &self,
+        query: &SubscriptionQuery,
+    ) -> Vec<BTreeMap<Bytes, usize>> {
+        self.ask_site(&[], &encode_head(query, 0)).await
+    }
+
+    /// Leaves out the nodes that do not answer in time.
+    async fn ask_site<T: DeserializeOwned>(&self, channel: &[u8], payload: &[u8]) -> Vec<T> {
         let links: Vec<_> = self
             .lock()
             .peers
@@ -142,7 +159,7 @@ impl Publisher {
             .filter(|it| it.is_in_site && !it.is_replaced)
             .map(|it| it.channel.clone())
             .collect();
-        let question = self.encode(0, Metadata::default(), Some(channel), &[]);
+        let question = self.encode(0, Metadata::default(), Some(channel), payload);
         let ask = async |link: &Arc<RelayChannel>| {
             let (reply, count) = oneshot::channel();
             let registration = link.register(reply)?;
@@ -152,13 +169,13 @@ impl Publisher {
                 .find(|it| Arc::ptr_eq(&it.channel, link))?
                 .push(registration.1, question.clone(), self.bytes_max);
             let response = timeout(COUNT_TIME, count).await.ok()?.ok()?.ok()?;
-            Some(decode_head::<usize>(&response.bytes)?.0)
+            Some(decode_head::<T>(&response.bytes)?.0)
         };
         join_all(links.iter().map(ask))
             .await
             .into_iter()
             .flatten()
-            .fold(0, usize::saturating_add)
+            .collect()
     }
 
     /// Tells a peer the number of the messages so far, and then sends each new one. Ends once a

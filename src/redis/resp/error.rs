@@ -87,6 +87,8 @@ pub(crate) type CommandResult<T = ()> = Result<T, CommandError>;
 pub(crate) const SYNTAX: CommandError = CommandError::Invalid(Cow::Borrowed("syntax error"));
 pub(crate) const NOT_AN_INTEGER: CommandError =
     CommandError::Invalid(Cow::Borrowed("value is not an integer or out of range"));
+pub(crate) const NOT_A_FLOAT: CommandError =
+    CommandError::Invalid(Cow::Borrowed("value is not a valid float"));
 pub(crate) const OVERFLOW: CommandError = CommandError::Unsupported(Cow::Borrowed(
     "not executed, because the pipeline's unread replies fill --bodies-max-bytes; send fewer commands at a time",
 ));
@@ -124,6 +126,12 @@ impl CommandError {
     pub(crate) fn arity(command: &str) -> Self {
         let command = command.to_ascii_lowercase();
         Self::invalid(format!("wrong number of arguments for '{command}' command"))
+    }
+
+    pub(crate) fn out_of_range(least: i64, most: i64) -> Self {
+        Self::invalid(format!(
+            "value is out of range, value must between {least} and {most}"
+        ))
     }
 
     pub(crate) fn too_large(limit: usize) -> Self {

@@ -61,8 +61,13 @@ impl Request {
 
     /// Appends the request in RESP.
     pub(crate) fn encode(&self, output: &mut Vec<u8>) {
+        self.encode_as(self.argument(0), output);
+    }
+
+    /// Like [`Request::encode`], under another name.
+    pub(crate) fn encode_as(&self, name: &[u8], output: &mut Vec<u8>) {
         write_header(output, b'*', self.count());
-        for argument in self.arguments(0) {
+        for argument in std::iter::once(name).chain(self.arguments(1)) {
             write_header(output, b'$', argument.len());
             output.extend_from_slice(argument);
             output.extend_from_slice(b"\r\n");

@@ -107,9 +107,13 @@ impl Arrivals {
         };
 
         if id != 0 {
-            let recipients = head.channel.as_ref().map_or(0, |it| channels.count(it));
+            let query = head.is_question().then(|| decode_head(payload)).flatten();
+            let answer = match query {
+                Some((query, _)) => encode_head(&channels.survey(&query), 0),
+                None => encode_head(&head.channel.as_ref().map_or(0, |it| channels.count(it)), 0),
+            };
             let link = link.clone();
-            spawn_local(async move { link.respond(id, encode_head(&recipients, 0).into()).await });
+            spawn_local(async move { link.respond(id, answer.into()).await });
         }
         if head.is_question() {
             return;

@@ -23,7 +23,6 @@ use crate::redis::exec::route::Route;
 use crate::redis::exec::transaction::Transaction;
 use crate::redis::keyspace::names::Database;
 use crate::redis::resp::error::{CommandError, CommandResult};
-use crate::redis::resp::request::Request;
 use crate::redis::state::site::SiteState;
 use crate::service::site::{CallbackRequest, HomePermit, RelayFailure, SiteView};
 
@@ -268,7 +267,10 @@ impl<'r> RelayRequest<'r> {
         context: &mut Context<'_>,
     ) -> Attempt {
         let (Recipient::Home(peer) | Recipient::Owner(peer, _)) = recipient;
-        let bytes = self.requests().map(Request::encoded_size_max).sum();
+        let bytes = self
+            .all_commands()
+            .map(|it| it.request.encoded_size_max())
+            .sum();
         let Some(channel) = site
             .handle
             .read(|view, _| view.channels.get(&peer).cloned())
@@ -318,18 +320,14 @@ impl<'r> RelayRequest<'r> {
         attempt
     }
 
-    fn requests(&self) -> impl Iterator<Item = &Request> {
-        self.queued
-            .unwrap_or_default()
-            .iter()
-            .chain(self.commands)
-            .map(|it| &it.request)
+    fn all_commands(&self) -> impl Iterator<Item = &Command> {
+        self.queued.unwrap_or_default().iter().chain(self.commands)
     }
 
     fn encode(&self, head: &RequestHead, bytes: usize) -> Bytes {
         let mut message = encode_head(head, bytes);
-        for request in self.requests() {
-            request.encode(&mut message);
+        for command in self.all_commands() {
+            command.encode(&mut message);
         }
         message.into()
     }

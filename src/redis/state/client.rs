@@ -89,6 +89,11 @@ impl ClientState {
         }
     }
 
+    /// True if the client is connected to another node.
+    pub(crate) fn is_relayed(&self) -> bool {
+        matches!(self.login, Login::Relayed(_))
+    }
+
     /// True if grants limit the keys that the client may use.
     pub(crate) fn is_restricted(&self) -> bool {
         self.grants().is_some()

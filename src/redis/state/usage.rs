@@ -24,8 +24,8 @@ pub(crate) enum Usage {
     LocalReplace,
     /// Like `Update`, but a decision.
     LocalUpdate,
-    /// Like `LocalUpdate`, for a key under `redis-global`.
-    GlobalUpdate,
+    /// Like `Update`, by a share. It is a decision only for a key under `redis-global`.
+    Add,
     /// Runs a script, whose calls check their own grants.
     Script,
     /// Like `Script`, without any write.
@@ -40,12 +40,7 @@ impl Usage {
     pub(crate) fn reads(self) -> bool {
         matches!(
             self,
-            Self::Read
-                | Self::Combine
-                | Self::Count
-                | Self::Update
-                | Self::LocalUpdate
-                | Self::GlobalUpdate
+            Self::Read | Self::Combine | Self::Count | Self::Update | Self::LocalUpdate | Self::Add
         )
     }
 
@@ -67,11 +62,7 @@ impl Usage {
     pub(crate) fn is_decision(self) -> bool {
         matches!(
             self,
-            Self::LocalReplace
-                | Self::LocalUpdate
-                | Self::GlobalUpdate
-                | Self::Script
-                | Self::ReadScript
+            Self::LocalReplace | Self::LocalUpdate | Self::Script | Self::ReadScript
         )
     }
 

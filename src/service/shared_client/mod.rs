@@ -110,7 +110,7 @@ pub(crate) struct SharedClient {
     shared: SharedMetadata,
     pause_refusals: Rc<Cell<u64>>,
     /// True once the node was seen at level 4, from which it never falls.
-    has_strings: Rc<Cell<bool>>,
+    known_level: Rc<Cell<Level>>,
 }
 
 impl SharedClient {
@@ -121,7 +121,7 @@ impl SharedClient {
             router,
             shared,
             pause_refusals: Rc::default(),
-            has_strings: Rc::default(),
+            known_level: Rc::default(),
         }
     }
 
@@ -178,15 +178,21 @@ impl SharedClient {
 
     /// True if the cluster takes saves, raw strings, queries and edits.
     pub(crate) async fn has_strings(&self) -> Result<bool, ServiceError> {
-        if !self.has_strings.get() && Box::pin(self.level()).await? >= Level::Strings {
-            self.has_strings.set(true);
+        self.has_level(Level::Strings).await
+    }
+
+    /// True if the cluster has at least this level.
+    pub(crate) async fn has_level(&self, level: Level) -> Result<bool, ServiceError> {
+        if self.known_level.get() < level {
+            let reported = Box::pin(self.level()).await?;
+            self.known_level.update(|it| it.max(reported));
         }
-        Ok(self.has_strings.get())
+        Ok(self.known_level.get() >= level)
     }
 
     /// Like [`SharedClient::has_strings`], as of its latest call.
     pub(crate) fn is_known_to_have_strings(&self) -> bool {
-        self.has_strings.get()
+        self.known_level.get() >= Level::Strings
     }
 
     async fn level(&self) -> Result<Level, ServiceError> {

@@ -105,7 +105,7 @@ fn the_replicas_of_a_new_cluster_take_the_highest_level() {
         until(TIMEOUT, "the cluster is well at that level", || {
             let status = run(causet(&["status", "--json", &node]));
             let status: serde_json::Value = serde_json::from_str(&status.stdout).unwrap();
-            status["well"] == true && status["level"] == 4
+            status["well"] == true && status["level"] == 5
         });
         cluster.process.kill();
         await_nothing_left(&cluster.pids, &ports);

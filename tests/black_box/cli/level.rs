@@ -21,7 +21,7 @@ fn status_suggests_the_level_until_it_is_raised() {
     let cluster = upgraded_cluster_in(&dir, 2);
     let level = |arguments: &[&str]| cluster[0].cli(&[&["level"], arguments].concat());
     let status = await_output(&cluster[0], &["status"], 0, NOTE).stdout;
-    assert!(status.ends_with("run causet level 4\n"), "{status}");
+    assert!(status.ends_with("run causet level 5\n"), "{status}");
     assert_eq!(levels(&status), ["1", "1"]);
     assert_eq!(level(&[]).expect_code(0).stdout, "1\n");
     assert_eq!(level(&["1"]).stdout, "the level is already 1\n");
@@ -34,20 +34,22 @@ fn status_suggests_the_level_until_it_is_raised() {
     assert_eq!(level(&["3"]).stdout, "the level is raised to 3\n");
     await_output(&cluster[0], &["status"], 0, "\nnote: at level 3, ");
     assert_eq!(level(&["4"]).stdout, "the level is raised to 4\n");
+    await_output(&cluster[0], &["status"], 0, "\nnote: at level 4, ");
+    assert_eq!(level(&["5"]).stdout, "the level is raised to 5\n");
     let again: Value = serde_json::from_str(&level(&["2", "--json"]).stdout).unwrap();
-    assert_eq!(again, json!({"result": "unchanged", "level": 4}));
+    assert_eq!(again, json!({"result": "unchanged", "level": 5}));
     let status = await_output(&cluster[0], &["status"], 0, "well").stdout;
     assert!(!status.contains("note:"), "{status}");
-    assert_eq!(levels(&status), ["4", "4"]);
+    assert_eq!(levels(&status), ["5", "5"]);
     let status = cluster[1].fetch("/status").json();
     assert_eq!(
         [&status["level"], &status["notes"]],
-        [&json!(4), &json!([])]
+        [&json!(5), &json!([])]
     );
 
     let lowered = level(&["1"]).expect_code(1);
     assert!(lowered.stderr.contains("cannot be lowered"), "{lowered:?}");
-    for mistake in ["0", "5", "two"] {
+    for mistake in ["0", "6", "two"] {
         level(&[mistake]).expect_code(2);
     }
 }

@@ -64,7 +64,7 @@ fn touched_logins_survive_logouts_hold_and_a_touched_counter_loses_no_increment(
     let nodes = (0..4)
         .map(|n| persistent(&path_in(&dir, &n.to_string())).settings(&[("shard-count", "1")]));
     let (mut cluster, proxy) = Cluster::behind_proxy(nodes);
-    cluster.await_level(4);
+    cluster.await_highest_level();
     let kinds = ["at-0", "at-1", "ended-0", "ended-1", "idle"];
     let logins = kinds
         .into_iter()

@@ -1,5 +1,5 @@
 //! Under the load of Redis sessions, a sharded cluster goes from an earlier release to this build,
-//! back, forward and to level 4. Halfway, it serves all commands of that release.
+//! back, forward and to level 5. Halfway, it serves all commands of that release.
 //! `scripts/upgrade-check` runs these tests.
 
 use std::ffi::{OsStr, OsString};
@@ -219,16 +219,16 @@ fn upgrade_downgrade_upgrade_and_raise(on_disk: bool) {
             roll(&mut cluster, program);
             cluster.await_level(level);
         }
-        cluster[0].cli(&["level", "4"]).expect_code(0);
+        cluster[0].cli(&["level", "5"]).expect_code(0);
         await_views("the rise of the level");
         // Each node must read back a mixture of the writes of both levels.
         roll(&mut cluster, &current);
     });
 
-    cluster.await_level(4);
+    cluster.await_level(5);
     cluster.await_convergence(TIMEOUT);
     sites.iter_mut().for_each(Site::check_all_at_every_node);
-    assert!(!on_disk || (0..NODES).all(|node| format_of(&directory(node)) == 5));
+    assert!(!on_disk || (0..NODES).all(|node| format_of(&directory(node)) == 6));
 }
 
 #[test]

@@ -23,6 +23,7 @@ const FORMAT_4: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/dire
 
 const FORMAT_5: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/directory-5");
 
+const FORMAT_6: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/directory-6");
 const RESHARDED: &str = concat!(
     env!("CARGO_MANIFEST_DIR"),
     "/tests/fixtures/directory-1-resharded"
@@ -246,6 +247,23 @@ fn assert_has_redis_keys(replica: &Replica) {
     assert_eq!(client.call("HGET hash g").bytes(), b"\xff");
     client.expect("MGET logout expired", "[nil nil]");
     client.expect("DBSIZE", "16");
+}
+
+#[test]
+fn format_6_opens_with_its_shares_and_a_returning_replica_restores_no_count() {
+    let dir = temp_dir();
+    let cluster = start_as(|| redis::node(&[]), FORMAT_6, &dir, 3);
+    cluster.await_convergence(TIMEOUT);
+    for replica in cluster.iter() {
+        assert_eq!(replica.level(), 5);
+        Client::of(replica).expect_all(&[
+            ("HGETALL hash", "[based 106 fraction 0.3 plain 6 reset 7]"),
+            ("ZRANGE scores 0 -1 WITHSCORES", "[b 2 a 4.5]"),
+            ("MGET number saved", "[0.75 11.25]"),
+            ("SMEMBERS tag", "[new]"),
+        ]);
+    }
+    Client::of(&cluster[0]).expect("HINCRBY hash plain 1", "7");
 }
 
 #[test]

@@ -19,19 +19,26 @@ const FOR_KEYS: &[(&str, &str)] = &[
          HSTRLEN k f; GETRANGE k 0 1; SUBSTR k 0 1; EXPIRETIME k; PEXPIRETIME k; MEMORY USAGE k; \
          ZSCORE k m; ZMSCORE k m; ZCARD k; ZCOUNT k 0 1; ZLEXCOUNT k - +; ZRANK k m; ZREVRANK k m; \
          ZRANGE k 0 1; ZREVRANGE k 0 1; ZRANGEBYSCORE k 0 1; ZREVRANGEBYSCORE k 1 0; \
-         ZRANGEBYLEX k - +; ZREVRANGEBYLEX k + -; ZSCAN k 0",
+         ZRANGEBYLEX k - +; ZREVRANGEBYLEX k + -; ZSCAN k 0; RANDOMKEY; HRANDFIELD k; \
+         ZRANDMEMBER k; SINTERCARD 2 own k; ZINTERCARD 2 own k; ZUNION 2 own k; ZINTER 2 own k; \
+         ZDIFF 2 own k; GETBIT k 0; BITCOUNT k; BITPOS k 0; BITFIELD_RO k",
     ),
     (
         "w",
         "SET k v; SET k v XX EX 900; SETEX k 900 v; PSETEX k 900000 v; MSET own v k v; SETNX k v; \
-         DEL own k; UNLINK own k; EXPIRE k 900; PEXPIRE k 900000; EXPIREAT k 1; PEXPIREAT k 1; HMSET k f v",
+         DEL own k; UNLINK own k; EXPIRE k 900; PEXPIRE k 900000; EXPIREAT k 1; PEXPIREAT k 1; HMSET k f v; \
+         MSETNX own v k v",
     ),
     (
         "rw",
         "SET k v GET; GETEX k EX 900; GETSET k v; GETDEL k; INCR k; DECR k; INCRBY k 0; DECRBY k 0; \
          RENAME k own; RENAME own k; EXPIRE k 900 GT; PERSIST k; HSET k f v; HDEL k f; SADD k m; \
          SREM k m; ZADD k 1 m; ZREM k m; ZREMRANGEBYSCORE k 0 1; ZREMRANGEBYRANK k 0 1; \
-         ZREMRANGEBYLEX k - +; FLUSHDB; FLUSHALL",
+         ZREMRANGEBYLEX k - +; INCRBYFLOAT k 0; HINCRBYFLOAT k f 0; APPEND k v; SETRANGE k 0 v; \
+         COPY k own; COPY own k; COPY own own DB 2; MOVE own 2; RENAMENX own k; SMOVE own k m; SPOP k; \
+         ZPOPMIN k; ZPOPMAX k; ZMPOP 2 own k MIN; ZUNIONSTORE k 1 own; ZINTERSTORE own 1 k; \
+         ZDIFFSTORE own 2 own k; ZRANGESTORE own k 0 1; SETBIT k 0 0; BITOP OR own k; BITFIELD k; \
+         FLUSHDB; FLUSHALL",
     ),
 ];
 
@@ -83,7 +90,7 @@ fn check_commands_before_auth(node: &Replica, credentials: &Credentials) {
         .iter()
         .chain(IN_A_SITE)
         .map(|(_, commands)| *commands)
-        .chain([WITHOUT_KEYS, FOR_SCRIPTS, FOR_CHANNELS]);
+        .chain([WITHOUT_KEYS, FOR_SCRIPTS, FOR_CHANNELS, "PUBSUB NUMPAT"]);
     let commands = lists.flat_map(|it| it.split("; ")).collect::<Vec<_>>();
     for name in Client::of(node).call("COMMAND LIST").items() {
         let name = name.to_string().to_uppercase();

@@ -49,17 +49,6 @@ fn http_reads_and_writes_a_sorted_set_as_an_object() {
 }
 
 #[test]
-fn an_increment_of_a_score_is_refused() {
-    let node = redis::node(&[]).start();
-    Client::of(&node).expect_all(&[
-        ("ZADD k 1 m", "1"),
-        ("ZINCRBY k 1 m", "-UNSUPPORTED"),
-        ("ZADD k INCR 1 m", "-UNSUPPORTED"),
-        ("ZSCORE k m", "1"),
-    ]);
-}
-
-#[test]
 fn sorted_sets_merge_by_member() {
     Story::in_database(0)
         .east("ZADD scores 1 a 2 b; ZADD deleted 1 a; ZADD emptied 1 a")

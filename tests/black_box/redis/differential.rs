@@ -32,8 +32,11 @@ const SORTED_SET_WRITES: [&str; 5] = [
     "zremrangebyscore",
 ];
 
-/// The commands that need a global prefix.
-const GLOBAL_COMMANDS: [&str; 2] = ["hincrby", "zincrby"];
+/// The commands that need level 5.
+const LEVEL_5_COMMANDS: &str = "append bitcount bitfield bitfield_ro bitop bitpos copy getbit \
+    hincrby hincrbyfloat hrandfield incrbyfloat move msetnx pubsub randomkey renamenx setbit setrange \
+    sintercard smove spop zdiff zdiffstore zincrby zinter zintercard zinterstore zmpop zpopmax zpopmin \
+    zrandmember zrangestore zunion zunionstore";
 
 /// Only [`scripts`] and [`publishing`] compare these.
 const STATEFUL_COMMANDS: [&str; 7] = [
@@ -219,12 +222,13 @@ fn scan_width(name: &str) -> usize {
 fn normalized(command: &Command, reply: &Reply) -> Reply {
     match (name(command).as_str(), reply) {
         (_, Reply::Scalar(b'-', _)) => reply.clone(),
-        ("keys" | "hkeys" | "hvals" | "smembers" | "sunion" | "sinter" | "sdiff", _) => {
+        ("keys" | "hkeys" | "hvals" | "smembers" | "sunion" | "sinter" | "sdiff" | "spop", _) => {
             sorted(reply, 1)
         }
         // This count exceeds every set. `collections.rs` checks the members that others draw.
         ("srandmember", _) if command.last().unwrap() == b"100000" => sorted(reply, 1),
-        ("srandmember" | "memory", _) => types(reply),
+        ("pubsub", _) if command.iter().any(|it| it == b"CHANNELS") => sorted(reply, 1),
+        ("srandmember" | "hrandfield" | "zrandmember" | "randomkey" | "memory", _) => types(reply),
         ("hgetall", _) => sorted(reply, 2),
         (name @ ("hscan" | "sscan" | "zscan"), Reply::Aggregate(kind, page)) => Reply::Aggregate(
             *kind,
@@ -272,7 +276,12 @@ pub(super) fn number_from(variable: &str, default: u64) -> u64 {
 /// Returns the names of the commands of Redis that `node` serves, and the generator can draw.
 pub(crate) fn commands_of(node: &Replica) -> BTreeSet<String> {
     let list = Client::of(node).call("COMMAND LIST");
-    let names = list.items().iter().map(Reply::to_string);
+    let level = node.level();
+    let names = list
+        .items()
+        .iter()
+        .map(Reply::to_string)
+        .filter(|name| level >= 5 || !LEVEL_5_COMMANDS.split(' ').any(|it| it == name));
     names
         .filter(|it| is_in_redis(it) && !STATEFUL_COMMANDS.contains(&it.as_str()))
         .collect()
@@ -306,6 +315,14 @@ fn compare_to_the_end(mut pair: Pair, mut generator: Generator, names: &BTreeSet
     pair.compare_rounds(&mut generator, |it| {
         it < number_from("CAUSET_REDIS_REPLIES", 10_000)
     });
+    // A rare command may need further rounds to succeed once.
+    for _ in 0..100 {
+        let start = pair.replies;
+        let has_gap = names
+            .difference(&pair.covered)
+            .any(|it| it != "reset" && it != "quit");
+        pair.compare_rounds(&mut generator, |it| has_gap && it == start);
+    }
 
     for own in pair.causet.call("COMMAND").items().iter().map(Reply::items) {
         if is_in_redis(&own[0].to_string()) {
@@ -345,14 +362,13 @@ fn compare_in(protocol: u64, level: u64) {
 }
 
 /// Restarts each node of a site while it is the home, and compares at another node meanwhile.
-fn compare_in_site(protocol: u64, nodes: usize, settings: &[(&str, &str)], refused: &[&str]) {
+fn compare_in_site(protocol: u64, nodes: usize, settings: &[(&str, &str)]) {
     slots::HEAVY.take_slot();
     let mut cluster = redis::site(nodes, &[settings, &[("evict", "redis/1/")]].concat());
     let Some(mut pair) = Pair::start(&cluster[0]) else {
         return;
     };
-    let mut names = commands_of(&cluster[0]);
-    names.retain(|it| !refused.contains(&it.as_str()));
+    let names = commands_of(&cluster[0]);
     let mut generator = generator_for(&cluster[0], protocol, &names);
     for restarts in 0..=nodes {
         let [_, relaying] = home_first(&cluster);
@@ -376,8 +392,7 @@ fn compare_in_site(protocol: u64, nodes: usize, settings: &[(&str, &str)], refus
 /// Compares commands and scripts at the node after the home, and messages at the first two nodes.
 pub(crate) fn compare_relayed(cluster: &Cluster, protocol: u64) {
     let [_, node] = home_first(cluster).map(|it| &cluster[it]);
-    let mut names = commands_of(node);
-    names.retain(|it| !GLOBAL_COMMANDS.contains(&it.as_str()));
+    let names = commands_of(node);
     let clear = || Client::of(node).run_all(["FLUSHALL", "SCRIPT FLUSH"]);
     clear();
     compare_at(node, protocol, &names);
@@ -395,23 +410,84 @@ fn a_site_replies_like_redis_from_its_worker_threads() {
 
 #[test]
 fn a_site_replies_like_redis_through_a_rolling_restart() {
-    compare_in_site(3, 3, &[], &GLOBAL_COMMANDS);
+    compare_in_site(3, 3, &[]);
 }
 
 #[test]
 fn a_site_with_shards_and_global_keys_replies_like_redis_through_a_rolling_restart() {
     let settings = [("shard-count", "2"), ("redis-global", "redis/")];
-    compare_in_site(2, 4, &settings, &[]);
+    compare_in_site(2, 4, &settings);
+}
+
+/// Redis rounds after each addition, and causet rounds each amount to 17 decimals.
+#[test]
+fn fractional_sums_agree_with_redis_in_twelve_digits() {
+    let node = redis::node(&[]).start();
+    let Some(mut pair) = Pair::start(&node) else {
+        return;
+    };
+    let mut generator = generator_for(&node, 2, &commands_of(&node));
+    for amounts in [
+        "0.1|0.7|3.14159|1.2345678901234567e-3",
+        "1e15|0.1",
+        "3e18|1e25|7",
+    ] {
+        for template in ["INCRBYFLOAT s #", "HINCRBYFLOAT h f #", "ZINCRBY z # m"].repeat(200) {
+            let command = generator.fill(&template.replace('#', amounts));
+            let [own, reference] = [&mut pair.causet, &mut pair.redis].map(|it| {
+                it.try_call(&command)
+                    .unwrap()
+                    .to_string()
+                    .parse::<f64>()
+                    .unwrap()
+            });
+            assert!(
+                (own / reference - 1.0).abs() < 1e-12,
+                "{template}: {own} and {reference}"
+            );
+        }
+    }
+}
+
+/// The comparisons in a site require that each served command succeeds once.
+#[test]
+fn each_command_of_redis_is_compared_or_refused_with_a_reason() {
+    let cluster = redis::site(1, &[]);
+    let Some(mut pair) = Pair::start(&cluster[0]) else {
+        return;
+    };
+    let compared = commands_of(&cluster[0]);
+    for command in pair.redis.call("COMMAND").items() {
+        let name = command.items()[0].to_string();
+        if compared.contains(&name) || STATEFUL_COMMANDS.contains(&name.as_str()) {
+            continue;
+        }
+        let reply = pair.causet.call(&name).to_string();
+        assert!(
+            reply.starts_with("-UNSUPPORTED") && reply.split(' ').count() > 5,
+            "{name}: {reply}"
+        );
+        let categories = command.items()[6].to_string();
+        let is_data = ["@string", "@hash", "@set", "@sortedset", "@bitmap"]
+            .iter()
+            .any(|it| categories.contains(it));
+        assert!(
+            !is_data
+                || categories.contains("@blocking")
+                || ["lcs", "sort", "sort_ro"].contains(&name.as_str()),
+            "{name}"
+        );
+    }
 }
 
 #[test]
 fn every_command_replies_like_redis_in_resp_2() {
-    compare_in(2, 4);
+    compare_in(2, 5);
 }
 
 #[test]
 fn every_command_replies_like_redis_in_resp_3() {
-    compare_in(3, 4);
+    compare_in(3, 5);
 }
 
 #[test]

@@ -40,7 +40,7 @@ fn get(node: &Replica, name: &str) -> Response {
 }
 
 fn field_of(node: &Replica, name: &str) -> String {
-    if node.level() == 4 {
+    if node.level() >= 4 {
         return FIELD.to_owned();
     }
     let value = get(node, name).json()["value"].take();

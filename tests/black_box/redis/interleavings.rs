@@ -42,6 +42,8 @@ fn run_in_a_cut(cases: &mut [Case]) {
     sites.cut();
     for round in 0..cases.iter().map(|it| it.steps.len()).max().unwrap() {
         let_the_clock_advance();
+        // The reads of the previous round have listed the keys, which would change their DEL.
+        clients = sites.clients(0);
         for (number, case) in cases.iter_mut().enumerate() {
             if let Some(Step {
                 site,

@@ -23,10 +23,13 @@ mod pipelines;
 mod reference;
 mod refusals;
 mod rules;
+mod shared_databases;
+mod shares;
 mod site_status;
 mod sites;
 mod story;
 mod strings;
+mod tags;
 mod transactions;
 
 use crate::support::{Metadata, Replica};

@@ -33,7 +33,7 @@ fn a_refused_command_names_its_reason_and_shows_in_status_log_and_metrics() {
     for command in [
         "WATCH k",
         "LPUSH k v",
-        "HINCRBY k f 1",
+        "PFADD k a",
         "no\r\nsuch",
         "SETNX k v",
     ] {
@@ -53,7 +53,7 @@ fn a_refused_command_names_its_reason_and_shows_in_status_log_and_metrics() {
     );
     assert!(
         node.log()
-            .contains("refused a Redis command (HINCRBY) from 127.0.0.1")
+            .contains("refused a Redis command (PFADD) from 127.0.0.1")
     );
     assert_eq!(
         node.metrics()

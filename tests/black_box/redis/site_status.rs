@@ -118,9 +118,18 @@ fn a_local_cluster_forms_one_site_with_all_its_global_prefixes() {
     for port in [first + 2, first + 3] {
         let mut client = Client::open(&ports::loopback(port).into(), TIMEOUT).unwrap();
         client.expect(&format!("SETNX {port} 1"), "1");
-        client.expect(&format!("HINCRBY a:{port} f 1"), "1");
-        client.expect(&format!("HINCRBY b:{port} f 1"), "1");
-        client.expect(&format!("HINCRBY c:{port} f 1"), "-UNSUPPORTED");
+        // A script must declare a global key.
+        for (prefix, code) in [
+            ("a", Some("UNSUPPORTED")),
+            ("b", Some("UNSUPPORTED")),
+            ("c", None),
+        ] {
+            let reply = client.eval(
+                "return redis.call('GET', ARGV[1])",
+                &format!("0 {prefix}:k"),
+            );
+            assert_eq!(reply.code(), code);
+        }
     }
     cluster.signal(Signal::TERM);
     cluster.finish().expect_code(0);

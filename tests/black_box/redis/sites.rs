@@ -25,11 +25,11 @@ const SMALL_BUDGETS: &[(&str, &str)] = &[
 ];
 
 /// Starts the sites `east` and `west`, with one node each.
-fn two_sites() -> TwoSites {
+pub(super) fn two_sites() -> TwoSites {
     timeouts::detect_silence();
     let nodes = ["east", "west"].map(|it| site_node(it, timeouts::QUICK_RECOVERY));
     let (cluster, proxy) = Cluster::behind_proxy(nodes);
-    cluster.await_level(4);
+    cluster.await_highest_level();
     for node in [0, 1] {
         await_home_among(&cluster, &[node], "site");
     }

@@ -30,34 +30,37 @@ fn score() -> Score {
 
 fn queries() -> impl Iterator<Item = KeyQuery> {
     let label = || Arc::from("$z:a");
-    every_variant([
-        KeyQuery::Outline,
-        KeyQuery::Memory,
-        KeyQuery::String,
-        KeyQuery::Named {
-            labels: vec![label(), "none".into()],
-            has_contents: true,
-        },
-        KeyQuery::Page {
-            after: Some(label()),
-            limit: 300,
-            has_contents: false,
-        },
-        KeyQuery::Sample {
-            seed: 11,
-            count: 3,
-            may_repeat: true,
-        },
-        KeyQuery::Rank(label()),
-        KeyQuery::Count(MemberRange::Scores(Edge::Before(score()), Edge::End)),
-        KeyQuery::Count(MemberRange::Labels(Edge::Start, Edge::After(label()))),
-        KeyQuery::Range {
-            range: MemberRange::Ranks(0, -1),
-            is_reversed: true,
-            offset: 1,
-            limit: 2,
-        },
-    ])
+    every_variant_before(
+        [
+            KeyQuery::Outline,
+            KeyQuery::Memory,
+            KeyQuery::String,
+            KeyQuery::Named {
+                labels: vec![label(), "none".into()],
+                has_contents: true,
+            },
+            KeyQuery::Page {
+                after: Some(label()),
+                limit: 300,
+                has_contents: false,
+            },
+            KeyQuery::Sample {
+                seed: 11,
+                count: 3,
+                may_repeat: true,
+            },
+            KeyQuery::Rank(label()),
+            KeyQuery::Count(MemberRange::Scores(Edge::Before(score()), Edge::End)),
+            KeyQuery::Count(MemberRange::Labels(Edge::Start, Edge::After(label()))),
+            KeyQuery::Range {
+                range: MemberRange::Ranks(0, -1),
+                is_reversed: true,
+                offset: 1,
+                limit: 2,
+            },
+        ],
+        &["PartSample"],
+    )
 }
 
 #[test]
@@ -79,7 +82,8 @@ fn queries_and_edits_keep_their_bytes() {
         Edit::SetScores(vec![("$z:a".into(), score())], options),
         Edit::RemoveRange(MemberRange::Ranks(-3, 7)),
     ]);
-    let writes = every_variant(edits).map(|it| KvsOperation::Write(ClientWrite::edit(key(), it)));
+    let writes = every_variant_before(edits, &["Add", "Empty"])
+        .map(|it| KvsOperation::Write(ClientWrite::edit(key(), it)));
     let operations = queries()
         .map(|it| KvsOperation::Query(key(), it.into()))
         .chain(writes);

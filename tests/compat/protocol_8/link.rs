@@ -100,7 +100,11 @@ fn the_progress_in_a_heartbeat_frame_keeps_its_bytes() {
     };
     let mut heartbeats = link::heartbeats();
     heartbeats.extend(
-        every_variant_before([Level::Plain, Level::Mergeable], &["Lives", "Strings"]).map(at_level),
+        every_variant_before(
+            [Level::Plain, Level::Mergeable],
+            &["Lives", "Strings", "Shares"],
+        )
+        .map(at_level),
     );
     FIXTURES.assert_progress(&heartbeats);
 }

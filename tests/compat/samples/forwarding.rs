@@ -138,6 +138,7 @@ fn kvs_responses() -> impl Iterator<Item = KvsResponse> {
             "DeletedAbsent",
             "PatchedExpiring",
             "Edited",
+            "Added",
         ],
     );
     outcomes.map(response).map(|it| KvsResponse {

@@ -22,6 +22,7 @@ EAST, WEST = SITES = (0, 1)
 FOLDER = Path(__file__).parent
 # scripts/redis-libraries installs them.
 PROGRAMS = FOLDER.parents[2] / "target/redis-applications/bin"
+PYTHON_PACKAGES = FOLDER.parents[2] / "target/redis-python"
 TIMEOUT = 120
 USERS = ("ada", "bob", "eve")
 PASSWORD = "only-for-this-test"
@@ -108,9 +109,9 @@ class Application:
 
         until("the server listens", listens)
 
-    def serve(self, *command: str | Path) -> None:
+    def serve(self, *command: str | Path, **variables: str) -> None:
         for site in SITES:
-            self.serve_at(site, *command)
+            self.serve_at(site, *command, **variables)
 
     def serve_php(self, *arguments: str | Path, **variables: str) -> None:
         for site in SITES:

@@ -221,6 +221,35 @@ class Caching(Behaviour):
         self.change(site, "warm", next(self.versions))
 
 
+class Tags(Behaviour):
+    """A page that west tags in a cut stays in its tag, although east empties the tag meanwhile."""
+
+    # Only the first has a tagged page before the cut.
+    RECORDS = ("shared", "unread")
+
+    def write(self, value: str) -> None:
+        for record in self.RECORDS:
+            self.app.write(EAST, "summary", record, value)
+
+    def expect_details(self, site: int, value: str) -> None:
+        expect({it: self.app.read(site, "details", it) for it in self.RECORDS}, dict.fromkeys(self.RECORDS, value))
+
+    def begin(self) -> None:
+        self.write("old")
+        expect(self.app.read(EAST, "summary", "shared"), "old")
+
+    def in_cut(self) -> None:
+        self.expect_details(WEST, "old")
+        self.write("missed")
+
+    def after_heal(self) -> None:
+        # The stale pages show that only the next invalidation removes them.
+        self.expect_details(EAST, "missed" if self.app.is_control else "old")
+        self.write("found")
+        self.expect_details(EAST, "found")
+        until("west has the new pages", lambda: all(self.app.read(WEST, "details", it) == "found" for it in self.RECORDS))
+
+
 class Messages(Behaviour):
     def deliver(self, source: int, *targets: int) -> None:
         """Waits until the targets are subscribed. They must then get each message once."""

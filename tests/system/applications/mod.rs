@@ -27,6 +27,7 @@ const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/system/applicat
 const SITES: [[usize; 2]; 2] = [[0, 1], [2, 3]];
 
 const LARAVEL_AND_PYTHON: &[&str] = &["laravel", "django", "flask"];
+const CASHEWS_AND_RSPAMD: &[&str] = &["cashews", "rspamd"];
 const OTHERS: &[&str] = &[
     "symfony-phpredis",
     "symfony-predis",
@@ -54,7 +55,7 @@ impl Deployment {
         });
         let cluster = Cluster::spawn(nodes.into());
         cluster.await_connected();
-        cluster.await_level(4);
+        cluster.await_highest_level();
         let addresses = SITES.map(|_| ports::loopback(ports::take()));
         let balancers = [0, 1].map(|site| {
             let recipe = haproxy::recipe("balance roundrobin", SITES[site].map(|it| &cluster[it]))
@@ -211,6 +212,18 @@ fn a_move_from_redis_and_back_loses_no_login_or_logout() {
         deployment.perform(event);
     });
     deployment.assert_nothing_was_refused();
+}
+
+#[test]
+#[ignore = "needs the packages of scripts/redis-libraries"]
+fn cashews_and_rspamd_work_at_two_sites() {
+    check_two_sites(CASHEWS_AND_RSPAMD);
+}
+
+#[test]
+#[ignore = "needs the packages of scripts/redis-libraries"]
+fn cashews_and_rspamd_work_with_redis() {
+    check_control(CASHEWS_AND_RSPAMD);
 }
 
 #[test]

@@ -12,11 +12,12 @@ from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from application import EAST, FOLDER, REQUEST_ERRORS, WEST, Application
-from behaviours import Behaviour, Caching, Limits, Locks, Logins, Messages
+from application import EAST, FOLDER, PYTHON_PACKAGES, REQUEST_ERRORS, WEST, Application
+from behaviours import Behaviour, Caching, Limits, Locks, Logins, Messages, Tags
 from gitea import Gitea, Renames
 from mediawiki import MediaWiki
 from oauth2_proxy import OAuth2Proxy, Refreshes
+from rspamd import Learning, Rspamd
 
 import redis
 
@@ -33,6 +34,10 @@ def start(directory: Path, redis_ports: Sequence[int]) -> list[Behaviour]:
     if name == "oauth2-proxy":
         proxy = OAuth2Proxy(directory, redis_ports)
         return [Logins(proxy), Refreshes(proxy)]
+    if name == "rspamd":
+        rspamd = Rspamd(directory, redis_ports)
+        # The limiter's scripts read a bucket before they add to it, so they rewrite its count.
+        return [Learning(rspamd), Limits(rspamd, "user", adds_up=False)]
 
     app = Application(directory, redis_ports)
     match name:
@@ -48,6 +53,10 @@ def start(directory: Path, redis_ports: Sequence[int]) -> list[Behaviour]:
             app.serve(sys.executable, "-B", FOLDER / "flask_app.py")
             sliding = Limits(app, "sliding-window-counter", adds_up=True, initial=1)
             return [Logins(app), Limits(app, "fixed-window", adds_up=True), sliding]
+        case "cashews":
+            app.serve(sys.executable, "-B", FOLDER / "cashews_app.py", PYTHONPATH=str(PYTHON_PACKAGES))
+            limits = [Limits(app, it, adds_up=True) for it in ("fixed", "sliding")]
+            return [*limits, Caching(app, "tags", stays_stale=True), Tags(app)]
         case "symfony-phpredis" | "symfony-predis":
             app.serve_php(FOLDER / "symfony.php", CLIENT=name.removeprefix("symfony-"))
             limits = [Limits(app, it, adds_up=False) for it in ("fixed_window", "sliding_window", "token_bucket")]

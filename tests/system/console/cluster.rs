@@ -54,10 +54,10 @@ fn the_cluster_view_suggests_the_level_until_it_is_raised() {
     browser.open(&cluster[0].url());
     let card = node(&cluster[1].name());
     browser.await_text(&card, "level 1");
-    browser.await_text(".findings .idle span", "causet level 4");
+    browser.await_text(".findings .idle span", "causet level 5");
     browser.await_texts("#health", &["Well"]);
-    cluster[0].cli(&["level", "4"]).expect_code(0);
-    browser.await_text(&card, "level 4");
+    cluster[0].cli(&["level", "5"]).expect_code(0);
+    browser.await_text(&card, "level 5");
     browser.await_texts(".findings .idle span", &[]);
 }
 

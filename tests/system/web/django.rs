@@ -14,7 +14,7 @@ use crate::support::{Cluster, Replica, TIMEOUT, http, secured_mode};
 fn assert_modules_pass(modules: &[&str]) {
     secured_mode::without_security();
     let cluster = Cluster::with_settings(4, &[("shard-count", "2")]);
-    cluster.await_level(4);
+    cluster.await_highest_level();
     assert_modules_pass_at(&cluster, modules);
 }
 

@@ -10,7 +10,7 @@ const MIDDLE: &str = "causet_level 2\n";
 const MIDDLE_OLD: &str = "causet_level 2\ncauset_build_info{version=\"0.2.0\"} 1\n";
 const HIGH: &str = "causet_level 3\n";
 const HIGH_OLD: &str = "causet_level 3\ncauset_build_info{version=\"0.4.0\"} 1\n";
-const HIGHEST: &str = "causet_level 4\n";
+const HIGHEST: &str = "causet_level 5\n";
 const SILENT: &str = "";
 
 #[test]
@@ -24,7 +24,7 @@ fn the_note_appears_only_if_every_member_could_rise_and_leaves_the_verdict() {
         ([MIDDLE, MIDDLE_OLD], 2, json!(2), false),
         ([HIGH, HIGH], 3, json!(3), true),
         ([HIGH, HIGH_OLD], 3, json!(3), false),
-        ([HIGHEST, HIGHEST], 4, json!(4), false),
+        ([HIGHEST, HIGHEST], 5, json!(5), false),
     ] {
         let snapshot = cluster(&metrics);
         let json = as_json(&snapshot, &Diagnosis::of(&snapshot));

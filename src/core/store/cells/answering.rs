@@ -1,6 +1,5 @@
 //! Writes the answer to one query, within a budget.
 
-use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::ops::Range;
 
@@ -8,6 +7,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::collection::Collection;
 use super::ranking::Ranking;
+use super::version_parts::MergedPart;
 use crate::core::request::{
     AnswerHead, AnswerPart, AnswerWriter, Extent, KeyQuery, PARTS_PER_STEP, RedisType,
 };
@@ -95,7 +95,9 @@ impl<'a> Answering<'a, '_> {
                 self.budget.examine(labels.len())?;
                 for label in labels {
                     match collection.find(label) {
-                        Some(part) => self.push("", if *has_contents { part.json } else { &[] })?,
+                        Some(part) => {
+                            self.push("", if *has_contents { &part.json } else { &[] })?;
+                        }
                         None => self.writer.push(None),
                     }
                 }
@@ -105,7 +107,13 @@ impl<'a> Answering<'a, '_> {
                 limit,
                 has_contents,
             } => self.page(after.as_deref(), *limit, *has_contents)?,
+            KeyQuery::Sample { .. } if self.head.kind != RedisType::Set => {}
             KeyQuery::Sample {
+                seed,
+                count,
+                may_repeat,
+            }
+            | KeyQuery::PartSample {
                 seed,
                 count,
                 may_repeat,
@@ -157,7 +165,7 @@ impl<'a> Answering<'a, '_> {
             self.budget.examine(1)?;
             if let Some(part) = part {
                 limit = limit.checked_sub(1).ok_or(Extent::PageFull)?;
-                self.push(&part.label, if has_contents { part.json } else { &[] })?;
+                self.push(&part.label, if has_contents { &part.json } else { &[] })?;
             }
         }
         Ok(())
@@ -176,47 +184,63 @@ impl<'a> Answering<'a, '_> {
         }
         members
             .iter()
-            .try_for_each(|it| self.push(it.text.label_text(), it.text.json()))
+            .try_for_each(|it| self.push(it.text.label_text(), &it.json()))
     }
 
     fn sample(&mut self, seed: u64, count: usize, may_repeat: bool) -> Result<(), Extent> {
         let len = self.head.len;
-        if self.head.kind != RedisType::Set || len == 0 {
+        if len == 0 {
             return Ok(());
         }
         let count = if may_repeat { count } else { count.min(len) };
-        self.budget.examine(count)?;
-        if let Some(members) = self.draw(seed, count, may_repeat) {
-            return members.iter().try_for_each(|it| self.push(it, &[]));
+        if count > self.budget.bytes / FRAMING_BYTES {
+            return Err(Extent::Cut);
         }
-        let mut members = Vec::new();
+        self.budget.examine(count)?;
+        if let Some(parts) = self.draw(seed, count, may_repeat) {
+            return parts
+                .iter()
+                .try_for_each(|it| self.push(&it.label, &it.json));
+        }
+        let mut parts = Vec::new();
         for part in self.collection.after(None) {
             self.budget.examine(1)?;
-            members.extend(part.map(|it| it.label));
+            parts.extend(part);
         }
         for random in random_numbers(seed).take(count) {
-            let index = random.checked_rem(members.len()).ok_or(Extent::Complete)?;
-            self.push(&members[index], &[])?;
+            let index = random.checked_rem(parts.len()).ok_or(Extent::Complete)?;
+            self.push(&parts[index].label, &parts[index].json)?;
             if !may_repeat {
-                members.swap_remove(index);
+                parts.swap_remove(index);
             }
         }
         Ok(())
     }
 
-    /// Finds few members of a large set at random places. Returns `None` if too few places have one.
-    fn draw(&self, seed: u64, count: usize, may_repeat: bool) -> Option<Vec<Cow<'a, str>>> {
+    /// Finds few parts of a large collection at random places. If nearly all places have tombstones,
+    /// as after many pops in an outage, it takes the parts that follow one of them.
+    fn draw(&self, seed: u64, count: usize, may_repeat: bool) -> Option<Vec<MergedPart<'a>>> {
         if count > self.head.len / 4 {
             return None;
         }
+        let collection = self.collection;
+        let places = random_numbers(seed).take(count * DRAWS_PER_MEMBER);
+        let start = random_numbers(seed)
+            .next()
+            .and_then(|it| collection.label_at(it));
+        let starts = [start, None]
+            .into_iter()
+            .filter(|_| self.head.len > UNPAGED_PARTS_MAX);
+        let neighbours = starts.flat_map(|it| collection.after(it).take(count + PARTS_PER_STEP));
         let mut drawn = BTreeSet::new();
-        let members: Vec<_> = random_numbers(seed)
-            .take(count * DRAWS_PER_MEMBER)
-            .filter_map(|it| self.collection.member_at(it))
-            .filter(|it| may_repeat || drawn.insert(it.clone()))
+        let parts: Vec<_> = places
+            .map(|it| collection.part_at(it))
+            .chain(neighbours)
+            .flatten()
+            .filter(|it| may_repeat || drawn.insert(it.label.clone()))
             .take(count)
             .collect();
-        (members.len() == count).then_some(members)
+        (parts.len() == count).then_some(parts)
     }
 }
 

@@ -6,7 +6,7 @@ use super::codec::{Packer, Unpacker};
 use super::lives::Lives;
 use super::stored::StoredCell;
 use crate::core::id::writer::WriteId;
-use crate::core::write::cell::{NameRef, ValueType, hash_with_id};
+use crate::core::write::cell::{FieldCopy, NameRef, ValueType, hash_with_id};
 use crate::core::write::patch::{array_strings, object_fields};
 
 /// A larger integer is no counter. Any sum of 64-bit increments is far smaller, so an exported
@@ -106,7 +106,7 @@ impl Base {
             return None;
         }
         // A life's copy of a field overrides the version only while it is live.
-        let (NameRef::Field(label, None) | NameRef::Member(label)) = name else {
+        let (NameRef::Field(label, FieldCopy::Common) | NameRef::Member(label)) = name else {
             return None;
         };
         let index = self.hashes.binary_search(&xxh3_64(label)).ok()?;

@@ -11,8 +11,10 @@ use super::lives::Lives;
 use super::stored::{StoredCell, field_of};
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{WriteId, Writer};
-use crate::core::write::cell::{Cell, CellContent, CellName, NameRef};
+use crate::core::write::cell::{Cell, CellContent, CellName, FieldCopy, NameRef};
+use crate::core::write::decimal::Decimal;
 use crate::core::write::life::{Basis, Life, LifeTag};
+use crate::core::write::share::{Share, ShareAuthor, ShareName};
 
 #[derive(Serialize, Deserialize)]
 enum PackedName<T> {
@@ -24,6 +26,8 @@ enum PackedName<T> {
     /// The life follows, as it does for the next one.
     FieldOf(T),
     InitialOf,
+    /// The life and the author follow.
+    Share(Option<T>),
 }
 
 /// Unlike [`CellContent`], it does not validate a value when it is read.
@@ -31,6 +35,8 @@ enum PackedName<T> {
 enum PackedContent<T> {
     Field(T),
     Other(CellContent),
+    /// The first write ID follows.
+    Share(Option<Decimal>),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -59,6 +65,7 @@ struct Dictionary {
     times: Vec<Timestamp>,
     writers: Vec<Writer>,
     lives: Vec<Life>,
+    authors: Vec<ShareAuthor>,
 }
 
 impl Dictionary {
@@ -69,6 +76,7 @@ impl Dictionary {
             times,
             writers: lives.version_id().iter().map(|id| id.writer).collect(),
             lives: lives.version_life().into_iter().collect(),
+            authors: Vec::new(),
         }
     }
 }
@@ -107,8 +115,10 @@ impl Packer {
 
     pub(super) fn put_cell(&mut self, cell: &StoredCell) {
         self.put(&match cell.name() {
-            NameRef::Field(_, None) => PackedName::Field(cell.label()),
-            NameRef::Field(_, Some(_)) => PackedName::FieldOf(cell.label()),
+            NameRef::Field(_, FieldCopy::Common) => PackedName::Field(cell.label()),
+            NameRef::Field(_, FieldCopy::OfLife(_)) => PackedName::FieldOf(cell.label()),
+            NameRef::Field(_, FieldCopy::Share(_)) => PackedName::Share(Some(cell.label())),
+            NameRef::NumberShare(_) => PackedName::Share(None),
             NameRef::InitialOf(_) => PackedName::InitialOf,
             NameRef::Member(_) => PackedName::Member(cell.label()),
             NameRef::Increment(_) => PackedName::Increment(cell.label()),
@@ -119,7 +129,11 @@ impl Packer {
         });
         match cell.name() {
             NameRef::Total(first) => self.put_id(*first),
-            NameRef::Field(_, Some(life)) | NameRef::InitialOf(life) => {
+            NameRef::Field(_, FieldCopy::Share(name)) | NameRef::NumberShare(name) => {
+                self.put_once(name.life, |seen| &mut seen.lives);
+                self.put_once(name.author, |seen| &mut seen.authors);
+            }
+            NameRef::Field(_, FieldCopy::OfLife(life)) | NameRef::InitialOf(life) => {
                 self.put_once(*life, |seen| &mut seen.lives);
             }
             _ => {}
@@ -129,9 +143,13 @@ impl Packer {
         if let Some(deadline) = cell.deadline() {
             self.put_time(deadline);
         }
-        match cell.json() {
-            [] => self.put(&PackedContent::<()>::Other(cell.shared.content.clone())),
-            json => {
+        match (cell.share(), cell.json()) {
+            (Some(share), _) => {
+                self.put(&PackedContent::<()>::Share(share.amount));
+                self.put_id(share.first);
+            }
+            (None, []) => self.put(&PackedContent::<()>::Other(cell.shared.content.clone())),
+            (None, json) => {
                 // This is the encoding of a slice, which would be written byte by byte.
                 self.put(&PackedContent::Field(json.len()));
                 self.bytes.extend_from_slice(json);
@@ -214,6 +232,10 @@ impl<'a> Unpacker<'a> {
         let (content, json) = match self.take() {
             PackedContent::Field(json) if label.is_some() => (CellContent::Member, json),
             PackedContent::Field(json) => (field_of(json), &[][..]),
+            PackedContent::Share(amount) => {
+                let first = self.take_id();
+                (CellContent::Share(Share { first, amount }.into()), &[][..])
+            }
             PackedContent::Other(content) => (content, &[][..]),
         };
         let cell = Cell {
@@ -239,6 +261,13 @@ impl<'a> Unpacker<'a> {
             }
             PackedName::Member(label) => (CellName::Member(blank()), Some(label)),
             PackedName::Increment(label) => (CellName::Increment(label.into()), None),
+            PackedName::Share(label) => {
+                let name = ShareName {
+                    life: self.take_life(),
+                    author: self.take_once(|seen| &mut seen.authors),
+                };
+                (CellName::Share(label.map(|_| blank()), name), label)
+            }
             PackedName::Total => (CellName::Total(self.take_id()), None),
             PackedName::InitialOf => (CellName::InitialOf(self.take_life()), None),
         }

@@ -5,13 +5,14 @@
 use std::borrow::Cow;
 
 use super::groups::Group;
-use super::live::LiveParts;
 use super::part_text::PartText;
+use super::parts::LiveParts;
 use super::ranking::{Ranking, ScoreList};
 use super::stored::StoredCell;
-use super::version_parts::{PartRef, VersionParts};
+use super::sum::PartState;
+use super::version_parts::{MergedPart, PartRef, VersionParts};
 use crate::core::request::RedisType;
-use crate::core::write::cell::{NameRef, ValueType};
+use crate::core::write::cell::{FieldCopy, NameRef, ValueType};
 use crate::core::write::label;
 use crate::core::write::life::Life;
 use crate::core::write::score::Score;
@@ -24,11 +25,34 @@ pub(super) struct Collection<'a> {
     pub(super) cells: Option<LiveParts<'a>>,
 }
 
+/// A part that exists, with its stored label.
+type FoundPart<'a> = (Cow<'a, str>, PartState<'a>);
+
+/// Adds the version's part to the cells of its label.
+fn with_original<'a>(
+    state: PartState<'a>,
+    original: impl FnOnce() -> Option<PartRef<'a>>,
+) -> Option<FoundPart<'a>> {
+    match (!state.overrides_version).then(original).flatten() {
+        Some(part) => Some((part.label, state.over(|| Some(part.json)))),
+        None => Some((state.cell?.label().into(), state)),
+    }
+}
+
+fn merged((label, state): FoundPart) -> Option<MergedPart> {
+    let json = state.json(label.as_bytes())?;
+    Some(PartRef { label, json })
+}
+
 impl<'a> Collection<'a> {
     pub(super) fn kind(self) -> RedisType {
         match self.value_type {
             ValueType::Object => {
-                let in_cells: usize = self.score_lists().map(ScoreList::len).sum();
+                let summed = self
+                    .cells
+                    .and_then(|it| it.tally(|tally| tally.scores.len()));
+                let in_cells =
+                    summed.unwrap_or_else(|| self.score_lists().map(ScoreList::len).sum());
                 match in_cells + self.scores_of_version().count() {
                     scores @ 1.. if scores == self.len() => RedisType::SortedSet,
                     _ => RedisType::Hash,
@@ -42,10 +66,11 @@ impl<'a> Collection<'a> {
     pub(super) fn len(self) -> usize {
         let hidden = self.cells.map_or(0, |it| it.parts.hidden().count);
         let in_version = self.version.map_or(0, |it| it.len().saturating_sub(hidden));
-        let in_cells: usize = self.groups().map(|it| it.sums.count).sum();
+        let in_cells: usize = self.groups().map(|it| it.sums.plain()).sum();
         let fields = self.cells.filter(|_| self.value_type == ValueType::Object);
         let surplus = fields.map_or(0, |it| it.parts.surplus_copies(it.lives, it.now));
-        (in_version + in_cells).saturating_sub(surplus)
+        let added = fields.and_then(|it| it.tally(|tally| tally.added_fields));
+        (in_version + in_cells + added.unwrap_or(0)).saturating_sub(surplus)
     }
 
     fn groups(self) -> impl Iterator<Item = &'a Group> {
@@ -55,59 +80,49 @@ impl<'a> Collection<'a> {
 
     /// Returns the part that the port means by `label`. An HTTP client may have spelled it
     /// differently.
-    pub(super) fn find(self, label: &str) -> Option<PartRef<'a>> {
+    pub(super) fn find(self, label: &str) -> Option<MergedPart<'a>> {
+        merged(self.find_state(label)?)
+    }
+
+    /// Like [`Collection::find`], without adding the shares.
+    pub(super) fn find_state(self, label: &str) -> Option<FoundPart<'a>> {
         self.get(label)
             .or_else(|| self.get(&label::with_plain_dollar(label)?))
     }
 
-    fn get(self, label: &str) -> Option<PartRef<'a>> {
-        let original = || self.version?.get(label);
-        let Some(live) = self.cells else {
-            return original();
-        };
-        if self.value_type == ValueType::Object {
-            self.choose(live.copies_of(label.as_bytes()), original)
-        } else {
-            self.choose(
+    fn get(self, label: &str) -> Option<FoundPart<'a>> {
+        let state = match self.cells {
+            None => PartState::default(),
+            Some(live) if self.value_type == ValueType::Object => live.field(label.as_bytes()),
+            Some(live) => self.state_of(
                 live.parts
                     .cells()
                     .get(NameRef::Member(label.as_bytes()))
                     .into_iter(),
-                original,
-            )
-        }
+            ),
+        };
+        with_original(state, || self.version?.get(label))
     }
 
-    /// Returns the latest live one of a label's cells, or else the version's part unless one of
-    /// them hides it.
-    fn choose(
-        self,
-        copies: impl Iterator<Item = &'a StoredCell>,
-        original: impl FnOnce() -> Option<PartRef<'a>>,
-    ) -> Option<PartRef<'a>> {
-        let mut is_hidden = false;
-        let latest = copies
-            .inspect(|it| is_hidden |= !matches!(it.name(), NameRef::Field(_, Some(_))))
-            .filter(|it| self.cells.is_some_and(|live| live.includes(it)))
-            .max_by_key(|it| it.id());
-        match latest {
-            Some(cell) => Some(PartRef {
-                label: cell.label().into(),
-                json: cell.json(),
-            }),
-            None if is_hidden => None,
-            None => original(),
-        }
+    fn state_of(self, copies: impl Iterator<Item = &'a StoredCell>) -> PartState<'a> {
+        PartState::of(copies, |it| {
+            self.cells.is_some_and(|live| live.includes(it))
+        })
     }
 
     /// Iterates in order over the labels beyond `label`. Yields `None` for one without a live part,
     /// so that the caller can bound its work.
-    pub(super) fn after(self, label: Option<&'a str>) -> impl Iterator<Item = Option<PartRef<'a>>> {
+    pub(super) fn after(
+        self,
+        label: Option<&'a str>,
+    ) -> impl Iterator<Item = Option<MergedPart<'a>>> {
         let start = match (self.value_type, label.map(str::as_bytes)) {
-            (ValueType::Object, label) => label.map(|it| NameRef::Field(it, Some(&Life::GREATEST))),
+            (ValueType::Object, label) => {
+                label.map(|it| NameRef::Field(it, FieldCopy::OfLife(&Life::GREATEST)))
+            }
             (_, Some(label)) => Some(NameRef::Member(label)),
             // No label has this byte, so all fields sort before it.
-            (_, None) => Some(NameRef::Field(&[u8::MAX], None)),
+            (_, None) => Some(NameRef::Field(&[u8::MAX], FieldCopy::Common)),
         };
         let mut cells = self
             .cells
@@ -125,56 +140,73 @@ impl<'a> Collection<'a> {
             if let Some(part) =
                 originals.next_if(|it| next.is_none_or(|next| it.label.as_bytes() < next))
             {
-                return Some(Some(part));
+                return Some(Some(PartRef {
+                    label: part.label,
+                    json: part.json.into(),
+                }));
             }
             let next = next?;
             let original = originals.next_if(|it| it.label.as_bytes() == next);
             let copies = std::iter::from_fn(|| cells.next_if(|it| it.name().label() == next));
-            Some(self.choose(copies, || original))
+            Some(with_original(self.state_of(copies), || original).and_then(merged))
         })
     }
 
-    /// Returns the member of a set at a random place, which may have none. All members are equally
-    /// likely.
-    pub(super) fn member_at(self, random: usize) -> Option<Cow<'a, str>> {
+    /// Returns the part at a random place, which may have none. All parts are equally likely.
+    pub(super) fn part_at(self, random: usize) -> Option<MergedPart<'a>> {
         let in_cells = self.cells.map_or(0, |it| it.parts.cells().len());
         let place = random.checked_rem(in_cells + self.version.map_or(0, VersionParts::len))?;
         if let Some(index) = place.checked_sub(in_cells) {
-            let label = self.version?.nth(index)?.label;
-            return (!self.has_cell(NameRef::Member(label.as_bytes()))).then_some(label);
+            let found = self.get(&self.version?.nth(index)?.label);
+            return merged(found.filter(|(_, it)| it.cell.is_none())?);
         }
-        let live = self.cells?;
-        let cell = live.parts.cells().nth(place)?;
-        (cell.is_member() && live.includes(cell)).then(|| cell.label().into())
+        let cell = self
+            .cells?
+            .parts
+            .cells()
+            .nth(place)
+            .filter(|it| !it.is_tombstone())?;
+        let is_its_place =
+            |(_, state): &FoundPart| state.cell.is_some_and(|it| std::ptr::eq(it, cell));
+        merged(self.get(cell.label()).filter(is_its_place)?)
     }
 
-    fn has_cell(self, name: NameRef<'_>) -> bool {
-        self.cells
-            .is_some_and(|it| it.parts.cells().get(name).is_some())
+    /// Returns the label of a random cell, which may be a tombstone.
+    pub(super) fn label_at(self, random: usize) -> Option<&'a str> {
+        let cells = self.cells?.parts.cells();
+        Some(cells.nth(random.checked_rem(cells.len())?)?.label())
     }
 
     /// Sorts the members of the version, of which the port writes only a few.
     pub(super) fn ranking(self) -> Ranking<'a> {
         let mut originals = ScoreList::default();
-        for (score, part) in self.scores_of_version() {
-            originals.insert(score, PartText::new(&part.label, part.json));
+        for (score, label) in self.scores_of_version() {
+            originals.insert(score, PartText::new(&label, &[]));
         }
-        let lists = self
-            .score_lists()
-            .map(Cow::Borrowed)
-            .chain([Cow::Owned(originals)]);
-        Ranking(lists.filter(|it| it.len() > 0).collect())
+        let mut lists = match self
+            .cells
+            .and_then(|it| it.tally(|tally| tally.scores.clone()))
+        {
+            Some(summed) => vec![Cow::Owned(summed)],
+            None => self.score_lists().map(Cow::Borrowed).collect(),
+        };
+        lists.push(Cow::Owned(originals));
+        lists.retain(|it| it.len() > 0);
+        Ranking(lists)
     }
 
     fn score_lists(self) -> impl Iterator<Item = &'a ScoreList> {
         self.groups().filter_map(|it| it.scores.as_deref())
     }
 
-    fn scores_of_version(self) -> impl Iterator<Item = (Score, PartRef<'a>)> {
+    fn scores_of_version(self) -> impl Iterator<Item = (Score, Cow<'a, str>)> {
         let version = self.version.filter(|it| it.has_scores());
         let parts = version.into_iter().flat_map(|it| it.after(None));
-        parts
-            .filter(move |it| !self.has_cell(NameRef::Field(it.label.as_bytes(), None)))
-            .filter_map(|it| Some((it.score()?, it)))
+        parts.filter_map(move |part| {
+            let label = part.label.as_bytes();
+            let state = self.cells.map(|it| it.field(label)).unwrap_or_default();
+            let shown = (!state.overrides_version).then(|| state.over(|| Some(part.json)))?;
+            Some((shown.score(label)?, part.label))
+        })
     }
 }

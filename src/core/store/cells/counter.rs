@@ -1,10 +1,12 @@
 //! Counters: the sum of the version, the increments with an ID, and each writer's totals.
 
-use super::live::LiveParts;
+use super::parts::LiveParts;
 use super::query::PatchQuery;
 use super::stored::StoredCell;
+use super::sum::total_of;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::write::cell::NameRef;
+use crate::core::write::decimal::Decimal;
 use crate::core::write::life::{Basis, Life, LifeTag};
 use crate::core::write::patch::{PatchError, ReservedId};
 use crate::core::write::plan::{Fold, PatchPlan, PlannedLife, RunningTotal};
@@ -76,7 +78,10 @@ impl<'a> Counter<'a> {
         query: PatchQuery,
         plan: &mut PatchPlan,
     ) -> Result<(), PatchError> {
-        let counter = self.sum();
+        let shares = total_of(self.0.number_shares()).map_or(Some(0), Decimal::to_integer);
+        let counter = self
+            .sum()
+            .saturating_add(shares.ok_or(PatchError::WrongType)?.into());
         match id {
             Some(id) if id == ReservedId::Initial.label() => {
                 plan.is_named_by_life = query.context.has_strings;
@@ -145,7 +150,7 @@ impl<'a> Counter<'a> {
             }
             _ => false,
         };
-        // Totals sort last, and by their first write.
+        // Totals sort by their first write, and only shares follow them.
         let totals = self
             .0
             .between(NameRef::InitialOf(&Life::GREATEST), None)

@@ -7,12 +7,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::collection::Collection;
+use super::parts::LiveParts;
 use crate::core::id::Key;
 use crate::core::request::{
     ClientWrite, Edit, KeyOutcome, PARTS_PER_STEP, RedisType, ScoreOptions,
 };
 use crate::core::write::cell::ValueType;
-use crate::core::write::patch::{Patch, PatchError};
+use crate::core::write::patch::{KEY_BYTES_MAX, PARTS_MAX, Patch, PatchError};
 use crate::core::write::score::Score;
 
 /// An edit that changes its key.
@@ -32,7 +33,7 @@ pub(super) fn resolve(
     key: &Key,
     edit: &Edit,
 ) -> Result<ResolvedEdit, KeyOutcome> {
-    if existing.is_some_and(|it| it.kind() != edit.kind()) {
+    if existing.is_some_and(|it| !edit.takes(it.kind())) {
         return Err(KeyOutcome::Rejected(PatchError::WrongType));
     }
     let collection = existing.unwrap_or(Collection {
@@ -40,7 +41,12 @@ pub(super) fn resolve(
         version: None,
         cells: None,
     });
-    let (patch, count) = patch_for(collection, edit);
+    if *edit == Edit::Empty {
+        return existing
+            .map(|it| emptying(it, key))
+            .ok_or(KeyOutcome::Absent);
+    }
+    let (patch, count) = patch_for(collection, edit).ok_or(KeyOutcome::Absent)?;
     if patch.cell_count() == 0 {
         return Err(KeyOutcome::Absent);
     }
@@ -56,8 +62,30 @@ pub(super) fn resolve(
     })
 }
 
-fn patch_for(collection: Collection, edit: &Edit) -> (Patch, usize) {
-    match edit {
+/// Removes only the members that this replica has, so that one on its way stays in the set.
+fn emptying(collection: Collection, key: &Key) -> ResolvedEdit {
+    let kind = collection.kind();
+    let is_one_patch = matches!(kind, RedisType::Set | RedisType::SortedSet)
+        && collection.version.is_none()
+        && collection.len() <= PARTS_MAX
+        && collection.cells.map_or(0, LiveParts::cell_bytes) <= KEY_BYTES_MAX;
+    let patch = if is_one_patch {
+        let labels = collection.after(None).flatten().map(|it| it.label.into());
+        ClientWrite::patch(key.clone(), removal(kind, labels.collect()).0)
+    } else {
+        ClientWrite::delete(key.clone())
+    };
+    ResolvedEdit {
+        patch,
+        count: 1,
+        leaves_empty_version: false,
+    }
+}
+
+/// Returns `None` for the edits that have functions of their own.
+fn patch_for(collection: Collection, edit: &Edit) -> Option<(Patch, usize)> {
+    Some(match edit {
+        Edit::Add(_) | Edit::Empty => return None,
         Edit::SetFields(fields) => {
             let fields = fields.iter().map(|(label, it)| (label, Some(it.clone())));
             let (fields, added) = additions(collection, fields);
@@ -69,8 +97,8 @@ fn patch_for(collection: Collection, edit: &Edit) -> (Patch, usize) {
         }
         Edit::SetScores(scores, options) => set_scores(collection, scores, *options),
         Edit::Remove(kind, labels) => {
-            let found = labels.iter().filter_map(|it| collection.find(it));
-            removal(*kind, found.map(|it| it.label.into()).collect())
+            let found = labels.iter().filter_map(|it| collection.find_state(it));
+            removal(*kind, found.map(|(label, _)| label.into()).collect())
         }
         Edit::RemoveRange(range) => {
             let ranking = collection.ranking();
@@ -80,7 +108,7 @@ fn patch_for(collection: Collection, edit: &Edit) -> (Patch, usize) {
                 members.map(|it| it.text.label_text().into()).collect(),
             )
         }
-    }
+    })
 }
 
 /// Returns the last content for each stored label, and the number of new labels.
@@ -93,8 +121,8 @@ fn additions<'a, T>(
     parts.dedup_by(|earlier, later| earlier.0 == later.0);
     let mut added = 0;
     for (label, _) in &mut parts {
-        match collection.find(label) {
-            Some(part) if *part.label != **label => *label = part.label.into(),
+        match collection.find_state(label) {
+            Some((stored, _)) if *stored != **label => *label = stored.into(),
             Some(_) => {}
             None => added += 1,
         }

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::KeyCells;
 use super::counter::Counter;
+use super::number::Number;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::write::cell::ValueType;
 use crate::core::write::patch::ReservedId;
@@ -31,7 +32,11 @@ impl KeyCells {
         let value_type = lead.value_type(live.parts);
         let groups = live.groups().filter(|it| it.key.value_type == value_type);
         let began = groups.map(|it| it.key.life.began()).min();
-        if began.is_none() && live.parts.hidden().count == 0 {
+        // No patch of an HTTP client could make a fraction.
+        let is_fraction = Number(live)
+            .sum(lead.value_type(live.parts))
+            .is_some_and(|it| it.text().contains('.'));
+        if began.is_none() && live.parts.hidden().count == 0 || is_fraction {
             return None;
         }
         let created = match began.filter(|_| lead.cell_type.is_some()) {

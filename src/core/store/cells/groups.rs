@@ -44,6 +44,7 @@ pub(super) struct Sums {
     pub(super) count: usize,
     /// The number of the fields that are named after their life.
     pub(super) copies: usize,
+    pub(super) shares: usize,
     pub(super) hash: u64,
     /// The size of the cells in a message.
     pub(super) bytes: usize,
@@ -53,10 +54,16 @@ pub(super) struct Sums {
 }
 
 impl Sums {
+    /// Returns the number of the cells that are no shares.
+    pub(super) fn plain(&self) -> usize {
+        self.count - self.shares
+    }
+
     fn of(cell: &StoredCell) -> Self {
         Self {
             count: 1,
             copies: matches!(cell.shared.name, CellName::FieldOf(..)).into(),
+            shares: cell.is_share().into(),
             hash: cell.fingerprint(),
             bytes: cell.bytes(),
             weight: cell.weight(),
@@ -67,6 +74,7 @@ impl Sums {
     fn add(&mut self, other: Self) {
         self.count += other.count;
         self.copies += other.copies;
+        self.shares += other.shares;
         self.hash = self.hash.wrapping_add(other.hash);
         self.bytes += other.bytes;
         self.weight += other.weight;
@@ -76,6 +84,7 @@ impl Sums {
     fn subtract(&mut self, other: Self) {
         self.count -= other.count;
         self.copies -= other.copies;
+        self.shares -= other.shares;
         self.hash = self.hash.wrapping_sub(other.hash);
         self.bytes -= other.bytes;
         self.weight -= other.weight;

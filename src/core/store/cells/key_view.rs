@@ -7,7 +7,7 @@ use super::KeyCells;
 use super::answering::{AnswerBudget, Answering};
 use super::collection::Collection;
 use super::editing::{self, ResolvedEdit};
-use super::version_parts::{PartRef, PartSpans, VersionParts};
+use super::version_parts::{MergedPart, PartSpans, VersionParts};
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::request::{
@@ -96,7 +96,12 @@ impl<'a> KeyView<'a> {
         }
     }
 
-    fn collection(&self) -> Collection<'_> {
+    /// Returns the value of a string.
+    pub(super) fn string(&self) -> Option<&Value> {
+        self.string.as_ref()
+    }
+
+    pub(super) fn collection(&self) -> Collection<'_> {
         Collection {
             value_type: self.value_type,
             version: self.version.as_ref(),
@@ -121,7 +126,7 @@ impl<'a> KeyView<'a> {
     pub(in crate::core::store) fn parts_after<'b>(
         &'b self,
         label: Option<&'b str>,
-    ) -> impl Iterator<Item = PartRef<'b>> {
+    ) -> impl Iterator<Item = MergedPart<'b>> {
         self.collection().after(label).flatten()
     }
 

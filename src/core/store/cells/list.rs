@@ -12,7 +12,7 @@ use super::templates::Templates;
 use super::time_bounds::TimeBounds;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::store::schedule::{ByCleanup, Cleanup};
-use crate::core::write::cell::NameRef;
+use crate::core::write::cell::{FieldCopy, NameRef};
 use crate::core::write::life::Life;
 
 /// Selects some lives by their beginnings: the oldest, and all from the second oldest on. The ended
@@ -198,7 +198,7 @@ impl CellList {
         label: &[u8],
         lives: LifeFilter,
     ) -> impl Iterator<Item = &'a StoredCell> {
-        let first = self.position(NameRef::Field(label, None));
+        let first = self.position(NameRef::Field(label, FieldCopy::Common));
         let wanted = move |it: &CellBounds| it.hides || lives.may_pass(it.began);
         let cells = self.cells.search_in(first..self.len(), wanted);
         cells.take_while(move |it| matches!(it.name(), NameRef::Field(own, _) if own == label))

@@ -4,44 +4,37 @@
 //! DELETE hides would otherwise displace the one of the key's next life.
 
 use super::json_text::{close, push_string};
-use super::live::LiveParts;
-use super::stored::StoredCell;
+use super::parts::LiveParts;
 use crate::core::write::Value;
-use crate::core::write::cell::{NameRef, ValueType};
 use crate::core::write::patch::{Patch, object_fields};
-use crate::core::write::plan::PatchPlan;
+use crate::core::write::plan::{PatchPlan, PlannedShare};
+use crate::core::write::share::Share;
+use std::borrow::Cow;
 
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Object<'a>(pub(super) LiveParts<'a>);
 
-impl<'a> Object<'a> {
-    /// Makes a patch end the live copies of its fields that it does not overwrite.
+impl Object<'_> {
+    /// Makes a patch end the live copies and shares of its fields that it does not overwrite.
     pub(super) fn end_other_copies(self, patch: &Patch, plan: &mut PatchPlan) {
+        let mut shares = Vec::new();
         for (name, _) in patch.parts() {
             let written = plan.name_of(name);
             let copies = self.0.copies_of(written.label().as_bytes());
-            let others = copies.filter(|it| it.name() != (&written).into() && self.0.includes(it));
-            plan.ended.extend(others.map(StoredCell::to_name));
-        }
-    }
-
-    /// Returns for each field its latest live copy, or else the cell that hides the version's.
-    fn deciding_cells(self) -> impl Iterator<Item = &'a StoredCell> {
-        let counts = move |it: &&StoredCell| {
-            matches!(it.name(), NameRef::Field(_, None)) || self.0.includes(it)
-        };
-        let mut cells = self
-            .0
-            .overrides(ValueType::Object)
-            .filter(counts)
-            .peekable();
-        std::iter::from_fn(move || {
-            let mut best = cells.next()?;
-            while let Some(copy) = cells.next_if(|it| it.label() == best.label()) {
-                best = std::cmp::max_by_key(best, copy, |it| (self.0.includes(it), it.id()));
+            for other in copies.filter(|it| it.name() != (&written).into() && self.0.includes(it)) {
+                match other.share() {
+                    Some(share) => shares.push(PlannedShare::Continue(
+                        other.to_name(),
+                        Share {
+                            amount: None,
+                            ..share
+                        },
+                    )),
+                    None => plan.ended.push(other.to_name()),
+                }
             }
-            Some(best)
-        })
+        }
+        plan.shares = shares.into();
     }
 
     /// Returns the fields of the version in their order, followed by the other fields by name.
@@ -58,23 +51,24 @@ impl<'a> Object<'a> {
                 .last()
                 .map(|last| original[*last].1.get().as_bytes());
         }
+        let mut merged: Vec<_> = values.iter().map(|it| it.map(Cow::Borrowed)).collect();
         let mut added = Vec::new();
-        for cell in self.deciding_cells() {
-            let value = self.0.includes(cell).then(|| cell.json());
-            let label = cell.label();
+        for (label, state) in self.0.fields() {
             let first = by_name.get(by_name.partition_point(|index| name(index) < label));
             match first.filter(|index| name(index) == label) {
-                Some(index) => values[*index] = value,
-                None => added.extend(value.map(|value| (label, value))),
+                Some(index) => {
+                    merged[*index] = state.over(|| values[*index]).json(label.as_bytes());
+                }
+                None => added.extend(state.json(label.as_bytes()).map(|value| (label, value))),
             }
         }
-        let kept = original.iter().zip(values);
+        let kept = original.iter().zip(merged);
         let kept = kept.filter_map(|((name, _), value)| Some((&**name, value?)));
         let mut json = b"{".to_vec();
         for (name, value) in kept.chain(added) {
             push_string(&mut json, name);
             json.push(b':');
-            json.extend_from_slice(value);
+            json.extend_from_slice(&value);
         }
         close(json, b'}')
     }

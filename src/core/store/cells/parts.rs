@@ -4,8 +4,13 @@
 //! garbage, unless it hides a part of the version. All methods that take the [`Lives`] rely on
 //! getting those by which the cells were counted.
 
+mod live;
+mod tally;
+
 use std::collections::BTreeSet;
 
+pub(super) use self::live::LiveParts;
+use self::tally::{Tally, TallyEntry, TallySlot, has_field_shares};
 use super::base::Base;
 use super::causes::Causes;
 use super::codec::{Packer, Unpacker};
@@ -19,8 +24,11 @@ use crate::core::id::writer::WriteId;
 use crate::core::request::PARTS_PER_STEP;
 use crate::core::store::schedule::{ByCleanup, Cleanup};
 use crate::core::store::weights;
-use crate::core::write::cell::{CellName, FIXED_BYTES, NameRef, ValueType, WRITE_ID_BYTES};
+use crate::core::write::cell::{
+    CellName, FIXED_BYTES, FieldCopy, NameRef, SHARE_BYTES, ValueType, WRITE_ID_BYTES,
+};
 use crate::core::write::life::Life;
+use crate::core::write::score::has_marker;
 
 /// A key with more cells or bytes is never packed, because each request would unpack all of it.
 pub(in crate::core::store) const SMALL_CELLS_MAX: usize = 16;
@@ -82,6 +90,8 @@ pub(super) struct Parts {
     cells: CellList,
     groups: Groups,
     overlaps: OverlapState,
+    /// `None` until a field has had a share.
+    tally: Option<Box<TallySlot>>,
     hidden: Hidden,
     tombstones: Tombstones,
     bounds: RulerBounds,
@@ -120,7 +130,20 @@ impl Parts {
     }
 
     fn store(&mut self, cell: StoredCell, lives: &Lives) -> Option<StoredCell> {
-        if let (NameRef::Field(_, Some(_)), OverlapState::Impossible) =
+        self.note_share(&cell);
+        if self.tally.is_none() {
+            return self.store_in_groups(cell, lives);
+        }
+        if cell.is_share() && !cell.is_tombstone() {
+            self.prepare_tally(cell.id().timestamp, lives);
+        }
+        self.with_tally(cell.name(), lives, |parts| {
+            parts.store_in_groups(cell.clone(), lives)
+        })
+    }
+
+    fn store_in_groups(&mut self, cell: StoredCell, lives: &Lives) -> Option<StoredCell> {
+        if let (NameRef::Field(_, FieldCopy::OfLife(_)), OverlapState::Impossible) =
             (cell.name(), &self.overlaps)
         {
             self.overlaps = OverlapState::Counted(Box::default());
@@ -138,6 +161,10 @@ impl Parts {
     }
 
     pub(super) fn remove(&mut self, name: NameRef<'_>, lives: &Lives) -> Option<StoredCell> {
+        self.with_tally(name, lives, |parts| parts.remove_from_groups(name, lives))
+    }
+
+    fn remove_from_groups(&mut self, name: NameRef<'_>, lives: &Lives) -> Option<StoredCell> {
         let contested = self.contested_label(name);
         self.count_overlap(contested.as_deref(), lives, false);
         let old = self
@@ -187,6 +214,7 @@ impl Parts {
             }
         }
         new.groups.expire_like(&self.groups);
+        new.review_tally(lives);
         new.expired_upto = self.expired_upto;
         new.writes = self.writes.clone();
         new.newest = self.newest;
@@ -223,16 +251,19 @@ impl Parts {
             overlaps.retime(lives);
         }
         let visible_from = self.groups.retime(leased, lives);
+        self.review_tally(lives);
         if keeps_base {
             return visible_from;
         }
         self.groups.expire_at(term.deadline);
+        self.review_tally(lives);
         Timestamp::ZERO
     }
 
     /// Makes the cells whose deadline is at most `upto` count as removed, as far as a step allows.
-    pub(super) fn expire(&mut self, upto: Timestamp) {
+    pub(super) fn expire(&mut self, upto: Timestamp, lives: &Lives) {
         self.groups.expire(upto);
+        self.review_tally(lives);
     }
 
     /// Makes the times of the next collections exact, after tombstones have gone.
@@ -289,6 +320,63 @@ impl Parts {
     }
 }
 
+/// The upkeep of the tally.
+impl Parts {
+    fn note_share(&mut self, cell: &StoredCell) {
+        if let NameRef::Field(label, FieldCopy::Share(_)) = cell.name() {
+            self.tally.get_or_insert_default().has_scores |= has_marker(label);
+        }
+    }
+
+    /// Makes the tally ahead of the first share that is live at `now`, while that is quick.
+    fn prepare_tally(&mut self, now: Timestamp, lives: &Lives) {
+        if !self.groups.live_at(now).any(has_field_shares) {
+            let old = self.swap_tally(None);
+            let live = LiveParts::at(now, self, lives);
+            let tally = old
+                .filter(|it| it.serves(live))
+                .unwrap_or_else(|| Tally::of(live));
+            self.swap_tally(Some(tally));
+        }
+    }
+
+    /// Makes the tally follow a change of the cell `name`.
+    fn with_tally<T>(
+        &mut self,
+        name: NameRef<'_>,
+        lives: &Lives,
+        change: impl FnOnce(&mut Self) -> T,
+    ) -> T {
+        let Some(mut tally) = self.swap_tally(None) else {
+            return change(self);
+        };
+        let label = str::from_utf8(name.label())
+            .ok()
+            .filter(|_| name.value_type() == ValueType::Object);
+        let field = label.map(|it| {
+            (
+                it,
+                TallyEntry::of(it.as_bytes(), LiveParts::at(tally.as_of, self, lives)),
+            )
+        });
+        let result = change(self);
+        if tally.follow(field, LiveParts::at(tally.as_of, self, lives)) {
+            self.swap_tally(Some(tally));
+        }
+        result
+    }
+
+    /// Drops the tally if an expiry or a lease has changed which parts are live at its time.
+    fn review_tally(&mut self, lives: &Lives) {
+        let tally = self.swap_tally(None);
+        self.swap_tally(tally.filter(|it| it.serves(LiveParts::at(it.as_of, self, lives))));
+    }
+
+    fn swap_tally(&mut self, new: Option<Tally>) -> Option<Tally> {
+        std::mem::replace(self.tally.as_mut()?.get_mut(), new)
+    }
+}
+
 fn group_key(cell: &StoredCell, ruler: Ruler, hides: bool, lives: &Lives) -> GroupKey {
     let follows_version = ruler != Ruler::Life;
     let life = cell.life();
@@ -335,7 +423,10 @@ impl Parts {
             ..Self::default()
         };
         for _ in 0..unpacker.take::<usize>() {
-            parts.store(unpacker.take_cell(), lives);
+            let cell = unpacker.take_cell();
+            // The first reader makes the tally of so small a key.
+            parts.note_share(&cell);
+            parts.store_in_groups(cell, lives);
         }
         parts.groups.unpack(unpacker);
         for cleanup in Cleanup::ALL {
@@ -363,7 +454,9 @@ impl Parts {
             .cells
             .iter()
             .filter(|it| matches!(it.shared.name, CellName::Total(_)));
+        let shares = self.cells.iter().filter(|it| it.is_share());
         self.bytes
+            - shares.count() * (SHARE_BYTES - weights::PACKED_SHARE)
             - self.cells.len() * (FIXED_BYTES - weights::PACKED_CELL)
             - totals.count() * (WRITE_ID_BYTES - weights::PACKED_TOTAL)
     }
@@ -415,11 +508,12 @@ impl Parts {
     /// Counts the overlaps among `groups`, and with the version if it `has_version`. Takes time in
     /// proportion to the fields outside the largest group.
     fn find_overlaps(&self, mut groups: Vec<&Group>, has_version: bool, lives: &Lives) -> Overlaps {
-        groups.retain(|it| it.key.value_type == ValueType::Object);
-        groups.sort_unstable_by_key(|it| it.sums.count);
+        groups.retain(|it| it.key.value_type == ValueType::Object && it.sums.plain() > 0);
+        groups.sort_unstable_by_key(|it| it.sums.plain());
         let all = LifeFilter::of(groups.iter().map(|it| it.key.life));
         // Such a group shares fields only with other groups, where the search finds them.
-        groups.pop_if(|it| it.sums.copies == 0 || it.sums.copies == it.sums.count && !has_version);
+        groups
+            .pop_if(|it| it.sums.copies == 0 || it.sums.copies == it.sums.plain() && !has_version);
         let mut labels = BTreeSet::new();
         for group in groups {
             let life = LifeFilter::of([group.key.life]);
@@ -436,12 +530,12 @@ impl Parts {
     /// Returns the holders of the field `label`, among the version and the lives that pass
     /// `filter`.
     fn holders(&self, label: &[u8], filter: LifeFilter, lives: &Lives) -> Vec<Holder> {
-        let shared = NameRef::Field(label, None);
+        let shared = NameRef::Field(label, FieldCopy::Common);
         let is_visible = self.base.part(shared).is_some() && self.cells.get(shared).is_none();
         let groups = self
             .cells
             .copies_of(label, filter)
-            .filter(|it| filter.passes(it))
+            .filter(|it| filter.passes(it) && !it.is_share())
             .filter_map(|it| self.group_of(it, lives));
         let groups = groups.map(|it| Holder::Group(it.key));
         groups
@@ -451,15 +545,26 @@ impl Parts {
 
     /// Returns the label of a field, if a change of the cell `name` may change the overlaps.
     fn contested_label(&self, name: NameRef<'_>) -> Option<Vec<u8>> {
-        let (OverlapState::Counted(_), NameRef::Field(label, _)) = (&self.overlaps, name) else {
+        let (
+            OverlapState::Counted(_),
+            NameRef::Field(label, FieldCopy::Common | FieldCopy::OfLife(_)),
+        ) = (&self.overlaps, name)
+        else {
             return None;
         };
-        let is_contested = self.base.part(NameRef::Field(label, None)).is_some()
+        let is_contested = self
+            .base
+            .part(NameRef::Field(label, FieldCopy::Common))
+            .is_some()
             || self
                 .cells
                 .copies_of(label, LifeFilter::ALL)
                 .any(|it| it.name() != name);
         is_contested.then(|| label.to_vec())
+    }
+
+    pub(super) fn tally(&self) -> Option<&TallySlot> {
+        self.tally.as_deref()
     }
 
     pub(super) fn hidden(&self) -> Hidden {
@@ -496,7 +601,11 @@ impl Parts {
 
     /// Returns the memory of all that this value owns.
     pub(super) fn weight(&self) -> usize {
+        let tally = self.tally().map_or(0, |it| {
+            size_of::<TallySlot>() + usize::from(it.has_scores) * self.cells.len() * weights::RANK
+        });
         weights::PARTS
+            + tally
             + self.writes.weight()
             + self.base.weight()
             + self.groups.weight()

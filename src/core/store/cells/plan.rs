@@ -4,11 +4,11 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use super::KeyCells;
+use super::adding::CheckedAddition;
 use super::counter::Counter;
-use super::live::LiveParts;
 use super::lives::Lives;
 use super::object::Object;
-use super::parts::Parts;
+use super::parts::{LiveParts, Parts};
 use super::query::PatchQuery;
 use super::read::Lead;
 use super::save::Save;
@@ -18,12 +18,11 @@ use crate::core::id::writer::WriteId;
 use crate::core::request::Expire;
 use crate::core::store::databases::is_redis_key;
 use crate::core::store::weights;
-use crate::core::write::boxes;
-use crate::core::write::cell::{CellContent, CellName, NameRef};
+use crate::core::write::cell::{CellContent, CellName, FIXED_BYTES, NameRef, SHARE_BYTES};
 use crate::core::write::life::{Basis, Life, LifeTag};
 use crate::core::write::patch::{KEY_BYTES_MAX, Patch, PatchError};
-use crate::core::write::plan::{PatchPlan, PlannedLife};
-use crate::core::write::{Value, Write};
+use crate::core::write::plan::{PatchPlan, PlannedLife, PlannedShare};
+use crate::core::write::{Value, Write, boxes};
 
 /// Below level 3, a patch that would grow a key with its tombstones beyond this size is refused. A
 /// node of protocol 8 takes no larger page in a repair.
@@ -100,6 +99,49 @@ impl<'a> Planner<'a> {
         self.with_room(plan, 0)
     }
 
+    /// Like [`Planner::plan`], for an increment by a share.
+    pub(in crate::core::store) fn plan_addition(
+        &self,
+        addition: CheckedAddition,
+    ) -> (PatchPlan, usize) {
+        let mut plan = self.begin();
+        if addition.label.is_some() {
+            self.rejoin_life(&mut plan);
+        }
+        let bytes = FIXED_BYTES + SHARE_BYTES + addition.label.as_deref().map_or(0, str::len);
+        addition.plan(self.cells, self.query.context, self.query.now, &mut plan);
+        let room = self.room_for_cells(1, bytes, &self.parts());
+        self.with_room(plan, room)
+    }
+
+    fn parts(&self) -> Cow<'a, Parts> {
+        self.cells
+            .parts
+            .as_deref()
+            .map_or_else(|| Cow::Owned(Parts::over(self.lives)), Cow::Borrowed)
+    }
+
+    /// Makes the refill of an emptied collection take its unexpired life again, without a deadline.
+    /// In an outage, a tag would otherwise keep one lease for each of its invalidations.
+    fn rejoin_life(&self, plan: &mut PatchPlan) {
+        let leases = self.lives.leases();
+        if plan.life == PlannedLife::New
+            && plan.deadline.is_none()
+            && self.query.context.has_shares
+            && let Some(latest) = leases
+                .written_since(leases.len().saturating_sub(1), None)
+                .next()
+            && self.query.now < latest.deadline
+            && !self.cells.garbage().uses(latest.life)
+        {
+            plan.life = PlannedLife::Joined(LifeTag {
+                life: latest.life,
+                basis: Basis::Nothing,
+            });
+            plan.leases = vec![(latest.life, None)];
+        }
+    }
+
     fn with_room(&self, plan: PatchPlan, for_cells: usize) -> (PatchPlan, usize) {
         let room = for_cells + room_for_leases(&plan);
         let key = usize::from(room > 0 && self.cells.len() == 0) * weights::KEY_CELLS;
@@ -121,8 +163,7 @@ impl<'a> Planner<'a> {
             let is_renamed = self.lives.leader().is_some() && !self.lives.is_version_outvoted();
             return Ok(self.plan_string(patch_box(string, patch, is_renamed)?));
         }
-        let parts = (self.cells.parts.as_deref())
-            .map_or_else(|| Cow::Owned(Parts::over(self.lives)), Cow::Borrowed);
+        let parts = self.parts();
         if self
             .lead
             .is_some_and(|lead| lead.value_type(&parts) != patch.value_type())
@@ -137,6 +178,9 @@ impl<'a> Planner<'a> {
 
     /// True if the write of `plan` only replaces cells, each with one that is no larger.
     pub(in crate::core::store) fn fits_in_place(&self, plan: &PatchPlan) -> bool {
+        if let (None, [share]) = (self.query.patch, &*plan.shares) {
+            return matches!(share, PlannedShare::Continue(..));
+        }
         // A full store must log no active user out. A string grows at most by one lease.
         if self
             .lives
@@ -172,7 +216,7 @@ impl<'a> Planner<'a> {
     pub(in crate::core::store) fn keeps_size(&self, plan: &PatchPlan) -> bool {
         match &plan.string {
             Some(string) => Save::over(self.cells, self.query.now).growth(&string.value) == 0,
-            None => self.query.patch.is_none(),
+            None => self.query.patch.is_none() && plan.shares.is_empty(),
         }
     }
 
@@ -250,6 +294,9 @@ impl<'a> Planner<'a> {
     ) -> Result<(), PatchError> {
         // The port reads a collection in parts, so only the store limits its size.
         let is_collection = self.query.context.has_strings && is_redis_key(self.key);
+        if is_collection && self.lead.is_none() && !patch.is_increment() && !patch.only_removes() {
+            self.rejoin_life(plan);
+        }
         let (added, freed) = match patch {
             Patch::Increment { amount, id } => {
                 Counter(live).plan(*amount, id.as_deref(), self.query, plan)?;
@@ -276,7 +323,16 @@ impl<'a> Planner<'a> {
     /// Returns the room for `patch`. That is zero if it only removes fields or members of which
     /// the key has a trace.
     fn room_for(&self, patch: &Patch, parts: &Parts, plan: &PatchPlan) -> usize {
-        let ended: BTreeSet<_> = plan.ended.iter().map(CellName::label).collect();
+        let shares = plan.shares.iter().filter_map(|it| match it {
+            PlannedShare::Continue(name, _) => Some(name),
+            PlannedShare::Begin(..) => None,
+        });
+        let ended: BTreeSet<_> = plan
+            .ended
+            .iter()
+            .chain(shares)
+            .map(CellName::label)
+            .collect();
         let is_known = |(name, _): (CellName, CellContent)| {
             let name = plan.name_of(name);
             if ended.contains(name.label()) {
@@ -288,9 +344,13 @@ impl<'a> Planner<'a> {
         if patch.only_removes() && patch.parts().all(is_known) {
             return 0;
         }
-        let cells = patch.cell_count() * (Write::CELL_WEIGHT + weights::CELL_ENTRY);
-        let outgrows_packing =
-            parts.is_small() && !parts.stays_small(patch.cell_count(), patch.bytes());
+        self.room_for_cells(patch.cell_count(), patch.bytes(), parts)
+    }
+
+    /// Returns the room for so many cells, with so many bytes in a message.
+    fn room_for_cells(&self, count: usize, bytes: usize, parts: &Parts) -> usize {
+        let cells = count * (Write::CELL_WEIGHT + weights::CELL_ENTRY);
+        let outgrows_packing = parts.is_small() && !parts.stays_small(count, bytes);
         let first = if self.cells.parts.is_none() || outgrows_packing {
             parts.weight()
         } else {
@@ -299,7 +359,7 @@ impl<'a> Planner<'a> {
         // The patch may be its writer's first, and add groups, and templates for members and their
         // tombstones.
         let shared = 2 * (weights::CLOCK + weights::CLOCK_ENTRY + weights::GROUP + weights::CELL);
-        first + cells + patch.bytes() + shared
+        first + cells + bytes + shared
     }
 }
 

@@ -7,6 +7,7 @@ use crate::core::write::patch::Patch;
 
 /// The state of a replica, as far as its patches depend on it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "three of them are levels")]
 pub struct PatchContext {
     /// The replica's writer. No other may overwrite its totals.
     pub writer: Writer,
@@ -20,6 +21,10 @@ pub struct PatchContext {
     pub has_lives: bool,
     /// True from level 4 on.
     pub has_strings: bool,
+    /// True from level 5 on.
+    pub has_shares: bool,
+    /// True once the writer may continue the shares of its node's earlier writers.
+    pub inherits_shares: bool,
 }
 
 impl PatchContext {
@@ -32,6 +37,8 @@ impl PatchContext {
             gc_horizon: Timestamp::ZERO,
             has_lives: false,
             has_strings: false,
+            has_shares: false,
+            inherits_shares: false,
         }
     }
 
@@ -44,6 +51,7 @@ impl PatchContext {
                 it.totals_ended_upto,
                 it.has_lives,
                 it.has_strings,
+                it.has_shares,
             )
         };
         key(self) == key(earlier)

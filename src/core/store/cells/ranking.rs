@@ -16,10 +16,18 @@ use crate::core::write::score::Score;
 #[derive(Debug, Clone)]
 pub(super) struct RankedMember {
     score: Score,
+    /// It has no JSON if the score is a sum.
     pub(super) text: PartText,
 }
 
 impl RankedMember {
+    pub(super) fn json(&self) -> Cow<'_, [u8]> {
+        match self.text.json() {
+            [] => self.score.to_value().as_ref().to_vec().into(),
+            json => json.into(),
+        }
+    }
+
     fn precedes(&self, score: Score, member: &[u8]) -> bool {
         let order = self.score.cmp(&score);
         order

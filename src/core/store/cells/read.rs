@@ -6,9 +6,9 @@ use std::sync::Arc;
 use super::KeyCells;
 use super::counter::Counter;
 use super::groups::Group;
-use super::live::LiveParts;
+use super::number::Number;
 use super::object::Object;
-use super::parts::Parts;
+use super::parts::{LiveParts, Parts};
 use super::set::Set;
 use super::stored::StoredCell;
 use super::time_bounds::TimeBounds;
@@ -139,7 +139,10 @@ impl KeyCells {
     /// See [`Counter::named_increments`]. Any other value has none.
     pub(in crate::core::store) fn increments_at(&self, now: Timestamp) -> Vec<(&str, i128)> {
         match (self.live_parts(now), self.lead(now)) {
-            (Some(live), Some(lead)) if lead.value_type(live.parts) == ValueType::Counter => {
+            (Some(live), Some(lead))
+                if lead.value_type(live.parts) == ValueType::Counter
+                    && Number(live).sum(lead.value_type(live.parts)).is_none() =>
+            {
                 Counter(live).named_increments()
             }
             _ => Vec::new(),
@@ -173,7 +176,7 @@ impl KeyCells {
 
     /// Returns the patch of a box that is later than the box's rewrite. A node that was cut off
     /// before it heard of level 4 saves by such patches, and the last save must win.
-    fn later_box_field(&self, now: Timestamp) -> Option<&StoredCell> {
+    pub(super) fn later_box_field(&self, now: Timestamp) -> Option<&StoredCell> {
         let leader = self.lives.leader()?;
         let cells = self.lives.value_at(now).and(self.live_parts(now))?.cells();
         let mut boxed = cells.take_while(|it| is_box_name(it.name().label()));
@@ -191,6 +194,9 @@ impl KeyCells {
                 r#"{{"{}":{content}}}"#,
                 field.label()
             )));
+        }
+        if let Some(sum) = Number(live).sum(lead.value_type(live.parts)) {
+            return Some(Value::from_trusted(&sum.text()));
         }
         let value_type = lead.value_type(live.parts);
         let has_cells = live.groups().any(|it| it.key.value_type == value_type);

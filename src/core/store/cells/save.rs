@@ -67,7 +67,10 @@ impl<'a> Save<'a> {
         let is_boxed =
             |it: &StoredCell| matches!(it.name(), NameRef::Field(label, _) if is_box_name(label));
         match self.old_value() {
-            Some(_) if self.cells.lives.leader().is_some() => true,
+            Some(_) if self.cells.lives.leader().is_some() => self
+                .cells
+                .live_parts(self.now)
+                .is_none_or(|it| it.number_shares().next().is_none()),
             Some(version) => version.is_string() && self.parts().all(is_boxed),
             None => self.cells.lead(self.now).is_none() && self.parts().all(is_boxed),
         }

@@ -1,7 +1,7 @@
 //! Sets: the members of the version, each of which a cell with its name overrides.
 
 use super::json_text::{close, push_string};
-use super::live::LiveParts;
+use super::parts::LiveParts;
 use crate::core::write::Value;
 use crate::core::write::cell::ValueType;
 use crate::core::write::patch::array_strings;

@@ -3,6 +3,8 @@
 //! The members of a set, and fields with short values, differ mostly in their texts and timestamps.
 //! Each keeps those two, and shares a *template* for the rest: the writer, the deadline, the tag,
 //! and the kinds of its name and content.
+//! In place of a value, the text of a share has the timestamp of its first write, and its amount.
+//!
 //!
 //! Every touch gives later cells another deadline. A cell therefore keeps the lower 32 bits of its
 //! deadline's milliseconds in its text, if that has room. One template then serves for 49 days.
@@ -18,9 +20,11 @@ use crate::core::id::writer::WriteId;
 use crate::core::store::schedule::Cleanup;
 use crate::core::store::weights;
 use crate::core::write::Value;
-use crate::core::write::cell::{Cell, CellContent, CellName, NameRef, hash_with_id};
+use crate::core::write::cell::{Cell, CellContent, CellName, FieldCopy, NameRef, hash_with_id};
+use crate::core::write::decimal::Decimal;
 use crate::core::write::life::{Basis, Life, LifeTag};
 use crate::core::write::score::{SCORE_BYTES_MAX, Score, has_marker};
+use crate::core::write::share::Share;
 
 /// A field with a longer value keeps its own cell, so that repairs need not copy that value.
 const COPIED_BYTES_MAX: usize = 8 * SCORE_BYTES_MAX;
@@ -48,16 +52,24 @@ impl From<Arc<Cell>> for StoredCell {
 
 /// Returns the text of `cell`, if it had this label and value.
 fn text_of(cell: &Cell, label: &str, json: &[u8]) -> PartText {
-    match cell.name {
-        CellName::Member(_) | CellName::Field(_) | CellName::FieldOf(..)
+    let text = match (&cell.name, cell.share()) {
+        (CellName::Share(..), Some(share)) => PartText::new(label, &share_bytes(share)),
+        (CellName::Member(_) | CellName::Field(_) | CellName::FieldOf(..), None)
             if json.len() <= COPIED_BYTES_MAX =>
         {
-            #[expect(clippy::cast_possible_truncation, reason = "the template has the rest")]
-            let offset_ms = cell.deadline.map_or(0, |it| it.ms() as u32);
-            PartText::new(label, json).with_offset(offset_ms)
+            PartText::new(label, json)
         }
-        _ => PartText::Unused,
-    }
+        _ => return PartText::Unused,
+    };
+    #[expect(clippy::cast_possible_truncation, reason = "the template has the rest")]
+    text.with_offset(cell.deadline.map_or(0, |it| it.ms() as u32))
+}
+
+fn share_bytes(share: &Share) -> [u8; 24] {
+    let mut bytes = [0; 24];
+    bytes[..8].copy_from_slice(&share.first.timestamp.to_bytes());
+    bytes[8..].copy_from_slice(&share.amount.unwrap_or_default().to_bytes());
+    bytes
 }
 
 /// Returns the content for a value that the store has held before.
@@ -104,7 +116,7 @@ impl StoredCell {
         }
         Arc::new(Cell {
             name: own.name.with_label(Arc::default()),
-            content: if own.is_tombstone() {
+            content: if own.is_tombstone() || self.is_share() {
                 own.content.clone()
             } else {
                 CellContent::Member
@@ -126,6 +138,22 @@ impl StoredCell {
         matches!(self.shared.name, CellName::Member(_))
     }
 
+    /// True for a share, and for its tombstone.
+    pub(super) fn is_share(&self) -> bool {
+        self.shared.share().is_some()
+    }
+
+    /// See [`Cell::share`].
+    pub(super) fn share(&self) -> Option<Share> {
+        let mut share = *self.shared.share()?;
+        let (first, amount) = self.text.json().split_first_chunk()?;
+        share.first.timestamp = Timestamp::from_bytes(*first);
+        share.amount = share
+            .amount
+            .and(amount.try_into().ok().map(Decimal::from_bytes));
+        Some(share)
+    }
+
     pub(super) fn takes_template(&self) -> bool {
         !matches!(self.text, PartText::Unused)
     }
@@ -134,8 +162,14 @@ impl StoredCell {
     pub(super) fn name(&self) -> NameRef<'_> {
         match &self.shared.name {
             name if !self.takes_template() => name.into(),
-            CellName::Field(_) => NameRef::Field(self.text.label(), None),
-            CellName::FieldOf(_, life) => NameRef::Field(self.text.label(), Some(life)),
+            CellName::Field(_) => NameRef::Field(self.text.label(), FieldCopy::Common),
+            CellName::FieldOf(_, life) => {
+                NameRef::Field(self.text.label(), FieldCopy::OfLife(life))
+            }
+            CellName::Share(Some(_), name) => {
+                NameRef::Field(self.text.label(), FieldCopy::Share(name))
+            }
+            CellName::Share(None, name) => NameRef::NumberShare(name),
             _ => NameRef::Member(self.text.label()),
         }
     }
@@ -156,9 +190,10 @@ impl StoredCell {
             name: self.to_name(),
             id: self.id(),
             deadline: self.deadline(),
-            content: match self.json() {
-                [] => self.shared.content.clone(),
-                json => field_of(json),
+            content: match (self.share(), self.json()) {
+                (Some(share), _) => CellContent::Share(share.into()),
+                (None, []) => self.shared.content.clone(),
+                (None, json) => field_of(json),
             },
             tag: self.tag().cloned(),
         })
@@ -174,7 +209,7 @@ impl StoredCell {
 
     /// Returns the value of a field. It is empty for any other cell, and for a tombstone.
     pub(super) fn json(&self) -> &[u8] {
-        if self.takes_template() {
+        if self.takes_template() && !self.is_share() {
             self.text.json()
         } else {
             self.shared.value().map_or(&[], Value::as_ref)
@@ -183,7 +218,7 @@ impl StoredCell {
 
     /// Returns the score and the text, if the cell is a member of a sorted set.
     pub(super) fn score(&self) -> Option<(Score, &PartText)> {
-        let score = Score::of_field(self.text.label(), self.text.json())?;
+        let score = Score::of_field(self.text.label(), self.json())?;
         matches!(self.shared.name, CellName::Field(_)).then_some((score, &self.text))
     }
 
@@ -198,7 +233,7 @@ impl StoredCell {
     pub(super) fn first_id(&self) -> WriteId {
         match self.shared.name {
             CellName::Total(first) => first,
-            _ => self.id(),
+            _ => self.share().map_or_else(|| self.id(), |it| it.first),
         }
     }
 
@@ -235,8 +270,7 @@ impl StoredCell {
     pub(super) fn cleanup(&self) -> Option<Cleanup> {
         match self.shared.content {
             CellContent::Expired => Some(Cleanup::CollectExpired),
-            CellContent::Removed => Some(Cleanup::CollectDeleted),
-            _ => None,
+            _ => self.is_tombstone().then_some(Cleanup::CollectDeleted),
         }
     }
 
@@ -254,7 +288,7 @@ impl StoredCell {
     /// Returns the memory of the cell, without a template.
     pub(super) fn weight(&self) -> usize {
         if self.takes_template() {
-            let is_ranked = has_marker(self.text.label()) && !self.text.json().is_empty();
+            let is_ranked = has_marker(self.text.label()) && !self.json().is_empty();
             return weights::CELL_ENTRY
                 + self.text.weight()
                 + usize::from(is_ranked) * weights::RANK;

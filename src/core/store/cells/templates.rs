@@ -24,7 +24,13 @@ fn traits(cell: &Cell) -> impl Ord {
         cell.is_tombstone(),
         matches!(cell.content, CellContent::Removed),
     );
-    (content, name, &cell.id.writer, &cell.tag)
+    let share = match (&cell.name, cell.share()) {
+        (CellName::Share(label, name), Some(share)) => {
+            Some((label.is_some(), name, &share.first.writer))
+        }
+        _ => None,
+    };
+    (content, name, &cell.id.writer, &cell.tag, share)
 }
 
 /// Compares `template` with the one that `cell` needs.

@@ -11,15 +11,18 @@ use crate::core::write::{Value, boxes};
 
 /// A field or member, wherever it is stored.
 #[derive(Debug, Clone)]
-pub(in crate::core::store) struct PartRef<'a> {
+pub(in crate::core::store) struct PartRef<'a, J = &'a [u8]> {
     pub(in crate::core::store) label: Cow<'a, str>,
     /// Empty for a member of a set.
-    pub(in crate::core::store) json: &'a [u8],
+    pub(in crate::core::store) json: J,
 }
 
-impl PartRef<'_> {
+/// A part whose JSON may be the sum of its shares.
+pub(in crate::core::store) type MergedPart<'a> = PartRef<'a, Cow<'a, [u8]>>;
+
+impl<J: AsRef<[u8]>> PartRef<'_, J> {
     pub(super) fn score(&self) -> Option<Score> {
-        Score::of_field(self.label.as_bytes(), self.json)
+        Score::of_field(self.label.as_bytes(), self.json.as_ref())
     }
 }
 

@@ -8,7 +8,7 @@ use rand::{RngExt, SeedableRng};
 
 use super::*;
 use crate::core::request::{
-    Answer, Edit, Expire, MemberRange, PARTS_PER_STEP, RedisType, ScoreOptions,
+    Addition, Answer, Edit, Expire, MemberRange, PARTS_PER_STEP, RedisType, ScoreOptions,
 };
 use crate::core::testing::{fields, text_at, write_for, write_with_strings};
 use crate::core::write::patch::WHOLE_BYTES_MAX;
@@ -137,7 +137,7 @@ fn assert_agrees(store: &Store, kind: RedisType, ms: u64) {
     }
     let is_sorted_set = !merged.is_empty() && merged.keys().all(|it| it.starts_with("$z:"));
     assert_eq!(all.head.kind == RedisType::SortedSet, is_sorted_set);
-    expected.sort_by(|one, other| one.1.cmp(&other.1));
+    expected.sort_by_key(|it| it.1.parse::<u32>().ok());
     for (rank, (member, _)) in expected
         .iter()
         .enumerate()
@@ -152,7 +152,13 @@ fn assert_agrees(store: &Store, kind: RedisType, ms: u64) {
 }
 
 /// Returns a write of `site` at `ms`. Some are those of level 3, or for another type.
-fn random_write(site: &Store, kind: RedisType, rng: &mut ChaCha8Rng, id: WriteId) -> Option<Write> {
+fn random_write(
+    site: &Store,
+    kind: RedisType,
+    has_shares: bool,
+    rng: &mut ChaCha8Rng,
+    id: WriteId,
+) -> Option<Write> {
     let ms = id.timestamp.ms();
     let numbers = [rng.random_range(0..6), rng.random_range(0..6)].into_iter();
     let ttl_ms = rng.random_range(1..25);
@@ -174,12 +180,22 @@ fn random_write(site: &Store, kind: RedisType, rng: &mut ChaCha8Rng, id: WriteId
             key(),
             Edit::Remove(kind, numbers.map(|it| label(kind, it)).collect()),
         ),
+        11..18 if kind != RedisType::Set && has_shares => {
+            let addition = Addition {
+                kind,
+                label: Some(label(kind, rng.random_range(0..6))),
+                amount: 1.into(),
+                is_integer: false,
+            };
+            ClientWrite::edit(key(), Edit::Add(addition))
+        }
         _ => addition(kind, numbers, rng.random_range(0..4)),
     };
     write_with_strings(site, &request, id, id.timestamp)
 }
 
-/// Two sites exchange their writes now and then. With a `bulk`, their key is often large.
+/// Two sites exchange their writes now and then. With a `bulk`, their key is often large. The
+/// seeds from 1,000 on have shares.
 fn check_history(seed: u64, bulk: u32) {
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
     let kind = KINDS[usize::try_from(seed % 3).unwrap()];
@@ -192,7 +208,7 @@ fn check_history(seed: u64, bulk: u32) {
         let write = if ms % 30 == 10 {
             write_with_strings(site, &addition(kind, 0..bulk, 2), id, id.timestamp)
         } else {
-            random_write(site, kind, &mut rng, id)
+            random_write(site, kind, seed >= 1_000, &mut rng, id)
         };
         site.apply_all(write.iter().cloned().collect());
         unsent.extend(write);
@@ -229,12 +245,16 @@ fn check_history(seed: u64, bulk: u32) {
 
 #[test]
 fn answers_agree_with_the_merged_value_in_any_history() {
-    (0..90).for_each(|seed| check_history(seed, 0));
+    (0..90)
+        .chain(1_000..1_150)
+        .for_each(|seed| check_history(seed, 0));
 }
 
 #[test]
 fn large_keys_converge_although_they_are_collected_in_steps() {
-    (100..109).for_each(|seed| check_history(seed, 1_100));
+    (100..109)
+        .chain(1_000..1_003)
+        .for_each(|seed| check_history(seed, 1_100));
 }
 
 const LARGE: u32 = 12_000;

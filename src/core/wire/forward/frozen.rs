@@ -25,6 +25,7 @@ use crate::core::id::{Key, ShardId};
 use crate::core::metadata::Metadata;
 use crate::core::request::{Change, ClientWrite, KeyOutcome, KeyQuery, WriteOptions};
 use crate::core::write::Value;
+use crate::core::write::decimal::Decimal;
 use crate::core::write::patch::{Patch, PatchError};
 
 /// Encodes and decodes a type in the shape that `$freeze` returns. That function returns `None` for
@@ -225,6 +226,8 @@ pub enum FrozenOutcome {
         ttl_ms: u64,
     },
     Edited(u32),
+    /// Only from protocol 12 on.
+    Added(Decimal),
 }
 
 fn freeze_response(response: KvsResponse) -> Option<FrozenResponse> {
@@ -237,6 +240,7 @@ fn freeze_response(response: KvsResponse) -> Option<FrozenResponse> {
         KeyOutcome::Conflict => FrozenOutcome::Conflict(response.value),
         KeyOutcome::DeletedAbsent => FrozenOutcome::DeletedAbsent,
         KeyOutcome::Edited(count) => FrozenOutcome::Edited(count),
+        KeyOutcome::Added(sum) => FrozenOutcome::Added(sum),
         KeyOutcome::Patched { is_created } => match response.ttl_ms {
             Some(ttl_ms) => FrozenOutcome::PatchedExpiring { is_created, ttl_ms },
             None => FrozenOutcome::Patched {
@@ -274,6 +278,7 @@ impl From<FrozenResponse> for KvsResponse {
             } => (KeyOutcome::Patched { is_created }, counter),
             FrozenOutcome::Rejected(error) => (KeyOutcome::Rejected(error), None),
             FrozenOutcome::DeletedAbsent => (KeyOutcome::DeletedAbsent, None),
+            FrozenOutcome::Added(sum) => (KeyOutcome::Added(sum), None),
             FrozenOutcome::Edited(count) => (KeyOutcome::Edited(count), None),
             FrozenOutcome::PatchedExpiring { is_created, .. } => {
                 (KeyOutcome::Patched { is_created }, None)
@@ -429,7 +434,7 @@ fn freeze_receipt(receipt: WriteReceipt) -> Option<FrozenReceipt> {
         KeyOutcome::Edited(count) => receipt.id.map_or(FrozenReceipt::Judged(count), |id| {
             FrozenReceipt::Edited(id, count)
         }),
-        KeyOutcome::Found => return None,
+        KeyOutcome::Found | KeyOutcome::Added(_) => return None,
     })
 }
 

@@ -1,4 +1,4 @@
-//! RENAME, which copies its key and then deletes it.
+//! COPY, and the commands that copy their key and then delete it.
 
 use std::sync::Arc;
 
@@ -16,8 +16,10 @@ use crate::redis::commands::context::{Context, deletion};
 use crate::redis::commands::ops::lifetime::Lifetime;
 use crate::redis::commands::ops::{answers, edits};
 use crate::redis::commands::strings::set;
+use crate::redis::keyspace::names::Database;
 use crate::redis::keyspace::stored;
-use crate::redis::resp::error::{CommandError, CommandResult, DAMAGED};
+use crate::redis::resp::error::{CommandError, CommandResult, DAMAGED, SYNTAX};
+use crate::redis::resp::request::is_word;
 
 /// Each query sorts the members that a PUT has written, which is quick for so many.
 const UNINDEXED_MEMBERS_MAX: usize = 128;
@@ -25,24 +27,114 @@ const UNINDEXED_MEMBERS_MAX: usize = 128;
 const FIRST_PARTS: usize = 8;
 
 pub(crate) async fn rename(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
+    transfer(context, call, true)
+        .await?
+        .ok_or_else(no_such_key)?;
+    context.out.ok();
+    Ok(())
+}
+
+pub(crate) async fn renamenx(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
+    let is_done = transfer(context, call, false)
+        .await?
+        .ok_or_else(no_such_key)?;
+    context.out.flag(is_done);
+    Ok(())
+}
+
+pub(crate) async fn move_key(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
+    check_database(call, 2)?;
+    check_distinct(call)?;
+    let is_done = transfer(context, call, false).await?;
+    context.out.flag(is_done == Some(true));
+    Ok(())
+}
+
+pub(crate) async fn copy(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
+    let mut replaces = false;
+    let mut indexes = 3..call.request.count();
+    while let Some(option) = indexes.next().map(|it| call.argument(it)) {
+        if is_word(option, "REPLACE") {
+            replaces = true;
+        } else {
+            check_database(
+                call,
+                indexes
+                    .next()
+                    .filter(|_| is_word(option, "DB"))
+                    .ok_or(SYNTAX)?,
+            )?;
+        }
+    }
+    check_distinct(call)?;
+    let is_done = duplicate(context, call, replaces).await?;
+    context.out.flag(is_done == Some(true));
+    Ok(())
+}
+
+fn no_such_key() -> CommandError {
+    CommandError::invalid("no such key")
+}
+
+fn check_database(call: Call, index: usize) -> CommandResult {
+    let number = call.integer(index)?;
+    if i32::try_from(number).is_err() {
+        return Err(CommandError::out_of_range(i32::MIN.into(), i32::MAX.into()));
+    }
+    Database::new(number)
+        .map(drop)
+        .ok_or(CommandError::invalid("DB index is out of range"))
+}
+
+fn check_distinct(call: Call) -> CommandResult {
+    if call.keys[0] == call.keys[1] {
+        return Err(CommandError::invalid(
+            "source and destination objects are the same",
+        ));
+    }
+    Ok(())
+}
+
+/// Like [`duplicate`], and then deletes the source.
+async fn transfer(
+    context: &mut Context<'_>,
+    call: Call<'_>,
+    replaces: bool,
+) -> CommandResult<Option<bool>> {
+    let is_copied = duplicate(context, call, replaces).await?;
+    if is_copied == Some(true) {
+        let deleted = context.write(deletion(call.key())).await;
+        deleted.map_err(CommandError::after_some_writes)?;
+    }
+    Ok(is_copied)
+}
+
+/// Copies the first key to the second, and returns true if it has. Returns `None` without a source.
+async fn duplicate(
+    context: &mut Context<'_>,
+    call: Call<'_>,
+    replaces: bool,
+) -> CommandResult<Option<bool>> {
     let source = call.key();
     let target = &call.keys[1];
     context.pin_time().await?;
-    let answer = answers::one(context, source, KeyQuery::Memory).await?;
-    let head = answer.ok_or(CommandError::invalid("no such key"))?.head;
-    if target != source {
-        if needs_patches(head, context.port.limits.body_max_bytes)
-            && context.store.has_strings().await?
-        {
-            copy_parts(context, source, target, head).await?;
-        } else {
-            copy_value(context, source, target).await?;
-        }
-        let deleted = context.write(deletion(source)).await;
-        deleted.map_err(CommandError::after_some_writes)?;
+    let Some(head) = answers::one(context, source, KeyQuery::Memory)
+        .await?
+        .map(|it| it.head)
+    else {
+        return Ok(None);
+    };
+    if target == source || !replaces && answers::outline(context, target).await?.is_some() {
+        return Ok(Some(false));
     }
-    context.out.ok();
-    Ok(())
+    if needs_patches(head, context.port.limits.body_max_bytes)
+        && context.store.has_strings().await?
+    {
+        copy_parts(context, source, target, head).await?;
+    } else {
+        copy_value(context, source, target).await?;
+    }
+    Ok(Some(true))
 }
 
 /// True if one PUT would exceed a step or `limit`, or leave a large sorted set without its index.

@@ -2,6 +2,8 @@
 //!
 //! A listing needs the grants for the literal start of its pattern. It is never filtered by grants.
 
+use rand::seq::IndexedRandom;
+
 use crate::core::batch::BATCH_MAX;
 use crate::core::id::Key;
 use crate::core::request::{Answer, KeyQuery, RedisType};
@@ -250,6 +252,38 @@ pub(crate) async fn keys(context: &mut Context<'_>, call: Call<'_>) -> CommandRe
         if !turn_page(&mut query, page.after) {
             context.out.enclose(start, Aggregate::Array, count);
             return Ok(());
+        }
+    }
+}
+
+/// Chooses among all keys of a small database, and otherwise among those that follow a random slot.
+pub(crate) async fn randomkey(context: &mut Context<'_>, _: Call<'_>) -> CommandResult {
+    const CANDIDATES: usize = 64;
+    let mut query = first_page(context, context.client.database.prefix(b""), Usage::Read)?;
+    query.limit = CANDIDATES;
+    let (mut entries, is_all) = next_keys(context, query.clone(), KeyOrder::Ascending).await?;
+    if !is_all {
+        query.after = format!("{}{}", query.prefix, rand::random::<u32>());
+        let (others, _) = next_keys(context, query, KeyOrder::BySlot).await?;
+        if !others.is_empty() {
+            entries = others;
+        }
+    }
+    let chosen = entries.choose(&mut rand::rng());
+    context.out.bulk_or_null(chosen.map(|it| key_name(&it.key)))
+}
+
+/// Returns the first page that has a key, and true if no other follows.
+async fn next_keys(
+    context: &Context<'_>,
+    mut query: ListQuery,
+    order: KeyOrder,
+) -> CommandResult<(Vec<PartEntry>, bool)> {
+    loop {
+        let page = context.store.list(&query, order, &context.caller).await?;
+        let is_last = !turn_page(&mut query, page.after);
+        if is_last || !page.entries.is_empty() {
+            return Ok((page.entries, is_last));
         }
     }
 }

@@ -10,19 +10,20 @@ use crate::core::write::Write;
 use crate::core::write::cell::FIXED_BYTES;
 use crate::core::write::patch::PARTS_MAX;
 use crate::redis::commands::call::Call;
-use crate::redis::commands::context::{Context, WriteProgress};
-use crate::redis::commands::reasons;
+use crate::redis::commands::context::{Context, WriteProgress, deletion};
 use crate::redis::keyspace::stored;
 use crate::redis::resp::doubles;
-use crate::redis::resp::error::{CommandError, CommandResult, SYNTAX};
+use crate::redis::resp::error::{CommandError, CommandResult, NOT_A_FLOAT, SYNTAX};
 use crate::redis::resp::input::FREE_WEIGHT;
 use crate::redis::resp::request::{Request, is_word};
+use crate::redis::state::usage::Usage;
 
 /// No name or value grows by more than this factor when it is stored.
 const EXPANSION_MAX: usize = 8;
 
 /// So many small parts fit into a push. A peer fetches any larger write by a call.
 const PIECE_PARTS: usize = 500;
+const SCORE_OPTIONS: [&str; 6] = ["NX", "XX", "GT", "LT", "CH", "INCR"];
 
 /// A command that names the parts which it changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -115,10 +116,7 @@ impl<'a> NamedParts<'a> {
                     ))
                 };
                 let scores: Option<_> = parts.map(member).collect();
-                Edit::SetScores(
-                    scores.ok_or(CommandError::invalid("value is not a valid float"))?,
-                    self.options,
-                )
+                Edit::SetScores(scores.ok_or(NOT_A_FLOAT)?, self.options)
             }
             EditCommand::Remove(kind) => {
                 Edit::Remove(kind, parts.map(|it| label(kind, it)).collect())
@@ -162,12 +160,20 @@ impl<'a> NamedParts<'a> {
 impl EditCommand {
     /// Returns the command's write at level 4, unless it needs several or has a bad argument.
     pub(crate) fn to_write(self, call: Call, limit: usize) -> Option<ClientWrite> {
+        if self.increments(call) {
+            return None;
+        }
         let edit = NamedParts::of(self, call, limit).ok()?.whole().ok()??;
         Some(ClientWrite::edit(call.key().clone(), edit))
     }
 
+    fn increments(self, call: Call) -> bool {
+        self == Self::Zadd && zadd_usage(call.request) == Usage::Add
+    }
+
     pub(crate) async fn run(self, context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
         let parts = NamedParts::of(self, call, context.port.limits.body_max_bytes)?;
+
         let count = if let Some(edit) = parts.whole()? {
             // The cells take memory on their way to the store.
             let room = context.port.bodies.reservation();
@@ -250,13 +256,44 @@ pub(crate) fn pieces(
     })
 }
 
+/// Deletes `key`, and then fills it with `count` parts of these sizes. `edit` adds some of them.
+pub(crate) async fn replace(
+    context: &mut Context<'_>,
+    key: &Key,
+    count: usize,
+    size: impl Fn(usize) -> usize,
+    edit: impl Fn(Range<usize>) -> Edit,
+) -> CommandResult {
+    context.write(deletion(key)).await?;
+    for piece in pieces(count, size, context.port.limits.body_max_bytes / 4) {
+        // If the key is evicted meanwhile, the later pieces must not pass for all of it.
+        let must_exist = piece.start > 0 && context.port.evictable.contains(key);
+        write(context, key, edit(piece), must_exist)
+            .await
+            .map_err(CommandError::after_some_writes)?;
+    }
+    context.out.integer(count);
+    Ok(())
+}
+
+/// Returns the usage of ZADD with its options.
+pub(crate) fn zadd_usage(request: &Request) -> Usage {
+    let mut options = request
+        .arguments(2)
+        .take_while(|it| SCORE_OPTIONS.iter().any(|name| is_word(it, name)));
+    if options.any(|it| is_word(it, "INCR")) {
+        Usage::Add
+    } else {
+        Usage::Update
+    }
+}
+
 /// Returns the options of ZADD, and the index of its first score.
-fn score_options(call: Call) -> CommandResult<(ScoreOptions, usize)> {
-    const NAMES: [&str; 6] = ["NX", "XX", "GT", "LT", "CH", "INCR"];
-    let mut given = [false; NAMES.len()];
+pub(crate) fn score_options(call: Call) -> CommandResult<(ScoreOptions, usize)> {
+    let mut given = [false; SCORE_OPTIONS.len()];
     let mut first = 2;
     let arguments = call.request.arguments(first);
-    for index in arguments.map_while(|it| NAMES.iter().position(|name| is_word(it, name))) {
+    for index in arguments.map_while(|it| SCORE_OPTIONS.iter().position(|name| is_word(it, name))) {
         given[index] = true;
         first += 1;
     }
@@ -276,9 +313,6 @@ fn score_options(call: Call) -> CommandResult<(ScoreOptions, usize)> {
         Err(CommandError::invalid(
             "INCR option supports a single increment-element pair",
         ))
-    } else if increments {
-        let reason = reasons::PART_COUNTS;
-        Err(CommandError::unsupported(format!("with INCR, {reason}")))
     } else {
         let options = ScoreOptions {
             must_exist: (nx || xx).then_some(xx),

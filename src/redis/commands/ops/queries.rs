@@ -11,8 +11,9 @@ use crate::core::write::patch::WHOLE_BYTES_MAX;
 use crate::redis::commands::call::Call;
 use crate::redis::commands::context::Context;
 use crate::redis::keyspace::stored;
-use crate::redis::resp::error::{CommandError, CommandResult, DAMAGED};
+use crate::redis::resp::error::{CommandError, CommandResult, DAMAGED, SYNTAX};
 use crate::redis::resp::output::{Aggregate, Output};
+use crate::redis::resp::request::is_word;
 
 /// A parsed command.
 #[derive(Debug)]
@@ -59,6 +60,8 @@ pub(crate) enum Shown {
     Content,
     ContentLength,
     Both,
+    /// Like `Both`, as an array of its own.
+    Pair,
 }
 
 impl Shown {
@@ -117,6 +120,49 @@ impl Query {
         }
     }
 
+    /// SRANDMEMBER, HRANDFIELD and ZRANDMEMBER. The `option` asks for values or scores.
+    pub(crate) fn for_sample(
+        call: Call,
+        kind: RedisType,
+        option: Option<&str>,
+    ) -> CommandResult<Self> {
+        let count = match call.request.count() {
+            2 => 1,
+            4.. if option.is_none() => return Err(SYNTAX),
+            _ => call.integer(2)?,
+        };
+        let magnitude = count
+            .checked_abs()
+            .ok_or_else(|| CommandError::out_of_range(-i64::MAX, i64::MAX))?;
+        let reply = match call.request.count() {
+            2 => ReplyForm::Part(kind, Shown::Name),
+            3 => ReplyForm::Parts(kind, Shown::Name, Aggregate::Array),
+            4 if option.is_some_and(|it| is_word(call.argument(3), it)) => {
+                magnitude
+                    .checked_mul(2)
+                    .ok_or(CommandError::invalid("value is out of range"))?;
+                ReplyForm::Parts(kind, Shown::Both, Aggregate::Pairs)
+            }
+            _ => return Err(SYNTAX),
+        };
+        let seed = rand::random();
+        let may_repeat = count < 0;
+        let count = usize::try_from(magnitude).unwrap_or(usize::MAX);
+        let request = match kind {
+            RedisType::Set => KeyQuery::Sample {
+                seed,
+                count,
+                may_repeat,
+            },
+            _ => KeyQuery::PartSample {
+                seed,
+                count,
+                may_repeat,
+            },
+        };
+        Ok(Self { request, reply })
+    }
+
     pub(crate) async fn ask(self, context: &mut Context<'_>, key: &Key) -> CommandResult {
         let is_paged = matches!(self.request, KeyQuery::Page { .. });
         let answer = answers::one(context, key, self.request).await?;
@@ -164,6 +210,11 @@ impl ReplyForm {
                 write_parts(context, all, kind, shown).await?;
             }
             Self::Parts(kind, shown, aggregate) => {
+                let shown = if aggregate == Aggregate::Pairs && context.out.is_resp3 {
+                    Shown::Pair
+                } else {
+                    shown
+                };
                 let start = context.out.mark();
                 let count = write_parts(context, parts, kind, shown).await?;
                 context.out.enclose(start, aggregate, count);
@@ -281,10 +332,11 @@ fn write_part(
         (Shown::Name, Some(part)) => out.bulk(stored::name(kind, part.label))?,
         (Shown::Content, Some(part)) if has_scores => out.score(stored::score(part)?)?,
         (Shown::Content, Some(part)) => out.bulk(stored::content(part))?,
-        (Shown::Both, _) => {
-            if has_scores && out.is_resp3 {
+        (Shown::Both | Shown::Pair, _) => {
+            if shown == Shown::Pair {
                 out.begin(Aggregate::Array, 2);
             }
+
             write_part(out, part, kind, Shown::Name)?;
             write_part(out, part, kind, Shown::Content)?;
         }

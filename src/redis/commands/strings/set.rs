@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use crate::core::metadata::read_token;
-use crate::core::request::{ClientWrite, Expire, KeyOutcome};
+use crate::core::request::{ClientWrite, Expire, KeyOutcome, KeyQuery};
 use crate::core::write::Value;
 use crate::redis::commands::call::Call;
 use crate::redis::commands::context::{Context, WriteProgress, deletion};
 use crate::redis::commands::ops::assignment::Assignment;
-use crate::redis::commands::ops::level_3;
 use crate::redis::commands::ops::lifetime::{Lifetime, TimeUnit};
+use crate::redis::commands::ops::{answers, level_3};
 use crate::redis::keyspace::stored;
 use crate::redis::resp::error::{CommandError, CommandResult};
 use crate::redis::resp::request::{Request, is_word};
@@ -161,9 +161,36 @@ pub(crate) async fn getset(context: &mut Context<'_>, call: Call<'_>) -> Command
 }
 
 pub(crate) async fn mset(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
+    check_pairs(call)?;
+    put_pairs(context, call).await?;
+    context.out.ok();
+    Ok(())
+}
+
+pub(crate) async fn msetnx(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
+    check_pairs(call)?;
+    if call.keys.len() == 1 {
+        return Box::pin(setnx(context, call)).await;
+    }
+    let are_absent = answers::each(context, call.keys, &KeyQuery::Outline)
+        .await?
+        .iter()
+        .all(Option::is_none);
+    if are_absent {
+        put_pairs(context, call).await?;
+    }
+    context.out.flag(are_absent);
+    Ok(())
+}
+
+fn check_pairs(call: Call) -> CommandResult {
     if call.request.count().is_multiple_of(2) {
         return Err(CommandError::arity(call.name));
     }
+    Ok(())
+}
+
+async fn put_pairs(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
     let limit = context.port.limits.body_max_bytes;
     let has_strings = context.store.has_strings().await?;
     let mut size = 0;
@@ -182,7 +209,5 @@ pub(crate) async fn mset(context: &mut Context<'_>, call: Call<'_>) -> CommandRe
         .map(|(key, value)| ClientWrite::put(key.clone(), value));
     context
         .write_all(writes, &mut WriteProgress::default())
-        .await?;
-    context.out.ok();
-    Ok(())
+        .await
 }

@@ -179,7 +179,7 @@ fn any_node_patches_any_key_and_every_kind_of_read_shows_the_merged_values() {
     cluster.await_convergence(TIMEOUT);
     for replica in cluster.iter() {
         assert_every_read_shows(replica, &contents, &metadata);
-        replica.await_gauge("causet_level", 4);
+        replica.await_gauge("causet_level", 5);
         replica.await_gauge("causet_patches_waiting", 0);
     }
 

@@ -19,7 +19,7 @@ fn the_level_rises_on_request_and_never_falls() {
         "{}",
         r#"{"level":"2"}"#,
         r#"{"level":1.5}"#,
-        r#"{"level":5}"#,
+        r#"{"level":6}"#,
     ] {
         put(body).expect_error(400, "level is missing or malformed");
     }
@@ -42,6 +42,8 @@ fn the_level_rises_on_request_and_never_falls() {
         assert_eq!(response.json(), json!({"result": result, "level": 4}));
     }
     assert_eq!(format_of(&path_in(&dir, "1")), 5);
+    replica.request(&raise_level_to(5)).expect_status(200);
+    assert_eq!(format_of(&path_in(&dir, "1")), 6);
 }
 
 #[test]
@@ -69,7 +71,7 @@ fn a_new_cluster_takes_patches_and_touches_in_a_cut_without_any_command() {
         patch(replica, "n", INCREMENT).expect_status(201);
         patch(replica, "n", r#""expire":60"#).expect_status(200);
     }
-    assert_eq!(Replica::start().level(), 4);
+    assert_eq!(Replica::start().level(), 5);
 }
 
 #[test]
@@ -140,5 +142,5 @@ fn the_setting_of_one_node_raises_the_level_of_all_and_an_empty_node_learns_it()
     cluster[1].await_gauge("causet_level", 2);
 
     let alone = Replica::builder().variables(&[("CAUSET_LEVEL", "2")]);
-    alone.start().await_gauge("causet_level", 4);
+    alone.start().await_gauge("causet_level", 5);
 }

@@ -8,8 +8,8 @@ use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 
 use super::templates::{
-    AFTER_WATCH, BEFORE_WATCH, FOR_HASHES_AND_SETS, FOR_KEYS, FOR_SITES, FOR_SORTED_SETS, OTHERS,
-    READS, WRITES,
+    AFTER_WATCH, BEFORE_WATCH, COLLECTION_EDITS, FOR_HASHES_AND_SETS, FOR_KEYS, FOR_SITES,
+    FOR_SORTED_SETS, OTHERS, READS, STRING_EDITS, WRITES,
 };
 
 pub(super) type Command = Vec<Vec<u8>>;
@@ -82,7 +82,9 @@ const SIZES: [usize; 7] = [0, 0, 15, 0, 40, 0, 1_300];
 const ONE_PAGE_MAX: usize = 100;
 
 /// The templates of successive rounds. A round with few of them builds longer histories of a key.
-const THEMES: [&[&str]; 4] = [
+const THEMES: [&[&str]; 6] = [
+    &[STRING_EDITS],
+    &[COLLECTION_EDITS],
     &[FOR_KEYS, FOR_HASHES_AND_SETS],
     &[FOR_SORTED_SETS],
     &[FOR_KEYS, FOR_HASHES_AND_SETS, FOR_SORTED_SETS],
@@ -144,7 +146,8 @@ impl Generator {
     }
 
     pub(super) fn allows(&self, command: &Command) -> bool {
-        self.names.contains(&name(command))
+        let needs_shares = name(command) == "zadd" && command.iter().any(|it| it == b"INCR");
+        self.names.contains(&name(command)) && (!needs_shares || self.names.contains("incrbyfloat"))
     }
 
     pub(super) fn pipeline(&mut self) -> Vec<Command> {
@@ -192,7 +195,9 @@ impl Generator {
         let theme = THEMES[self.round % THEMES.len()];
         let mut command = self.draw(if is_for_keys { theme } else { &[OTHERS] });
         match self.rng.random_range(0..60) {
-            0 if is_for_keys && command.len() > 1 => drop(command.pop()),
+            0 if is_for_keys && command.len() > 1 && name(&command) != "spop" => {
+                drop(command.pop())
+            }
             1 if is_for_keys => command.push(b"extra".to_vec()),
             _ => {}
         }
@@ -228,6 +233,15 @@ impl Generator {
             "$s" | "$h" | "$m" | "$z" | "$key" => {
                 [STRING_KEYS, HASH_KEYS, SET_KEYS, SORTED_SET_KEYS].concat()
             }
+            "$f" => return self.argument("f1|f2"),
+            "$c" => return self.argument("c1|c2"),
+            "$r" => return self.argument("r1|r2"),
+            "$float" if is_odd => return self.argument("nan||x| 1|1e|inf|0x10"),
+            "$float" => return self.argument("0|1|-1|2.50|+3|.5|5.|1E3|-125e-3"),
+            "$offset" => return self.argument("0|1|7|8|13|100|30000|-1|x|4294967296"),
+            "$width" => return self.argument("u1|u4|i5|u8|i8|i16|u63|i64|u64|x"),
+            "$step" => return self.argument("0|1|-1|100|-200|70000|x"),
+            "$count" => return self.argument("0|1|3|-1|-9|x|100000|-9223372036854775808"),
             "$l" => EQUAL_SCORE_KEYS.to_vec(),
             "$name" if self.size() > 0 && self.rng.random() => {
                 return format!("p{}", self.rng.random_range(0..self.size())).into();

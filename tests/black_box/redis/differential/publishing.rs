@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::commands::{Command, name};
-use super::{Pair, generator_for, number_from};
+use super::{Pair, STATEFUL_COMMANDS, commands_of, generator_for, number_from};
 use crate::support::redis::{self, Client, Reply, encode};
 use crate::support::{Cluster, TIMEOUT, ports, slots};
 
@@ -12,7 +12,8 @@ SUBSCRIBE $s; subscribe $s $h $s; PSUBSCRIBE $pattern; PSUBSCRIBE $pattern $patt
 PUNSUBSCRIBE $pattern; UNSUBSCRIBE|PUNSUBSCRIBE; SUBSCRIBE|PSUBSCRIBE; PING; PING $value; GET $s; RESET";
 
 const FOR_PUBLISHERS: &str = "\
-PUBLISH $s $value; PUBLISH $s $value; PUBLISH $h $value; PUBLISH $s; SELECT 0|1
+PUBLISH $s $value; PUBLISH $s $value; PUBLISH $h $value; PUBLISH $s; SELECT 0|1; PUBSUB NUMSUB $s $h; PUBSUB NUMPAT
+PUBSUB CHANNELS a*|h?1
 EVAL return(redis.call('PUBLISH',ARGV[1],ARGV[2])) 0 $s $value";
 
 /// Asserts that both servers have sent the same, apart from the order that Redis leaves open.
@@ -70,12 +71,9 @@ pub(super) fn compare_at(cluster: &Cluster, protocol: u64) {
         ]
     });
     subscribers.iter_mut().flatten().for_each(greet);
-    let list = publishers.causet.call("COMMAND LIST");
-    let mut generator = generator_for(
-        &cluster[0],
-        protocol,
-        &list.items().iter().map(Reply::to_string).collect(),
-    );
+    let mut names = commands_of(&cluster[0]);
+    names.extend(STATEFUL_COMMANDS.map(str::to_owned));
+    let mut generator = generator_for(&cluster[0], protocol, &names);
     for _ in 0..number_from("CAUSET_REDIS_REPLIES", 10_000) / 40 {
         for pair in &mut subscribers {
             let command = generator.draw(&[FOR_SUBSCRIBERS]);

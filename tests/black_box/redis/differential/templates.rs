@@ -61,13 +61,13 @@ pub(super) const WRITES: &str = "\
 SET $s $value; SETEX $s $seconds $value; HSET|HMSET $h $name $value; SADD $m $name $name
 ZADD $z $score $name; EXPIRE $key $seconds; DEL $key";
 
-/// The first of these need a site, and the increments also a global prefix.
+/// The first of these need a site.
 pub(super) const FOR_SITES: &str = "\
 ROLE; HSETNX $h $name $value; HSETNX|HSET $h $name $number; HGETALL|TTL $h; ZRANGE $z 0 9 WITHSCORES
 EVAL|EVAL_RO return{redis.call('GETSET',KEYS[1],ARGV[1])} 1 $s $value; PUBLISH $s $value
 EVAL_RO return(redis.call('MGET',unpack(KEYS))) 2 $s $key
 SUNIONSTORE|SINTERSTORE|SDIFFSTORE $m $m $m; SUNIONSTORE $key $m; SMEMBERS|TTL $m
-HINCRBY $h $name $number; HINCRBY $h n $number; ZINCRBY $z $score $name; ZINCRBY $z inf|-inf|0 a";
+HINCRBY $h $name $number; HINCRBY $h n $number; ZINCRBY $r $float $name; ZINCRBY $z inf|-inf a";
 
 /// The first values of the key `w`, which a transaction then watches.
 pub(super) const BEFORE_WATCH: &str = "\
@@ -78,3 +78,33 @@ pub(super) const AFTER_WATCH: &str = "\
 GET|TTL|DEL|INCR|PERSIST|GETDEL|WATCH w; SET|SETNX w new; SETEX w $seconds new; EXPIRE w $seconds
 HSET|HSETNX w f|g new; HDEL w f|g; SADD w new; SREM|ZREM w old|new; ZADD w 2 old|new; SET $s $value
 UNWATCH; SELECT 0|1";
+
+/// The commands of level 5 for strings and keys. `$f` is a key that only gets numbers, whose
+/// fractions are binary, so that the sums of both servers are exact.
+pub(super) const STRING_EDITS: &str = "\
+APPEND $s $value; SETRANGE $s 0|1|7|3000|-1|x|536870912 $value; MSETNX $s $value; MSETNX $s $value $s $value
+GET|GET|DEL|TTL $s; SETEX $s $seconds $value; RANDOMKEY; RENAMENX|COPY $key $key; COPY $key $key REPLACE|replace|DB
+COPY $key $key DB 0|1|16|x|3000000000 REPLACE; MOVE $key 0|1|1|-1|x|3000000000
+INCRBYFLOAT $f $float; INCRBYFLOAT $f $quarter; GET|INCR|TTL|STRLEN|DEL $f; SET $f $float; SETEX $f $seconds $quarter
+EXPIRE $f $seconds; INCRBYFLOAT $key x
+SETBIT $s $offset 0|1|1|2; GETBIT $s $offset; BITCOUNT $s; BITCOUNT $s $rank $rank; BITCOUNT $s $rank $rank BIT|byte|x
+BITPOS $s 0|1|2; BITPOS $s 0|1 $rank; BITPOS $s 0|1 $rank $rank; BITPOS $s 0|1 $rank $rank BIT|BIT|BYTE|x
+BITOP AND|or|XOR|NOT|x $key $s $s; BITOP NOT|AND $s $s; BITFIELD|BITFIELD_RO $s GET $width $offset GET u8 #1
+BITFIELD|BITFIELD|BITFIELD_RO $s OVERFLOW WRAP|sat|FAIL|x SET|INCRBY $width $offset $step INCRBY $width #0|#3 $step";
+
+/// The same for collections. `$c` is a hash and `$r` a sorted set with such numbers. Each server
+/// chooses its own members for SPOP, so that takes all or none.
+pub(super) const COLLECTION_EDITS: &str = "\
+HINCRBY $h $name $number; HINCRBYFLOAT|HINCRBYFLOAT|HSET $c a|b $float; HINCRBY $c a|b $step; HDEL|HGET $c a|b
+HGETALL|HLEN|DEL $c; RENAME $c $c; HINCRBYFLOAT $key a x; HGETALL|HLEN $h
+ZINCRBY $r $float $name; ZINCRBY|ZADD $r $quarter $name; ZADD $r NX|XX|GT|LT|CH INCR $float $name; RENAME $r $r
+ZRANGE $r 0 -1 WITHSCORES; ZREM|ZRANK|ZSCORE $r $name; ZPOPMIN|ZCARD $r; ZINCRBY $z inf|-inf|x a
+HRANDFIELD $h; HRANDFIELD $h $count; HRANDFIELD $h $count WITHVALUES; ZRANDMEMBER $z; ZRANDMEMBER $z $count withscores
+SADD $m $name $name; ZADD $z $score $name $score $name; SMOVE $m $m $name; SPOP $m 0|0|-1|x|100000; SPOP absent
+SINTERCARD 2|2|2|0|3|1 $m $m; SINTERCARD 2 $m $m LIMIT $limit; ZINTERCARD 2|2|0|x $z $z LIMIT $limit
+ZPOPMIN|ZPOPMAX $z; ZPOPMIN|ZPOPMAX $z $limit; ZMPOP 2|2|2|0|3 $z $z MIN|max; ZMPOP 1 $z MIN|MAX|x COUNT $limit
+ZUNION|ZINTER|ZDIFF 2|2|2|0|9 $z $z; ZUNION|ZINTER|ZDIFF 2 $z $m WITHSCORES; ZUNION|ZINTER|ZDIFF 2 $z $r WITHSCORES
+ZUNION|ZINTER 2 $z $z WEIGHTS 1|2|0.5|x 1|3|inf AGGREGATE SUM|min|MAX|x WITHSCORES
+ZUNIONSTORE|ZINTERSTORE|ZDIFFSTORE $z 2 $z $z; ZUNIONSTORE|ZINTERSTORE $z 2 $z $m WEIGHTS 1|2 0|-2
+ZRANGESTORE $z $z $rank $rank; ZRANGESTORE $z $z $min $max BYSCORE|BYSCORE|WITHSCORES LIMIT $limit $limit
+ZRANGE $z 0 -1 WITHSCORES; SMEMBERS $m; PUBSUB NUMPAT|CHANNELS|NUMSUB";

@@ -40,14 +40,7 @@ fn it_lists_refused_commands_flags_and_memory_without_a_cluster() {
         );
     }
     client.expect("HINCRBY h f 1", "1");
-    assert_has(
-        &check(1),
-        &[
-            "HINCRBY (1 call)",
-            "--redis-global redis/N/",
-            "see Commands",
-        ],
-    );
+    assert_has(&check(0), &["HINCRBY"]);
     client.run_all([
         "LPUSH jobs a",
         "LPUSH jobs b",

@@ -20,7 +20,7 @@ fn expect_refusal(client: &mut Client, command: &str, advice: &[&str]) {
 fn without_a_site_its_commands_are_refused_even_under_a_local_prefix() {
     let node = redis::node(&[("redis-local", "redis/")]).start();
     let mut client = Client::of(&node);
-    let commands = "WATCH k;HSETNX k f v;HINCRBY k f 1;ZINCRBY k 1 m;ROLE;SENTINEL MASTERS;\
+    let commands = "WATCH k;HSETNX k f v;ROLE;SENTINEL MASTERS;\
                     EVAL return 0;SCRIPT FLUSH;PUBLISH c x;SUBSCRIBE c";
     for command in commands.split(';') {
         expect_refusal(&mut client, command, &["--redis-site"]);
@@ -29,16 +29,13 @@ fn without_a_site_its_commands_are_refused_even_under_a_local_prefix() {
 }
 
 #[test]
-fn increments_of_parts_need_a_global_prefix_and_then_lose_no_count_between_sites() {
+fn increments_of_parts_under_a_global_prefix_lose_no_count_between_sites() {
     let nodes = ["east", "east", "west"].map(|it| redis::site_node(it, GLOBAL));
     let cluster = Cluster::spawn(nodes.into());
     cluster.await_connected();
-    cluster.await_level(4);
+    cluster.await_highest_level();
     redis::await_home_among(&cluster, &[0, 1, 2], "global");
     let count = |mut client: Client| {
-        for command in ["HINCRBY k f 1", "ZINCRBY k 1 m"] {
-            expect_refusal(&mut client, command, &["--redis-global", " INCRBY"]);
-        }
         for _ in 0..20 {
             client.run_all(["HINCRBY global:h f 1", "ZINCRBY global:z 0.5 m"]);
         }

@@ -210,7 +210,9 @@ impl PatchClients {
                 answer.views.extend(self.history.view(key, json, token));
             }
             KeyOutcome::Rejected(error) => self.record_rejection(id, error),
-            KeyOutcome::Edited(_) => unreachable!("these clients send no edits"),
+            KeyOutcome::Edited(_) | KeyOutcome::Added(_) => {
+                unreachable!("these clients send no edits")
+            }
             KeyOutcome::Patched { is_created } => {
                 let after = json.and_then(|json| self.history.view(key, Some(json), token));
                 answer = self.acknowledge(sent, id, is_created, after, now_ms);

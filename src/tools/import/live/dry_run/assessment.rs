@@ -100,10 +100,7 @@ impl Assessment {
             lines.extend((!names.is_empty()).then(|| format!("{label}: {}", names.join(", "))));
         };
         list("served, including those of this check", &commands.served);
-        list(
-            "served only in scripts, or for keys under --redis-global",
-            &commands.conditional,
-        );
+
         list(
             "refused, but usually sent only by operators and monitors",
             &commands.operational,
@@ -112,8 +109,7 @@ impl Assessment {
             lines.push(format!("refused: {}", names.join(", ")));
             lines.push(format!("  {reason}"));
         }
-        let mut is_obstacle = !commands.refused.is_empty()
-            || !commands.conditional.is_empty() && !commands.has_scripts;
+        let mut is_obstacle = !commands.refused.is_empty();
         if source.has_keyspace_events {
             lines.push("notify-keyspace-events is set, but causet sends no such events".to_owned());
             is_obstacle = true;
@@ -164,7 +160,7 @@ impl Assessment {
 #[derive(Default)]
 struct UsedCommands {
     served: Vec<String>,
-    conditional: Vec<String>,
+
     operational: Vec<String>,
     /// By reason.
     refused: BTreeMap<&'static str, Vec<String>>,
@@ -180,7 +176,7 @@ impl UsedCommands {
             used.has_scripts |= support == CommandSupport::Script;
             match support {
                 CommandSupport::Served | CommandSupport::Script => used.served.push(name),
-                CommandSupport::ScriptOrGlobal => used.conditional.push(counted),
+
                 CommandSupport::Operational => used.operational.push(counted),
                 CommandSupport::Refused(reason) => {
                     used.refused.entry(reason).or_default().push(counted);
@@ -203,10 +199,9 @@ fn flags(info: &ServerInfo, keys: &KeySurvey, commands: &UsedCommands) -> Vec<St
         flags.push(format!(
             "--evict redis/N/ for each database N that holds only a cache, because Redis evicts ({policy})"
         ));
+        flags.push("--redis-sessions redis/N/ in its place if N also holds sessions".to_owned());
     }
-    if !commands.conditional.is_empty() {
-        flags.push("--redis-global redis/N/PREFIX for the keys that get HINCRBY or ZINCRBY outside scripts".to_owned());
-    }
+
     if let Some(bytes) = raised_body_bytes(keys) {
         flags.push(format!("--body-max-bytes {bytes}, for the largest value"));
     }

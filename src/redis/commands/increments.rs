@@ -1,0 +1,276 @@
+//! HINCRBY, HINCRBYFLOAT, INCRBYFLOAT and ZINCRBY, which add up across sites (ADR 58).
+//!
+//! Each first asks the key's owner for a share. Where there can be none, it reads and rewrites the
+//! value, and so also finds the error that Redis would give.
+
+use std::sync::Arc;
+
+use super::call::Call;
+use super::context::Context;
+use super::ops::edits;
+use super::ops::parts::NamedPart;
+use super::ops::string_edit::StringEdit;
+use crate::core::id::Key;
+use crate::core::request::{
+    Addition, AnswerPart, ClientWrite, Edit, KeyOutcome, RedisType, ScoreOptions,
+};
+use crate::core::wire::Level;
+use crate::core::wire::forward::KvsOperation;
+use crate::core::write::boxes::integer;
+use crate::core::write::decimal::{Decimal, NUMBER_BYTES_MAX};
+use crate::core::write::patch::PatchError;
+use crate::core::write::score::Score;
+use crate::redis::keyspace::stored;
+use crate::redis::resp::doubles;
+use crate::redis::resp::error::{CommandError, CommandResult, NOT_A_FLOAT, NOT_AN_INTEGER};
+
+/// No sum of shares has a longer text.
+const REPLY_BYTES_MAX: usize = 64;
+
+#[derive(Debug, Clone, Copy)]
+enum Amount {
+    Integer(i64),
+    /// `None` if the argument is no number that fits into a share.
+    Fraction(Option<Decimal>),
+}
+
+/// Returns the sum, or `None` if nothing was written and the value must be rewritten.
+async fn add_share(
+    context: &mut Context<'_>,
+    key: &Key,
+    kind: RedisType,
+    label: Option<&Arc<str>>,
+    amount: Amount,
+) -> CommandResult<Option<Decimal>> {
+    let (amount, is_integer) = match amount {
+        Amount::Integer(amount) => (amount.into(), true),
+        Amount::Fraction(Some(amount)) => (amount, false),
+        Amount::Fraction(None) => return Ok(None),
+    };
+    // An amount that stems from the key's values, such as a refund, would count at both sites.
+    let is_derived = label.is_some() && context.script.as_ref().is_some_and(|it| it.has_read(key));
+    let is_too_long = label.is_some_and(|it| it.len() > context.port.limits.body_max_bytes);
+    if is_derived || is_too_long || !context.store.has_level(Level::Shares).await? {
+        return Ok(None);
+    }
+    // A command that finds no room for its reply starts again.
+    context.out.reserve(REPLY_BYTES_MAX)?;
+    let edit = Edit::Add(Addition {
+        kind,
+        label: label.cloned(),
+        amount,
+        is_integer,
+    });
+    let operation = KvsOperation::Write(ClientWrite::edit(key.clone(), edit));
+    match context
+        .store
+        .kvs(&operation, &mut context.caller)
+        .await?
+        .outcome
+    {
+        KeyOutcome::Added(sum) => Ok(Some(sum)),
+        KeyOutcome::Rejected(PatchError::Overflow) => Ok(None),
+        KeyOutcome::Rejected(error) => Err(error.into()),
+        // Nobody reads the reply of a trial.
+        _ => Ok(Some(amount)),
+    }
+}
+
+/// Makes an INCRBY of a string that is no counter, but that fractions may have made an integer.
+pub(super) async fn add_to_string(
+    context: &mut Context<'_>,
+    key: &Key,
+    amount: i64,
+) -> CommandResult {
+    let sum = add_share(
+        context,
+        key,
+        RedisType::String,
+        None,
+        Amount::Integer(amount),
+    )
+    .await?;
+    if let Some(sum) = sum.and_then(Decimal::to_integer) {
+        context.out.integer(sum);
+        return Ok(());
+    }
+    let value = context
+        .read(key)
+        .await?
+        .value
+        .filter(|it| !it.is_compressed());
+    match value.and_then(|it| integer(&it.string_bytes()?)) {
+        Some(old) if old.checked_add(amount).is_none() => Err(PatchError::Overflow.into()),
+        _ => Err(NOT_AN_INTEGER),
+    }
+}
+
+pub(crate) async fn hincrby(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
+    let amount = call.integer(3)?;
+    let field = NamedPart::new(call.key(), RedisType::Hash, call.argument(2));
+    let added = add_share(
+        context,
+        call.key(),
+        RedisType::Hash,
+        Some(&field.label),
+        Amount::Integer(amount),
+    )
+    .await?;
+    let sum = match added.and_then(Decimal::to_integer) {
+        Some(sum) => sum,
+        None => Box::pin(rewrite_integer(context, field, amount)).await?,
+    };
+    context.out.integer(sum);
+    Ok(())
+}
+
+async fn rewrite_integer(
+    context: &mut Context<'_>,
+    field: NamedPart<'_>,
+    amount: i64,
+) -> CommandResult<i64> {
+    let parse = |part: AnswerPart| {
+        integer(&stored::content(part)).ok_or(CommandError::invalid("hash value is not an integer"))
+    };
+    let old = field.read(context, true, parse).await?;
+    let sum = amount
+        .checked_add(old.unwrap_or(0))
+        .ok_or(PatchError::Overflow)?;
+    field
+        .set_field(context, sum.to_string().as_bytes(), old.is_some())
+        .await?;
+    Ok(sum)
+}
+
+pub(crate) async fn hincrbyfloat(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
+    let amount = Float::parse(call.argument(3)).ok_or(NOT_A_FLOAT)?;
+    if amount.rounded.is_infinite() {
+        return Err(CommandError::invalid("value is NaN or Infinity"));
+    }
+    let field = NamedPart::new(call.key(), RedisType::Hash, call.argument(2));
+    if let Some(sum) = add_share(
+        context,
+        call.key(),
+        RedisType::Hash,
+        Some(&field.label),
+        Amount::Fraction(amount.exact),
+    )
+    .await?
+    {
+        return context.out.bulk(sum.to_string());
+    }
+    let parse = |part: AnswerPart| {
+        Float::parse(&stored::content(part))
+            .ok_or(CommandError::invalid("hash value is not a float"))
+    };
+    let old = Box::pin(field.read(context, true, parse)).await?;
+    let sum = amount.added_to(old)?;
+    context.out.bulk(&sum)?;
+    Box::pin(field.set_field(context, sum.as_bytes(), old.is_some())).await
+}
+
+pub(crate) async fn incrbyfloat(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
+    let amount = Float::parse(call.argument(2));
+    if let Some(sum) = add_share(
+        context,
+        call.key(),
+        RedisType::String,
+        None,
+        Amount::Fraction(amount.and_then(|it| it.exact)),
+    )
+    .await?
+    {
+        return context.out.bulk(sum.to_string());
+    }
+    let mut string = Box::pin(StringEdit::read(context, call.key())).await?;
+    let old = string
+        .exists
+        .then(|| Float::parse(&string.bytes).ok_or(NOT_A_FLOAT))
+        .transpose()?;
+    string.bytes = amount.ok_or(NOT_A_FLOAT)?.added_to(old)?.into();
+    context.out.bulk(&string.bytes)?;
+    Box::pin(string.write(context)).await
+}
+
+/// A number for which Redis uses a `long double`.
+#[derive(Debug, Clone, Copy)]
+struct Float {
+    exact: Option<Decimal>,
+    rounded: f64,
+}
+
+impl Float {
+    fn parse(text: &[u8]) -> Option<Self> {
+        let rounded = (text.len() <= NUMBER_BYTES_MAX)
+            .then(|| doubles::parse(text))??
+            .get();
+        let exact = Decimal::parse(text).or_else(|| Decimal::parse(rounded.to_string().as_bytes()));
+        Some(Self { exact, rounded })
+    }
+
+    fn added_to(self, old: Option<Self>) -> CommandResult<String> {
+        let exact = old.map_or(self.exact, |it| Some(it.exact?.plus(self.exact?)));
+        match (exact, old.map_or(0.0, |it| it.rounded) + self.rounded) {
+            (Some(sum), _) => Ok(sum.to_string()),
+            (None, sum) if sum.is_finite() => Ok(sum.to_string()),
+            _ => Err(CommandError::invalid(
+                "increment would produce NaN or Infinity",
+            )),
+        }
+    }
+}
+
+pub(crate) async fn zadd_incr(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
+    zincrby(context, call, edits::score_options(call)?.0).await
+}
+
+/// ZINCRBY, and ZADD with INCR. Both end with the amount and the member.
+pub(crate) async fn zincrby(
+    context: &mut Context<'_>,
+    call: Call<'_>,
+    options: ScoreOptions,
+) -> CommandResult {
+    let last = call.request.count() - 1;
+    let text = call.argument(last - 1);
+    let amount = doubles::parse(text).ok_or(NOT_A_FLOAT)?;
+    let member = NamedPart::new(call.key(), RedisType::SortedSet, call.argument(last));
+    let sum_with = |old: Option<Score>| {
+        Score::try_from(old.map_or(0.0, Score::get) + amount.get())
+            .map_err(|_| CommandError::invalid("resulting score is not a number (NaN)"))
+    };
+    if options.must_exist.is_some() || options.must_rise.is_some() {
+        let old = Box::pin(member.read(context, true, stored::score)).await?;
+        if options.must_exist == Some(old.is_none()) || !options.allow(old, sum_with(old)?) {
+            context.out.null();
+            return Ok(());
+        }
+    }
+    let exact = Amount::Fraction(Decimal::parse_score(amount.to_text().as_bytes()));
+    if let Some(sum) = add_share(
+        context,
+        call.key(),
+        RedisType::SortedSet,
+        Some(&member.label),
+        exact,
+    )
+    .await?
+    {
+        return context
+            .out
+            .score(sum.to_double().try_into().unwrap_or(amount));
+    }
+    let old = Box::pin(member.read(context, true, stored::score)).await?;
+    let sum = sum_with(old)?;
+    // For a new member, Redis repeats the amount, even with the sign of a zero.
+    let echo = doubles::parse_bound(text).filter(|_| old.is_none());
+    // The reply comes first, because a command that finds no room for it starts again.
+    context.out.score(echo.unwrap_or(sum))?;
+    let edit = Edit::SetScores(vec![(member.label, sum)], ScoreOptions::default());
+    Box::pin(edits::write_after_read(
+        context,
+        call.key(),
+        edit,
+        old.is_some(),
+    ))
+    .await
+}

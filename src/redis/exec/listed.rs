@@ -1,0 +1,56 @@
+//! Finds the keys of a DEL that its client has just listed (ADR 59).
+//!
+//! Only the client's own node sees all its commands. That node tells the home by a suffix of the
+//! command's name: `DEL@0,2` has a listed first and third key. The suffix needs level 5.
+
+use tokio::time::Instant;
+
+use crate::core::id::Key;
+use crate::redis::commands::context::Context;
+use crate::redis::commands::spec::{CommandSpec, Flags};
+use crate::redis::state::listings::Listings;
+
+/// Separates the name of a relayed command from the indexes of its listed keys.
+pub(super) fn split_name(text: &[u8]) -> (&[u8], Box<[usize]>) {
+    let Some(end) = text.iter().position(|it| *it == b'@') else {
+        return (text, Box::default());
+    };
+    let indexes = text[end + 1..].split(|it| *it == b',');
+    (
+        &text[..end],
+        indexes
+            .filter_map(|it| str::from_utf8(it).ok()?.parse().ok())
+            .collect(),
+    )
+}
+
+/// Reverses [`split_name`].
+pub(super) fn join_name(name: &str, indexes: &[usize]) -> String {
+    let indexes: Vec<_> = indexes.iter().map(usize::to_string).collect();
+    format!("{name}@{}", indexes.join(","))
+}
+
+/// Records the next command of a client or a script. For a DEL, returns the listed keys.
+pub(super) fn follow(spec: &CommandSpec, keys: &[Key], context: &mut Context) -> Box<[usize]> {
+    let slot = match &mut context.script {
+        Some(script) => &mut script.listings,
+        None => &mut context.listings,
+    };
+    let mut listed = Box::default();
+    if spec.has(Flags::LISTS) {
+        let now = Instant::now();
+        slot.get_or_insert_with(|| Listings::new(now).into())
+            .record_listing(keys, now);
+    } else if let Some(listings) = slot {
+        if spec.has(Flags::DELETES) {
+            listed = listings.record_deletion(keys, Instant::now());
+        } else if spec.signature.usage.writes()
+            && !spec.signature.usage.needs_script_grant()
+            && !spec.has(Flags::REMOVES)
+        {
+            listings.record_write(keys);
+        }
+        slot.take_if(|it| it.is_empty());
+    }
+    listed
+}

@@ -1,0 +1,111 @@
+//! The sets and sorted sets that a connection or a script has just listed (ADR 59).
+//!
+//! A cache invalidates a tag by listing its set, deleting the entries, and deleting the set. That
+//! last DEL must spare the members which another site has added meanwhile.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::core::id::Key;
+use crate::core::sharding::placement::key_hash;
+
+/// Once a client has listed so many further keys, it may have forgotten a listing.
+const KEYS_MAX: usize = 512;
+/// Listings last at least this long, and then as long as the client keeps deleting.
+const LIFETIME: Duration = Duration::from_secs(5);
+
+/// Two generations of keys, by their hashes. The older one goes when the newer one is full or old.
+#[derive(Debug)]
+pub(crate) struct Listings {
+    newer: BTreeSet<u64>,
+    older: BTreeSet<u64>,
+    /// The start of the newer generation, or the latest deletion.
+    since: Instant,
+}
+
+impl Listings {
+    pub(crate) fn new(now: Instant) -> Self {
+        Self {
+            newer: BTreeSet::new(),
+            older: BTreeSet::new(),
+            since: now,
+        }
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.newer.is_empty() && self.older.is_empty()
+    }
+
+    pub(crate) fn record_listing(&mut self, keys: &[Key], now: Instant) {
+        self.advance(now);
+        for key in keys {
+            if self.newer.len() == KEYS_MAX {
+                self.older = std::mem::take(&mut self.newer);
+            }
+            self.newer.insert(key_hash(key.as_bytes()));
+        }
+    }
+
+    /// A client that adds to a key is not invalidating it.
+    pub(crate) fn record_write(&mut self, keys: &[Key]) {
+        for key in keys {
+            self.remove(key);
+        }
+    }
+
+    /// Returns the indexes of the listed ones among `keys`.
+    pub(crate) fn record_deletion(&mut self, keys: &[Key], now: Instant) -> Box<[usize]> {
+        self.advance(now);
+        self.since = now;
+        (0..keys.len())
+            .filter(|it| self.remove(&keys[*it]))
+            .collect()
+    }
+
+    fn remove(&mut self, key: &Key) -> bool {
+        let hash = key_hash(key.as_bytes());
+        self.newer.remove(&hash) | self.older.remove(&hash)
+    }
+
+    fn advance(&mut self, now: Instant) {
+        if now >= self.since + 2 * LIFETIME {
+            *self = Self::new(now);
+        } else if now >= self.since + LIFETIME {
+            self.older = std::mem::take(&mut self.newer);
+            self.since = now;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_listing_ends_with_its_deletion_a_write_or_a_pause() {
+        let keys = ["a", "b", "c", "d", "e"].map(|it| Key::new(it).unwrap());
+        let start = Instant::now();
+        let mut listings = Listings::new(start);
+        listings.record_listing(&keys[1..], start);
+        listings.record_write(&keys[1..2]);
+        assert_eq!(*listings.record_deletion(&keys[..3], start), [2]);
+        for step in 1..10 {
+            assert!(
+                listings
+                    .record_deletion(&keys[..3], start + LIFETIME / 2 * step)
+                    .is_empty()
+            );
+        }
+        assert_eq!(
+            *listings.record_deletion(&keys[..4], start + LIFETIME * 5),
+            [3]
+        );
+        assert!(
+            listings
+                .record_deletion(&keys, start + LIFETIME * 7)
+                .is_empty()
+        );
+    }
+}

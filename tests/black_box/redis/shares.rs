@@ -1,0 +1,107 @@
+//! The increments of fields, scores and fractions add up across sites.
+
+use serde_json::json;
+
+use super::sites::two_sites;
+use super::story::{EAST, Story, WEST};
+use crate::support::Metadata;
+use crate::support::files::temp_dir;
+use crate::support::redis::{self, Client, TwoSites};
+
+#[test]
+fn the_four_increments_add_up_after_a_cut_and_http_shows_the_sums() {
+    let mut story = Story::in_database(0);
+    story.sites.cluster[EAST].create("redis%2F0%2Fimported", r#"{"f":"10","g":"x"}"#);
+    let increments = "HINCRBY new f 2; HINCRBY imported f 2; HINCRBYFLOAT h f 0.1; ZINCRBY z 2 a; \
+    ZADD z INCR 0.25 c; INCRBYFLOAT absent 0.1; INCRBYFLOAT text 0.1; INCRBYFLOAT saved 0.1; \
+    INCRBYFLOAT counter 0.5";
+    story
+        .east("HSET h f 0.1; ZADD z 1 a 4 b; SET text 1.5; SETEX saved 1000 1.5; INCR counter")
+        .cut()
+        .east(increments)
+        .west(increments)
+        .heal()
+        .expect("HGETALL new", "[f 4]")
+        .expect("HLEN new", "1")
+        .expect("HGETALL imported", "[f 14 g x]")
+        .expect("HLEN imported", "2")
+        .expect("HGET h f", "0.3")
+        .expect("ZRANGE z 0 -1 WITHSCORES", "[c 0.5 b 4 a 5]")
+        .expect("MGET absent text saved counter", "[0.2 1.7 1.7 2]")
+        .expect_ttl("saved", 1_000);
+    for (key, value) in [
+        ("imported", json!({"f": "14", "g": "x"})),
+        ("text", json!(1.7)),
+    ] {
+        let found = story.sites.cluster[WEST].get(&format!("redis%2F0%2F{key}"), &Metadata::none());
+        assert_eq!(found.json()["value"], value);
+    }
+}
+
+#[test]
+fn a_reset_ends_the_shares_that_it_has_seen_and_a_logout_ends_all() {
+    Story::in_database(0)
+        .west("HINCRBY h seen 1; ZINCRBY z 1 a")
+        .east("HSET session user ann")
+        .cut()
+        .east("HSET h seen 100 unseen 100; ZREM z a; DEL session")
+        .west("HINCRBY h seen 1; HINCRBY h unseen 1; ZINCRBY z 1 a; HINCRBY session lock 1")
+        .heal()
+        .expect("HGETALL h", "[seen 100 unseen 101]")
+        .expect("EXISTS z session", "0");
+}
+
+#[test]
+fn a_script_that_has_read_the_values_rewrites_the_field() {
+    let scripts = "EVAL redis.call('HINCRBY',KEYS[1],'f',-redis.call('HGET',KEYS[1],'g')) 1 read; \
+    EVAL redis.call('HINCRBY',KEYS[1],'f',redis.call('EXISTS',KEYS[1])) 1 blind";
+    Story::at(two_sites(), 0)
+        .east("HSET read f 10 g 3; HSET blind f 10")
+        .cut()
+        .east(scripts)
+        .west(scripts)
+        .heal()
+        .expect("HGET read f", "7")
+        .expect("HGET blind f", "12");
+}
+
+#[test]
+fn the_new_commands_wait_for_level_5_and_none_raises_it() {
+    let dir = temp_dir();
+    let sites = TwoSites::at_level_3(&dir);
+    let node = &sites.cluster[EAST];
+    node.cli(&["level", "4"]).expect_code(0);
+    let mut client = Client::of(node).select(2);
+    let commands = [
+        "HINCRBY h f 1",
+        "ZINCRBY z 1 m",
+        "ZADD z INCR 1 m",
+        "INCRBYFLOAT n 1",
+        "SPOP s",
+        "APPEND k v",
+    ];
+    for command in commands {
+        let reply = client.call(command).to_string();
+        assert!(
+            reply.starts_with("-UNSUPPORTED") && reply.contains("causet level 5"),
+            "{reply}"
+        );
+    }
+    client.expect_all(&[("SADD s a", "1"), ("SMEMBERS s", "[a]"), ("DEL s", "1")]);
+    assert_eq!(node.level(), 4);
+    node.cli(&["level", "5"]).expect_code(0);
+    client.run_all(commands);
+}
+
+#[test]
+fn a_large_offset_or_count_is_refused_and_changes_nothing() {
+    let cluster = redis::site(1, &[]);
+    Client::of(&cluster[0]).expect_all(&[
+        ("SETBIT k 4294967295 1", "-UNSUPPORTED"),
+        ("SETRANGE k 500000000 x", "-UNSUPPORTED"),
+        ("BITFIELD k SET u8 #500000000 1", "-UNSUPPORTED"),
+        ("EXISTS k", "0"),
+        ("HSET h f v", "1"),
+        ("HRANDFIELD h -4000000000", "-UNSUPPORTED"),
+    ]);
+}
