@@ -212,6 +212,7 @@ impl Session<'_> {
                 self.end_transaction();
                 self.context.client.reset();
                 self.context.subscriber = None;
+                self.context.listings = None;
                 self.context.out.is_resp3 = false;
                 reply = "RESET";
             }

@@ -21,6 +21,17 @@ const NODES: usize = 4;
 /// The active users of each site. The number shares no factor with the cycles in [`Site::serve`].
 const USERS: usize = 11;
 
+/// The commands that add to a count, and read it. The last needs level 5.
+const COUNTS: [(&str, &str); 4] = [
+    ("INCR views", "GET views"),
+    ("HINCRBY global:hits page 1", "HGET global:hits page"),
+    (
+        "ZINCRBY global:ranking 1 page",
+        "ZSCORE global:ranking page",
+    ),
+    ("HINCRBY hits page 1", "HGET hits page"),
+];
+
 /// A web server that stays at one node until that stops, and knows what each session must hold.
 struct Site {
     name: usize,
@@ -35,6 +46,8 @@ struct Site {
     sessions: Vec<Option<Vec<u8>>>,
     /// The number of each user's session.
     active: Vec<usize>,
+    /// The acknowledged increments, for each of [`COUNTS`].
+    counts: [usize; COUNTS.len()],
 }
 
 impl Site {
@@ -48,17 +61,31 @@ impl Site {
             token: Client::of(&cluster[name]).call("CAUSET.TOKEN").to_string(),
             sessions: Vec::new(),
             active: Vec::new(),
+            counts: [0; COUNTS.len()],
         };
         site.active = (0..USERS).map(|user| site.log_in(user)).collect();
         site
     }
 
-    /// Runs a command on a session. Only the stop of its node makes it go to the next node.
+    /// Runs a command on a session.
     fn call(&mut self, command: &str, session: usize, rest: &[&[u8]]) -> Reply {
         let key = format!("session:{}:{session}", self.name);
+        self.send(&[&[command.as_bytes(), key.as_bytes()], rest].concat())
+    }
+
+    /// Adds to the first `served` of [`COUNTS`].
+    fn count(&mut self, served: usize) {
+        for (index, (increment, _)) in COUNTS[..served].iter().enumerate() {
+            self.send(&increment.split(' ').map(str::as_bytes).collect::<Vec<_>>());
+            self.counts[index] += 1;
+        }
+    }
+
+    /// Only the stop of its node makes a command go to the next node.
+    fn send(&mut self, command: &[&[u8]]) -> Reply {
         let pipeline = [
             encode(&["CAUSET.AWAIT", &self.token, "15000"]),
-            encode(&[&[command.as_bytes(), key.as_bytes()], rest].concat()),
+            encode(command),
             encode(&["CAUSET.TOKEN"]),
         ];
         let replies = eventually(TIMEOUT, "a node replies", || {
@@ -77,7 +104,8 @@ impl Site {
         });
         assert!(
             replies.iter().all(|it| it.code().is_none()),
-            "{command} {key}: {replies:?}"
+            "{}: {replies:?}",
+            command[..2].join(&b' ').escape_ascii()
         );
         let [_, reply, token] = replies;
         self.token = token.to_string();
@@ -166,11 +194,16 @@ fn earlier_release(flag: &str) -> Option<OsString> {
     Some(earlier)
 }
 
-fn upgrade_downgrade_upgrade_and_raise(on_disk: bool) {
+/// In sites, the web servers also count their page views.
+fn upgrade_downgrade_upgrade_and_raise(on_disk: bool, in_sites: bool) {
     slots::HEAVY.take_slot();
     // The restarts must fail no command with the timeouts that operators have.
     timeouts::use_defaults();
-    let Some(earlier) = earlier_release("--redis-port") else {
+    let Some(earlier) = earlier_release(if in_sites {
+        "--redis-site"
+    } else {
+        "--redis-port"
+    }) else {
         return;
     };
     let current = causet(&[]).get_program().to_owned();
@@ -180,6 +213,12 @@ fn upgrade_downgrade_upgrade_and_raise(on_disk: bool) {
         let data = directory(node);
         let mut settings = vec![("shard-count", "2")];
         settings.extend(on_disk.then_some(("data-dir", data.as_str())));
+        if in_sites {
+            settings.extend([
+                ("redis-site", ["east", "west"][node / 2]),
+                ("redis-global", "redis/0/global:"),
+            ]);
+        }
         redis::node(&settings).program(&earlier)
     });
     let mut cluster = Cluster::spawn(builders.collect());
@@ -189,6 +228,7 @@ fn upgrade_downgrade_upgrade_and_raise(on_disk: bool) {
     let level = cluster[0].level();
 
     let views = AtomicUsize::new(0);
+    let served = AtomicUsize::new(COUNTS.len() - 1);
     let is_over = AtomicBool::new(false);
     thread::scope(|scope| {
         let _guard = SetOnDrop(&is_over);
@@ -197,6 +237,9 @@ fn upgrade_downgrade_upgrade_and_raise(on_disk: bool) {
                 let view = views.fetch_add(1, SeqCst);
                 for site in &mut sites {
                     site.serve(view);
+                    if in_sites {
+                        site.count(served.load(SeqCst));
+                    }
                 }
                 pause();
             }
@@ -220,6 +263,8 @@ fn upgrade_downgrade_upgrade_and_raise(on_disk: bool) {
             cluster.await_level(level);
         }
         cluster[0].cli(&["level", "5"]).expect_code(0);
+        cluster.await_level(5);
+        served.store(COUNTS.len(), SeqCst);
         await_views("the rise of the level");
         // Each node must read back a mixture of the writes of both levels.
         roll(&mut cluster, &current);
@@ -228,19 +273,31 @@ fn upgrade_downgrade_upgrade_and_raise(on_disk: bool) {
     cluster.await_level(5);
     cluster.await_convergence(TIMEOUT);
     sites.iter_mut().for_each(Site::check_all_at_every_node);
+    for (index, (_, read)) in COUNTS.iter().enumerate().filter(|_| in_sites) {
+        let sum: usize = sites.iter().map(|it| it.counts[index]).sum();
+        for node in cluster.iter() {
+            Client::of(node).expect(read, &sum.to_string());
+        }
+    }
     assert!(!on_disk || (0..NODES).all(|node| format_of(&directory(node)) == 6));
 }
 
 #[test]
 #[ignore = "needs the path of an earlier release in CAUSET_TEST_EARLIER_BINARY"]
 fn no_user_is_logged_out_in_memory() {
-    upgrade_downgrade_upgrade_and_raise(false);
+    upgrade_downgrade_upgrade_and_raise(false, false);
 }
 
 #[test]
 #[ignore = "needs the path of an earlier release in CAUSET_TEST_EARLIER_BINARY"]
 fn no_user_is_logged_out_on_disk() {
-    upgrade_downgrade_upgrade_and_raise(true);
+    upgrade_downgrade_upgrade_and_raise(true, false);
+}
+
+#[test]
+#[ignore = "needs the path of an earlier release in CAUSET_TEST_EARLIER_BINARY"]
+fn two_sites_lose_no_count_and_no_login() {
+    upgrade_downgrade_upgrade_and_raise(true, true);
 }
 
 #[test]

@@ -218,3 +218,30 @@ fn an_export_has_the_same_forms_and_its_import_restores_bytes_and_deadlines() {
         }
     });
 }
+
+#[test]
+fn watches_exports_and_imports_have_the_sums_of_shares() {
+    let cluster = redis::sharded(&[]);
+    let mut watcher = Watcher::synced(&cluster[1].endpoint(), "prefix=redis/0/&values=true");
+    for node in cluster.iter().take(4) {
+        Client::of(node).run_all([
+            "HINCRBY h f 2",
+            "INCRBYFLOAT n 0.1",
+            "SELECT 2",
+            "ZINCRBY z 1.5 m",
+        ]);
+    }
+    let sums = [("redis/0/h", json!({"f": "8"})), ("redis/0/n", json!(0.4))];
+    watcher.until_copy_is(&sums.map(|(key, sum)| (key.to_owned(), sum)).into());
+
+    cluster.await_convergence(TIMEOUT);
+    let export = cluster[1].cli(&["export"]).expect_code(0).stdout;
+    let restored = redis::node(&[]).start();
+    run_with_input(restored.cli_command(&["import", "-"]), &export).expect_code(0);
+    Client::of(&restored).expect_all(&[
+        ("HINCRBY h f 1", "9"),
+        ("INCRBYFLOAT n 0.1", "0.5"),
+        ("SELECT 2", "OK"),
+        ("ZINCRBY z 1 m", "7"),
+    ]);
+}

@@ -87,7 +87,7 @@ fn each_merge_is_an_interleaving_on_redis_or_belongs_to_a_class_of_the_guide() {
     let mut oracle = Oracle(redis);
     let mut cases = cases::generate(
         number_from("CAUSET_REDIS_SEED", 0),
-        number_from("CAUSET_REDIS_CASES", 1_300),
+        number_from("CAUSET_REDIS_CASES", 1_800),
     );
     run_in_a_cut(&mut cases);
     let mut counts = BTreeMap::<_, usize>::new();

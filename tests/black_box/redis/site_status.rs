@@ -75,6 +75,14 @@ fn the_status_warns_of_different_global_prefixes() {
 }
 
 #[test]
+fn the_status_warns_of_different_prefixes_for_sessions() {
+    let nodes = ["redis-sessions", "evict"].map(|flag| redis::node(&[(flag, "redis/0/")]));
+    let cluster = Cluster::spawn(nodes.into());
+    cluster.await_connected();
+    await_warning(&cluster[0], "different prefixes for sessions");
+}
+
+#[test]
 fn the_status_warns_of_a_site_that_spans_distant_nodes() {
     let (cluster, proxy) = Cluster::behind_proxy(["east"; 2].map(node));
     proxy.delay(Duration::from_millis(40));

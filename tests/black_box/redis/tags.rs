@@ -30,3 +30,13 @@ fn a_relaying_node_tells_its_home_of_the_listing() {
     assert!(writes(&["DEL tag"]));
     client.expect("DEL@0 tag", "-UNSUPPORTED");
 }
+
+#[test]
+fn a_reset_connection_has_listed_nothing() {
+    Story::in_database(0)
+        .cut()
+        .west("SADD tag page")
+        .east("SMEMBERS tag; RESET; DEL tag")
+        .heal()
+        .expect("EXISTS tag", "0");
+}

@@ -1,4 +1,4 @@
-//! Seeds of `cargo simulate --homes` and `--groups`.
+//! Seeds of `cargo simulate --homes`, `--groups` and `--counts`.
 
 use causet_simulator::batch::BatchSummary;
 use causet_simulator::homes::HomesPlan;
@@ -62,7 +62,24 @@ fn no_site_shows_half_of_a_group() {
     );
 }
 
+#[test]
+fn counts_add_up_across_sites() {
+    assert_occur(
+        &run_plans(HomesPlan::with_counts, 9..15),
+        &["audit: increments required"],
+    );
+}
+
 mod long {
+    #[test]
+    #[ignore = "second tier"]
+    fn more_counts_add_up() {
+        assert_eq!(
+            super::run_plans(super::HomesPlan::with_counts, 15..45).count_coverage_gaps(),
+            [""; 0]
+        );
+    }
+
     #[test]
     #[ignore = "second tier"]
     fn more_groups_stay_whole() {

@@ -61,6 +61,9 @@ struct Arguments {
     /// With --homes: run transactions instead, and look for halves of them
     #[arg(long, requires = "homes")]
     groups: bool,
+    /// With --homes: add to the same fields, scores and fractions at all sites instead
+    #[arg(long, requires = "homes", conflicts_with = "groups")]
+    counts: bool,
     /// Add clients of Redis strings, and raise the level during some runs; not with --homes
     #[arg(long)]
     strings: bool,
@@ -76,6 +79,8 @@ impl Arguments {
     fn homes_plan(&self, seed: u64) -> HomesPlan {
         if self.groups {
             HomesPlan::with_groups(seed)
+        } else if self.counts {
+            HomesPlan::with_counts(seed)
         } else {
             HomesPlan::from_seed(seed)
         }
@@ -417,6 +422,8 @@ fn run_all(arguments: &Arguments) -> ExitCode {
         batch.site_coverage_gaps()
     } else if arguments.groups {
         batch.group_coverage_gaps()
+    } else if arguments.counts {
+        batch.count_coverage_gaps()
     } else if arguments.homes {
         batch.home_coverage_gaps()
     } else {
@@ -429,12 +436,15 @@ fn report_failures(result: &BatchSummary, arguments: &Arguments) {
     let site = if arguments.site { " --site" } else { "" };
     let homes = if arguments.homes { " --homes" } else { "" };
     let groups = if arguments.groups { " --groups" } else { "" };
+    let counts = if arguments.counts { " --counts" } else { "" };
     let strings = if arguments.strings { " --strings" } else { "" };
     let flags = arguments.kind.flags();
     for (seed, violations) in &result.failures {
         println!("seed {seed}: {}", violations[0].name);
         println!("  {}", violations[0].text.replace('\n', "\n  "));
-        println!("  replay: cargo simulate --seed {seed}{site}{homes}{groups}{flags}{strings}");
+        println!(
+            "  replay: cargo simulate --seed {seed}{site}{homes}{groups}{counts}{flags}{strings}"
+        );
     }
 }
 

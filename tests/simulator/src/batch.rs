@@ -229,6 +229,22 @@ impl BatchSummary {
         ])
     }
 
+    /// Like [`BatchSummary::home_coverage_gaps`], for runs with counts.
+    pub fn count_coverage_gaps(&self) -> Vec<String> {
+        self.gaps_among(&[
+            "cut: increments",
+            "cut: resets",
+            "lone node: increments",
+            "crash: increments",
+            "reshard: increments",
+            "rolling restart: increments",
+            "audit: increments required",
+            "members_forgotten reason=\"age\"",
+            "members_forgotten reason=\"room\"",
+            "merges",
+        ])
+    }
+
     fn gaps_among(&self, events: &[&str]) -> Vec<String> {
         let gaps = events.iter().copied().filter(|name| self.lacks(name));
         gaps.map(str::to_owned).collect()

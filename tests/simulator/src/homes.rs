@@ -4,12 +4,13 @@
 //! to the next node of their site (`pool`), while an `operator` restarts and reshards the cluster,
 //! and injects one fault at a time. The `judge` allows no anomaly and no error, except those that
 //! the present fault can cause. It also limits the waits of the commands that the fault has spared.
-//! Other runs have the clients of `groups` instead, which look for halves of transactions.
-//!
+//! Other runs have the clients of `groups` instead, which look for halves of transactions, or those
+//! of `counts`, which add to the same keys at all sites.
 //!
 //! Scripted tests use the [`Deployment`] without these clients.
 
 mod connection;
+mod counts;
 mod deployment;
 mod groups;
 mod judge;
@@ -22,6 +23,7 @@ use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 
 pub use self::connection::RedisConnection;
+use self::counts::Counts;
 pub use self::deployment::{Deployment, GLOBAL_PREFIX, Layout};
 use self::groups::Groups;
 use self::judge::Judge;
@@ -38,13 +40,20 @@ const APPLICATIONS: usize = 6;
 /// The limit of the stores in a run that fills them.
 const SMALL_STORE_BYTES: u64 = 1 << 20;
 
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Workload {
+    Decisions,
+    Groups,
+    Counts,
+}
+
 /// Everything that happens in one run.
 #[derive(Debug)]
 pub struct HomesPlan {
     seed: u64,
     layout: Layout,
     phases: Vec<Phase>,
-    has_groups: bool,
+    workload: Workload,
 }
 
 impl HomesPlan {
@@ -62,7 +71,7 @@ impl HomesPlan {
             seed,
             layout,
             phases,
-            has_groups: false,
+            workload: Workload::Decisions,
         }
     }
 
@@ -71,7 +80,7 @@ impl HomesPlan {
     pub fn with_groups(seed: u64) -> Self {
         let mut plan = Self::from_seed(seed);
         let rng = &mut ChaCha8Rng::seed_from_u64(seed ^ 0x6209);
-        plan.has_groups = true;
+        plan.workload = Workload::Groups;
         plan.phases.truncate(2);
         plan.phases.push(Phase::Fault {
             fault: HomeFault::Crash {
@@ -84,9 +93,33 @@ impl HomesPlan {
         plan
     }
 
+    /// Like [`HomesPlan::from_seed`], for clients that count. Each such run has a partition,
+    /// in which two thirds of the clusters forget the missing members.
+    pub fn with_counts(seed: u64) -> Self {
+        let mut plan = Self::from_seed(seed);
+        let rng = &mut ChaCha8Rng::seed_from_u64(seed ^ 0xC0_0475);
+        plan.workload = Workload::Counts;
+        plan.phases.truncate(2);
+        let is_cut = plan.layout.sites.len() > 1 && rng.random();
+        let partition = Phase::Fault {
+            fault: if is_cut {
+                HomeFault::Cut
+            } else {
+                HomeFault::LoneNode
+            },
+            lasts_ms: rng.random_range(6_000..16_000),
+        };
+        plan.phases.insert(rng.random_range(0..2), partition);
+        plan
+    }
+
     fn deploy(&self) -> Deployment {
         let mut deployment = Deployment::new(&self.layout, self.seed);
-        for settings in deployment.settings.iter_mut().filter(|_| self.has_groups) {
+        for settings in deployment
+            .settings
+            .iter_mut()
+            .filter(|_| self.workload != Workload::Decisions)
+        {
             // Spans then cross frames, and repairs take several pages.
             if self.seed.is_multiple_of(2) {
                 settings.replication.batch_max_writes = 3;
@@ -94,6 +127,11 @@ impl HomesPlan {
             }
             if matches!(self.phases.last(), Some(Phase::FullStore)) {
                 settings.limits.store_max_bytes = SMALL_STORE_BYTES;
+            }
+            match (self.workload, self.seed / 3 % 3) {
+                (Workload::Counts, 0) => settings.membership.forget_after_ms = 4_000,
+                (Workload::Counts, 1) => settings.limits.tombstones_max = 1,
+                _ => {}
             }
         }
         deployment
@@ -124,23 +162,24 @@ impl HomesPlan {
         let operator = Operator::new(deployment, judge, rng.random());
         let groups = Groups::new(deployment, judge);
         let pool = |number| Pool::new(deployment, judge, number % self.layout.sites.len());
-        let work = async |number, seed| {
-            if self.has_groups {
-                groups
-                    .work(number, pool(number), seed, &operator.pace)
-                    .await
-            } else {
+        let counts = Counts::new(judge);
+        let pace = &operator.pace;
+        let work = async |number, seed| match self.workload {
+            Workload::Decisions => {
                 Application::new(number, pool(number), judge, &records, seed)
-                    .run(&operator.pace)
+                    .run(pace)
                     .await
             }
+            Workload::Groups => groups.work(number, pool(number), seed, pace).await,
+            Workload::Counts => counts.work(pool(number), seed, pace).await,
         };
         let applications = (0..APPLICATIONS).map(|number| work(number, rng.random()));
         try_join(try_join_all(applications), operator.perform(&self.phases)).await?;
         for site in 0..self.layout.sites.len() {
             groups.audit(pool(site)).await?;
         }
-        Ok(())
+        let mut pools: Vec<_> = (0..self.layout.sites.len()).map(pool).collect();
+        counts.audit(&mut pools).await
     }
 }
 

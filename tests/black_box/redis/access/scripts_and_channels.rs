@@ -84,7 +84,7 @@ fn a_channel_needs_a_grant_and_a_pattern_needs_one_for_all_that_it_can_match() {
         let mut client = holder(node, &token);
         let denied = "PUBLISH in:a x; PUBLISH ../0/k x; SUBSCRIBE out:a; SUBSCRIBE in:a other; \
                       SUBSCRIBE +switch-master other; PSUBSCRIBE *; PSUBSCRIBE in*; PSUBSCRIBE in?a; \
-                      PSUBSCRIBE [io]n:*; PSUBSCRIBE in:* *";
+                      PSUBSCRIBE [io]n:*; PSUBSCRIBE in:* *; PUBSUB CHANNELS; PUBSUB NUMSUB in:a other";
         for command in denied.split("; ") {
             client.expect(command, "-NOPERM");
         }
@@ -92,6 +92,8 @@ fn a_channel_needs_a_grant_and_a_pattern_needs_one_for_all_that_it_can_match() {
         assert!(client.call("EXEC").to_string().contains("-NOPERM"));
         client.run_all([
             "PUBLISH out:a x",
+            "PUBSUB CHANNELS in:*",
+            "PUBSUB NUMSUB in:a",
             "PSUBSCRIBE in:*",
             "SUBSCRIBE +switch-master",
         ]);

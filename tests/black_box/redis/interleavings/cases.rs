@@ -55,7 +55,69 @@ const SORTED_SETS: Family = Family {
     ],
 };
 
-const FAMILIES: [Family; 10] = [
+/// A DEL of a set that its connection has just listed.
+pub(super) const LISTED_DELETE: &str = "SMEMBERS k; DEL k";
+
+const FAMILIES: [Family; 14] = [
+    Family {
+        database: LASTING,
+        // RENAME writes a whole value, as an import does.
+        starts: &[
+            "",
+            "HINCRBY k f 1",
+            "HSET k f 1 g old; EXPIRE k 9000",
+            "HSET new f 1 g old; RENAME new k",
+        ],
+        commands: &[
+            "HINCRBY k f $n",
+            "HINCRBYFLOAT k f $n",
+            "HINCRBY k f $n",
+            "HSET k f $n",
+            "HDEL k f",
+            "EXPIRE k $t",
+            "DEL k",
+        ],
+    },
+    Family {
+        database: LASTING,
+        starts: &[
+            "",
+            "ZINCRBY k 1 a",
+            "ZADD k 1 a 500 b; EXPIRE k 9000",
+            "ZADD new 1 a 500 b; RENAME new k",
+        ],
+        commands: &[
+            "ZINCRBY k $n a",
+            "ZINCRBY k $n a",
+            "ZINCRBY k $n $v",
+            "ZADD k $n a",
+            "ZREM k a",
+            "EXPIRE k $t",
+            "DEL k",
+        ],
+    },
+    Family {
+        database: LASTING,
+        starts: &[
+            "",
+            "INCRBYFLOAT k 0.5",
+            "SET k 0.5",
+            "SETEX k 9000 0.5",
+            "INCR k",
+        ],
+        commands: &[
+            "INCRBYFLOAT k $n.25",
+            "INCRBYFLOAT k $n.25",
+            "SET k $n",
+            "EXPIRE k $t",
+            "DEL k",
+        ],
+    },
+    Family {
+        database: LASTING,
+        starts: &["", "SADD k a", "SADD k a b; EXPIRE k 9000"],
+        commands: &["SADD k a", "SADD k $v", "EXPIRE k $t", LISTED_DELETE],
+    },
     STRINGS,
     Family {
         commands: &["SETEX k $t $v", "SETEX k $t old", "EXPIRE k $t", "DEL k"],
@@ -160,6 +222,7 @@ impl KeyState {
         ];
         let replies = client.pipeline(
             commands
+                .flat_map(|it| it.split("; "))
                 .chain(reads)
                 .map(|it| it.replacen(" k", &format!(" {key}"), 1)),
         );

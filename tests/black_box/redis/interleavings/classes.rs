@@ -4,7 +4,7 @@
 //! the result must then still be that of an interleaving on Redis. Three leave the value to an
 //! interleaving, and name the TTL.
 
-use super::cases::{CACHE, Case, KeyState, Step};
+use super::cases::{CACHE, Case, KeyState, LISTED_DELETE, Step};
 use crate::support::redis::Client;
 
 /// The most classes that may explain one result together.
@@ -26,6 +26,8 @@ pub(super) enum Class {
     OtherCopy,
     /// A ZADD with a condition, or the removal of a range, becomes the change that its site has seen.
     OwnSelection,
+    /// The DEL of a listed set becomes the SREM of the members that its site has seen.
+    ListedDelete,
     /// The TTL may be that of a site whose INCR, SADD or ZADD has followed the other site's DEL.
     OutlastsDelete,
     /// The TTL may be that of a site which has SET a counter, despite the other site's EXPIRE.
@@ -35,7 +37,7 @@ pub(super) enum Class {
 }
 
 impl Class {
-    pub(super) const ALL: [Self; 10] = [
+    pub(super) const ALL: [Self; 11] = [
         Self::NoEffect,
         Self::EqualBytes,
         Self::CacheMiss,
@@ -43,6 +45,7 @@ impl Class {
         Self::LastPart,
         Self::OtherCopy,
         Self::OwnSelection,
+        Self::ListedDelete,
         Self::OutlastsDelete,
         Self::ResetCounter,
         Self::TwoDeadlines,
@@ -58,6 +61,7 @@ impl Class {
             Self::LastPart => "Removing the last",
             Self::OtherCopy => "HDEL",
             Self::OwnSelection => "Conditions and ranges",
+            Self::ListedDelete => "DEL of a listed set",
             Self::OutlastsDelete => "INCR, SADD and ZADD",
             Self::ResetCounter => "A counter's SET",
             Self::TwoDeadlines => "Two lives",
@@ -89,8 +93,9 @@ impl Step {
     }
 
     fn creates_parts(&self) -> bool {
-        let has_parts =
-            matches!(self.word(0), "INCRBY" | "HSET" | "SADD" | "ZADD") || self.word(3) == "NX";
+        let has_parts = self.word(0).contains("INCRBY")
+            || matches!(self.word(0), "HSET" | "SADD" | "ZADD")
+            || self.word(3) == "NX";
         has_parts && !self.before.exists()
     }
 
@@ -145,6 +150,8 @@ impl Case {
             )
         } else if has(Class::OwnSelection) && step.selects_members() {
             step.plain_change()
+        } else if has(Class::ListedDelete) && step.command == LISTED_DELETE {
+            Some(format!("SREM k {}", step.before.contents()?))
         } else if has(Class::OtherCopy) && self.removes_own_copy(index) {
             Some(step.command.replace(" f", &format!(" f{}", step.site)))
         } else {
@@ -162,7 +169,7 @@ impl Case {
     fn further_part(&self) -> Option<(&'static str, &'static str)> {
         self.steps.iter().find_map(|step| match step.word(0) {
             "HDEL" => Some(("HSET k further 1", "HDEL k further")),
-            "SREM" => Some(("SADD k further", "SREM k further")),
+            "SREM" | "SMEMBERS" => Some(("SADD k further", "SREM k further")),
             "ZREM" | "ZREMRANGEBYSCORE" | "ZREMRANGEBYRANK" => {
                 Some(("ZADD k inf further", "ZREM k further"))
             }
@@ -177,7 +184,13 @@ impl Case {
         sites.any(|site| match class {
             Class::OutlastsDelete => (self.steps.iter())
                 .skip_while(|it| it.site == site || it.word(0) != "DEL")
-                .any(|it| it.site == site && matches!(it.word(0), "INCRBY" | "SADD" | "ZADD")),
+                .any(|it| {
+                    it.site == site
+                        && matches!(
+                            it.word(0),
+                            "INCRBY" | "INCRBYFLOAT" | "SADD" | "ZADD" | "ZINCRBY"
+                        )
+                }),
             Class::ResetCounter => {
                 self.steps
                     .iter()

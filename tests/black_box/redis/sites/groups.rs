@@ -66,7 +66,7 @@ fn another_site_never_reads_half_of_a_transaction_or_a_rename() {
     slots::HEAVY.take_slot();
     let sites = two_sites();
     let [mut writer, mut reader] = sites.clients(0);
-    writer.run_all(["HSET h a 1 b 1", "SET x v", "WAIT 1 0"]);
+    writer.run_all(["HSET h a 1 b 1", "SET x v", "SADD s m", "WAIT 1 0"]);
     // On a busy machine, a group can outlast its span. Such a round proves nothing.
     until(
         4 * TIMEOUT,
@@ -78,15 +78,15 @@ fn another_site_never_reads_half_of_a_transaction_or_a_rename() {
                 let writing = scope.spawn(|| {
                     for _ in 0..500 {
                         writer.run_all(
-                            "MULTI;DEL h;HSET h a 1;HSET h b 1;EXEC;RENAME x y;RENAME y x"
+                            "MULTI;DEL h;HSET h a 1;HSET h b 1;EXEC;RENAME x y;RENAME y x;SMOVE s t m;SMOVE t s m"
                                 .split(';'),
                         );
                     }
                 });
                 while !writing.is_finished() {
-                    let replies = reader.pipeline(["HLEN h", "EXISTS x y"]);
+                    let replies = reader.pipeline(["HLEN h", "EXISTS x y s t"]);
                     torn += usize::from(
-                        replies[0].number() != Some(2) || replies[1].number() != Some(1),
+                        replies[0].number() != Some(2) || replies[1].number() != Some(2),
                     );
                 }
             });

@@ -123,8 +123,7 @@ impl<'a> Groups<'a> {
             } else {
                 1
             });
-            if self
-                .call(&mut pool, &target.writes(number, &padding))
+            if call(&mut pool, &target.writes(number, &padding))
                 .await?
                 .is_some()
             {
@@ -155,7 +154,7 @@ impl<'a> Groups<'a> {
     async fn inspect(&self, pool: &mut Pool<'_>, target: &Target) -> Result<(), Violation> {
         let period = self.judge.period(Keyspace::Global);
         let pages = self.repaired_pages();
-        let Some(replies) = self.call(pool, &target.reads()).await? else {
+        let Some(replies) = call(pool, &target.reads()).await? else {
             return Ok(());
         };
         self.judge.count("groups judged");
@@ -186,27 +185,13 @@ impl<'a> Groups<'a> {
         let mut samples = texts.iter().flat_map(|it| parse_samples(it));
         samples.any(|(name, count)| name.starts_with("causet_redis_stepwise_groups") && count > 0)
     }
+}
 
-    /// Returns `None` after an error that a fault or a full store explains.
-    async fn call(&self, pool: &mut Pool<'_>, pipeline: &str) -> Result<Option<String>, Violation> {
-        let period = self.judge.period(Keyspace::Global);
-        let replies = match pool.call_unjudged(pipeline).await {
-            Ok(replies) => replies,
-            Err(Interruption::Violated(violation)) => return Err(violation),
-            Err(_) => return Ok(None),
-        };
-        let mut codes = replies
-            .split([' ', '['])
-            .filter_map(|it| it.strip_prefix('-'));
-        match codes.find(|it| it.starts_with(char::is_uppercase)) {
-            None => return Ok(Some(replies)),
-            Some("OOM") => self.judge.count("groups refused"),
-            Some(code) => {
-                self.judge
-                    .anomaly(period, code, &format!("`{pipeline:.200}` got `{replies}`"))?;
-            }
-        }
-        Ok(None)
+/// Returns `None` after an error that a fault or a full store explains.
+async fn call(pool: &mut Pool<'_>, pipeline: &str) -> Result<Option<String>, Violation> {
+    match pool.call_untimed(pipeline).await {
+        Err(Interruption::Violated(violation)) => Err(violation),
+        result => Ok(result.ok()),
     }
 }
 

@@ -3,6 +3,7 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fmt;
+use std::ops::Range;
 
 use tokio::time::Instant;
 
@@ -74,6 +75,7 @@ pub(super) struct Judge {
     round_trip_ms: u64,
     /// Each fault so far, with the time of its recovery.
     faults: RefCell<Vec<(Excuse, Option<u64>)>>,
+    crashes_ms: RefCell<Vec<u64>>,
     phase: RefCell<&'static str>,
     counts: RefCell<BTreeMap<String, u64>>,
 }
@@ -87,6 +89,7 @@ impl Judge {
             round_trip_ms: layout.round_trip_ms,
             started: Instant::now(),
             faults: RefCell::default(),
+            crashes_ms: RefCell::default(),
             phase: RefCell::new("start"),
             counts: RefCell::default(),
         }
@@ -118,6 +121,17 @@ impl Judge {
 
     pub(super) fn begin_fault(&self, excuse: Excuse) {
         self.faults.borrow_mut().push((excuse, None));
+    }
+
+    pub(super) fn record_crash(&self) {
+        self.crashes_ms.borrow_mut().push(self.now_ms());
+    }
+
+    pub(super) fn had_crash(&self, time_ms: Range<u64>) -> bool {
+        self.crashes_ms
+            .borrow()
+            .iter()
+            .any(|it| time_ms.contains(it))
     }
 
     pub(super) fn end_fault(&self) {

@@ -251,7 +251,10 @@ impl<'a> Operator<'a> {
         let excuse = self.excuse(fault, node, peer);
         self.judge.begin_fault(excuse.clone());
         match fault {
-            HomeFault::Crash { power_cut } => deployment.crash(node, power_cut),
+            HomeFault::Crash { power_cut } => {
+                self.judge.record_crash();
+                deployment.crash(node, power_cut);
+            }
             HomeFault::Pause => {
                 let time = Duration::from_millis(lasts_ms);
                 deployment.network.pause(deployment.address(node), time);

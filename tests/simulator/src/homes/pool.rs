@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
-use super::judge::{Judge, Period};
+use super::judge::{Judge, Keyspace, Period};
 use super::{Deployment, GLOBAL_PREFIX, RedisConnection};
 use crate::violation::Violation;
 
@@ -98,6 +98,39 @@ impl<'a> Pool<'a> {
             return Err(self.judge.violation("plain command failed", &text).into());
         }
         Err(interruption)
+    }
+
+    /// Sends a pipeline to the next node. It may wait, and fail during any fault or for lack of room.
+    pub(super) async fn call_untimed(&mut self, pipeline: &str) -> Result<String, Interruption> {
+        let period = self.judge.period(Keyspace::Global);
+        let replies = self.call_unjudged(pipeline).await?;
+        let mut codes = replies
+            .split([' ', '['])
+            .filter_map(|it| it.strip_prefix('-'));
+        match codes.find(|it| it.starts_with(char::is_uppercase)) {
+            None => Ok(replies),
+            Some("OOM") => {
+                self.judge.count("groups refused");
+                Err(Interruption::Refused)
+            }
+            Some(code) => {
+                self.judge
+                    .anomaly(period, code, &format!("`{pipeline:.200}` got `{replies}`"))?;
+                Err(if code == "INDOUBT" {
+                    Interruption::InDoubt
+                } else {
+                    Interruption::Refused
+                })
+            }
+        }
+    }
+
+    /// Like [`Pool::call`], while no fault excuses an error.
+    pub(super) async fn read(&mut self, pipeline: &str) -> Result<String, Violation> {
+        let result = self
+            .call(self.judge.period(Keyspace::Global), pipeline)
+            .await;
+        result.map_err(|it| self.judge.violation("failed read", &format!("{it:?}")))
     }
 
     /// Sends a pipeline to the next node, and leaves its errors and its wait to the caller.
