@@ -79,7 +79,10 @@ fn the_status_warns_of_different_prefixes_for_sessions() {
     let nodes = ["redis-sessions", "evict"].map(|flag| redis::node(&[(flag, "redis/0/")]));
     let cluster = Cluster::spawn(nodes.into());
     cluster.await_connected();
-    await_warning(&cluster[0], "different prefixes for sessions");
+    await_warning(
+        &cluster[0],
+        "the nodes have different prefixes for sessions",
+    );
 }
 
 #[test]

@@ -1,10 +1,11 @@
 //! The results of a merge that no interleaving gives.
 //!
 //! A class is no blanket excuse. Most replace certain commands by what they have amounted to, and
-//! the result must then still be that of an interleaving on Redis. Three leave the value to an
+//! the result must then still be that of an interleaving on Redis. Four leave the value to an
 //! interleaving, and name the TTL.
 
 use super::cases::{CACHE, Case, KeyState, LISTED_DELETE, Step};
+use crate::redis::story::EAST;
 use crate::support::redis::Client;
 
 /// The most classes that may explain one result together.
@@ -26,8 +27,13 @@ pub(super) enum Class {
     OtherCopy,
     /// A ZADD with a condition, or the removal of a range, becomes the change that its site has seen.
     OwnSelection,
-    /// The DEL of a listed set becomes the SREM of the members that its site has seen.
+    /// The DEL of a listed set becomes the SREM of the members that its site has seen, and an EXPIRE of
+    /// the emptied set is left out.
     ListedDelete,
+    /// An increment is left out if it continues a share that the other site's reset has ended.
+    EndedShare,
+    /// The TTL may be that of the last EXPIRE, although a share outlasts the other site's reset.
+    UnseenShare,
     /// The TTL may be that of a site whose INCR, SADD or ZADD has followed the other site's DEL.
     OutlastsDelete,
     /// The TTL may be that of a site which has SET a counter, despite the other site's EXPIRE.
@@ -37,7 +43,7 @@ pub(super) enum Class {
 }
 
 impl Class {
-    pub(super) const ALL: [Self; 11] = [
+    pub(super) const ALL: [Self; 13] = [
         Self::NoEffect,
         Self::EqualBytes,
         Self::CacheMiss,
@@ -46,6 +52,8 @@ impl Class {
         Self::OtherCopy,
         Self::OwnSelection,
         Self::ListedDelete,
+        Self::EndedShare,
+        Self::UnseenShare,
         Self::OutlastsDelete,
         Self::ResetCounter,
         Self::TwoDeadlines,
@@ -62,6 +70,8 @@ impl Class {
             Self::OtherCopy => "HDEL",
             Self::OwnSelection => "Conditions and ranges",
             Self::ListedDelete => "DEL of a listed set",
+            Self::EndedShare => "An ended share",
+            Self::UnseenShare => "An unseen share",
             Self::OutlastsDelete => "INCR, SADD and ZADD",
             Self::ResetCounter => "A counter's SET",
             Self::TwoDeadlines => "Two lives",
@@ -117,6 +127,10 @@ impl Step {
         }
     }
 
+    fn resets_part(&self) -> bool {
+        matches!(self.word(0), "HSET" | "HDEL" | "ZADD" | "ZREM")
+    }
+
     fn resets_counter(&self) -> bool {
         self.word(0) == "SET" && self.word(2).parse::<i64>().is_ok() && self.word(3).is_empty()
     }
@@ -124,6 +138,11 @@ impl Step {
     fn saves_equal_bytes(&self) -> bool {
         self.word(0) == "SETEX" && self.before.value == self.after.value
     }
+}
+
+/// True for an increment of the field or member that other steps reset.
+fn adds_share(command: &str) -> bool {
+    command.starts_with("HINCRBY") || command.starts_with("ZINCRBY") && command.ends_with(" a")
 }
 
 impl Case {
@@ -135,7 +154,15 @@ impl Case {
     fn command(&self, index: usize, classes: &[Class]) -> Option<String> {
         let step = &self.steps[index];
         let has = |class| classes.contains(&class);
-        if has(Class::NoEffect) && step.is_void() {
+        let finds_emptied_set = step.is_void()
+            && !step.before.exists()
+            && self
+                .steps_at(step.site)
+                .any(|it| it.command == LISTED_DELETE);
+        if has(Class::NoEffect) && step.is_void()
+            || has(Class::ListedDelete) && finds_emptied_set
+            || has(Class::EndedShare) && self.continues_ended_share(index)
+        {
             None
         } else if has(Class::EqualBytes) && self.database != CACHE && step.saves_equal_bytes() {
             Some(format!("EXPIRE k {}", step.word(2)))
@@ -157,6 +184,25 @@ impl Case {
         } else {
             Some(step.command.clone())
         }
+    }
+
+    /// A DEL ends the shares that began before it, and any reset those from before the cut.
+    fn continues_ended_share(&self, index: usize) -> bool {
+        let site = self.steps[index].site;
+        let mut has_share = site == EAST && self.start.iter().any(|it| adds_share(it));
+        let mut is_ended = has_share && self.steps_at(1 - site).any(Step::resets_part);
+        for step in &self.steps[..index] {
+            let deletes = step.word(0) == "DEL";
+            if step.site != site {
+                is_ended |= has_share && deletes;
+            } else if deletes || step.resets_part() {
+                has_share = false;
+                is_ended = false;
+            } else {
+                has_share |= adds_share(&step.command);
+            }
+        }
+        is_ended && adds_share(&self.steps[index].command)
     }
 
     /// True if the hash has a new life, and this step or a later one of its site removes `f`.
@@ -198,6 +244,14 @@ impl Case {
                     .is_some_and(|it| it.site == site)
                     && self.steps_at(1 - site).any(|it| it.word(0) == "EXPIRE")
             }
+            Class::UnseenShare => {
+                let outlasts_reset = |it: &Step| {
+                    adds_share(&it.command) && self.steps_at(1 - it.site).any(Step::resets_part)
+                };
+                let last_touch = self.steps.iter().rfind(|it| it.word(0) == "EXPIRE");
+                self.steps.iter().any(outlasts_reset)
+                    && last_touch.is_some_and(|it| it.site == site)
+            }
             Class::TwoDeadlines => {
                 let end = |site| last(site).ttl.unwrap_or(u64::MAX);
                 self.steps.iter().any(Step::creates_parts) && end(site) > end(1 - site)
@@ -224,14 +278,12 @@ impl Oracle {
     pub(super) fn classify(&mut self, case: &Case) -> Option<Vec<Class>> {
         let mut subsets = vec![Vec::new()];
         for class in Class::ALL {
-            subsets.extend(
-                subsets
-                    .clone()
-                    .into_iter()
-                    .map(|it| [it, vec![class]].concat()),
-            );
+            let small = subsets
+                .clone()
+                .into_iter()
+                .filter(|it| it.len() < COMBINED_MAX);
+            subsets.extend(small.map(|it| [it, vec![class]].concat()));
         }
-        subsets.retain(|it| it.len() <= COMBINED_MAX);
         subsets.sort_by_key(Vec::len);
         subsets.into_iter().find(|it| self.explains(it, case))
     }
