@@ -120,7 +120,7 @@ fn value_name(kind: &SettingKind) -> &'static str {
         SettingKind::File(_) => "FILE",
         SettingKind::PlainHttp => "refuse|allow",
         SettingKind::Zone | SettingKind::RedisSite | SettingKind::ClusterName => "NAME",
-        SettingKind::Sync => "always|interval|never",
+        SettingKind::Sync => "always|interval|background|never",
         SettingKind::ShardCount => "SHARDS",
         SettingKind::Number(_) | SettingKind::Obsolete(..) => "NUMBER",
     }

@@ -16,6 +16,7 @@ use super::limits::StoreLimits;
 use super::recent_use::SHARED_READS_MAX;
 use super::table::KeyHash;
 use crate::core::id::Key;
+use crate::core::id::timestamp::Timestamp;
 
 /// A replica above the threshold waits this many ticks for the evictions of its peers.
 const PATIENT_TICKS: u32 = 4;
@@ -46,6 +47,10 @@ pub(super) struct Eviction {
     /// The key that the hand has visited last; `None` at the start of a revolution.
     hand: Option<Key>,
     is_in_round: bool,
+    /// True from three quarters of the threshold on, until the store has fallen to half of it.
+    is_near_threshold: bool,
+    /// The time at which a member was found down. Keys that are filled later are unknown to it.
+    outage_began: Option<Timestamp>,
     /// The number of ticks since the store was last at or below the threshold.
     ticks_above: u32,
     ticks_since_cooling: u32,
@@ -83,6 +88,11 @@ impl Eviction {
         shared
     }
 
+    /// Records whether a member is down at `now`.
+    pub(super) fn note_outage(&mut self, is_any_down: bool, now: Timestamp) {
+        self.outage_began = is_any_down.then(|| self.outage_began.unwrap_or(now));
+    }
+
     /// Begins or ends a round of evictions. Returns true if the caller must
     /// [choose victims](Self::choose_victims).
     pub(super) fn review(
@@ -92,13 +102,19 @@ impl Eviction {
         limits: StoreLimits,
     ) -> bool {
         let contents = store.contents();
-        if contents.recent_use.is_none() {
+        let Some(recent_use) = &contents.recent_use else {
             return false;
-        }
+        };
         let bytes = store
             .usage()
             .bytes_after_collection(limits, self.spare_bytes);
         let threshold = limits.eviction_threshold();
+        // Every key of a filling store has its bit, so the first victims would be arbitrary.
+        if !self.is_near_threshold && bytes > threshold / 4 * 3 {
+            recent_use.clear_bits();
+            self.is_near_threshold = true;
+        }
+        self.is_near_threshold &= bytes > threshold / 2;
         if bytes <= threshold {
             self.ticks_above = 0;
             self.is_in_round &= bytes > limits.eviction_target();
@@ -155,12 +171,7 @@ impl Eviction {
     /// new position of the hand.
     fn sweep(&mut self, store: &Store, mut excess: u64, victims: &mut Vec<Key>) -> Option<Key> {
         let contents = store.contents();
-        // A member that is down cannot share its reads.
-        let session_bytes_max = if store.is_collection_held_back {
-            store.usage().reclaimable_bytes() / 2
-        } else {
-            0
-        };
+        let session_bytes_max = store.usage().reclaimable_bytes() / 2;
         let listing = contents.listing()?;
         let recent_use = contents.recent_use.as_ref()?;
         let after = self.hand.as_ref().map_or("", Key::as_str);
@@ -174,7 +185,11 @@ impl Eviction {
                 && may_be_lock(contents, hash, key);
             if is_claimed || recent_use.is_hot(hash) {
                 self.hot_bytes += owned_size(contents, hash, key).unwrap_or(0);
-            } else if self.session_bytes < session_bytes_max && is_saved_session(contents, key) {
+            } else if self.session_bytes < session_bytes_max
+                && self
+                    .outage_began
+                    .is_some_and(|it| is_saved_session(contents, key, it))
+            {
                 let bytes = owned_size(contents, hash, key).unwrap_or(0);
                 self.session_bytes += bytes;
                 self.hot_bytes += bytes;
@@ -190,8 +205,12 @@ impl Eviction {
     }
 }
 
-fn is_saved_session(contents: &Contents, key: &Key) -> bool {
+/// True for a session that a member may be using since it went down. It cannot share its reads.
+fn is_saved_session(contents: &Contents, key: &Key, outage_began: Timestamp) -> bool {
     contents.sessions.contains(key)
+        && contents
+            .version_id(key)
+            .is_none_or(|it| it.timestamp <= outage_began)
         && contents
             .patched(key)
             .is_some_and(|it| it.cells().has_lease())

@@ -68,6 +68,8 @@ impl Job {
 /// The replica's bounds for expiry, collection and pruning. They hold until the next tick.
 #[derive(Debug, Default)]
 pub struct GarbageBounds {
+    /// The latest timestamp that the replica has made or seen.
+    pub latest: Timestamp,
     /// Values whose deadline is at most this time can be removed.
     pub expire_upto: Timestamp,
     /// The later values that can be removed too; `None` unless the checked time lags.
@@ -168,6 +170,8 @@ impl Jobs {
         store.keyspace.pack_busy_keys(0);
         store.conflicts.race_ms = bounds.race_ms;
         store.is_collection_held_back = bounds.is_held_back;
+        self.eviction
+            .note_outage(bounds.is_held_back, bounds.latest);
         if let Some(rule) = bounds.presumed_expiry {
             self.presumed_pass.tick(store.contents(), rule);
         }

@@ -97,6 +97,11 @@ impl RecentUse {
         words[index] |= mask;
     }
 
+    /// Clears the bits of all keys.
+    pub(super) fn clear_bits(&self) {
+        self.bits.replace_with(|words| vec![0; words.len()]);
+    }
+
     /// Clears the bit of a key. Returns true if it was set.
     pub(super) fn take(&self, hash: KeyHash) -> bool {
         let mut words = self.bits.borrow_mut();

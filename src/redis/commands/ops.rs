@@ -8,4 +8,5 @@ pub(super) mod lifetime;
 pub(super) mod parts;
 pub(super) mod pops;
 pub(crate) mod queries;
+pub(crate) mod results;
 pub(super) mod string_edit;

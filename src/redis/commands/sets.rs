@@ -8,7 +8,7 @@ use super::call::Call;
 use super::context::Context;
 use super::ops::parts::NamedPart;
 use super::ops::queries::{ReplyForm, Shown, check_whole};
-use super::ops::{answers, edits, pops};
+use super::ops::{answers, edits, pops, results};
 use crate::budget::Reservation;
 use crate::core::id::Key;
 use crate::core::request::{Answer, Edit, Extent, KeyQuery, PARTS_PER_STEP, RedisType};
@@ -74,7 +74,7 @@ pub(crate) async fn combine(
     Ok(())
 }
 
-/// SUNIONSTORE, SINTERSTORE and SDIFFSTORE, which delete their target and then add the members.
+/// SUNIONSTORE, SINTERSTORE and SDIFFSTORE.
 pub(crate) async fn store(
     context: &mut Context<'_>,
     call: Call<'_>,
@@ -93,11 +93,11 @@ pub(crate) async fn store(
         reserve_member(&room, ARGUMENT_WEIGHT + label.len())
     };
     let count = each_member(context, &call.keys[1..], combination, collect).await?;
-    edits::replace(
+    results::store(
         context,
-        call.key(),
+        call,
         count,
-        |it| labels[it].len(),
+        |it| &labels[it],
         |piece| Edit::AddMembers(labels[piece].to_vec()),
     )
     .await

@@ -7,9 +7,8 @@ use std::sync::Arc;
 use super::call::Call;
 use super::context::{Context, WriteProgress};
 use super::ops::queries::{KeyFact, Query, ReplyForm, Shown};
-use super::ops::{answers, edits, pops, queries};
+use super::ops::{answers, edits, pops, queries, results};
 use super::sets::reserve_member;
-use crate::core::id::Key;
 use crate::core::request::RedisType::SortedSet;
 use crate::core::request::{
     Answer, Edge, Edit, KeyQuery, MemberRange, PARTS_PER_STEP, ScoreOptions,
@@ -187,19 +186,19 @@ pub(crate) async fn store_range(context: &mut Context<'_>, call: Call<'_>) -> Co
         members.push((part.label.into(), stored::score(part)?));
         context.pace.spend(part.label.len()).await;
     }
-    store(context, call.key(), &members).await
+    store(context, call, &members).await
 }
 
 async fn store(
     context: &mut Context<'_>,
-    key: &Key,
+    call: Call<'_>,
     members: &[(Arc<str>, Score)],
 ) -> CommandResult {
-    edits::replace(
+    results::store(
         context,
-        key,
+        call,
         members.len(),
-        |it| members[it].0.len(),
+        |it| &members[it].0,
         |piece| Edit::SetScores(members[piece].to_vec(), ScoreOptions::default()),
     )
     .await

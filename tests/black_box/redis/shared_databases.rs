@@ -38,6 +38,13 @@ fn a_full_store_takes_logins_and_spares_the_sessions_of_a_site_that_is_cut_off()
         .cut();
     // The store learns of the cut at a tick, several of which this key outlasts.
     story.east("PSETEX tick 1000 v").await_absence(EAST, "tick");
+    // These pages have leases too, and the eviction meets them first.
+    let page = "x".repeat(2_000);
+    for round in 0..30 {
+        let names = (0..50).map(|it| format!("earlier{round}:{it}"));
+        story.clients[EAST]
+            .run_all(names.flat_map(|it| [1, 2].map(|_| format!("SETEX {it} 1000 {page}"))));
+    }
     story.clients[EAST].fill("page", 600, 30_000);
     story.east("SETEX login 1000 new");
     story.clients[EAST].expect("MGET far entry login", "[saved nil new]");

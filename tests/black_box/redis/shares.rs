@@ -1,12 +1,15 @@
 //! The increments of fields, scores and fractions add up across sites.
 
+use std::thread;
+
 use serde_json::json;
 
 use super::sites::two_sites;
 use super::story::{EAST, Story, WEST};
-use crate::support::Metadata;
 use crate::support::files::temp_dir;
 use crate::support::redis::{self, Client, TwoSites};
+use crate::support::waiting::pause;
+use crate::support::{Metadata, slots};
 
 #[test]
 fn the_four_increments_add_up_after_a_cut_and_http_shows_the_sums() {
@@ -104,4 +107,46 @@ fn a_large_offset_or_count_is_refused_and_changes_nothing() {
         ("HSET h f v", "1"),
         ("HRANDFIELD h -4000000000", "-UNSUPPORTED"),
     ]);
+}
+
+#[test]
+fn a_copied_sorted_set_that_two_sites_empty_together_still_counts() {
+    Story::in_database(0)
+        .east("ZADD new 1 a 2 b; RENAME new z")
+        .cut()
+        .east("ZREM z a")
+        .west("ZREM z b")
+        .heal()
+        .expect("ZCARD z", "0")
+        .east("ZINCRBY z 1 c")
+        .settle()
+        .expect("ZRANGE z 0 -1", "[c]");
+}
+
+#[test]
+fn a_large_ranking_that_is_stored_in_place_never_lacks_a_member_of_the_result() {
+    slots::HEAVY.take_slot();
+    let mut story = Story::at(two_sites(), 0);
+    let members: Vec<_> = (0..20_000).map(|it| format!("{it} m{it}")).collect();
+    story
+        .east(&format!("ZADD z {}; EXPIRE z 1000", members.join(" ")))
+        .settle();
+    let [east, west] = &mut story.clients;
+    thread::scope(|scope| {
+        let storing = scope.spawn(|| {
+            east.expect_all(&[
+                ("ZUNIONSTORE z 1 z WEIGHTS 0.5", "20000"),
+                ("ZRANGESTORE z z 1000 -1", "19000"),
+            ]);
+        });
+        while !storing.is_finished() {
+            assert!(west.call("ZCARD z").number() >= Some(19_000));
+            pause();
+        }
+    });
+    story
+        .settle()
+        .expect("ZCARD z", "19000")
+        .expect("ZRANGE z 0 0 WITHSCORES", "[m1000 500]")
+        .expect("TTL z", "-1");
 }

@@ -32,6 +32,7 @@ impl<R: Replies> Step<'_, R> {
         let has_strings = self.replica.level() >= Level::Strings;
         let race_ms = has_strings.then(|| round_trips.max().unwrap_or(0));
         self.emit(ReplicaEffect::CollectGarbage(Box::new(GarbageBounds {
+            latest: self.replica.time.hlc(),
             expire_upto: due.expire_upto,
             presumed_expiry: due.presumed_expiry,
             recent_writers: due.recent_writers,

@@ -55,6 +55,10 @@ impl<'a> Collection<'a> {
                     summed.unwrap_or_else(|| self.score_lists().map(ScoreList::len).sum());
                 match in_cells + self.scores_of_version().count() {
                     scores @ 1.. if scores == self.len() => RedisType::SortedSet,
+                    // Concurrent removals can leave a version without a member.
+                    0 if self.version.is_some_and(VersionParts::has_scores) && self.len() == 0 => {
+                        RedisType::SortedSet
+                    }
                     _ => RedisType::Hash,
                 }
             }

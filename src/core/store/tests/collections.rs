@@ -135,7 +135,8 @@ fn assert_agrees(store: &Store, kind: RedisType, ms: u64) {
             sample.len() == merged.len().min(1) && sample.iter().all(|it| expected.contains(it))
         );
     }
-    let is_sorted_set = !merged.is_empty() && merged.keys().all(|it| it.starts_with("$z:"));
+    let is_sorted_set = (!merged.is_empty() || kind == RedisType::SortedSet)
+        && merged.keys().all(|it| it.starts_with("$z:"));
     assert_eq!(all.head.kind == RedisType::SortedSet, is_sorted_set);
     expected.sort_by_key(|it| it.1.parse::<u32>().ok());
     for (rank, (member, _)) in expected

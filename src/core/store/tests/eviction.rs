@@ -357,3 +357,12 @@ fn released_locks_displace_no_lock_that_is_held() {
     }
     assert!(cache.get("redis/1/held"));
 }
+
+#[test]
+fn the_first_round_spares_a_key_that_is_written_all_the_time() {
+    let mut cache = Cache::new();
+    let victims = (0..200)
+        .map(|n| [cache.set("c/count"), cache.set(&format!("c/page{n}"))].concat())
+        .find(|it| !it.is_empty());
+    assert!(!victims.unwrap().contains(&key("c/count")));
+}

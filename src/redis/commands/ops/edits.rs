@@ -10,7 +10,7 @@ use crate::core::write::Write;
 use crate::core::write::cell::FIXED_BYTES;
 use crate::core::write::patch::PARTS_MAX;
 use crate::redis::commands::call::Call;
-use crate::redis::commands::context::{Context, WriteProgress, deletion};
+use crate::redis::commands::context::{Context, WriteProgress};
 use crate::redis::keyspace::stored;
 use crate::redis::resp::doubles;
 use crate::redis::resp::error::{CommandError, CommandResult, NOT_A_FLOAT, SYNTAX};
@@ -22,7 +22,7 @@ use crate::redis::state::usage::Usage;
 const EXPANSION_MAX: usize = 8;
 
 /// So many small parts fit into a push. A peer fetches any larger write by a call.
-const PIECE_PARTS: usize = 500;
+pub(super) const PIECE_PARTS: usize = 500;
 const SCORE_OPTIONS: [&str; 6] = ["NX", "XX", "GT", "LT", "CH", "INCR"];
 
 /// A command that names the parts which it changes.
@@ -254,26 +254,6 @@ pub(crate) fn pieces(
         end += fitting.count().max(1);
         (start < count).then_some(start..end)
     })
-}
-
-/// Deletes `key`, and then fills it with `count` parts of these sizes. `edit` adds some of them.
-pub(crate) async fn replace(
-    context: &mut Context<'_>,
-    key: &Key,
-    count: usize,
-    size: impl Fn(usize) -> usize,
-    edit: impl Fn(Range<usize>) -> Edit,
-) -> CommandResult {
-    context.write(deletion(key)).await?;
-    for piece in pieces(count, size, context.port.limits.body_max_bytes / 4) {
-        // If the key is evicted meanwhile, the later pieces must not pass for all of it.
-        let must_exist = piece.start > 0 && context.port.evictable.contains(key);
-        write(context, key, edit(piece), must_exist)
-            .await
-            .map_err(CommandError::after_some_writes)?;
-    }
-    context.out.integer(count);
-    Ok(())
 }
 
 /// Returns the usage of ZADD with its options.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::edits;
 use crate::core::id::Key;
-use crate::core::request::{Answer, Edit, PARTS_PER_STEP};
+use crate::core::request::{Answer, Edit, PARTS_PER_STEP, RedisType};
 use crate::redis::commands::call::Call;
 use crate::redis::commands::context::{Context, WriteProgress};
 use crate::redis::resp::error::{CommandResult, SYNTAX};
@@ -29,20 +29,31 @@ pub(crate) async fn remove(
     let Some(answer) = answer else {
         return Ok(());
     };
+    remove_all(
+        context,
+        key,
+        answer.head.kind,
+        answer.parts().flatten().map(|it| it.label),
+    )
+    .await
+}
+
+pub(super) async fn remove_all(
+    context: &mut Context<'_>,
+    key: &Key,
+    kind: RedisType,
+    labels: impl Iterator<Item = &str>,
+) -> CommandResult {
     let mut progress = WriteProgress::default();
-    let mut parts = answer.parts().flatten().peekable();
+    let mut parts = labels.peekable();
     while parts.peek().is_some() {
-        let labels: Vec<Arc<str>> = parts
-            .by_ref()
-            .take(PARTS_PER_STEP)
-            .map(|it| it.label.into())
-            .collect();
+        let labels: Vec<Arc<str>> = parts.by_ref().take(PARTS_PER_STEP).map(Arc::from).collect();
         for piece in edits::pieces(
             labels.len(),
             |it| labels[it].len(),
             context.port.limits.body_max_bytes / 4,
         ) {
-            let edit = Edit::Remove(answer.head.kind, labels[piece].to_vec());
+            let edit = Edit::Remove(kind, labels[piece].to_vec());
             let outcome = edits::write(context, key, edit, false).await;
             progress.record(outcome.map_err(|it| progress.explain(it))?);
         }

@@ -267,7 +267,7 @@ fn write_time(out: &mut Output, ms: Option<u64>, unit_ms: u64) {
 pub(crate) fn check_whole(answer: Option<&Answer>) -> CommandResult {
     if answer.is_some_and(|it| it.head.extent == Extent::Cut) {
         return Err(CommandError::unsupported(format!(
-            "the parts of one key exceed {WHOLE_BYTES_MAX} bytes; ask for less at a time, as a scan does"
+            "the reply for one key exceeds {WHOLE_BYTES_MAX} bytes; ask for less at a time, as a scan does"
         )));
     }
     Ok(())

@@ -16,6 +16,11 @@ use crate::redis::resp::output::Aggregate;
 
 /// A question names at most so many channels, so that it displaces no message from its queue.
 const NAMES_AT_ONCE: usize = 64;
+const HELP: [&str; 3] = [
+    "CHANNELS [PATTERN] lists the channels that have a subscriber in this site.",
+    "NUMSUB [CHANNEL ...] counts the subscribers of each channel in this site.",
+    "NUMPAT counts the patterns that have a subscriber in this site.",
+];
 
 pub(crate) async fn pubsub(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
     let subcommand = call.argument(1);
@@ -30,7 +35,14 @@ pub(crate) async fn pubsub(context: &mut Context<'_>, call: Call<'_>) -> Command
             Ok(())
         }
         (b"NUMPAT", _) => Err(CommandError::arity("pubsub|numpat")),
-        (b"SHARDCHANNELS" | b"SHARDNUMSUB" | b"HELP", _) => {
+        (b"HELP", _) => {
+            context.out.begin(Aggregate::Array, HELP.len());
+            for line in HELP {
+                context.out.status(line);
+            }
+            Ok(())
+        }
+        (b"SHARDCHANNELS" | b"SHARDNUMSUB", _) => {
             Err(CommandError::unsupported(reasons::OTHER_CHANNELS))
         }
         (b"CHANNELS", _) => Err(CommandError::invalid(format!(

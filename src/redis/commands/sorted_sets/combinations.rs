@@ -376,7 +376,7 @@ pub(crate) async fn store(
         let score = Score::try_from(score + 0.0).map_err(|_| DAMAGED)?;
         members.push((stored::label(RedisType::SortedSet, &name), score));
     }
-    super::store(context, call.key(), &members).await
+    super::store(context, call, &members).await
 }
 
 pub(crate) async fn zintercard(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {

@@ -196,7 +196,7 @@ impl Generator {
         let mut command = self.draw(if is_for_keys { theme } else { &[OTHERS] });
         match self.rng.random_range(0..60) {
             0 if is_for_keys && command.len() > 1 && name(&command) != "spop" => {
-                drop(command.pop())
+                drop(command.pop());
             }
             1 if is_for_keys => command.push(b"extra".to_vec()),
             _ => {}
