@@ -213,7 +213,7 @@ impl CellList {
     }
 
     fn position(&self, name: NameRef<'_>) -> usize {
-        self.cells.partition_point(|it| it.name() < name)
+        self.cells.nearby_partition_point(|it| it.name() < name)
     }
 
     /// Returns the indexes of a range of names. `None` leaves an end open.

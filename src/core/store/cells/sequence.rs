@@ -6,6 +6,7 @@
 
 use std::fmt::Debug;
 use std::ops::Range;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use triomphe::Arc;
 
@@ -13,6 +14,8 @@ use super::visits;
 
 /// A node with more children is split.
 const CHILDREN_MAX: usize = 16;
+/// A nearby search first tries so many items on either side of the finger.
+const FINGER_REACH: usize = 2;
 
 /// Sums and bounds over some items. The default is that of none.
 pub(super) trait Summary<T>: Debug + Clone + Default {
@@ -66,7 +69,17 @@ pub(super) struct Sequence<T, S = ()>(Root<T, S>);
 #[derive(Debug, Clone)]
 enum Root<T, S> {
     Short(Vec<T>),
-    Long(Box<Node<T, S>>),
+    Long(Box<Node<T, S>>, Finger),
+}
+
+/// The result of the latest [nearby search](Sequence::nearby_partition_point). It is only a hint.
+#[derive(Debug, Default)]
+struct Finger(AtomicUsize);
+
+impl Clone for Finger {
+    fn clone(&self) -> Self {
+        Self::default()
+    }
 }
 
 #[derive(Debug, Clone)]
@@ -127,7 +140,7 @@ impl<T: Clone, S: Summary<T>> Sequence<T, S> {
     ) -> R {
         let result = match &mut self.0 {
             Root::Short(items) => change(items, index),
-            Root::Long(root) => root.edit(index, added, context, change),
+            Root::Long(root, _) => root.edit(index, added, context, change),
         };
         self.reshape(context);
         result
@@ -139,13 +152,13 @@ impl<T: Clone, S: Summary<T>> Sequence<T, S> {
             Root::Short(items) if items.len() <= S::ITEMS_MAX => {}
             Root::Short(items) => {
                 let inner = NodeContent::Items(std::mem::take(items).into());
-                self.0 = Root::Long(Node::of(inner, context).into());
+                self.0 = Root::Long(Node::of(inner, context).into(), Finger::default());
                 self.reshape(context);
             }
-            Root::Long(root) if root.len <= S::ITEMS_MAX / 2 => {
+            Root::Long(root, _) if root.len <= S::ITEMS_MAX / 2 => {
                 self.0 = Root::Short(self.iter().cloned().collect());
             }
-            Root::Long(root) => {
+            Root::Long(root, _) => {
                 if let Some(upper) = root.split(context) {
                     let halves = vec![Node::clone(root), upper];
                     **root = Node::of(NodeContent::Children(halves.into()), context);
@@ -164,7 +177,7 @@ impl<T: Clone, S: Summary<T>> Sequence<T, S> {
     pub(super) fn len(&self) -> usize {
         match &self.0 {
             Root::Short(items) => items.len(),
-            Root::Long(root) => root.len,
+            Root::Long(root, _) => root.len,
         }
     }
 
@@ -172,7 +185,7 @@ impl<T: Clone, S: Summary<T>> Sequence<T, S> {
     pub(super) fn summary(&self) -> Option<&S> {
         match &self.0 {
             Root::Short(_) => None,
-            Root::Long(root) => Some(&root.summary),
+            Root::Long(root, _) => Some(&root.summary),
         }
     }
 
@@ -180,14 +193,14 @@ impl<T: Clone, S: Summary<T>> Sequence<T, S> {
     pub(super) fn unsummarized(&self) -> &[T] {
         match &self.0 {
             Root::Short(items) => items,
-            Root::Long(_) => &[],
+            Root::Long(..) => &[],
         }
     }
 
     pub(super) fn get(&self, index: usize) -> Option<&T> {
         match &self.0 {
             Root::Short(items) => items.get(index),
-            Root::Long(root) => root.get(index),
+            Root::Long(root, _) => root.leaf_from(index).first(),
         }
     }
 
@@ -199,8 +212,28 @@ impl<T: Clone, S: Summary<T>> Sequence<T, S> {
     pub(super) fn partition_point(&self, is_before: impl Fn(&T) -> bool) -> usize {
         match &self.0 {
             Root::Short(items) => items.partition_point(is_before),
-            Root::Long(root) => root.partition_point(is_before),
+            Root::Long(root, _) => root.partition_point(is_before),
         }
+    }
+
+    /// Like [`Sequence::partition_point`], but quicker if the result is near the previous one. The
+    /// steps of one write look for the same place several times.
+    pub(super) fn nearby_partition_point(&self, is_before: impl Fn(&T) -> bool) -> usize {
+        let Root::Long(root, Finger(finger)) = &self.0 else {
+            return self.partition_point(is_before);
+        };
+        let start = finger.load(Relaxed).saturating_sub(FINGER_REACH);
+        let near = root
+            .leaf_from(start)
+            .iter()
+            .take(2 * FINGER_REACH)
+            .position(|it| !is_before(it));
+        let index = match near {
+            Some(offset @ 1..) => start + offset,
+            _ => root.partition_point(is_before),
+        };
+        finger.store(index, Relaxed);
+        index
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = &T> {
@@ -224,7 +257,7 @@ impl<T: Clone, S: Summary<T>> Sequence<T, S> {
     ) -> Search<'_, T, S, F> {
         let (items, root) = match &self.0 {
             Root::Short(items) => (items.get(indexes.clone()).unwrap_or_default(), None),
-            Root::Long(root) => (&[][..], Some(&**root)),
+            Root::Long(root, _) => (&[][..], Some(&**root)),
         };
         Search {
             items: items.iter(),
@@ -246,7 +279,7 @@ impl<T: Clone, S: Summary<T, Context = ()>> Sequence<T, S> {
         let mut sum = S::default();
         match &self.0 {
             Root::Short(items) => add_where(items, &share, &mut sum),
-            Root::Long(root) => root.add_where(&share, &mut sum),
+            Root::Long(root, _) => root.add_where(&share, &mut sum),
         }
         sum
     }
@@ -361,12 +394,13 @@ impl<T: Clone, S: Summary<T>> Node<T, S> {
         Some(Self::of(upper, context))
     }
 
-    fn get(&self, index: usize) -> Option<&T> {
+    /// Returns the items from `index` to the end of their leaf.
+    fn leaf_from(&self, index: usize) -> &[T] {
         match &self.inner {
-            NodeContent::Items(items) => items.get(index),
+            NodeContent::Items(items) => items.get(index..).unwrap_or_default(),
             NodeContent::Children(children) => {
                 let (at, index) = child_with(children, index);
-                children[at].get(index)
+                children[at].leaf_from(index)
             }
         }
     }
@@ -526,6 +560,13 @@ mod tests {
             let number = rng.random_range(0..1_000);
             let index = model.partition_point(|it| *it < number);
             assert_eq!(sequence.partition_point(|it| *it < number), index);
+            for bound in [number, number, number + 2, number] {
+                let is_before = |it: &u32| *it < bound;
+                assert_eq!(
+                    sequence.nearby_partition_point(is_before),
+                    model.partition_point(is_before)
+                );
+            }
             if model.is_empty() || rng.random_bool(if step < 1_400 { 0.9 } else { 0.1 }) {
                 sequence.insert(index, number, &());
                 model.insert(index, number);
