@@ -306,7 +306,7 @@ fn listed_keys(outcome: &ClientOutcome) -> Vec<String> {
 /// value expire.
 fn collect_upto(gc_horizon_ms: u64) -> CollectGarbage {
     CollectGarbage {
-        latest: Timestamp::ZERO,
+        latest: at(0),
         stable_watermark: Arc::default(),
         expire_upto: at(0),
         recent_writers: [writer(1)].into(),
