@@ -14,6 +14,7 @@ mod validate;
 pub use error::{SettingSource, SettingsError};
 pub use security::{PlainHttp, SecuritySettings, TOKEN_PREFIX, resembles_credential};
 pub use table::{NumberSetting, SETTINGS, Setting, SettingKind, Unit};
+pub(crate) use validate::redis::matches_redis_keys;
 pub use validate::{RawSetting, trim_value};
 
 use std::net::IpAddr;

@@ -24,6 +24,7 @@ mod manual;
 mod memory;
 mod node_args;
 mod output;
+mod prefixes;
 mod redact;
 mod replica;
 mod reshard;

@@ -16,7 +16,7 @@ use super::default_command::ALONE_VARIABLE;
 use super::settings::SettingsArgs;
 use super::signals::{self, Signals};
 use super::variables::Variables;
-use super::{FAILED, USAGE_ERROR, block_on, exposure, logging, memory};
+use super::{FAILED, USAGE_ERROR, block_on, exposure, logging, memory, prefixes};
 use crate::config::{LogFormat, RawSetting, SettingSource, Settings, SettingsError};
 use crate::core::id::Address;
 use crate::node::{self, ServeError};
@@ -140,24 +140,8 @@ fn log_surprises(settings: &Settings, raw: &[RawSetting]) {
             warn!("--redis-local has no effect with --redis-site");
         }
     }
-    for (flag, prefixes) in [
-        (
-            if settings.redis_sessions.iter().any(|it| it == "redis/1") {
-                "redis-sessions"
-            } else {
-                "evict"
-            },
-            &settings.evict,
-        ),
-        ("redis-local", &settings.redis_local),
-        ("redis-global", &settings.redis_global),
-    ] {
-        // No other database's number is the start of a longer one.
-        if prefixes.iter().any(|it| it == "redis/1") {
-            warn!(
-                "--{flag} redis/1 also covers the databases 10 to 15; for database 1, use redis/1/"
-            );
-        }
+    for warning in prefixes::warnings(settings, raw) {
+        warn!("{warning}");
     }
     if settings.storage.data_dir.is_none() {
         info!("no --data-dir: all data is kept in memory and is lost when this process ends");

@@ -1,6 +1,6 @@
 //! Parses the operator's raw values, and checks that the resulting settings are consistent.
 
-mod redis;
+pub(super) mod redis;
 mod security;
 
 use std::net::IpAddr;
@@ -217,7 +217,7 @@ fn apply(
             settings.redis_sentinel_port = redis::sentinel_port(given, settings)?;
         }
         SettingKind::RedisPrefixes => settings.redis_local = redis::prefixes(given)?,
-        SettingKind::RedisSessions => settings.redis_sessions = redis::prefixes(given)?,
+        SettingKind::RedisSessions => settings.redis_sessions = redis::sessions(given)?,
         SettingKind::RedisSite => settings.redis_site = redis::site(given)?,
         SettingKind::RedisGlobal => settings.redis_global = redis::global(given, settings)?,
         SettingKind::RedisAnnounce => settings.redis_announce = redis::announce(given, settings)?,

@@ -7,7 +7,7 @@ use crate::config::{
     REDIS_CONNECTIONS_DEFAULT, REDIS_KEY_ROOT, SettingSource, Settings, SettingsError,
 };
 use crate::core::id::{Key, Zone};
-use crate::core::store::KeyPrefixes;
+use crate::core::store::{DATABASES, KeyPrefixes};
 
 /// Sessions need touches.
 const LEVEL: u64 = 3;
@@ -54,14 +54,32 @@ pub(super) fn sentinel_port(
 }
 
 pub(super) fn prefixes(given: &RawSetting) -> Result<KeyPrefixes, SettingsError> {
-    let prefixes = given.prefixes()?;
-    let is_reachable = |it: &str| match it.strip_prefix(REDIS_KEY_ROOT) {
+    // A node only warns of a wrong database here, because released flags have accepted one.
+    checked_prefixes(given, |it| match it.strip_prefix(REDIS_KEY_ROOT) {
         Some(rest) => rest
             .chars()
             .next()
             .is_none_or(|first| first.is_ascii_digit()),
         None => REDIS_KEY_ROOT.starts_with(it),
-    };
+    })
+}
+
+pub(super) fn sessions(given: &RawSetting) -> Result<KeyPrefixes, SettingsError> {
+    checked_prefixes(given, matches_redis_keys)
+}
+
+/// True if a key of the Redis port can start with `prefix`.
+pub(crate) fn matches_redis_keys(prefix: &str) -> bool {
+    (0..DATABASES)
+        .map(|it| format!("{REDIS_KEY_ROOT}{it}/"))
+        .any(|root| root.starts_with(prefix) || prefix.starts_with(&root))
+}
+
+fn checked_prefixes(
+    given: &RawSetting,
+    is_reachable: fn(&str) -> bool,
+) -> Result<KeyPrefixes, SettingsError> {
+    let prefixes = given.prefixes()?;
     if let Some(prefix) = prefixes.iter().find(|it| !is_reachable(it)) {
         let expected = "redis/, a database, a slash and the start of keys, such as redis/1/";
         return Err(given.invalid(prefix, "matches no key of the Redis port", expected));

@@ -86,7 +86,7 @@ impl Flags {
 
     /// It is refused below level 5.
     pub(crate) const LEVEL_5: Self = Self(1 << 18);
-    /// It lists the members of a set or a sorted set.
+    /// It lists the members of sets or sorted sets. If it stores them, its first key is the target.
     pub(crate) const LISTS: Self = Self(1 << 19);
     /// It deletes its keys, or empties those that its client has just listed.
     pub(crate) const DELETES: Self = Self(1 << 20);
@@ -94,6 +94,8 @@ impl Flags {
     pub(crate) const PADS: Self = Self(1 << 21);
     /// Its reply shows the values of fields, or scores, without an option that asks for them.
     pub(crate) const VALUES: Self = Self(1 << 22);
+    /// It changes only its key's deadline.
+    pub(crate) const TOUCHES: Self = Self(1 << 23);
 
     pub(crate) fn has(self, flag: Self) -> bool {
         self.0 & flag.0 != 0
@@ -249,6 +251,15 @@ impl CommandSpec {
         matches!(usage, Usage::Read | Usage::Combine)
             || usage == Usage::LocalUpdate && !self.has(Flags::LEVEL_5)
             || self.has(Flags::LOOKUP)
+    }
+
+    /// True if the command itself may give one of its keys a value or further parts.
+    pub(crate) fn may_add(&self) -> bool {
+        let usage = self.signature.usage;
+        usage.writes()
+            && !usage.needs_script_grant()
+            && self.signature.keys != KeyPlaces::Keyless
+            && !self.has(Flags::REMOVES.union(Flags::TOUCHES))
     }
 
     pub(crate) fn is_for_scripts(&self) -> bool {

@@ -85,7 +85,8 @@ const STRINGS: &[CommandSpec] = &[
         .sharing(Sharing::Write(SingleWrite::SetFor(Millis))),
     command("MGET", -2, Each, Read, awaited!(strings::mget)),
     command("MSET", -3, Pairs, Write, awaited!(set::mset)),
-    command("GETEX", -2, First, Update, awaited!(strings::getex)).with(Flags::LOOKUP),
+    command("GETEX", -2, First, Update, awaited!(strings::getex))
+        .with(Flags::LOOKUP).with(Flags::TOUCHES),
     command("STRLEN", 2, First, Read, awaited!(strings::strlen)),
     command("GETRANGE", 4, First, Read, awaited!(strings::getrange)),
     command("SUBSTR", 4, First, Read, awaited!(strings::getrange)),
@@ -95,7 +96,7 @@ const STRINGS: &[CommandSpec] = &[
     command("DECRBY", 3, First, Count, awaited!(strings::incrby, -1)),
     command("SETNX", 3, First, LocalReplace, awaited!(set::setnx)),
     command("GETSET", 3, First, LocalUpdate, awaited!(set::getset)),
-    command("GETDEL", 2, First, LocalUpdate, awaited!(strings::getdel)),
+    command("GETDEL", 2, First, LocalUpdate, awaited!(strings::getdel)).with(Flags::REMOVES),
     level_5("INCRBYFLOAT", 3, First, Add, awaited!(increments::incrbyfloat)),
     level_5("MSETNX", -3, Pairs, LocalReplace, awaited!(set::msetnx)),
     level_5("APPEND", 3, First, LocalUpdate, awaited!(strings::append))
@@ -121,16 +122,16 @@ const KEYS: &[CommandSpec] = &[
         .with_forms(&[(Flags::SERVED, &["USAGE"])]),
     command("RENAME", 3, Each, Update, awaited!(rename::rename)).with(Flags::COPIES),
     command("EXPIRE", -3, First, Write, awaited!(expiry::expire, Seconds))
-        .with_options(expiry::usage)
+        .with_options(expiry::usage).with(Flags::TOUCHES)
         .sharing(Sharing::Write(SingleWrite::Expire(Seconds))),
     command("PEXPIRE", -3, First, Write, awaited!(expiry::expire, Millis))
-        .with_options(expiry::usage)
+        .with_options(expiry::usage).with(Flags::TOUCHES)
         .sharing(Sharing::Write(SingleWrite::Expire(Millis))),
     command("EXPIREAT", -3, First, Write, awaited!(expiry::expire, UnixSeconds))
-        .with_options(expiry::usage),
+        .with_options(expiry::usage).with(Flags::TOUCHES),
     command("PEXPIREAT", -3, First, Write, awaited!(expiry::expire, UnixMillis))
-        .with_options(expiry::usage),
-    command("PERSIST", 2, First, Update, awaited!(expiry::persist)),
+        .with_options(expiry::usage).with(Flags::TOUCHES),
+    command("PERSIST", 2, First, Update, awaited!(expiry::persist)).with(Flags::TOUCHES),
     command("TTL", 2, First, Read, fact!(KeyFact::TimeLeft(1_000))),
     command("PTTL", 2, First, Read, fact!(KeyFact::TimeLeft(1))),
     command("EXPIRETIME", 2, First, Read, fact!(KeyFact::Deadline(1_000))),
@@ -203,16 +204,16 @@ const SETS: &[CommandSpec] = &[
         .with(Flags::LISTS),
     command("SSCAN", -3, First, Read, awaited!(scans::scan_parts, Set)).with(Flags::SCAN)
         .with(Flags::LISTS),
-    command("SUNIONSTORE", -3, Each, Update, awaited!(sets::store, Combination::Union)).with(Flags::COPIES)
-        .only_in_site(reasons::DECISIONS),
-    command("SINTERSTORE", -3, Each, Update, awaited!(sets::store, Combination::Intersection)).with(Flags::COPIES)
-        .only_in_site(reasons::DECISIONS),
-    command("SDIFFSTORE", -3, Each, Update, awaited!(sets::store, Combination::Difference)).with(Flags::COPIES)
-        .only_in_site(reasons::DECISIONS),
+    command("SUNIONSTORE", -3, Each, Update, awaited!(sets::store, Combination::Union))
+        .with(Flags::COPIES).with(Flags::LISTS).only_in_site(reasons::DECISIONS),
+    command("SINTERSTORE", -3, Each, Update, awaited!(sets::store, Combination::Intersection))
+        .with(Flags::COPIES).with(Flags::LISTS).only_in_site(reasons::DECISIONS),
+    command("SDIFFSTORE", -3, Each, Update, awaited!(sets::store, Combination::Difference))
+        .with(Flags::COPIES).with(Flags::LISTS).only_in_site(reasons::DECISIONS),
     level_5("SINTERCARD", -3, Sources, Combine, awaited!(combinations::sintercard)),
     level_5("SMOVE", 4, FirstTwo, LocalUpdate, awaited!(sets::smove)),
     level_5("SPOP", -2, First, LocalUpdate, awaited!(sets::spop))
-        .with(Flags::REMOVES).with(Flags::SWEEPS),
+        .with(Flags::LISTS).with(Flags::REMOVES).with(Flags::SWEEPS),
 ];
 
 #[rustfmt::skip]
@@ -248,11 +249,11 @@ const SORTED_SETS: &[CommandSpec] = &[
     command("ZINCRBY", 4, First, Add, awaited!(increments::zincrby, ScoreOptions::default())),
     level_5("ZRANDMEMBER", -2, First, Read, Ask(|call| Query::for_sample(call, SortedSet, Some("WITHSCORES")))),
     level_5("ZPOPMIN", -2, First, LocalUpdate, awaited!(sorted_sets::pop, false))
-        .with(Flags::REMOVES).with(Flags::SWEEPS).with(Flags::VALUES),
+        .with(Flags::LISTS).with(Flags::REMOVES).with(Flags::SWEEPS).with(Flags::VALUES),
     level_5("ZPOPMAX", -2, First, LocalUpdate, awaited!(sorted_sets::pop, true))
-        .with(Flags::REMOVES).with(Flags::SWEEPS).with(Flags::VALUES),
+        .with(Flags::LISTS).with(Flags::REMOVES).with(Flags::SWEEPS).with(Flags::VALUES),
     level_5("ZMPOP", -4, Sources, LocalUpdate, awaited!(sorted_sets::zmpop))
-        .with(Flags::REMOVES).with(Flags::SWEEPS).with(Flags::VALUES),
+        .with(Flags::LISTS).with(Flags::REMOVES).with(Flags::SWEEPS).with(Flags::VALUES),
     level_5("ZUNION", -3, Sources, Combine, awaited!(combinations::combine, Combination::Union))
         .with(Flags::LISTS),
     level_5("ZINTER", -3, Sources, Combine, awaited!(combinations::combine, Combination::Intersection))
@@ -261,13 +262,13 @@ const SORTED_SETS: &[CommandSpec] = &[
         .with(Flags::LISTS),
     level_5("ZINTERCARD", -3, Sources, Combine, awaited!(combinations::zintercard)),
     level_5("ZUNIONSTORE", -4, TargetAndSources, LocalUpdate, awaited!(combinations::store, Combination::Union))
-        .with(Flags::COPIES),
+        .with(Flags::COPIES).with(Flags::LISTS),
     level_5("ZINTERSTORE", -4, TargetAndSources, LocalUpdate, awaited!(combinations::store, Combination::Intersection))
-        .with(Flags::COPIES),
+        .with(Flags::COPIES).with(Flags::LISTS),
     level_5("ZDIFFSTORE", -4, TargetAndSources, LocalUpdate, awaited!(combinations::store, Combination::Difference))
-        .with(Flags::COPIES),
+        .with(Flags::COPIES).with(Flags::LISTS),
     level_5("ZRANGESTORE", -5, FirstTwo, LocalUpdate, awaited!(sorted_sets::store_range))
-        .with(Flags::COPIES),
+        .with(Flags::COPIES).with(Flags::LISTS),
     refused("BZMPOP", reasons::QUEUES),
     refused("BZPOPMAX", reasons::QUEUES),
     refused("BZPOPMIN", reasons::QUEUES),

@@ -36,21 +36,24 @@ pub(super) fn follow(spec: &CommandSpec, keys: &[Key], context: &mut Context) ->
         Some(script) => &mut script.listings,
         None => &mut context.listings,
     };
-    let mut listed = Box::default();
-    if spec.has(Flags::LISTS) {
+    let lists = spec.has(Flags::LISTS);
+    if lists {
         let now = Instant::now();
         slot.get_or_insert_with(|| Listings::new(now).into())
             .record_listing(keys, now);
-    } else if let Some(listings) = slot {
-        if spec.has(Flags::DELETES) {
-            listed = listings.record_deletion(keys, Instant::now());
-        } else if spec.signature.usage.writes()
-            && !spec.signature.usage.needs_script_grant()
-            && !spec.has(Flags::REMOVES)
-        {
-            listings.record_write(keys);
-        }
-        slot.take_if(|it| it.is_empty());
     }
+    let Some(listings) = slot else {
+        return Box::default();
+    };
+    let mut listed = Box::default();
+    if spec.has(Flags::DELETES) {
+        listed = listings.record_deletion(keys, Instant::now());
+    } else if spec.may_add() {
+        let targets = if lists { 1 } else { keys.len() };
+        keys.iter()
+            .take(targets)
+            .for_each(|it| listings.record_addition(it));
+    }
+    slot.take_if(|it| it.is_empty());
     listed
 }

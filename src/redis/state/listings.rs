@@ -49,24 +49,23 @@ impl Listings {
     }
 
     /// A client that adds to a key is not invalidating it.
-    pub(crate) fn record_write(&mut self, keys: &[Key]) {
-        for key in keys {
-            self.remove(key);
-        }
+    pub(crate) fn record_addition(&mut self, key: &Key) {
+        let hash = key_hash(key.as_bytes());
+        self.newer.remove(&hash);
+        self.older.remove(&hash);
     }
 
-    /// Returns the indexes of the listed ones among `keys`.
+    /// Returns the indexes of the listed ones among `keys`. They stay listed, because a repeated DEL
+    /// must spare the same members.
     pub(crate) fn record_deletion(&mut self, keys: &[Key], now: Instant) -> Box<[usize]> {
         self.advance(now);
         self.since = now;
-        (0..keys.len())
-            .filter(|it| self.remove(&keys[*it]))
-            .collect()
+        (0..keys.len()).filter(|it| self.has(&keys[*it])).collect()
     }
 
-    fn remove(&mut self, key: &Key) -> bool {
+    fn has(&self, key: &Key) -> bool {
         let hash = key_hash(key.as_bytes());
-        self.newer.remove(&hash) | self.older.remove(&hash)
+        self.newer.contains(&hash) || self.older.contains(&hash)
     }
 
     fn advance(&mut self, now: Instant) {
@@ -84,23 +83,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_listing_ends_with_its_deletion_a_write_or_a_pause() {
+    fn a_listing_ends_with_an_addition_or_a_pause() {
         let keys = ["a", "b", "c", "d", "e"].map(|it| Key::new(it).unwrap());
         let start = Instant::now();
         let mut listings = Listings::new(start);
         listings.record_listing(&keys[1..], start);
-        listings.record_write(&keys[1..2]);
+        listings.record_addition(&keys[1]);
         assert_eq!(*listings.record_deletion(&keys[..3], start), [2]);
         for step in 1..10 {
             assert!(
                 listings
-                    .record_deletion(&keys[..3], start + LIFETIME / 2 * step)
+                    .record_deletion(&keys[..2], start + LIFETIME / 2 * step)
                     .is_empty()
             );
         }
         assert_eq!(
             *listings.record_deletion(&keys[..4], start + LIFETIME * 5),
-            [3]
+            [2, 3]
         );
         assert!(
             listings
