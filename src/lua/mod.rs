@@ -24,6 +24,7 @@ mod natives;
 mod number;
 mod pattern;
 mod pool;
+mod remainder;
 mod reply;
 mod resp;
 mod run;

@@ -27,7 +27,7 @@ function support.bad_argument(value, position, name, expected)
   fail(string.format(text, position, name, expected, type(value)))
 end
 
--- Makes a whole number an integer, which Lua 5.4 prints without ".0".
+-- Makes a whole number an integer, of which `..` shows all digits.
 local function whole(number)
   return number > -2 ^ 53 and number < 2 ^ 53 and tointeger(number) or number
 end
@@ -44,6 +44,13 @@ function support.integer(value, position, name)
   if math_type(value) == "integer" then return value end
   local number = tonumber(value) or support.bad_argument(value, position, name, "number")
   return tointeger((math.modf(number))) or math.mininteger
+end
+
+-- Like `integer`, but returns the bits of a number that needs all 64.
+function support.unsigned(value, position, name)
+  local number = tonumber(value)
+  local needs_all_bits = number and number >= 2 ^ 63 and number < 2 ^ 64
+  return support.integer(needs_all_bits and number - 2 ^ 64 or value, position, name)
 end
 
 -- Read-only tables -------------------------------------------------------------------------------
@@ -211,6 +218,25 @@ function exposed.__text(value)
   return value
 end
 
+local FLOORED_DIVISOR = {
+  __metatable = false,
+  __mod = function(dividend, divisor) return dividend - dividend / divisor[1] // 1 * divisor[1] end,
+}
+
+-- Converts the right operand of `%`. Both versions of Lua agree on whole divisors other than 0.
+local function convert_divisor(_, value)
+  local number = tonumber(value)
+  if not number or number ~= 0 and number % 1 == 0 then return value end
+  return setmetatable({ number }, FLOORED_DIVISOR)
+end
+
+exposed.__divisor = setmetatable({}, {
+  __metatable = false,
+  __newindex = refuse_write,
+  __pow = convert_divisor,
+})
+contents[exposed.__divisor] = {}
+
 local NAMED_NUMBERS = { inf = math.huge, infinity = math.huge, nan = math.abs(0 / 0) }
 
 -- The limit on the length keeps the match short, which the hook cannot interrupt.
@@ -235,7 +261,7 @@ function exposed.tonumber(value, base)
     return number and number > 2 ^ 64 and 2 ^ 64 or number
   end
   local number = tonumber(value)
-  if math_type(number) == "float" then return whole(number) end
+  if math_type(number) == "float" then return number end
   if number and value ~= number and #value > 17 then
     return unwrapped(number, split_numeral(value, "^%s*0x(%x+)%s*$"))
   end

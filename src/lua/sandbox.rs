@@ -9,7 +9,7 @@ use mlua::{Error, Function, HookTriggers, Lua, LuaOptions, Result, StdLib, Table
 use super::buffer::{Buffer, Charge};
 use super::host::{Host, NESTING_MAX};
 use super::resp::ReplyEncoder;
-use super::{Invocation, Script, ScriptEvent, ScriptHash, concatenation, natives};
+use super::{Invocation, Script, ScriptEvent, ScriptHash, concatenation, natives, remainder};
 
 const INSTRUCTIONS_PER_CHECK: u32 = 200;
 /// A longer script is heavy from the start, because the hook does not see the compiler.
@@ -108,7 +108,9 @@ impl Sandbox {
             Ok(body) => body,
             Err(reason) => return Ok(Err(reason)),
         };
-        let converted = concatenation::with_converted_operands(body);
+        let divided = remainder::with_converted_divisors(body);
+        let converted =
+            concatenation::with_converted_operands(divided.as_deref().unwrap_or(body)).or(divided);
         let outcome = match converted.map(|it| self.load(&it)).transpose()? {
             Some(Ok(function)) => Ok(function),
             // An error must quote the user's own text.

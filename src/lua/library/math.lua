@@ -5,7 +5,7 @@ local whole, integer = support.whole, support.integer
 
 local library = { ceil = math.ceil, floor = math.floor, huge = math.huge, pi = math.pi }
 
-for name in string.gmatch("abs acos asin atan cos deg exp log rad sin sqrt tan", "%a+") do
+for name in string.gmatch("abs acos asin atan cos deg log rad sin sqrt tan", "%a+") do
   library[name] = function(number) return whole(math[name](number)) end
 end
 
@@ -23,10 +23,13 @@ end
 
 function library.atan2(y, x) return whole(math.atan(y, x)) end
 function library.fmod(dividend, divisor) return whole(math.fmod(dividend + 0.0, divisor)) end
-function library.ldexp(mantissa, exponent) return whole(mantissa * 2 ^ exponent) end
 function library.log10(number) return whole(math.log(number, 10)) end
-function library.pow(base, exponent) return whole(base ^ exponent) end
 library.mod = library.fmod
+
+-- Powers stay floats, because a product of integers could wrap.
+library.exp = math.exp
+function library.ldexp(mantissa, exponent) return mantissa * 2 ^ exponent end
+function library.pow(base, exponent) return base ^ exponent end
 
 function library.modf(number)
   local integral, fraction = math.modf(number)

@@ -46,10 +46,21 @@ function library.rep(subject, count)
   return string.rep(subject, count)
 end
 
+local unsigned = support.unsigned
 local CONVERSIONS = {
-  c = integer, d = integer, i = integer, o = integer, u = integer, x = integer, X = integer,
+  c = integer, d = integer, i = integer, o = unsigned, u = unsigned, x = unsigned, X = unsigned,
   q = text, s = text,
 }
+
+-- C ignores these flags, and Lua 5.4 refuses them.
+local IDLE_FLAGS = {
+  c = "[+ #0]", d = "#", i = "#", o = "[+ ]", s = "[+ #0]", u = "[+ #]", x = "[+ ]", X = "[+ ]",
+}
+
+local function without_idle_flags(flags, size, letter)
+  local idle = IDLE_FLAGS[letter]
+  return idle and "%" .. string.gsub(flags, idle, "") .. size .. letter
+end
 
 function library.format(template, ...)
   template = text(template, 1, "format")
@@ -62,6 +73,9 @@ function library.format(template, ...)
     if convert == text then length = length + #values[index] end
   end
   announce(length)
+  if #template < 4096 and string.find(template, "%%%-?[+ #0]") then
+    template = string.gsub(template, "%%([-+ #0]*)([%d.]*)(.?)", without_idle_flags)
+  end
   return string.format(template, table.unpack(values, 1, values.n))
 end
 

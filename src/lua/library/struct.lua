@@ -30,7 +30,7 @@ local function pack_one(letter, size, format, value, position)
     return size == 0 and value or string.sub(value, 1, size)
   end
   local width = string.packsize(format)
-  local bits = support.integer(value, position, "pack") & ((1 << 8 * width) - 1)
+  local bits = support.unsigned(value, position, "pack") & ((1 << 8 * width) - 1)
   return string.pack(string.sub(format, 1, 1) .. "I" .. width, bits)
 end
 
