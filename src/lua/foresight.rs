@@ -1,12 +1,22 @@
-//! Finds the calls in a script's source that plainly name a key outside `KEYS`.
+//! Finds the calls in a script's source that plainly name their command.
 
 use super::script::Script;
 use super::tokens::Tokens;
 
 impl Script {
+    /// Returns the names of the commands. The script may compute further names.
+    pub(crate) fn commands(&self) -> Vec<&[u8]> {
+        self.commands_where(|_| true)
+    }
+
     /// Returns the names of the commands whose first argument begins with a string, `ARGV` or a
     /// concatenation. It follows no variable, so the script may use further such keys.
     pub(crate) fn commands_without_declared_key(&self) -> Vec<&[u8]> {
+        self.commands_where(is_computed)
+    }
+
+    /// `matches` gets the tokens from a call's first argument on.
+    fn commands_where(&self, matches: fn(&[&[u8]]) -> bool) -> Vec<&[u8]> {
         let source = self.source();
         let tokens: Vec<_> = Tokens::of(source).map(|it| &source[it]).collect();
         let calls = (0..tokens.len()).filter_map(|at| match &tokens[at..] {
@@ -16,7 +26,7 @@ impl Script {
                 [b'"' | b'\'', name @ .., _],
                 b",",
                 argument @ ..,
-            ] => is_computed(argument).then_some(name),
+            ] => matches(argument).then_some(name),
             _ => None,
         });
         calls.collect()
@@ -42,5 +52,6 @@ mod tests {
             redis.call('g', KEYS[1] .. ':n') redis.call('h')",
         );
         assert_eq!(script.commands_without_declared_key().concat(), b"defg");
+        assert_eq!(script.commands().concat(), b"abdefg");
     }
 }

@@ -164,6 +164,17 @@ impl ClientWrite {
         self.options.force && self.if_unchanged.is_none() && self.change == Change::Delete
     }
 
+    /// True if making the write twice leaves the same value as making it once.
+    pub fn is_idempotent(&self) -> bool {
+        self.if_unchanged.is_none()
+            && match &self.change {
+                Change::Put(_) | Change::Save(_) | Change::Delete | Change::Touch => true,
+                Change::Patch(patch) => !patch.is_increment(),
+                Change::Edit(edit) => !matches!(**edit, Edit::RemoveRange(_) | Edit::Add(_)),
+                Change::Copy(_) => false,
+            }
+    }
+
     /// True if the write may run without the dependencies that `Prefer: available` waives. A
     /// condition would be compared with an outdated version.
     pub fn may_waive(&self) -> bool {

@@ -19,8 +19,9 @@ use crate::redis::commands::context::Context;
 use crate::redis::commands::publishing::deferral;
 use crate::redis::commands::spec::Flags;
 use crate::redis::resp::error::{CommandError, CommandResult};
+use crate::redis::resp::output::Mark;
 use crate::redis::scripts::habits::Habit;
-use crate::service::{Group, GroupPlan, StepCause};
+use crate::service::{Group, GroupPlan, ServiceError, StepCause};
 
 /// A group can have to start again for the right to claim, and for the queue of slow scripts.
 const STARTS_MAX: usize = 3;
@@ -186,9 +187,21 @@ async fn perform(
     if run.seat.is_none() {
         room::judge(executor, context, unit.commands(), false).await?;
     }
-    executor
+    let start = context.out.mark();
+    let outcome = executor
         .call(context, &unit.commands()[0], Within::Group(run))
-        .await
+        .await?;
+    check_reply(context, start).map(|()| outcome)
+}
+
+/// Takes back the reply of a command that has finished, if a repeated write may have made it wrong.
+pub(super) fn check_reply(context: &mut Context, start: Mark) -> CommandResult {
+    let group = context.caller.group.as_mut();
+    if group.is_some_and(|it| std::mem::take(&mut it.has_doubt)) {
+        context.out.rewind(start);
+        return Err(ServiceError::ForwardUnanswered.into());
+    }
+    Ok(())
 }
 
 /// Ends the group, and publishes its messages once its writes have left.

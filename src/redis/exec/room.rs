@@ -3,8 +3,11 @@
 //! Most groups are far smaller than the free room. Any other first runs as a *trial*, in which the
 //! owners judge each write in the state before the group, and make none.
 
+use std::collections::BTreeMap;
+
 use super::command::Command;
 use super::{Executor, Within};
+use crate::core::id::Key;
 use crate::core::request::{ClientRefusal, KeyQuery};
 use crate::redis::commands::context::Context;
 use crate::redis::commands::ops::answers;
@@ -78,8 +81,11 @@ async fn try_all(
 ) -> CommandResult {
     context.counts_lookups = false;
     let start = context.out.mark();
+    // The keys that the earlier commands write, each with its part of their arguments' bytes.
+    let mut changed: BTreeMap<&Key, usize> = BTreeMap::new();
     for command in commands {
         context.pace.spend(command.request.size()).await;
+        let additions = additions_in(context);
         let result = executor.attempt(context, command, Within::Steps).await;
         context.out.rewind(start);
         match result.map_err(CommandError::into_cause) {
@@ -88,9 +94,47 @@ async fn try_all(
             Err(CommandError::Service(error)) if error != ServiceError::ActorStopped => break,
             _ => {}
         }
+        if command.spec().may_add() && additions_in(context) == additions {
+            assume_addition(context, command, &changed).await?;
+        }
+        for key in &command.keys {
+            *changed.entry(key).or_default() += command.request.size() / command.keys.len();
+        }
     }
     let trial = context.caller.group.as_mut().and_then(|it| it.trial.take());
     context.store.open_group(&mut context.caller).await?;
     let room = context.caller.group.as_ref().map(|it| it.room.with_reserve);
     (trial.map(|it| it.bytes) <= room).then_some(()).ok_or(FULL)
+}
+
+fn additions_in(context: &Context) -> Option<usize> {
+    Some(context.caller.group.as_ref()?.trial.as_ref()?.additions)
+}
+
+/// Judges a command that has added nothing in the state before its group. If the group changes one
+/// of its keys first, it may do so all the same, as COPY does after a DEL of its target.
+async fn assume_addition(
+    context: &mut Context<'_>,
+    command: &Command,
+    changed: &BTreeMap<&Key, usize>,
+) -> CommandResult {
+    let earlier = command
+        .keys
+        .iter()
+        .filter_map(|it| changed.get(it).copied());
+    let Some(earlier_bytes) = earlier.reduce(usize::saturating_add) else {
+        return Ok(());
+    };
+    let mut bytes = command.request.weight();
+    if command.spec().has(Flags::COPIES) {
+        bytes += earlier_bytes + 2 * stored_bytes(context, command).await?;
+    }
+    if let Some(group) = &mut context.caller.group
+        && let Some(trial) = &mut group.trial
+    {
+        trial
+            .assume(&command.keys, bytes, group.room)
+            .map_err(|_| FULL)?;
+    }
+    Ok(())
 }

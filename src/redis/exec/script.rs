@@ -16,11 +16,11 @@ use super::{Executor, Within, report, room};
 use crate::core::id::Scope;
 use crate::core::span::SPAN_MAX_US;
 use crate::core::wire::relay::{Callback, RelayedHistory, ScriptUse};
-use crate::lua::{ScriptEvent, ScriptHash, ScriptRun, Seat};
+use crate::lua::{Script, ScriptEvent, ScriptHash, ScriptRun, Seat};
 use crate::redis::commands::call::Outcome;
 use crate::redis::commands::context::{Context, ScriptState};
-use crate::redis::commands::scripts;
 use crate::redis::commands::spec::Flags;
+use crate::redis::commands::{scripts, table};
 use crate::redis::resp::error::{CommandError, CommandResult};
 use crate::redis::resp::request::{Request, is_word};
 use crate::redis::scripts::habits::Habit;
@@ -53,7 +53,8 @@ pub(super) async fn evaluate(
             .seat
             .as_ref()
             .expect("a group with a script has a seat"),
-        script: script.hash(),
+        script: &script,
+        is_refused_by_source: false,
         may_write: command.usage.writes() && !script.is_read_only(),
         known_claims: BTreeSet::new(),
         opened_at: None,
@@ -101,6 +102,11 @@ fn shows_values(command: &Command) -> bool {
                 .any(|it| is_word(it, "WITHSCORES") || is_word(it, "WITHVALUES"))
 }
 
+fn shows_addition(script: &Script) -> bool {
+    let mut commands = script.commands().into_iter();
+    commands.any(|it| table::find(it).spec.may_add())
+}
+
 fn take_has_added(context: &mut Context) -> bool {
     context
         .caller
@@ -113,7 +119,9 @@ struct Evaluation<'a> {
     executor: &'a Executor,
     group: &'a GroupRun<'a>,
     seat: &'a Seat,
-    script: ScriptHash,
+    script: &'a Script,
+    /// True if a full store has refused the script's first run, which thus teaches nothing.
+    is_refused_by_source: bool,
     may_write: bool,
     known_claims: BTreeSet<KeyHash>,
     /// `None` before the first call.
@@ -193,7 +201,7 @@ impl Evaluation<'_> {
             habit.long_runs = habit.long_runs.saturating_add(1);
         }
         habit.adds |= has_added;
-        habit.is_new = false;
+        habit.is_new &= self.is_refused_by_source;
         habit.parts = self.parts;
     }
 
@@ -216,13 +224,17 @@ impl Evaluation<'_> {
         if let Some(group) = &mut context.caller.group {
             group.follow_keys(&command.keys);
             if command.writes_keys() && !group.has_written() {
+                self.is_refused_by_source = group.room.is_reserve_low
+                    && self.group.habit.is_new
+                    && shows_addition(self.script);
                 // The gate judges a single write as it comes.
                 let several = if command.is_group(context) {
                     std::slice::from_ref(command)
                 } else {
                     &[]
                 };
-                room::judge(self.executor, context, several, self.group.habit.adds).await?;
+                let adds = self.group.habit.adds || self.is_refused_by_source;
+                room::judge(self.executor, context, several, adds).await?;
             }
         }
         Box::pin(self.executor.call(context, command, Within::Steps))
@@ -275,7 +287,7 @@ impl Evaluation<'_> {
                     claim(
                         context,
                         self.group.turn,
-                        self.script,
+                        self.script.hash(),
                         &undeclared,
                         may_restart,
                     )
@@ -305,7 +317,7 @@ impl Evaluation<'_> {
         }
         let may_restart = !context.has_had_effect();
         let callback = Callback::Claim {
-            script: self.script,
+            script: self.script.hash(),
             keys: command.keys.clone(),
             may_restart,
         };

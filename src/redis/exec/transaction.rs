@@ -7,7 +7,7 @@
 use futures::future::lazy;
 
 use super::command::Command;
-use super::group::GroupRun;
+use super::group::{self, GroupRun};
 use super::origin::{Origin, SendTimer};
 use super::queue::CommandQueue;
 use super::route::Route;
@@ -253,5 +253,11 @@ async fn step(
     if has_stopped && !command.spec().has(Flags::SELECTS) {
         return Err(CommandError::Skipped);
     }
-    executor.call(context, command, within).await
+    let start = context.out.mark();
+    let outcome = executor.call(context, command, within).await?;
+    // The command has finished, so its doubt does not stop the transaction.
+    if let Err(doubt) = group::check_reply(context, start) {
+        report::reply(context, Some(command), doubt);
+    }
+    Ok(outcome)
 }

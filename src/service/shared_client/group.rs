@@ -7,7 +7,7 @@ use std::sync::Arc;
 use crate::core::gate::GroupRoom;
 use crate::core::id::Key;
 use crate::core::metadata::GroupRole;
-use crate::core::request::{ClientRefusal, ClientWrite, KeyOutcome};
+use crate::core::request::{Change, ClientRefusal, ClientWrite, KeyOutcome};
 use crate::core::sharding::placement::slot_of;
 use crate::core::span::SpanSize;
 use crate::core::store::KeyPrefixes;
@@ -53,6 +53,7 @@ pub(crate) struct GroupPlan {
 }
 
 #[derive(Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub(crate) struct Group {
     pub(crate) plan: GroupPlan,
     /// The room at the latest opening.
@@ -63,6 +64,8 @@ pub(crate) struct Group {
     pub(crate) has_added: bool,
     /// True once a reply or a message of the group has left.
     pub(crate) has_sent: bool,
+    /// True if the running command's reply may be wrong, because a write was repeated.
+    pub(crate) has_doubt: bool,
     /// While this is set, writes are only judged.
     pub(crate) trial: Option<Trial>,
     pub(super) place: Option<SpanPlace>,
@@ -128,6 +131,12 @@ impl Group {
         }
     }
 
+    /// Records that a write was sent again. The first attempt may have applied, and would then
+    /// have had the `count` that the second lacks.
+    pub(super) fn note_repeat(&mut self, write: &ClientWrite, count: u32) {
+        self.has_doubt |= count == 0 && matches!(write.change, Change::Delete | Change::Edit(_));
+    }
+
     /// Records a write that was made, or may have been.
     pub(super) fn count_write(&mut self) {
         if self.has_written() && self.span().is_none() {
@@ -142,6 +151,8 @@ impl Group {
 pub(crate) struct Trial {
     evictable: KeyPrefixes,
     has_removed: bool,
+    /// The number of judged writes that add data.
+    pub(crate) additions: usize,
     /// The bytes that the writes would add to this node's keys, apart from evictable ones.
     pub(crate) bytes: u64,
 }
@@ -151,6 +162,7 @@ impl Trial {
         Self {
             evictable,
             has_removed: false,
+            additions: 0,
             bytes: 0,
         }
     }
@@ -171,12 +183,30 @@ impl Trial {
         if refill > 0 && room.is_reserve_low {
             return Err(ClientRefusal::StoreFull);
         }
+        self.additions += usize::from(write.added_bytes() > Some(0) && outcome.is_write());
         self.has_removed |= write.added_bytes().is_none() && outcome.is_write();
         if is_local && !self.evictable.contains(&write.key) {
             self.bytes += match outcome {
                 KeyOutcome::Edited(bytes) => bytes.into(),
                 _ => refill as u64,
             };
+        }
+        Ok(())
+    }
+
+    /// Adds a command that writes only once the group has changed one of its `keys`. Like a refill,
+    /// it requires half of the reserve.
+    pub(crate) fn assume(
+        &mut self,
+        keys: &[Key],
+        bytes: usize,
+        room: GroupRoom,
+    ) -> Result<(), ClientRefusal> {
+        if room.is_reserve_low {
+            return Err(ClientRefusal::StoreFull);
+        }
+        if !keys.iter().all(|it| self.evictable.contains(it)) {
+            self.bytes += bytes as u64;
         }
         Ok(())
     }

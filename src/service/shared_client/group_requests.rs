@@ -3,6 +3,8 @@
 //! Invariant: in a span, a request runs at this node, and awaits neither the disk nor a peer. The
 //! span holds both back.
 
+use std::slice;
+
 use super::group::{Group, StepCause};
 use super::retries::ATTEMPT_WAIT_MS;
 use super::{BatchResults, Caller, SharedClient};
@@ -122,13 +124,35 @@ impl SharedClient {
         operation: &KvsOperation,
         caller: &mut Caller,
     ) -> Result<KvsResponse, ServiceError> {
+        let mut repeated = None;
+        loop {
+            let result = self.kvs_until_served(operation, caller).await;
+            if let (Some(write), Some(group)) = (repeated, &mut caller.group) {
+                let response = result.map_err(|_| ServiceError::ForwardUnanswered)?;
+                group.note_repeat(write, response.outcome.count());
+                return Ok(response);
+            }
+            repeated = operation
+                .as_write()
+                .filter(|it| must_repeat(result.as_ref().err(), slice::from_ref(*it), caller));
+            if repeated.is_none() {
+                return result;
+            }
+        }
+    }
+
+    async fn kvs_until_served(
+        &self,
+        operation: &KvsOperation,
+        caller: &mut Caller,
+    ) -> Result<KvsResponse, ServiceError> {
         self.retry(caller.terms(), async |mut context| {
             let Some(write) = operation.as_write() else {
                 return self
                     .kvs_at_any_owner(operation, context, ATTEMPT_WAIT_MS, caller)
                     .await;
             };
-            self.begin_writes(std::slice::from_ref(write), &mut context, caller)
+            self.begin_writes(slice::from_ref(write), &mut context, caller)
                 .await?;
             let result = self
                 .kvs_at_any_owner(operation, context, ATTEMPT_WAIT_MS, caller)
@@ -266,6 +290,17 @@ impl SharedClient {
             .map(|it| it.map(|it| it.outcome).ok_or_else(|| refusal.clone()))
             .collect())
     }
+}
+
+/// True if `writes` must go to another owner, because the loss of one would end a group halfway.
+pub(super) fn must_repeat(
+    error: Option<&ServiceError>,
+    writes: &[ClientWrite],
+    caller: &Caller,
+) -> bool {
+    error == Some(&ServiceError::ForwardUnanswered)
+        && caller.group.as_ref().is_some_and(|it| it.trial.is_none())
+        && writes.iter().all(ClientWrite::is_idempotent)
 }
 
 /// A group that has not written waits out a refusal outside its span.

@@ -26,6 +26,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use self::group::{Group, MustFinish};
+use self::group_requests::must_repeat;
 use self::replicas::ReplicaCount;
 use self::retries::{ATTEMPT_WAIT_MS, AttemptFailure, Retries, is_transient, until_served};
 use self::shared_metadata::SharedMetadata;
@@ -469,8 +470,26 @@ impl SharedClient {
             is_ordered: false,
             write_concern: self.router.write_concern(None, None),
         };
+        let result = self.write_rest(&mut batch, caller, &mut on_written).await;
+        if !must_repeat(result.as_ref().err(), &batch.writes, caller) {
+            return result;
+        }
+        if let Some(group) = &mut caller.group {
+            batch.writes.iter().for_each(|it| group.note_repeat(it, 0));
+        }
+        let repeated = Box::pin(self.write_rest(&mut batch, caller, &mut on_written)).await;
+        repeated.or(result)
+    }
+
+    /// Leaves those writes in `batch` that are not known to have been made.
+    async fn write_rest(
+        &self,
+        batch: &mut Batch,
+        caller: &mut Caller,
+        on_written: &mut impl FnMut(KeyOutcome),
+    ) -> Result<(), ServiceError> {
         self.retry(caller.terms(), async |context| {
-            let results = self.write_batch_in_group(&batch, context, caller).await?;
+            let results = self.write_batch_in_group(batch, context, caller).await?;
             results.iter().flatten().for_each(|it| on_written(*it));
             let mut each = results.iter();
             batch

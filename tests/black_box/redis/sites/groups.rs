@@ -7,6 +7,7 @@ use super::held_script::{HeldScript, foreign_names, release};
 use super::{clients, counted, home_first, two_sites};
 use crate::support::files::{path_in, temp_dir};
 use crate::support::redis::{self, Client, await_home};
+use crate::support::shards::shard_of_node;
 use crate::support::waiting::sleep;
 use crate::support::{Cluster, TIMEOUT, limiters, slots, timeouts, until};
 
@@ -200,6 +201,31 @@ fn a_script_for_another_shard_outlives_its_home() {
             .to_string()
             == "done"
     });
+}
+
+#[test]
+fn a_script_across_shards_outlives_an_owner_that_freezes() {
+    slots::HEAVY.take_slot();
+    timeouts::detect_silence();
+    let settings = [&[("shard-count", "2")], timeouts::QUICK_RECOVERY].concat();
+    let cluster = redis::site(4, &settings);
+    let first = shard_of_node(&cluster[await_home(&cluster)]);
+    let owners = cluster.iter().filter(|it| shard_of_node(it) != first);
+    // The home prefers one of the two.
+    for (round, owner) in owners.enumerate() {
+        let home = &cluster[await_home(&cluster)];
+        let [latch] = foreign_names(owner);
+        let [target] = foreign_names(home);
+        let additions = format!(
+            "local n = 0 for i = 1, 3 do n = n + redis.call('SADD', '{target}', {round} .. i) end return n"
+        );
+        let script = HeldScript::start(home, &latch, "", &additions);
+        owner.freeze();
+        assert_eq!(script.finish(home).to_string(), "3");
+        owner.thaw();
+        cluster.await_connected();
+        cluster.await_convergence(TIMEOUT);
+    }
 }
 
 #[test]

@@ -140,3 +140,41 @@ fn each_kind_of_write_passes_its_trial_at_another_shard() {
         ("MGET n-a n-b n-c n-d n-e n-f", "[1 1 1 1 1 1]"),
     ]);
 }
+
+#[test]
+fn a_write_that_only_its_transaction_makes_possible_is_judged_too() {
+    let (_cluster, mut client) = full_site(1, &[]);
+    let value = incompressible(20_000);
+    let mut outcomes = Vec::new();
+    for hash in HASHES {
+        let refill = format!("MULTI;DEL {hash};HSETNX {hash} field {value};EXEC");
+        outcomes.push(client.pipeline(refill.split(';'))[3].code() == Some("OOM"));
+        client.expect(&format!("HLEN {hash}"), "1");
+    }
+    assert_eq!((outcomes[0], outcomes[5]), (false, true));
+    for refill in [
+        "COPY a text",
+        "RENAMENX a text",
+        "SUNIONSTORE text source text",
+    ] {
+        let replies = client.pipeline(["MULTI", "DEL text", refill, "EXEC"]);
+        assert_eq!(replies[3].code(), Some("OOM"), "{refill}");
+        client.expect("GET text", "old");
+    }
+}
+
+#[test]
+fn a_new_script_that_shows_an_addition_needs_half_of_the_reserve() {
+    let (_cluster, mut client) = full_site(1, &[]);
+    let arguments = format!("0 {}", incompressible(20_000));
+    for hash in HASHES.iter().chain(&HASHES) {
+        let source =
+            format!("redis.call('DEL', '{hash}') redis.call('HSET', '{hash}', 1, ARGV[1])");
+        let reply = client.eval(&source, &arguments);
+        assert!(reply.code().is_none_or(|it| it == "OOM"), "{reply}");
+        client.expect(&format!("HLEN {hash}"), "1");
+    }
+    client.expect("HGETALL f", "[field old]");
+    let removal = "redis.call('PERSIST', 'f') return redis.call('DEL', 'f')";
+    assert_eq!(client.eval(removal, "0").number(), Some(1));
+}
