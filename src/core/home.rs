@@ -16,6 +16,7 @@ pub use self::detour_search::{CARRIER_AGE_MS, Carrier, DetourAttempt, DetourSear
 use self::health::HealthTracker;
 use crate::core::Millis;
 pub use crate::core::id::Scope;
+use crate::core::id::timestamp::Timestamp;
 use crate::core::id::{Address, Zone};
 use crate::core::replica::ReplicaHealth;
 use crate::core::wire::relay::{Condition, HomeRole, Seniority, SiteMember, SiteReport};
@@ -108,11 +109,15 @@ pub struct Homes {
     choices: [HomeChoice; 2],
     /// The time of the first [observation](Self::observe), before which there is no home.
     started_at: Option<Millis>,
-    /// Until the node has the other sites' writes from before its start, the last time at which it
-    /// has heard one of them, or else that start.
+    /// Until the node has the other sites' writes from before its start or its latest pause, the
+    /// last time at which it has heard one of them, or else that event.
     awaits_sites_since: Option<Millis>,
     /// True from the loss of all links until the node has caught up again.
     was_alone: bool,
+    /// The node's latest write, as of the last observation.
+    last_written: Timestamp,
+    /// While the node is alone, its seniority includes its service up to this time.
+    credited_until: Millis,
     /// The end of the latest pause.
     woke_at: Option<Millis>,
     /// The same, or the end of a later stall that was too short to break a link.
@@ -146,6 +151,8 @@ impl Homes {
             started_at: None,
             awaits_sites_since: None,
             was_alone: false,
+            last_written: Timestamp::ZERO,
+            credited_until: 0,
             woke_at: None,
             resumed_at: None,
             ticked_at: 0,
@@ -167,7 +174,7 @@ impl Homes {
             self.enter(Condition::Starting, now);
         }
         let is_home = self.home(Scope::Site) == Some(self.own);
-        if health.has_caught_up {
+        if health.has_caught_up && self.has_recovered_from_pause(now) {
             self.awaits_sites_since = None;
         }
         if self.should_give_way(is_home, now) {
@@ -185,6 +192,7 @@ impl Homes {
             };
             self.enter(condition, now.saturating_sub(lead_ms));
         }
+        self.credit_service(health.last_written, now);
         self.review(now);
     }
 
@@ -203,6 +211,9 @@ impl Homes {
         }
         if was_paused {
             self.woke_at = Some(now);
+            if self.hears_other_site() {
+                self.awaits_sites_since = Some(now);
+            }
             self.health.fall_behind(now);
             self.enter(self.report.seniority.condition.max(Condition::Behind), now);
             self.tick(now);
@@ -293,20 +304,32 @@ impl Homes {
         }
     }
 
+    /// Makes a lone node more senior for as long as it takes writes. A balancer may have sent all
+    /// clients to it, and after the heal they would wait for their writes to reach another home.
+    fn credit_service(&mut self, last_written: Timestamp, now: Millis) {
+        let has_written = std::mem::replace(&mut self.last_written, last_written) != last_written;
+        if !self.is_alone(now) || self.report.seniority.condition != Condition::Behind {
+            self.credited_until = now;
+        } else if has_written {
+            let served_ms = now - std::mem::replace(&mut self.credited_until, now);
+            let since_ms = &mut self.report.seniority.since_ms;
+            *since_ms = since_ms.saturating_sub(served_ms);
+        }
+    }
+
     /// Ends the wait for the other sites if there are none, or if they have long been silent.
     fn review_other_sites(&mut self, now: Millis) {
         let Some(since) = self.awaits_sites_since else {
             return;
         };
         let mut known = self.peers.values().filter_map(|it| it.report.as_ref());
-        let mut linked = self.members.iter().filter_map(|it| self.report_of(*it));
         let is_only_site = known.all(|it| self.shares(Scope::Site, it))
             && self.members.iter().all(|it| {
                 self.peers
                     .get(it)
                     .is_some_and(|it| it.report.is_some() || it.has_no_site(now))
             });
-        if linked.any(|it| !self.shares(Scope::Site, it)) {
+        if self.hears_other_site() {
             self.awaits_sites_since = Some(now);
         } else if is_only_site || now >= since + FIRST_CONTACT_MS {
             self.awaits_sites_since = None;
@@ -598,8 +621,20 @@ impl Homes {
     }
 
     /// True while another site may have used global keys without this node's knowledge.
-    fn awaits_other_sites(&self, scope: Scope) -> bool {
+    pub fn awaits_other_sites(&self, scope: Scope) -> bool {
         scope == Scope::Global && self.awaits_sites_since.is_some()
+    }
+
+    fn hears_other_site(&self) -> bool {
+        let mut linked = self.members.iter().filter_map(|it| self.report_of(*it));
+        linked.any(|it| !self.shares(Scope::Site, it))
+    }
+
+    /// True unless the node may lack what another site wrote during its latest pause. A connection
+    /// from before the pause shows nothing until it has outlasted the waking.
+    fn has_recovered_from_pause(&self, now: Millis) -> bool {
+        self.woke_at.is_none()
+            || !self.is_waking(now) && !self.health.is_behind() && self.hears_other_site()
     }
 
     /// True if the node lacks a link within its site, and has one to a healthy node of it.
@@ -689,6 +724,8 @@ mod tests {
                     is_isolated: false,
                     lag_ms: Some(0),
                     disk_wait_ms: 0,
+                    is_disk_full: false,
+                    last_written: Timestamp::ZERO,
                 },
                 now: 0,
             };
@@ -769,8 +806,11 @@ mod tests {
 
     #[test]
     fn a_home_that_recovers_does_not_return_although_its_clock_is_slow() {
-        let defects: [fn(&mut ReplicaHealth); 2] =
-            [|it| it.is_isolated = true, |it| it.disk_wait_ms = 1_000];
+        let defects: [fn(&mut ReplicaHealth); 3] = [
+            |it| it.is_isolated = true,
+            |it| it.disk_wait_ms = 1_000,
+            |it| it.is_disk_full = true,
+        ];
         for defect in defects {
             let mut node = Node::home();
             let health = node.health;
@@ -799,6 +839,41 @@ mod tests {
         assert_eq!(node.routes(), [NextHop::To(address(3)); 2]);
         node.pass(60_000);
         assert_eq!(node.homes.report().seniority.condition, Condition::Behind);
+    }
+
+    #[test]
+    fn a_disk_does_not_recover_between_two_slow_syncs() {
+        let mut node = Node::home();
+        node.health.disk_wait_ms = 2_000;
+        node.pass(TICK_MS);
+        node.health.disk_wait_ms = 0;
+        node.pass(2_500);
+        assert_eq!(node.homes.report().seniority.condition, Condition::SlowDisk);
+    }
+
+    #[test]
+    fn a_node_that_wakes_before_its_link_awaits_the_site_that_it_had_heard() {
+        for has_heard in [true, false] {
+            let mut node = Node::second();
+            let mut far = report(Condition::Healthy, 0, HomeRole::Home);
+            far.member = settings("west");
+            node.link(3, far);
+            if !has_heard {
+                node.homes.disconnect(address(3), node.now);
+            }
+            node.now += 5_000;
+            assert!(node.homes.detect_pause(node.now));
+            node.pass(500);
+            for peer in [2, 3] {
+                node.homes.disconnect(address(peer), node.now);
+            }
+            node.pass(FIRST_CONTACT_MS / 2);
+            let hop = |node: &Node| node.homes.next_hop(Scope::Global, true, node.now);
+            assert_eq!(hop(&node) == NextHop::HereSoon, has_heard);
+            assert_eq!(node.routes(), [NextHop::Here; 2]);
+            node.pass(FIRST_CONTACT_MS);
+            assert_eq!(hop(&node), NextHop::Here);
+        }
     }
 
     #[test]

@@ -24,6 +24,13 @@ pub(crate) fn groups(cluster: &ClusterSnapshot) -> BTreeMap<HomeScope<'_>, HomeG
     groups_of(cluster.replicas.iter().map(|it| (it.address, &it.gauges)))
 }
 
+/// True if `replicas` belong to more than one site.
+pub(super) fn are_apart(replicas: &[&ReplicaSnapshot]) -> bool {
+    let groups = groups_of(replicas.iter().map(|it| (it.address, &it.gauges)));
+    let sites = groups.keys().filter(|it| matches!(it, HomeScope::Site(_)));
+    sites.count() > 1
+}
+
 pub(super) fn warnings(cluster: &ClusterSnapshot) -> Vec<Finding> {
     let mut warnings = Vec::new();
     for (scope, group) in groups(cluster) {

@@ -3,17 +3,22 @@
 use std::collections::BTreeMap;
 
 use super::finding::Finding;
+use super::sites;
 use super::snapshot::{ClusterSnapshot, ReplicaSnapshot, shards};
 use crate::core::sharding::map::REPLICAS_MIN;
 use crate::prose::{and_list, pluralize};
 
 /// Returns one warning for each zone that holds all replicas of some shards, if the cluster has
-/// several zones. As in a reshard, the nodes without a zone count as one zone.
+/// several zones. As in a reshard, the nodes without a zone count as one zone, and each site has
+/// its own zones, whatever their names are.
 pub(super) fn confined_shards(cluster: &ClusterSnapshot) -> Vec<Finding> {
     let mut confined: BTreeMap<Option<&str>, Vec<String>> = BTreeMap::new();
     for (shard, owners) in shards(cluster) {
         let zone = owners.first().and_then(|owner| owner.zone.as_deref());
-        if owners.len() >= REPLICAS_MIN && owners.iter().all(|owner| is_in(owner, zone)) {
+        if owners.len() >= REPLICAS_MIN
+            && !sites::are_apart(&owners)
+            && owners.iter().all(|owner| is_in(owner, zone))
+        {
             confined.entry(zone).or_default().push(shard);
         }
     }

@@ -37,6 +37,8 @@ const HEALTHY: ReplicaHealth = ReplicaHealth {
     is_isolated: false,
     lag_ms: Some(0),
     disk_wait_ms: 0,
+    is_disk_full: false,
+    last_written: causet::core::id::timestamp::Timestamp::ZERO,
 };
 
 fn site_member() -> SiteMember {

@@ -56,7 +56,21 @@ impl Deref for Sites {
 
 impl Sites {
     async fn settled(layout: Layout) -> Self {
-        let mut deployment = Deployment::new(&layout, 1);
+        Self::started(Deployment::new(&layout, 1)).await
+    }
+
+    /// Returns a site of two, in which only the home's store is full.
+    async fn with_full_home() -> Self {
+        let mut deployment = Deployment::new(&layout(&[2]), 1);
+        deployment.settings[0].limits.store_max_bytes = 1_000;
+        let site = Self::started(deployment).await;
+        let filling = format!("SET filler {}", "x".repeat(1_200));
+        assert_eq!(site.call(0, &filling).await, "OK");
+        sleep_ms(2_000).await;
+        site
+    }
+
+    async fn started(mut deployment: Deployment) -> Self {
         for settings in &mut deployment.settings {
             settings.replication.batch_max_bytes = 2_000;
         }

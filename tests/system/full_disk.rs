@@ -8,6 +8,7 @@ use serde_json::json;
 use crate::rigs::volume::Volume;
 use crate::support::directories::{assert_found, persistent, segments};
 use crate::support::files::{path_in, temp_dir};
+use crate::support::redis::{self, Client, await_home};
 use crate::support::{Cluster, Metadata, Replica, TIMEOUT, eventually, until};
 
 fn value_of(bytes: usize) -> String {
@@ -181,4 +182,22 @@ fn a_replica_survives_more_replicated_values_than_fit_and_catches_up_after_their
     let last = cluster[0].create("last", "2");
     assert_found(&cluster[1], "last", "2", &last);
     await_put(&cluster[1], "again", &value);
+}
+
+#[test]
+fn a_home_whose_disk_is_full_gives_way() {
+    let [Some(first), Some(second)] = [(); 2].map(|()| Volume::mount("tmpfs", "size=96m")) else {
+        return;
+    };
+    let volumes = [first, second];
+    let node = |it: &Volume| redis::site_node("east", &[("data-dir", &it.path("data"))]);
+    let cluster = redis::site_of(volumes.iter().map(node));
+    let home = await_home(&cluster);
+    volumes[home].fill("other");
+    let successor = cluster[1 - home].name();
+    let series = format!(r#"causet_redis_home{{home="{successor}",scope="site"}}"#);
+    until(TIMEOUT, "the home moves", || {
+        cluster[home].metrics().value(&series) == Some(1.0)
+    });
+    Client::of(&cluster[home]).expect_all(&[("SETNX lock a", "1"), ("GET lock", "a")]);
 }

@@ -7,6 +7,10 @@ use crate::core::wire::relay::Condition;
 /// A disk is slow once a checkpoint has taken this long.
 const SLOW_DISK_MS: Millis = 1_000;
 
+/// A disk counts as slow for this long afterwards. Checkpoints pass the first 2 s of a sync in the
+/// background, so a disk would otherwise seem to recover after each.
+const SLOW_DISK_HOLD_MS: Millis = 3_000;
+
 /// A node that is no home recovers this much later. Of nodes that recover together, as after a
 /// start or a heal, the home then keeps its place.
 const DEFERENCE_MS: Millis = 1_000;
@@ -17,6 +21,8 @@ pub(super) struct HealthTracker {
     behind_at: Option<Millis>,
     /// The last time at which the node had a defect.
     unfit_at: Millis,
+    /// The disk counts as slow before this time.
+    slow_until: Millis,
 }
 
 impl HealthTracker {
@@ -41,9 +47,12 @@ impl HealthTracker {
         }
         self.behind_at
             .take_if(|at| health.lag_ms.is_some_and(|lag| *at + lag < now));
+        if health.disk_wait_ms >= SLOW_DISK_MS || health.is_disk_full {
+            self.slow_until = now + SLOW_DISK_HOLD_MS;
+        }
         let defect = if !health.has_caught_up {
             Condition::Starting
-        } else if health.disk_wait_ms >= SLOW_DISK_MS {
+        } else if now < self.slow_until {
             Condition::SlowDisk
         } else if self.behind_at.is_some() {
             Condition::Behind

@@ -1,6 +1,7 @@
 //! The facts from which a node judges its fitness to be a home (protocol §27).
 
 use crate::core::Millis;
+use crate::core::id::timestamp::Timestamp;
 
 /// The state of a replica at one moment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -16,4 +17,8 @@ pub struct ReplicaHealth {
     pub lag_ms: Option<Millis>,
     /// The time that the checkpoint in progress has taken so far.
     pub disk_wait_ms: Millis,
+    /// True if the disk has no room for a client's value.
+    pub is_disk_full: bool,
+    /// The timestamp of the node's latest write; zero if its present identity has made none.
+    pub last_written: Timestamp,
 }

@@ -378,7 +378,12 @@ impl PersistSchedule {
     /// True while the checkpoint in progress is overdue. A full disk does not count: it waits for
     /// room, and its node already refuses values.
     pub(super) fn is_hung(&self) -> bool {
-        self.waited_ms() >= DISK_HUNG_AFTER_MS && !self.room.is_full()
+        self.waited_ms() >= DISK_HUNG_AFTER_MS && !self.is_full()
+    }
+
+    /// True if the disk had no room for a client's value after the last checkpoint.
+    pub(super) fn is_full(&self) -> bool {
+        self.room.is_full()
     }
 
     /// Records that the checkpoint is written. Returns `(durable, dirty)`: whether the node may

@@ -208,6 +208,8 @@ impl Replica {
                 && !self.peers.others().any(is_steady),
             lag_ms: self.backlogs.own_lag_ms(&self.peers, &self.slots, now),
             disk_wait_ms: self.disk.as_ref().map_or(0, PersistSchedule::waited_ms),
+            is_disk_full: self.disk.as_ref().is_some_and(PersistSchedule::is_full),
+            last_written: self.writer.last_written(),
         }
     }
 

@@ -103,6 +103,10 @@ impl LocalWriter {
         self.inherits_shares |= self.gc_horizon > started && !is_any_away;
     }
 
+    pub(super) fn last_written(&self) -> Timestamp {
+        self.last_written
+    }
+
     pub(super) fn current(&self) -> Option<Writer> {
         self.current
     }

@@ -28,7 +28,7 @@ pub enum Condition {
     Healthy,
     /// The node has not caught up since a pause, or since a time in which it lacked links.
     Behind,
-    /// A checkpoint is overdue.
+    /// A checkpoint is or just was overdue, or the disk is full.
     SlowDisk,
     /// The node has not caught up since its start.
     Starting,

@@ -10,7 +10,7 @@ use crate::core::write::label::escape;
 use crate::redis::keyspace::glob::Pattern;
 use crate::redis::keyspace::names::without_unfinished_character;
 use crate::redis::pubsub::channels::{Channels, NAME_MAX_BYTES, SWITCH_MASTER, Subscriber, Topic};
-use crate::redis::pubsub::publisher::Message;
+use crate::redis::pubsub::publisher::{COUNT_TIME, Message};
 use crate::redis::resp::error::{CommandError, CommandResult};
 use crate::redis::resp::output::{Aggregate, Output};
 use crate::redis::state::client::ClientState;
@@ -48,7 +48,7 @@ pub(crate) async fn publish_some(
         .iter()
         .map(|it| checked_message(context, *it))
         .collect::<CommandResult<_>>()?;
-    let counts = delivery::send_burst(context, messages.into_iter()).await?;
+    let counts = delivery::send_burst(context, messages.into_iter(), COUNT_TIME).await?;
     for count in &counts {
         context.out.integer(*count);
     }

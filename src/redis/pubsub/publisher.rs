@@ -20,7 +20,7 @@ use crate::core::wire::relay::{
 use crate::service::site::RelayChannel;
 
 /// PUBLISH waits this long for the other nodes of its site to count their subscribers.
-const COUNT_TIME: Duration = Duration::from_secs(1);
+pub(crate) const COUNT_TIME: Duration = Duration::from_secs(1);
 
 const DRAIN_TIME: Duration = Duration::from_secs(2);
 
@@ -84,11 +84,12 @@ impl Publisher {
     }
 
     /// Sends messages to all peers, in the order of the calls to `deliver_here`. Returns the number
-    /// of each one's recipients in this site.
+    /// of each one's recipients at the nodes of this site that answer within `patience`.
     pub(crate) async fn publish(
         &self,
         messages: &[Message<'_>],
         metadata: &Metadata,
+        patience: Duration,
         deliver_here: impl Fn(&Message) -> usize,
     ) -> Vec<usize> {
         let links: Vec<_>;
@@ -121,7 +122,7 @@ impl Publisher {
                 totals.push(deliver_here(message));
             }
         }
-        let deadline = Instant::now() + COUNT_TIME;
+        let deadline = Instant::now() + patience;
         for (channel, _registration, count) in questions {
             if let Ok(Ok(Ok(response))) = timeout_at(deadline, count).await
                 && let Some((count, _)) = decode_head::<usize>(&response.bytes)

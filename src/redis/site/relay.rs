@@ -207,6 +207,11 @@ impl<'r> RelayRequest<'r> {
         let mut pause = PAUSE_MIN;
         loop {
             self.hold_after_pause(site, context).await;
+            // A write would otherwise repeat what another site did while this node was away.
+            let lacks_writes = site
+                .handle
+                .read(|view, _| view.homes.awaits_other_sites(scope));
+            let may_fall_back = !(is_decision || self.first.writes && lacks_writes);
             match site.handle.read(admit) {
                 Ok(permit) => {
                     admission.permits[scope as usize] = Some(permit);
@@ -216,9 +221,9 @@ impl<'r> RelayRequest<'r> {
                     return Ok(Some(0));
                 }
                 Err(_) if context.port.shutdown.is_overdue() => return Err(error),
-                Err(NextHop::Fallback) => return Ok(None),
+                Err(NextHop::Fallback) if may_fall_back => return Ok(None),
                 Err(_) if Instant::now() >= deadline => {
-                    return if is_decision { Err(error) } else { Ok(None) };
+                    return if may_fall_back { Ok(None) } else { Err(error) };
                 }
                 Err(NextHop::To(home)) => {
                     match self.send(site, scope, Recipient::Home(home), context).await {
@@ -227,7 +232,7 @@ impl<'r> RelayRequest<'r> {
                             return Err(CommandError::Unanswered);
                         }
                         Attempt::Failed(_) => {}
-                        Attempt::Refused(_) if !is_decision => {
+                        Attempt::Refused(_) if may_fall_back => {
                             admission.refused_by = Some((scope, home));
                             return Ok(None);
                         }

@@ -66,6 +66,24 @@ fn other_keys_do_not_wait_for_the_global_home() {
 }
 
 #[test]
+fn a_site_that_starts_before_its_link_repeats_no_number() {
+    for node in [0, 1] {
+        run(async move {
+            let sites = Sites::settled(layout(&[2, 2])).await;
+            for node in [1, 0] {
+                sites.stop(node).await;
+            }
+            assert_eq!(sites.call(2, "INCR global:n").await, "1");
+            sites.separate(&[0, 1], &[2, 3]);
+            sites.start(0);
+            sites.start(1);
+            assert_eq!(sites.call(node, "SETNX lock a").await, "1");
+            assert_eq!(sites.code(node, "INCR global:n").await, "-TRYAGAIN");
+        });
+    }
+}
+
+#[test]
 fn a_site_that_starts_before_its_link_repeats_no_decision_and_waits_only_10_s() {
     for (is_healed, expected) in [(true, "0"), (false, "1")] {
         run(async move {

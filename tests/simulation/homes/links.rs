@@ -99,6 +99,24 @@ fn the_return_of_a_node_with_writes_stalls_only_its_own_clients_which_keep_readi
 }
 
 #[test]
+fn the_lone_node_that_has_the_clients_stays_their_home_after_the_heal() {
+    for serving in [0, 1] {
+        run(async move {
+            let sites = Sites::settled(without_disks(layout(&[2]))).await;
+            sites.separate(&[0], &[1]);
+            sleep_ms(3_000).await;
+            for _ in 0..10 {
+                sites.call(serving, "INCR alone").await;
+                sleep_ms(200).await;
+            }
+            sites.network.heal();
+            sites.assert_no_stall(&[serving]).await;
+            assert_eq!(sites.site_homes(), [serving; 2]);
+        });
+    }
+}
+
+#[test]
 fn a_heal_stalls_only_the_commands_for_global_keys() {
     run(async {
         let sites = Sites::settled(without_disks(layout(&[2, 2]))).await;

@@ -219,3 +219,26 @@ fn the_guides_balancer_keeps_all_clients_at_one_of_two_lone_nodes() {
     });
     connect().expect("SETNX lock b", "0");
 }
+
+#[test]
+fn the_guides_balancer_does_not_return_to_a_stale_node_when_the_other_is_alone_too() {
+    slots::MACHINE.take_all_slots();
+    let Some((wan, mut cluster)) =
+        haproxy::require().and_then(|()| start(&["east", "east", "west"], &[]))
+    else {
+        return;
+    };
+    let recipe = haproxy::recipe("balance roundrobin", cluster.iter());
+    let proxy = Haproxy::spawn(&recipe, std::convert::identity);
+    let connect = || Client::open(&ports::loopback(6379).into(), TIMEOUT).unwrap();
+    wan.partition(0);
+    until(TIMEOUT, "the proxy leaves the first node", || {
+        !proxy.is_up("first")
+    });
+    connect().expect("SETNX lock a", "1");
+    cluster[2].kill();
+    until(TIMEOUT, "the second node is alone too", || {
+        !proxy.is_up("second")
+    });
+    connect().expect("SETNX lock b", "0");
+}

@@ -67,3 +67,21 @@ fn there_is_no_warning_without_evidence_of_a_confined_shard_and_another_zone() {
         assert_eq!(warnings(zones, 2), [""; 0], "{zones}");
     }
 }
+
+#[test]
+fn zones_of_one_name_in_two_sites_confine_no_shard() {
+    let mut snapshot = cluster_of(4, |n| {
+        let site = ["east", "west"][n / 2];
+        let zone = ["a", "b"][n % 2];
+        format!("causet_zone{{zone=\"{zone}\"}} 1\ncauset_redis_site{{site=\"{site}\"}} 1\n")
+    });
+    snapshot.shard_count = 2;
+    for (replica, shard) in snapshot.replicas.iter_mut().zip(["s0", "s1", "s0", "s1"]) {
+        replica.shard = Some(shard.to_owned());
+    }
+    let warnings = Diagnosis::of(&snapshot).warnings;
+    assert!(
+        warnings.iter().all(|it| !it.what.contains("zone")),
+        "{warnings:?}"
+    );
+}

@@ -11,7 +11,7 @@ use crate::core::compat;
 use crate::core::wire::relay::Callback;
 use crate::redis::commands::context::Context;
 use crate::redis::pubsub::deferred::DeferredMessages;
-use crate::redis::pubsub::publisher::Message;
+use crate::redis::pubsub::publisher::{COUNT_TIME, Message};
 use crate::redis::resp::error::CommandResult;
 
 /// A group that has written waits no longer for a count, which would otherwise cost it its span.
@@ -83,16 +83,19 @@ pub(crate) async fn flush(context: &mut Context<'_>) -> CommandResult {
     Ok(())
 }
 
-/// Publishes payloads on channels, in order.
+/// Publishes payloads on channels, in order. The group still holds its keys, so a slow node delays
+/// it only if its messages could fill that node's queue.
 pub(crate) async fn publish_all(
     context: &mut Context<'_>,
     mut messages: &[(Bytes, Bytes)],
 ) -> CommandResult {
+    let mut patience = COUNT_TIME_IN_SPAN;
     while !messages.is_empty() {
         let all = messages
             .iter()
             .map(|(channel, payload)| Message { channel, payload });
-        messages = &messages[delivery::send_burst(context, all).await?.len()..];
+        messages = &messages[delivery::send_burst(context, all, patience).await?.len()..];
+        patience = COUNT_TIME;
     }
     Ok(())
 }

@@ -1,5 +1,7 @@
 //! Sends checked messages to this node's subscribers and to its peers.
 
+use std::time::Duration;
+
 use crate::redis::commands::context::Context;
 use crate::redis::pubsub::publisher::Message;
 use crate::redis::resp::error::CommandResult;
@@ -15,6 +17,7 @@ const BURST_MESSAGES: usize = 64;
 pub(super) async fn send_burst<'m>(
     context: &mut Context<'_>,
     all: impl Iterator<Item = Message<'m>>,
+    patience: Duration,
 ) -> CommandResult<Vec<usize>> {
     let site = context.site()?;
     let (subscribers, _) = site.channels.size();
@@ -36,7 +39,7 @@ pub(super) async fn send_burst<'m>(
     let deliver_here = |it: &Message| site.channels.deliver(it.channel, it.payload);
     let counts = site
         .publisher
-        .publish(&messages, &metadata, deliver_here)
+        .publish(&messages, &metadata, patience, deliver_here)
         .await;
     for (message, count) in messages.iter().zip(&counts) {
         // The subscribers may share this thread, and must not fall behind a pipeline.
