@@ -89,7 +89,7 @@ fn array_length(output: &Buffer, table: &Table) -> Result<i64> {
     let mut count = 0;
     for pair in table.pairs::<Value, bool>() {
         output.tick()?;
-        // Redis keeps the greatest index in 32 bits, and takes a table with a larger one for an object.
+        // Redis takes a table with an index beyond 31 bits for an object.
         let (Value::Integer(index @ 1..=0x7fff_ffff), _) = pair? else {
             return Ok(0);
         };

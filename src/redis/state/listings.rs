@@ -55,8 +55,8 @@ impl Listings {
         self.older.remove(&hash);
     }
 
-    /// Returns the indexes of the listed ones among `keys`. They stay listed, because a repeated DEL
-    /// must spare the same members.
+    /// Returns the indexes of the listed ones among `keys`. They stay listed, because a repeated
+    /// DEL must spare the same members.
     pub(crate) fn record_deletion(&mut self, keys: &[Key], now: Instant) -> Box<[usize]> {
         self.advance(now);
         self.since = now;
