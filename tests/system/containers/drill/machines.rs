@@ -1,6 +1,6 @@
 //! The drill's four containers, their balancers, and the network between them.
 
-use std::net::{Ipv4Addr, SocketAddr, TcpStream};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use causet_simulator::site::{CACHE_PREFIX, Machines, Region, Timer};
 use super::super::memory::Loader;
 use super::super::project::Project;
 use super::super::{docker, memory_options};
-use super::connections::{CONNECT_TIMEOUT, Https};
+use super::connections::Https;
 use super::faults::Faults;
 use super::locks::GLOBAL_PREFIX;
 use super::redis::{self, Resp};
@@ -282,9 +282,9 @@ impl Machines for Containers {
         let region = region_of(node);
         let kills = self.faults.kills(region);
         if kills.get() % 2 == 1 {
-            let port = SocketAddr::from((self.ips[node], redis::PORT));
-            until(TIMEOUT, "the node listens", || {
-                TcpStream::connect_timeout(&port, CONNECT_TIMEOUT).is_ok()
+            // The port listens earlier, and answers `LOADING` if the log takes long to replay.
+            until(4 * TIMEOUT, "the node has loaded its data", || {
+                self.metrics(node).contains("process_resident_memory_bytes")
             });
             if region.nodes().iter().all(|it| self.should_run[*it]) {
                 self.await_balancer(region, [true; 2]);
