@@ -48,7 +48,8 @@ pub(super) fn compare_at(cluster: &Cluster, protocol: u64) {
     };
     pair.compare(&[command(["HELLO", &protocol.to_string()])]);
     let info = redis::Client::of(home).call("INFO server").to_string();
-    let has_corrections = !info.contains("causet_version:0.5.");
+    let is_upgrade = std::env::var_os("CAUSET_TEST_EARLIER_BINARY").is_some();
+    let has_corrections = !(is_upgrade && info.contains("causet_version:0.5."));
     let corrected = CORRECTED_SCRIPTS.lines().filter(|_| has_corrections);
     for source in SCRIPTS.lines().chain(corrected) {
         pair.compare(&[

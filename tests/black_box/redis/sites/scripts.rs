@@ -1,5 +1,6 @@
 //! Scripts run at the home, and every node knows them.
 
+use std::collections::BTreeSet;
 use std::thread;
 
 use super::held_script::HeldScript;
@@ -264,4 +265,20 @@ fn a_sliding_window_whose_members_are_times_admits_exactly_its_limit() {
         replies.iter().map(|it| it.number().unwrap()).sum::<i64>(),
         100
     );
+}
+
+#[test]
+fn a_script_after_one_that_was_ended_draws_new_numbers_and_encodes_a_table_alike() {
+    let cluster = redis::site(1, &[]);
+    let mut client = Client::of(&cluster[0]);
+    let mut numbers = BTreeSet::new();
+    let mut texts = BTreeSet::new();
+    for round in 0..10 {
+        numbers.insert(client.eval("return math.random(2^52)", "0").number());
+        let encode = "return cjson.encode({d = 1, b = 2, c = 3, a = 4})";
+        texts.insert(client.eval(encode, "0").to_string());
+        // A limit ends the interpreter's state.
+        client.eval(&format!("string.rep('{round}', 2^30)"), "0");
+    }
+    assert_eq!((numbers.len(), texts.len()), (10, 1));
 }
