@@ -21,6 +21,7 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 
 pub(crate) use self::memory::SiteMemory;
+use crate::core::home::Assignments;
 use crate::core::id::writer::Member;
 use crate::core::id::{Address, Zone};
 use crate::core::replica::persistence::SyncPolicy;
@@ -69,6 +70,8 @@ pub struct Settings {
     pub redis_site: Option<Zone>,
     /// The keys that have one home for all sites. Empty without `redis_site`.
     pub redis_global: KeyPrefixes,
+    /// The keys that have the home of one site. None of them is global. Empty without `redis_site`.
+    pub redis_home: Assignments,
     /// The host, without brackets, and the port at which Sentinel clients reach this node. `None`
     /// means the host of `address`, and `redis_port`.
     pub redis_announce: Option<(String, u16)>,
@@ -109,6 +112,7 @@ impl Settings {
             redis_sessions: KeyPrefixes::default(),
             redis_site: None,
             redis_global: KeyPrefixes::default(),
+            redis_home: Assignments::default(),
             redis_announce: None,
             storage: StorageSettings::default(),
             security: SecuritySettings::default(),

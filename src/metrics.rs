@@ -143,6 +143,8 @@ families! {
     redis_site: IntGaugeVec("causet_redis_site", &["site"]);
     /// The prefixes of the keys that have one home in the whole cluster, as labels.
     redis_global_prefix: IntGaugeVec("causet_redis_global_prefix", &["prefix"]);
+    /// 1 for each site and prefix of the keys that have that site's home.
+    redis_assigned_prefix: IntGaugeVec("causet_redis_assigned_prefix", &["assignment"]);
     /// 1 for each prefix of the evictable keys that merge like sessions.
     redis_session_prefix: IntGaugeVec("causet_redis_session_prefix", &["prefix"]);
     /// The node that this one takes for the home, as a label, by scope: site or global.

@@ -198,6 +198,7 @@ impl Node {
             },
             evictable: settings.evict.clone(),
             sessions: settings.redis_sessions.clone(),
+            assigned: settings.redis_home.prefixes(),
             pace: limits.job_pace,
             feed_limits: feed_limits(&limits),
             first_feed_id: initial.generation.as_u64(),

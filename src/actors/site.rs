@@ -82,7 +82,7 @@ pub struct Site {
 struct Peer {
     channel: Arc<RelayChannel>,
     /// For each scope, true while this node awaits the peer's handover.
-    is_asked: [bool; 2],
+    is_asked: [bool; Scope::ALL.len()],
 }
 
 impl Site {
@@ -199,7 +199,7 @@ impl Site {
                 opened.peer,
                 Peer {
                     channel,
-                    is_asked: [false; 2],
+                    is_asked: Default::default(),
                 },
             );
         });

@@ -63,6 +63,8 @@ pub struct StoreParts {
     pub evictable: KeyPrefixes,
     /// Those of them that merge like sessions.
     pub sessions: KeyPrefixes,
+    /// The keys that are assigned to a site.
+    pub assigned: KeyPrefixes,
     /// The size of the steps of background jobs.
     pub pace: JobPace,
     /// The limits of the feeds for watches.
@@ -115,6 +117,7 @@ impl Store {
     pub fn new(mut parts: StoreParts) -> Self {
         let mut versions = std::mem::take(&mut parts.versions);
         versions.declare_sessions(parts.sessions.clone());
+        versions.declare_assigned(parts.assigned.clone());
         let cache_bytes = versions.configure(parts.evictable.clone(), parts.limits);
         parts
             .metrics

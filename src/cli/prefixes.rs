@@ -14,6 +14,16 @@ pub(super) fn warnings(settings: &Settings, given: &[RawSetting]) -> Vec<String>
             warnings.extend(doubt.map(|it| format!("--{} {prefix} {it}", raw.flag)));
         }
     }
+    let assigned = settings.redis_home.prefixes();
+    for prefix in assigned.iter() {
+        let is_evictable = |it: &str| it.starts_with(prefix) || prefix.starts_with(it);
+        let doubt = if settings.evict.iter().any(is_evictable) {
+            Some("covers evictable keys, which take no pops or streams; give the queues a database of their own".to_owned())
+        } else {
+            doubt_about(prefix, "redis-home", settings)
+        };
+        warnings.extend(doubt.map(|it| format!("the prefix {prefix} of --redis-home {it}")));
+    }
     warnings
 }
 

@@ -74,7 +74,8 @@ fn argument(setting: &'static Setting) -> Arg {
         SettingKind::Prefixes
         | SettingKind::RedisPrefixes
         | SettingKind::RedisSessions
-        | SettingKind::RedisGlobal => ArgAction::Append,
+        | SettingKind::RedisGlobal
+        | SettingKind::RedisHome => ArgAction::Append,
         _ => ArgAction::Set,
     };
     Arg::new(setting.flag)
@@ -112,6 +113,7 @@ fn value_name(kind: &SettingKind) -> &'static str {
         | SettingKind::RedisPrefixes
         | SettingKind::RedisSessions
         | SettingKind::RedisGlobal => "PREFIX",
+        SettingKind::RedisHome => "SITE=PREFIX",
         SettingKind::RedisAnnounce => "HOST[:PORT]",
         SettingKind::RedisPort | SettingKind::RedisSentinelPort => "PORT",
         SettingKind::Log => "FILTER",

@@ -51,6 +51,8 @@ pub enum SettingKind {
     RedisSite,
     /// Like [`RedisPrefixes`](Self::RedisPrefixes), for global keys. A blank value means none.
     RedisGlobal,
+    /// Sites, each with a prefix of the Redis port.
+    RedisHome,
     /// A host with an optional port. A blank value means the default.
     RedisAnnounce,
     /// A log filter.
@@ -162,6 +164,7 @@ impl Setting {
             | SettingKind::RedisSessions
             | SettingKind::RedisSite
             | SettingKind::RedisGlobal
+            | SettingKind::RedisHome
             | SettingKind::ClusterName
             | SettingKind::File(_)
             | SettingKind::Obsolete(..) => "none".to_owned(),
@@ -259,6 +262,7 @@ pub static SETTINGS: &[Setting] = &[
     text!("redis-port", "CAUSET_REDIS_PORT", RedisPort, "Port for the Redis clients of sessions, caches and counters, such as 6379; it raises the defaults of --level to 3, of --key-max-chars to 1024 and of --connections-max to at most 10752"),
     text!("redis-site", "CAUSET_REDIS_SITE", RedisSite, "Name that the nodes of one region share, such as east; they run all Redis commands at one of them, which allows any load balancer, Sentinel clients and locks"),
     text!("redis-global", "CAUSET_REDIS_GLOBAL", RedisGlobal, "Prefixes of the keys, such as redis/0/global:, whose commands run at one node for all sites; comma-separated, or repeat the flag"),
+    text!("redis-home", "CAUSET_REDIS_HOME", RedisHome, "Sites with the prefixes of their job queues, such as east=redis/2/, whose commands run at that site's home; the same at all nodes; comma-separated, or repeat the flag"),
     text!("redis-sentinel-port", "CAUSET_REDIS_SENTINEL_PORT", RedisSentinelPort, "Further port that is only a sentinel, such as 26379, for clients that tell a sentinel from a server"),
     text!("redis-announce", "CAUSET_REDIS_ANNOUNCE", RedisAnnounce, "Address at which Sentinel clients reach this node's Redis port, if it is behind NAT"),
     text!("redis-sessions", "CAUSET_REDIS_SESSIONS", RedisSessions, "Prefixes of the keys, such as redis/0/, that are evicted for room but merge like sessions; comma-separated, or repeat the flag"),

@@ -220,6 +220,7 @@ fn apply(
         SettingKind::RedisSessions => settings.redis_sessions = redis::sessions(given)?,
         SettingKind::RedisSite => settings.redis_site = redis::site(given)?,
         SettingKind::RedisGlobal => settings.redis_global = redis::global(given, settings)?,
+        SettingKind::RedisHome => settings.redis_home = redis::homes(given, settings)?,
         SettingKind::RedisAnnounce => settings.redis_announce = redis::announce(given, settings)?,
         SettingKind::Log => settings.log = parse_log(given)?,
         SettingKind::LogFormat => settings.log_format = given.log_format()?,

@@ -4,7 +4,9 @@ import { plural } from "./format.js";
 
 const SCORE_MARKER = "$z:";
 const SCORE = /^[-+]?((\d+\.?\d*|\.\d+)(e[-+]?\d+)?|inf|infinity)$/i;
-const TYPES = new Map([["hash", "hash"], ["set", "set"], ["zset", "sorted set"]]);
+const TYPES = new Map([["hash", "hash"], ["set", "set"], ["zset", "sorted set"], ["list", "list"],
+  ["stream", "stream"]]);
+const PARTS = new Map([["hash", "field"], ["list", "element"], ["stream", "element"]]);
 
 /** @typedef {{member: string, score: string}} Scored */
 
@@ -44,5 +46,5 @@ export function describeCollection(key, json) {
   const summary = JSON.parse(json).$summary;
   const type = TYPES.get(summary?.type);
   if (!type || !Number.isInteger(summary.parts)) return null;
-  return { type, size: plural(summary.parts, type === "hash" ? "field" : "member") };
+  return { type, size: plural(summary.parts, PARTS.get(type) ?? "member") };
 }

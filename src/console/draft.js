@@ -31,6 +31,8 @@ const NEEDS_TOUCH = "Below level 3, a new TTL would erase patches from other rep
   "“causet level 3”, or replace the value";
 const NEEDS_SCORES = 'A sorted set has only fields such as "$z:member": "1.5", and at least one. ' +
   "To store another type, delete the key first.";
+const NEEDS_PORT = "Change lists and streams through the Redis port. Here, only their TTL can " +
+  "change, or the key can be deleted.";
 
 export const UNADDRESSABLE = "Browsers cannot address the keys “.” and “..”, because they treat " +
   "them as steps in a path. Use the causet command or a client outside the browser.";
@@ -123,6 +125,11 @@ export class Draft {
     this.onSettled = onSettled;
   }
 
+  /** True for a list or a stream, which a PUT would turn into another type. */
+  get hasElements() {
+    return this.base?.type === "list" || this.base?.type === "stream";
+  }
+
   get isEdited() {
     return this.text !== (this.base?.text ?? "") || this.isTtlEdited;
   }
@@ -180,6 +187,9 @@ export class Draft {
     }
     if (this.ranking && !scoredMembers(this.key, this.text.trim())) {
       return { field: "value", text: NEEDS_SCORES };
+    }
+    if (this.hasElements && this.text.trim() !== this.base?.text) {
+      return { field: "value", text: NEEDS_PORT };
     }
     const text = "The TTL must be a number of seconds above 0, or empty.";
     return Number.isNaN(this.#ttlToWrite()) ? { field: "ttl", text } : null;

@@ -19,6 +19,8 @@ const PATCH_HINTS = {
   set: "A set, which stays sorted: saving adds and removes members",
   object: "An object: saving changes the edited fields",
   sorted: "A sorted set: saving changes the edited members",
+  list: "A list, which only the Redis port changes",
+  stream: "A stream, which only the Redis port changes",
 };
 
 /** @param {string} text @param {string} label */
@@ -104,7 +106,7 @@ function replaceChoice(draft) {
   // A new `key` replaces the element, which the user's click has changed.
   const attributes = { key: draft.base?.version, checked: draft.replacesWhole, onchange };
   // The replica indexes only those members of a sorted set that patches have written.
-  return draft.base?.type && !draft.ranking && h("label.choice", {},
+  return draft.base?.type && !draft.ranking && !draft.hasElements && h("label.choice", {},
     h("input", { ...attributes, type: "checkbox", id: "replace-whole" }),
     "Replace the value, and erase concurrent changes");
 }

@@ -5,7 +5,7 @@
 import { RawJson } from "./causet.js";
 
 /**
- * @typedef {"counter" | "set" | "object"} PatchType
+ * @typedef {"counter" | "set" | "object" | "list" | "stream"} PatchType
  * @typedef {import("./causet.js").Session} Session
  * @typedef {(session: Session, key: string, options: import("./causet.js").PatchOptions) =>
  *   Promise<unknown>} Patch

@@ -89,6 +89,8 @@ pub fn is_outdated(owner: Address, operation: &ForwardedOperation, topology: &To
         }
     } else if matches!(operation, ForwardedOperation::ShrinkCache(..)) {
         CACHE_VERSION
+    } else if writes().any(|write| write.change.patches_elements()) {
+        SPAN_VERSION
     } else if is_read_of_level_4(operation) || writes().any(ClientWrite::needs_strings) {
         STRINGS_VERSION
     } else if writes().any(|write| write.options.needs_lives()) {

@@ -4,14 +4,19 @@
 //! the same reports agree, so there is no election. A node that recovers becomes the most junior,
 //! so there is no failback. A peer also counts as linked by a *detour* through a third node.
 //!
+//! A site's home also runs the commands for the keys that are assigned to its site, and *stands in*
+//! for a site that is out of reach. It takes those keys over from the nodes of the other sites.
+//!
 //! Invariant: a node runs decisions only after each linked peer has confirmed that it runs none, or
 //! has failed to do so for [`HANDOVER_MS`]. Two linked nodes thus never decide at once.
 
+mod assignments;
 mod detour_search;
 mod health;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+pub use self::assignments::Assignments;
 pub use self::detour_search::{CARRIER_AGE_MS, Carrier, DetourAttempt, DetourSearch};
 use self::health::HealthTracker;
 use crate::core::Millis;
@@ -82,7 +87,7 @@ struct SitePeer {
     /// True if the connection leads through a third node.
     is_detour: bool,
     /// For each scope, the last of this node's tenures for which the peer has handed over.
-    handed_over: [Tenure; 2],
+    handed_over: [Tenure; Scope::ALL.len()],
 }
 
 #[derive(Debug, Clone, Default)]
@@ -102,11 +107,13 @@ struct HomeChoice {
 pub struct Homes {
     own: Address,
     report: SiteReport,
+    /// The role in [`Scope::Assigned`], which no report has.
+    assigned_role: HomeRole,
     health: HealthTracker,
     /// The other members of the cluster, also those that are down.
     members: BTreeSet<Address>,
     peers: BTreeMap<Address, SitePeer>,
-    choices: [HomeChoice; 2],
+    choices: [HomeChoice; Scope::ALL.len()],
     /// The time of the first [observation](Self::observe), before which there is no home.
     started_at: Option<Millis>,
     /// Until the node has the other sites' writes from before its start or its latest pause, the
@@ -144,6 +151,7 @@ impl Homes {
         Self {
             own,
             report,
+            assigned_role: HomeRole::Sender,
             health: HealthTracker::default(),
             members: BTreeSet::new(),
             peers: BTreeMap::new(),
@@ -213,6 +221,8 @@ impl Homes {
             self.woke_at = Some(now);
             if self.hears_other_site() {
                 self.awaits_sites_since = Some(now);
+                // The site may keep its home, but another one may have stood in for that.
+                self.change_home(Scope::Assigned, None, now);
             }
             self.health.fall_behind(now);
             self.enter(self.report.seniority.condition.max(Condition::Behind), now);
@@ -265,7 +275,7 @@ impl Homes {
             }
             entry.connected_at = None;
             entry.is_detour = false;
-            entry.handed_over = [0; 2];
+            entry.handed_over.fill(0);
         }
         self.review(now);
     }
@@ -339,16 +349,28 @@ impl Homes {
     fn review(&mut self, now: Millis) {
         self.review_other_sites(now);
         for scope in Scope::ALL {
-            let home = self.most_senior(scope, now);
+            let home = match scope {
+                Scope::Assigned => self
+                    .home(Scope::Site)
+                    .filter(|_| self.report.member.assigns_keys),
+                Scope::Site | Scope::Global => self.most_senior(scope, now),
+            };
             if home != self.home(scope) {
                 self.change_home(scope, home, now);
             }
             if self.role(scope) == HomeRole::Successor && self.may_take_over(scope, now) {
-                self.report.roles[scope as usize] = HomeRole::Home;
+                *self.role_mut(scope) = HomeRole::Home;
             }
             if self.role_of_home(scope) != HomeRole::Sender {
                 self.choices[scope as usize].trusted_at = now;
             }
+        }
+    }
+
+    fn role_mut(&mut self, scope: Scope) -> &mut HomeRole {
+        match scope {
+            Scope::Assigned => &mut self.assigned_role,
+            Scope::Site | Scope::Global => &mut self.report.roles[scope as usize],
         }
     }
 
@@ -365,7 +387,7 @@ impl Homes {
         choice.tenure += 1;
         choice.began_at = now;
         choice.trusted_at = now;
-        self.report.roles[scope as usize] = if home == Some(self.own) {
+        *self.role_mut(scope) = if home == Some(self.own) {
             HomeRole::Successor
         } else {
             HomeRole::Sender
@@ -382,6 +404,41 @@ impl Homes {
             HomeRole::Successor | HomeRole::Home => NextHop::Here,
             HomeRole::Sender => self.hop_to_peer(scope, is_decision, now),
         }
+    }
+
+    /// Returns the way of a command for keys that are assigned to `site`, once it has passed this
+    /// site's home. A decision gets [`NextHop::Fallback`] if this node has ceased to be that home.
+    pub fn hop_for_assigned(&self, site: &Zone, is_decision: bool, now: Millis) -> NextHop {
+        if self.nodes_of(site, now).next().is_none() {
+            return match self.assigned_role {
+                HomeRole::Successor if is_decision => NextHop::HereSoon,
+                HomeRole::Successor | HomeRole::Home => NextHop::Here,
+                HomeRole::Sender => NextHop::Fallback,
+            };
+        }
+        let avoided = self.choices[Scope::Assigned as usize].avoided;
+        match self.home_of_other(site, now) {
+            Some(home) if !is_decision && avoided.is_some_and(|it| it.0 == home && now < it.1) => {
+                NextHop::Fallback
+            }
+            Some(home) => NextHop::To(home),
+            None => NextHop::Unknown,
+        }
+    }
+
+    /// Returns the linked node that takes itself for the home of another site.
+    pub fn home_of_other(&self, site: &Zone, now: Millis) -> Option<Address> {
+        let nodes = self.nodes_of(site, now);
+        let homes = nodes.filter(|(address, it)| {
+            self.peers[address].is_linked && it.role(Scope::Site) != HomeRole::Sender
+        });
+        homes.min_by_key(|(_, it)| it.seniority).map(|it| it.0)
+    }
+
+    /// Iterates over the nodes of another site that are within reach.
+    fn nodes_of(&self, site: &Zone, now: Millis) -> impl Iterator<Item = (Address, &SiteReport)> {
+        self.peers_in(Scope::Assigned, now)
+            .filter(move |(_, it)| it.member.site == *site)
     }
 
     fn hop_to_peer(&self, scope: Scope, is_decision: bool, now: Millis) -> NextHop {
@@ -409,14 +466,17 @@ impl Homes {
 
     /// Returns this node's own role.
     pub fn role(&self, scope: Scope) -> HomeRole {
-        self.report.roles[scope as usize]
+        match scope {
+            Scope::Assigned => self.assigned_role,
+            Scope::Site | Scope::Global => self.report.role(scope),
+        }
     }
 
     /// Returns the role that the home reports; `Sender` unless it is a linked peer.
     pub fn role_of_home(&self, scope: Scope) -> HomeRole {
         let peer = self.home(scope).and_then(|it| self.peers.get(&it));
         let report = peer.and_then(|it| it.report.as_ref().filter(|_| it.is_linked));
-        report.map_or(HomeRole::Sender, |it| it.roles[scope as usize])
+        report.map_or(HomeRole::Sender, |it| it.role(scope))
     }
 
     /// Returns the report from the present connection to `peer`.
@@ -534,7 +594,7 @@ impl Homes {
     /// True once the homes that this node has given up have successors that serve. It keeps a home
     /// that no other node can take.
     pub fn are_successors_ready(&self, former_roles: [HomeRole; 2]) -> bool {
-        Scope::ALL.into_iter().all(|scope| {
+        Scope::CHOSEN.into_iter().all(|scope| {
             former_roles[scope as usize] == HomeRole::Sender
                 || self.role(scope) != HomeRole::Sender
                 || self.role_of_home(scope) == HomeRole::Home
@@ -566,6 +626,9 @@ impl Homes {
         match scope {
             Scope::Site => own.site == peer.member.site,
             Scope::Global => own.has_global_keys && peer.member.has_global_keys,
+            Scope::Assigned => {
+                own.assigns_keys && peer.member.assigns_keys && own.site != peer.member.site
+            }
         }
     }
 
@@ -620,9 +683,9 @@ impl Homes {
             && (is_overdue || self.awaited(scope, now).next().is_none())
     }
 
-    /// True while another site may have used global keys without this node's knowledge.
+    /// True while another site may have used the keys of `scope` without this node's knowledge.
     pub fn awaits_other_sites(&self, scope: Scope) -> bool {
-        scope == Scope::Global && self.awaits_sites_since.is_some()
+        scope != Scope::Site && self.awaits_sites_since.is_some()
     }
 
     fn hears_other_site(&self) -> bool {
@@ -694,6 +757,7 @@ mod tests {
             has_global_keys: true,
             endpoint: ("host".to_owned(), 6379),
             sentinel_port: None,
+            assigns_keys: true,
         }
     }
 
@@ -906,8 +970,82 @@ mod tests {
         let mut far = report(Condition::Healthy, 0, HomeRole::Home);
         far.member = settings("west");
         node.link(3, far);
-        let homes = Scope::ALL.map(|it| node.homes.home(it).unwrap());
+        let homes = Scope::CHOSEN.map(|it| node.homes.home(it).unwrap());
         assert_eq!(homes, [2, 3].map(address));
+    }
+
+    /// Links node 3 as the home of the site west.
+    fn link_west(node: &mut Node, role: HomeRole) {
+        let mut far = report(Condition::Healthy, 9_000_000, role);
+        far.member = settings("west");
+        node.link(3, far);
+    }
+
+    /// Returns the routes of a plain command and of a decision, for keys of `site`.
+    fn assigned_routes(node: &Node, site: &str) -> [NextHop; 2] {
+        [false, true].map(|it| {
+            node.homes
+                .hop_for_assigned(&site.parse().unwrap(), it, node.now)
+        })
+    }
+
+    #[test]
+    fn a_home_stands_in_for_another_site_only_while_that_is_out_of_reach() {
+        let mut node = Node::home();
+        assert_eq!(assigned_routes(&node, "west"), [NextHop::Here; 2]);
+        link_west(&mut node, HomeRole::Sender);
+        assert_eq!(assigned_routes(&node, "west"), [NextHop::Unknown; 2]);
+        link_west(&mut node, HomeRole::Home);
+        assert_eq!(assigned_routes(&node, "west"), [NextHop::To(address(3)); 2]);
+        assert_eq!(assigned_routes(&node, "east"), [NextHop::Here; 2]);
+        assert!(
+            node.homes
+                .due_handover(Scope::Assigned, address(3))
+                .is_some()
+        );
+        node.homes.disconnect(address(3), node.now);
+        assert_eq!(assigned_routes(&node, "west"), [NextHop::Unknown; 2]);
+        node.pass(RECONNECT_MS);
+        assert_eq!(assigned_routes(&node, "west"), [NextHop::Here; 2]);
+    }
+
+    #[test]
+    fn a_started_home_decides_on_assigned_keys_once_it_has_the_other_sites_writes() {
+        let mut node = Node::started();
+        node.health.has_caught_up = false;
+        node.homes = Homes::new(address(1), settings("east"), 500);
+        node.pass(TICK_MS);
+        link_west(&mut node, HomeRole::Home);
+        node.pass(2 * FIRST_CONTACT_MS);
+        assert_eq!(
+            assigned_routes(&node, "east"),
+            [NextHop::Here, NextHop::HereSoon]
+        );
+        node.health.has_caught_up = true;
+        node.pass(TICK_MS);
+        assert_eq!(assigned_routes(&node, "east"), [NextHop::Here; 2]);
+    }
+
+    #[test]
+    fn after_a_pause_the_only_node_of_a_site_decides_nothing_on_assigned_keys_at_first() {
+        let mut node = Node::started();
+        node.homes = Homes::new(address(1), settings("east"), 500);
+        node.homes
+            .observe(node.health, [address(3)].into(), node.now);
+        link_west(&mut node, HomeRole::Home);
+        node.now += HANDOVER_MS;
+        node.homes.tick(node.now);
+        node.homes
+            .observe(node.health, [address(3)].into(), node.now);
+        assert_eq!(assigned_routes(&node, "east"), [NextHop::Here; 2]);
+
+        node.now += 5_000;
+        assert!(node.homes.detect_pause(node.now));
+        assert_eq!(node.homes.role(Scope::Site), HomeRole::Home);
+        assert_eq!(
+            assigned_routes(&node, "east"),
+            [NextHop::Here, NextHop::HereSoon]
+        );
     }
 
     #[test]

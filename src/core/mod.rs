@@ -27,6 +27,7 @@
 //! - [`span`]: the writes that leave a node together.
 //! - [`home`]: the node that runs a site's Redis commands.
 //! - [`publications`]: the gaps in the messages that Redis clients publish.
+//! - [`waiters`]: the order in which blocked Redis commands are woken.
 
 pub mod batch;
 pub mod clock;
@@ -50,6 +51,7 @@ pub mod store;
 #[cfg(test)]
 pub(crate) mod testing;
 pub mod usage;
+pub mod waiters;
 pub mod watch;
 pub mod wire;
 pub mod write;

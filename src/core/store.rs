@@ -381,6 +381,11 @@ impl Store {
         self.keyspace.declare_sessions(prefixes);
     }
 
+    /// Declares the keys that are assigned to a site, such as its job queues.
+    pub fn declare_assigned(&mut self, prefixes: KeyPrefixes) {
+        self.keyspace.declare_assigned(prefixes);
+    }
+
     /// Declares the evictable keys, and sizes the cache of merged values. Returns the cache's
     /// limit. A store is configured at most once.
     pub fn configure(&mut self, evictable: KeyPrefixes, limits: StoreLimits) -> usize {

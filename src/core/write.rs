@@ -11,6 +11,7 @@ pub mod cell;
 mod cell_name;
 pub(crate) mod compression;
 pub mod decimal;
+pub mod element;
 pub(crate) mod label;
 pub mod life;
 mod nesting;

@@ -13,7 +13,7 @@ use crate::budget::ResponseBudget;
 use crate::core::Millis;
 use crate::core::home::{Homes, NextHop};
 use crate::core::id::{Address, Scope, Zone};
-use crate::core::wire::relay::{RelayId, RelayedHistory};
+use crate::core::wire::relay::{RelayId, RelayedHistory, WaiterMessage};
 
 /// Service → `Site`: keeps plain commands from a home for a while, because it has refused one that
 /// this node could run.
@@ -64,7 +64,7 @@ pub struct SiteView {
     /// The present connection to each peer.
     pub channels: BTreeMap<Address, Arc<RelayChannel>>,
     /// One for each scope in which this node takes itself for the home.
-    pub(crate) permits: [Option<HomePermit>; 2],
+    pub(crate) permits: [Option<HomePermit>; Scope::ALL.len()],
 }
 
 impl SiteView {
@@ -74,7 +74,7 @@ impl SiteView {
             homes,
             carries_detours: false,
             channels: BTreeMap::new(),
-            permits: [None, None],
+            permits: Default::default(),
         }
     }
 
@@ -88,7 +88,25 @@ impl SiteView {
         is_decision: bool,
         now: Millis,
     ) -> Result<HomePermit, NextHop> {
-        match self.homes.next_hop(scope, is_decision, now) {
+        self.permit_after(self.homes.next_hop(scope, is_decision, now), scope, now)
+    }
+
+    /// Like [`SiteView::admit`], for keys that are assigned to `site`.
+    ///
+    /// # Errors
+    /// The way that the command must take instead.
+    pub fn admit_assigned(
+        &self,
+        site: &Zone,
+        is_decision: bool,
+        now: Millis,
+    ) -> Result<HomePermit, NextHop> {
+        let hop = self.homes.hop_for_assigned(site, is_decision, now);
+        self.permit_after(hop, Scope::Assigned, now)
+    }
+
+    fn permit_after(&self, hop: NextHop, scope: Scope, now: Millis) -> Result<HomePermit, NextHop> {
+        match hop {
             _ if self.homes.is_outdated(now) => Err(NextHop::Unknown),
             NextHop::Here => self.permits[scope as usize].clone().ok_or(NextHop::Unknown),
             hop => Err(hop),
@@ -136,6 +154,8 @@ pub enum SiteEvent {
     ScriptsFlushed,
     /// A peer has published a message. It is empty if it was too large.
     MessagePublished(Arc<RelayChannel>, RelayId, Bytes),
+    /// A peer has sent a step of a blocked command.
+    WaiterSignalled(Address, WaiterMessage),
     /// A peer's request for a handover is due. The port must respond with its history.
     HomeReleased(Arc<RelayChannel>, RelayId, Scope),
     /// A peer has handed over. That counts once the port has adopted its history, and replies.

@@ -1,8 +1,7 @@
 //! Messages to `Store`, the actor that holds the current version of each key.
 //!
-//! `Causality` sends all requests to `Store`, apart from [`PollFeeds`] and [`ReadsShared`], and
-//! they arrive in order. A read therefore sees every write that `Causality` had recorded as applied
-//! before it sent the read.
+//! `Causality` sends all reads and writes to `Store`, and they arrive in order. A read therefore sees
+//! every write that `Causality` had recorded as applied before it sent the read.
 
 use std::sync::Arc;
 
@@ -138,6 +137,15 @@ pub struct PollFeeds {
     pub poll: FeedPoll,
     /// Receives the updates. If it was dropped, `Store` drops the reader and its feeds.
     pub reply: Reply<PollResponse>,
+}
+
+/// Service → `Store`: waits for the next write or repair that changes a key.
+#[derive(Debug)]
+pub struct AwaitChange {
+    /// The key.
+    pub key: Key,
+    /// Signalled after the change. A later request for the same key drops it.
+    pub reply: Reply<()>,
 }
 
 /// Service → `Store`: asks how keys are stored. The answer takes one step's budget.

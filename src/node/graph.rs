@@ -96,6 +96,7 @@ impl Graph {
             await_copies: self.to_causality(),
             read_repair: self.to_causality(),
             poll_feeds: self.to_store(),
+            await_change: self.to_store(),
             examine: self.to_store(),
             shrink_cache: self.to_store(),
             read_large_write: self.to_broadcaster(),

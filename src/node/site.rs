@@ -101,6 +101,7 @@ fn member(settings: &Settings) -> Option<SiteMember> {
     Some(SiteMember {
         site: settings.redis_site.clone()?,
         has_global_keys: !settings.redis_global.is_empty(),
+        assigns_keys: !settings.redis_home.is_empty(),
         endpoint,
         sentinel_port: settings.redis_sentinel_port.filter(|_| keeps_ports),
     })

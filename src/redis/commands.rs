@@ -6,12 +6,14 @@
 //! peer, a transaction or a script has sent it.
 
 mod bitmaps;
+pub(crate) mod blocking;
 pub(crate) mod call;
 mod client;
 pub(crate) mod context;
 mod hashes;
 pub(crate) mod increments;
 pub(crate) mod keys;
+mod lists;
 pub(crate) mod ops;
 pub(crate) mod publishing;
 pub(crate) mod reasons;
@@ -22,6 +24,7 @@ pub(crate) mod sharing;
 pub(crate) mod signature;
 mod sorted_sets;
 pub(crate) mod spec;
+mod streams;
 mod strings;
 pub(crate) mod support;
 pub(crate) mod table;

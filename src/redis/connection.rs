@@ -6,6 +6,7 @@
 //!
 //! Invariant: no reply is sent before its write is as durable as an HTTP response promises.
 
+mod blocked;
 mod pipeline;
 mod session;
 pub(crate) mod socket;
@@ -261,6 +262,7 @@ impl<S: ClientStream> Connection<'_, S> {
             self.session.context.pace.spend(replied).await;
             match outcome {
                 Outcome::AwaitsReplicas(wait) => Box::pin(self.await_replicas(wait)).await?,
+                Outcome::Blocked => Box::pin(self.serve_blocked()).await?,
                 Outcome::Unconfirmed => return Err(io::Error::other("the disk has failed")),
                 _ => {}
             }
@@ -337,6 +339,43 @@ impl<S: ClientStream> Connection<'_, S> {
         context.out.integer(count.replicas());
         if count.has_lost_writes() {
             context.caller.written = Clock::default();
+        }
+        Ok(())
+    }
+
+    /// Repeats a blocked command at each wake-up, until it has a reply or its client has gone.
+    async fn serve_blocked(&mut self) -> io::Result<()> {
+        self.confirm().await?;
+        while let Some(blocked) = &self.session.blocked {
+            let due = blocked.attempt_due();
+            self.session.context.pace.rest();
+            let is_due = tokio::select! {
+                biased;
+                result = self.watch_client() => result.map(|()| false)?,
+                is_due = due => is_due,
+            };
+            // An element that nobody reads would be lost.
+            if self.socket.has_input_ended || self.socket.stream.has_hung_up() {
+                self.session.blocked = None;
+                self.session.is_closing = true;
+            } else if is_due {
+                self.session.resume().await;
+                self.session.context.out.begin_reply();
+                self.answer_unless_abandoned().await?;
+            } else {
+                self.session.end_wait();
+            }
+        }
+        Ok(())
+    }
+
+    /// Moves bytes until the client has ended its side, or the node stops.
+    async fn watch_client(&mut self) -> io::Result<()> {
+        let limit = self.session.context.port.limits.body_max_bytes;
+        while !self.socket.has_input_ended && self.stop.deadline().is_none() {
+            let queue = &mut self.session.queue;
+            let may_receive = queue.is_drained() || queue.input.reserve_read(limit);
+            poll_fn(|task| self.poll_transfer(task, may_receive)).await?;
         }
         Ok(())
     }

@@ -42,6 +42,7 @@ use super::resp::error::{CommandError, CommandResult};
 use super::resp::output::Output;
 use super::state::PortState;
 use super::state::client::ClientState;
+use super::state::key_home::KeyHome;
 use super::state::pace::Pace;
 use super::state::usage::Usage;
 use super::state::watches::Watches;
@@ -223,6 +224,7 @@ impl Executor {
             out: Output::new(&port.responses, port.limits.bodies_max_bytes),
             pace: Pace::new(&self.long_work),
             caller: Caller::default(),
+            key_home: KeyHome::Site,
             counts_lookups: false,
             watches: Watches::new(&port.bodies),
             script: None,
@@ -270,7 +272,7 @@ impl Executor {
     ) -> CommandResult<Execution> {
         match unit {
             Unit::Transaction(transaction, exec) => transaction
-                .check(&context.watches)
+                .check(context)
                 .inspect_err(|_| self.count(exec))?,
             Unit::Command(_) | Unit::Run(_) => {
                 for command in unit.commands() {

@@ -8,6 +8,7 @@
 //! | `hosting`, `threads` | the commands that peers relay, and the threads that run them |
 //! | `events` | the task that acts on the events of the `Site` actor |
 //! | `arrivals` | the published messages of other nodes |
+//! | `waiters` | the wake-ups of blocked commands |
 //! | `gauges` | the metrics of scripts and subscribers |
 
 mod arrivals;
@@ -18,6 +19,7 @@ mod gauges;
 mod hosting;
 mod relay;
 pub(crate) mod threads;
+mod waiters;
 
 use std::time::Duration;
 

@@ -3,11 +3,14 @@
 pub(crate) mod client;
 mod delegated;
 pub(crate) mod home_link;
+pub(crate) mod key_home;
 pub(crate) mod listings;
 pub(crate) mod pace;
 pub(crate) mod shutdown;
 pub(crate) mod site;
+mod stand_ins;
 pub(crate) mod statistics;
+pub(crate) mod tickets;
 mod times;
 pub(crate) mod usage;
 pub(crate) mod watches;
@@ -55,6 +58,8 @@ pub(crate) struct PortState {
     /// The history of the commands that name global keys. It has other sites' writes, for which the
     /// site's own commands must not wait.
     pub(crate) global_metadata: SharedMetadata,
+    /// Likewise, the history of the commands that this node has relayed to other sites.
+    assigned_metadata: SharedMetadata,
     pub(crate) delegated: DelegatedHistories,
     pub(crate) times: DistinctTimes,
     pub(crate) uptime: Uptime,
@@ -88,6 +93,7 @@ impl PortState {
             responses,
             metadata: SharedMetadata::default(),
             global_metadata: SharedMetadata::for_global_keys(),
+            assigned_metadata: SharedMetadata::default(),
             delegated: DelegatedHistories::default(),
             times: DistinctTimes::default(),
             uptime,
@@ -104,6 +110,7 @@ impl PortState {
         match scope {
             Scope::Site => &self.metadata,
             Scope::Global => &self.global_metadata,
+            Scope::Assigned => &self.assigned_metadata,
         }
     }
 

@@ -238,6 +238,7 @@ mod tests {
             shrink_cache: stub(actors, |_, _| {}),
             read_digest: stub(actors, |_, _| {}),
             export_snapshot: stub(actors, |_, _| {}),
+            await_change: stub(actors, |_, _| {}),
             examine: stub(actors, |_, _| {}),
             read_member_progress: stub(actors, |_, _| {}),
             read_repair: stub(actors, |_, _| {}),

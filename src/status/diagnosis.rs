@@ -58,6 +58,8 @@ impl Diagnosis {
         warnings.extend(prefixes::differing_evictable(cluster));
         warnings.extend(prefixes::differing_sessions(cluster));
         warnings.extend(prefixes::differing_global(cluster));
+        warnings.extend(prefixes::differing_assignments(cluster));
+        warnings.extend(prefixes::unknown_sites(cluster));
         warnings.extend(sites::warnings(cluster));
         warnings.extend(redis::refused_commands(cluster));
         warnings.extend(redis::near_limits(cluster));

@@ -96,6 +96,8 @@ pub(crate) struct Gauges {
     pub(crate) redis_site: Option<String>,
     /// Sorted.
     pub(super) redis_global_prefixes: Vec<String>,
+    /// Each as `SITE=PREFIX`.
+    pub(super) redis_assignments: Vec<String>,
     pub(super) redis_session_prefixes: Vec<String>,
     /// The node that this one takes for its site's home. `None` also while it seeks one.
     pub(super) redis_home: Option<Address>,
@@ -205,6 +207,7 @@ impl Gauges {
             redis_port: count("causet_redis_port"),
             redis_site: info("causet_redis_site", "site"),
             redis_session_prefixes: samples.labels("causet_redis_session_prefix", "prefix"),
+            redis_assignments: samples.labels("causet_redis_assigned_prefix", "assignment"),
             redis_global_prefixes: samples.labels("causet_redis_global_prefix", "prefix"),
             redis_home: redis_home(samples, "site"),
             redis_global_home: redis_home(samples, "global"),

@@ -90,6 +90,7 @@ fn replica_json(replica: &ReplicaSnapshot, now_ms: u64) -> Value {
         "redis-port": replica.gauges.redis_port,
         "redis-site": replica.gauges.redis_site,
         "redis-global": replica.gauges.redis_global_prefixes,
+        "redis-home-prefixes": replica.gauges.redis_assignments,
         "evict": replica.gauges.evictable_prefixes,
         "links": replica.gauges.links.iter().map(link_json).collect::<Value>(),
     });

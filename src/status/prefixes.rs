@@ -1,6 +1,6 @@
-//! Finds nodes that disagree on the evictable keys, or on the global keys of the Redis port.
+//! Finds nodes that disagree on the evictable keys, or on the homes of the Redis port's keys.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::finding::Finding;
 use super::gauges::Gauges;
@@ -37,6 +37,36 @@ pub(super) fn differing_global(cluster: &ClusterSnapshot) -> Option<Finding> {
         "give all nodes with a Redis port the same --redis-global; until then, a lock under these \
          prefixes can have several holders",
     ))
+}
+
+/// Likewise for the keys that are assigned to sites.
+pub(super) fn differing_assignments(cluster: &ClusterSnapshot) -> Option<Finding> {
+    let ports = cluster.flagged(|it| it.redis_port.is_some());
+    let settings = differences(ports, |it| &it.redis_assignments)?;
+    Some(Finding::new(
+        format!("the nodes assign different prefixes to sites ({settings})"),
+        "give all nodes with a Redis port the same --redis-home; until then, pops can be refused, \
+         and jobs can run twice",
+    ))
+}
+
+/// Warns of keys that are assigned to a site without a node. A silent node may belong to any site.
+pub(super) fn unknown_sites(cluster: &ClusterSnapshot) -> Option<Finding> {
+    let nodes = || cluster.replicas.iter().map(|it| &it.gauges);
+    let assignments = nodes().flat_map(|it| &it.redis_assignments);
+    let mut unknown: BTreeSet<&str> = assignments
+        .filter_map(|it| Some(it.split_once('=')?.0))
+        .collect();
+    unknown
+        .retain(|site| nodes().all(|it| !it.is_empty() && it.redis_site.as_deref() != Some(site)));
+    let sites: Vec<String> = unknown.into_iter().map(String::from).collect();
+    (!sites.is_empty()).then(|| {
+        Finding::new(
+            format!("--redis-home names a site that no node has ({})", and_list(&sites)),
+            "correct the name, or assign those prefixes to another site; until then, each site runs \
+             their jobs",
+        )
+    })
 }
 
 /// Describes which nodes have which prefixes. Returns `None` if all have the same.

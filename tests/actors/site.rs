@@ -47,6 +47,7 @@ fn site_member() -> SiteMember {
         has_global_keys: false,
         endpoint: ("host".into(), 6379),
         sentinel_port: None,
+        assigns_keys: false,
     }
 }
 
@@ -60,12 +61,17 @@ struct Rig {
 
 /// The peer's end of a connection.
 struct Peer {
+    member: SiteMember,
     frames: mpsc::UnboundedSender<RelayFrame>,
     received: mpsc::Receiver<RelayFrame>,
 }
 
 impl Rig {
     fn start() -> Self {
+        Self::start_as(site_member())
+    }
+
+    fn start_as(member: SiteMember) -> Self {
         let (read_health, asked) = probe::<ReadHealth>();
         actix_rt::spawn(async move {
             loop {
@@ -79,7 +85,7 @@ impl Rig {
         let (port, events) = mpsc::unbounded_channel();
         let view = SharedValue::new(SiteView::initial(Homes::new(
             address(1),
-            site_member(),
+            member,
             LINK_BREAK_MS,
         )));
         let uptime = Uptime::starting();
@@ -134,7 +140,7 @@ impl Rig {
         (rig, peer)
     }
 
-    async fn connect(&mut self, condition: Condition, role: HomeRole) -> Peer {
+    fn open(&self, member: SiteMember) -> Peer {
         let (frames, incoming) = mpsc::unbounded_channel();
         let (outgoing, received) = mpsc::channel(64);
         self.links
@@ -144,7 +150,15 @@ impl Rig {
                 incoming,
             })
             .unwrap();
-        let peer = Peer { frames, received };
+        Peer {
+            member,
+            frames,
+            received,
+        }
+    }
+
+    async fn connect(&mut self, condition: Condition, role: HomeRole) -> Peer {
+        let peer = self.open(site_member());
         peer.report(condition, role).await;
         assert!(matches!(
             self.events.recv().await,
@@ -187,7 +201,7 @@ impl Peer {
     /// In the same condition, the peer is senior to node 1.
     async fn report(&self, condition: Condition, role: HomeRole) {
         let report = SiteReport {
-            member: site_member(),
+            member: self.member.clone(),
             seniority: Seniority {
                 condition,
                 since_ms: 1,
@@ -254,6 +268,41 @@ fn a_handover_waits_for_each_command_and_each_reader_of_an_old_view() {
         drop(late);
         pass(1).await;
         assert!(rig.has_released());
+    });
+}
+
+#[test]
+fn a_stand_in_hands_over_after_its_running_command_and_keeps_the_keys_of_its_own_site() {
+    in_virtual_time(async {
+        let [east, west] = ["east", "west"].map(|it| SiteMember {
+            site: it.parse().unwrap(),
+            assigns_keys: true,
+            ..site_member()
+        });
+        let mut rig = Rig::start_as(east.clone());
+        let admit = |rig: &Rig, member: &SiteMember| {
+            rig.view
+                .get()
+                .admit_assigned(&member.site, true, rig.uptime.now())
+        };
+        pass(20_000).await;
+        let running = admit(&rig, &west).unwrap();
+
+        let peer = rig.open(west.clone());
+        peer.send([RelayFrame::AssignsKeys]).await;
+        peer.report(Condition::Healthy, HomeRole::Home).await;
+        peer.send([RelayFrame::Handover(7, Scope::Assigned)]).await;
+        pass(2 * TICK_MS).await;
+        assert_eq!(admit(&rig, &west).err(), Some(NextHop::To(address(2))));
+        let _own = admit(&rig, &east).unwrap();
+        let mut has_released = || {
+            std::iter::from_fn(|| rig.events.try_recv().ok())
+                .any(|it| matches!(it, SiteEvent::HomeReleased(_, 7, Scope::Assigned)))
+        };
+        assert!(!has_released());
+        drop(running);
+        pass(1).await;
+        assert!(has_released());
     });
 }
 

@@ -121,6 +121,7 @@ impl Fixture {
             evict_keys,
             share_reads,
             sessions: KeyPrefixes::default(),
+            assigned: KeyPrefixes::default(),
             pace: setup.pace,
             first_feed_id: 0,
             usage_changed,

@@ -1,5 +1,7 @@
 //! Pins the bytes that peer protocol 12 adds.
 
+mod queues;
+
 use causet::core::id::timestamp::Timestamp;
 use causet::core::metadata::{GroupRole, Metadata};
 use causet::core::request::{Addition, Change, CopyStep, Edit, KeyOutcome, KeyQuery, RedisType};

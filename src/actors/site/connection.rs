@@ -35,6 +35,7 @@ pub(super) struct Connection {
     /// The peer's condition; `None` before its first report.
     condition: Option<Condition>,
     sentinel_port: Option<u16>,
+    assigns_keys: bool,
     requests: Assembly,
     responses: Assembly,
     scripts: Assembly,
@@ -60,6 +61,7 @@ impl Connection {
             uptime: parts.uptime,
             condition: None,
             sentinel_port: None,
+            assigns_keys: false,
             requests: Assembly::new(&port.budget, 0, port.relay_max_bytes),
             responses: Assembly::new(
                 &port.budget,
@@ -95,9 +97,14 @@ impl Connection {
         let channel = &self.channel;
         match frame {
             RelayFrame::SentinelPort(port) => self.sentinel_port = Some(port),
+            RelayFrame::AssignsKeys => self.assigns_keys = true,
+            RelayFrame::Waiter(message) => self
+                .port
+                .tell(SiteEvent::WaiterSignalled(channel.peer, *message)),
             RelayFrame::Detour(id, step) => self.tell_actor(ConnectionEvent::Detour(id, step)),
             RelayFrame::Report(mut report) => {
                 report.member.sentinel_port = self.sentinel_port;
+                report.member.assigns_keys = self.assigns_keys;
                 if self.condition.replace(report.seniority.condition).is_none() {
                     self.port.tell(SiteEvent::PeerLinked(
                         channel.clone(),
@@ -170,10 +177,12 @@ impl Connection {
 }
 
 async fn send_reports(channel: Arc<RelayChannel>, view: SharedValue<SiteView>) {
-    let sentinel_port = view.get().homes.report().member.sentinel_port;
-    channel
-        .send(sentinel_port.map(RelayFrame::SentinelPort))
-        .await;
+    let member = view.get().homes.report().member.clone();
+    let settings = [
+        member.sentinel_port.map(RelayFrame::SentinelPort),
+        member.assigns_keys.then_some(RelayFrame::AssignsKeys),
+    ];
+    channel.send(settings.into_iter().flatten()).await;
     loop {
         let report = view.get().homes.report().clone();
         if !channel

@@ -16,7 +16,7 @@ pub(super) struct HomeGauges {
 
 impl HomeGauges {
     pub(super) fn new(metrics: Metrics) -> Self {
-        for scope in Scope::ALL {
+        for scope in Scope::CHOSEN {
             metrics
                 .redis_home_changes
                 .with_label_values(&[scope.name()]);
@@ -31,7 +31,7 @@ impl HomeGauges {
     }
 
     pub(super) fn update(&mut self, homes: &Homes) {
-        for scope in Scope::ALL {
+        for scope in Scope::CHOSEN {
             if homes.home(scope) != self.shown[scope as usize] {
                 self.show(scope, homes.home(scope));
             }

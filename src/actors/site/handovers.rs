@@ -17,9 +17,9 @@ use crate::messages::site::{HomePermit, SiteEvent, SitePort};
 
 #[derive(Debug, Default)]
 pub(super) struct Handovers {
-    permits: [Option<HomePermit>; 2],
+    permits: [Option<HomePermit>; Scope::ALL.len()],
     /// For each scope, the permits that have not returned, including the present one.
-    issued: [usize; 2],
+    issued: [usize; Scope::ALL.len()],
     requests: Vec<HandoverRequest>,
     departure: Option<Departure>,
 }
@@ -65,7 +65,7 @@ impl Handovers {
         self.issued[scope as usize] -= 1;
     }
 
-    pub(super) fn permits(&self) -> [Option<HomePermit>; 2] {
+    pub(super) fn permits(&self) -> [Option<HomePermit>; Scope::ALL.len()] {
         self.permits.clone()
     }
 
@@ -76,6 +76,10 @@ impl Handovers {
         scope: Scope,
         now: Millis,
     ) {
+        // The node remains the home of its own site's keys, under a new permit.
+        if scope == Scope::Assigned {
+            self.permits[scope as usize] = None;
+        }
         self.requests.push(HandoverRequest {
             channel,
             id,
@@ -99,7 +103,10 @@ impl Handovers {
 
     /// Answers the waiting requests whose condition holds, or whose time is up.
     pub(super) fn answer_due(&mut self, homes: &Homes, port: &SitePort, now: Millis) {
-        let is_released = |scope: Scope| self.issued[scope as usize] == 0;
+        let is_released = |scope: Scope| {
+            let is_kept = scope == Scope::Assigned && self.permits[scope as usize].is_some();
+            self.issued[scope as usize] == usize::from(is_kept)
+        };
         for request in self
             .requests
             .extract_if(.., |it| is_released(it.scope) || now >= it.deadline)

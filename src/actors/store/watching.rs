@@ -1,4 +1,4 @@
-//! Tells the feeds of watches about changes, and answers their readers' polls.
+//! Tells the feeds of watches and blocked pops about changes, and answers the readers' polls.
 //!
 //! The rules are in [`Feeds`]. This module holds the polls that wait, and runs the pulse. While no
 //! watch is open, the store tracks no changes and runs no timer.
@@ -10,11 +10,12 @@ use actix::{AsyncContext, Context, Handler};
 
 use super::Store;
 use crate::core::gate::ClientOutcome;
+use crate::core::id::Key;
 use crate::core::request::ClientRefusal;
 use crate::core::store::Job;
 use crate::core::watch::{Feeds, OpenError, PULSE_MS, PollResponse, ReaderId};
 use crate::messages::mailbox::{Mail, Reply};
-use crate::messages::store::{AdvanceFeeds, OpenFeed, PollFeeds};
+use crate::messages::store::{AdvanceFeeds, AwaitChange, OpenFeed, PollFeeds};
 use crate::metrics::as_gauge;
 
 /// The feeds, and the polls that wait for their updates.
@@ -22,6 +23,9 @@ use crate::metrics::as_gauge;
 pub(super) struct Watching {
     pub(super) feeds: Feeds,
     polls: BTreeMap<ReaderId, Reply<PollResponse>>,
+    awaited: BTreeMap<Key, Reply<()>>,
+    /// At this size, `awaited` drops the requests whose senders have gone.
+    prune_at: usize,
     /// True while the pulse runs and the store tracks its changes.
     is_active: bool,
 }
@@ -31,6 +35,8 @@ impl Watching {
         Self {
             feeds,
             polls: BTreeMap::new(),
+            awaited: BTreeMap::new(),
+            prune_at: 0,
             is_active: false,
         }
     }
@@ -40,6 +46,11 @@ impl Store {
     /// Makes one step of [`update_feeds`](Self::update_feeds), and leaves the rest to a job. Call
     /// it after every change.
     pub(super) fn serve_feeds(&mut self) {
+        while let Some(key) = self.versions.changed_keys_mut().pop_awaited() {
+            if let Some(reply) = self.watching.awaited.remove(&key) {
+                let _ = reply.send(());
+            }
+        }
         if !self.watching.is_active {
             return;
         }
@@ -145,6 +156,27 @@ impl Handler<Mail<PollFeeds>> for Store {
         self.start_pulse(ctx);
         self.serve_feeds();
         self.end_message(ctx);
+    }
+}
+
+impl Handler<Mail<AwaitChange>> for Store {
+    type Result = ();
+
+    fn handle(&mut self, mail: Mail<AwaitChange>, _: &mut Context<Self>) {
+        let AwaitChange { key, reply } = mail.open();
+        let Watching {
+            awaited, prune_at, ..
+        } = &mut self.watching;
+        let changes = self.versions.changed_keys_mut();
+        if awaited.len() >= *prune_at {
+            awaited.retain(|key, it| {
+                changes.set_awaited(key, !it.is_closed());
+                !it.is_closed()
+            });
+            *prune_at = 2 * awaited.len() + 1;
+        }
+        changes.set_awaited(&key, true);
+        awaited.insert(key, reply);
     }
 }
 

@@ -10,6 +10,7 @@ use super::secure;
 use crate::cli::settings::RawParser;
 use crate::cli::variables::Variables;
 use crate::config::{LogFormat, RawSetting, SettingSource, Settings, SettingsError, Unit};
+use crate::core::home::Assignments;
 use crate::core::id::{Address, Zone};
 use crate::core::sharding::map::{REPLICAS_MIN, ShardMap};
 use crate::core::store::KeyPrefixes;
@@ -17,12 +18,13 @@ use crate::node::is_volume_entry;
 
 /// The replica settings whose values `causet cluster` chooses itself. It passes the values as
 /// flags, which override the environment variables that the replicas inherit.
-const OVERRIDDEN_SETTINGS: [&str; 14] = [
+const OVERRIDDEN_SETTINGS: [&str; 15] = [
     "redis-sessions",
     "redis-port",
     "redis-sentinel-port",
     "redis-site",
     "redis-global",
+    "redis-home",
     "redis-local",
     "evict",
     "socket-address",
@@ -64,6 +66,8 @@ pub(crate) struct ClusterArgs {
     redis_site: Option<RawSetting>,
     #[arg(long, value_name = "PREFIX", value_parser = RawParser("redis-global"), help = "Prefix of the keys, such as redis/0/global:, whose commands run at one node for all sites; may be repeated [env: CAUSET_REDIS_GLOBAL] [default: none]")]
     redis_global: Vec<RawSetting>,
+    #[arg(long, value_name = "SITE=PREFIX", value_parser = RawParser("redis-home"), help = "Site and prefix of job queues, such as east=redis/2/; may be repeated [env: CAUSET_REDIS_HOME] [default: none]")]
+    redis_home: Vec<RawSetting>,
     #[arg(long, value_name = "PREFIX", value_parser = RawParser("redis-local"), help = "Prefix of the keys, such as redis/1/, that take SETNX and similar commands without a site; may be repeated [env: CAUSET_REDIS_LOCAL] [default: none]")]
     redis_local: Vec<RawSetting>,
     #[arg(long, value_name = "PREFIX", value_parser = RawParser("redis-sessions"), help = "Prefix of the keys, such as redis/0/, that are evicted for room but merge like sessions; may be repeated [env: CAUSET_REDIS_SESSIONS] [default: none]")]
@@ -84,6 +88,7 @@ impl ClusterArgs {
     fn with_variables(&self, variables: &Variables) -> Self {
         let evict = RawSetting::joined(&self.evict);
         let redis_global = RawSetting::joined(&self.redis_global);
+        let redis_home = RawSetting::joined(&self.redis_home);
         let redis_sessions = RawSetting::joined(&self.redis_sessions);
         let redis_local = RawSetting::joined(&self.redis_local);
         Self {
@@ -107,6 +112,11 @@ impl ClusterArgs {
                 redis_global.as_ref(),
                 "redis-global",
                 "CAUSET_REDIS_GLOBAL",
+            )),
+            redis_home: Vec::from_iter(variables.flag_or(
+                redis_home.as_ref(),
+                "redis-home",
+                "CAUSET_REDIS_HOME",
             )),
             redis_sessions: Vec::from_iter(variables.flag_or(
                 redis_sessions.as_ref(),
@@ -197,6 +207,8 @@ pub(super) struct ClusterPlan {
     pub(super) redis_site: Option<Zone>,
     /// The replicas' `redis-global` setting.
     pub(super) redis_global: KeyPrefixes,
+    /// The replicas' `redis-home` setting.
+    pub(super) redis_home: Assignments,
     /// The replicas' `redis-local` setting.
     pub(super) redis_local: KeyPrefixes,
     /// The replicas' `redis-sessions` setting.
@@ -283,6 +295,7 @@ impl ClusterPlan {
             sentinel_ports: Vec::new(),
             redis_site: None,
             redis_global: KeyPrefixes::default(),
+            redis_home: Assignments::default(),
             redis_local: KeyPrefixes::default(),
             redis_sessions: KeyPrefixes::default(),
             log: args.log.as_ref().map(|raw| raw.text.clone()),
@@ -300,6 +313,7 @@ impl ClusterPlan {
         plan.evictable = settings.evict.clone();
         plan.redis_site.clone_from(&settings.redis_site);
         plan.redis_global = settings.redis_global.clone();
+        plan.redis_home = settings.redis_home.clone();
         plan.redis_sessions = settings.redis_sessions.clone();
         plan.redis_local = settings.redis_local.clone();
         if let Some((raw, first)) = args.redis_port.as_ref().zip(settings.redis_port) {
@@ -339,6 +353,7 @@ impl ClusterPlan {
                 sentinel_ports: Vec::new(),
                 redis_site: None,
                 redis_global: KeyPrefixes::default(),
+                redis_home: Assignments::default(),
                 redis_local: KeyPrefixes::default(),
                 redis_sessions: KeyPrefixes::default(),
                 log: Some("error".to_owned()),
@@ -376,6 +391,7 @@ impl ClusterPlan {
         raw.extend(args.redis_site.clone());
         raw.extend(args.redis_sentinel_port.clone());
         raw.extend(args.redis_global.clone());
+        raw.extend(args.redis_home.clone());
         raw.extend(args.redis_local.clone());
         raw.extend(args.redis_sessions.clone());
         raw.extend(shards);

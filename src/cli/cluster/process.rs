@@ -146,11 +146,15 @@ fn command(plan: &ClusterPlan, address: Address) -> std::io::Result<Command> {
     // A blank flag must override the variable too.
     command.env_remove("CAUSET_REDIS_SITE");
     command.env_remove("CAUSET_REDIS_GLOBAL");
+    command.env_remove("CAUSET_REDIS_HOME");
     if let Some(site) = &plan.redis_site {
         command.args(["--redis-site", &site.to_string()]);
     }
     for prefix in plan.redis_global.names() {
         command.args(["--redis-global", prefix]);
+    }
+    for assignment in plan.redis_home.names() {
+        command.args(["--redis-home", &assignment]);
     }
     for prefix in plan.redis_sessions.names() {
         command.args(["--redis-sessions", prefix]);

@@ -1,4 +1,4 @@
-//! Parsing of `--redis-site`, `--redis-global` and `--redis-announce`.
+//! Parsing of `--redis-site`, `--redis-global`, `--redis-home` and `--redis-announce`.
 
 use super::*;
 
@@ -16,9 +16,40 @@ fn a_site_has_a_name_in_lower_case_and_global_prefixes() {
 }
 
 #[test]
+fn prefixes_are_assigned_to_sites_unless_a_key_would_have_two_homes() {
+    let homes = (
+        "CAUSET_REDIS_HOME",
+        "west=redis/3/, East = redis/2/,east=redis/0/q:",
+    );
+    let settings = validated(&[ADDRESS, PORT, SITE, homes]).unwrap();
+    let expected = ["east=redis/0/q:", "east=redis/2/", "west=redis/3/"];
+    assert_eq!(settings.redis_home.names().collect::<Vec<_>>(), expected);
+    for (text, problem) in [
+        ("redis/2/", "names no site"),
+        ("=redis/2/", "does not begin with a site name"),
+        ("east=jobs", "matches no key"),
+        ("east=redis/2/*", "has a wildcard"),
+        (
+            "east=redis/2/,west=redis/2/a",
+            "overlaps the prefix of another site",
+        ),
+        ("east=redis/0/", "overlaps a prefix of --redis-global"),
+    ] {
+        let global = ("--redis-global", "redis/0/lock:");
+        let error = refusal(&[PORT, SITE, global, ("--redis-home", text)]);
+        assert!(error.contains(problem), "{error}");
+    }
+}
+
+#[test]
 fn blank_values_are_unset() {
     let unset = validated(&[ADDRESS, PORT]);
-    for flag in ["--redis-site", "--redis-global", "--redis-announce"] {
+    for flag in [
+        "--redis-site",
+        "--redis-global",
+        "--redis-home",
+        "--redis-announce",
+    ] {
         assert_eq!(validated(&[ADDRESS, PORT, (flag, " ''")]), unset, "{flag}");
     }
 }
@@ -27,6 +58,7 @@ fn blank_values_are_unset() {
 fn global_prefixes_and_an_announced_address_need_a_site() {
     for (name, text) in [
         ("--redis-global", "redis/0/job:"),
+        ("--redis-home", "east=redis/2/"),
         ("CAUSET_REDIS_ANNOUNCE", "example.org"),
     ] {
         let error = refusal(&[PORT, (name, text)]);

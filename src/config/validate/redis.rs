@@ -2,10 +2,11 @@
 
 use std::net::{IpAddr, Ipv6Addr};
 
-use super::{RawSetting, find};
+use super::{RawSetting, find, trim_value};
 use crate::config::{
     REDIS_CONNECTIONS_DEFAULT, REDIS_KEY_ROOT, SettingSource, Settings, SettingsError,
 };
+use crate::core::home::Assignments;
 use crate::core::id::{Key, Zone};
 use crate::core::store::{DATABASES, KeyPrefixes};
 
@@ -104,6 +105,49 @@ pub(super) fn global(
     let prefixes = prefixes(given)?;
     require_site(given, settings, "only the nodes of sites share a home")?;
     Ok(prefixes)
+}
+
+/// Parses pairs of `SITE=PREFIX`. The global prefixes must be known.
+pub(super) fn homes(given: &RawSetting, settings: &Settings) -> Result<Assignments, SettingsError> {
+    const EXPECTED: &str = "SITE=PREFIX, comma-separated, such as east=redis/2/,west=redis/3/";
+    let mut pairs: Vec<(Zone, String)> = Vec::new();
+    for part in given
+        .text
+        .split(',')
+        .map(trim_value)
+        .filter(|it| !it.is_empty())
+    {
+        let invalid = |defect| given.invalid(part, defect, EXPECTED);
+        let (name, text) = part
+            .split_once('=')
+            .ok_or_else(|| invalid("names no site"))?;
+        let site: Zone = trim_value(name)
+            .parse()
+            .map_err(|_| invalid("does not begin with a site name"))?;
+        let mut alone = given.clone();
+        text.clone_into(&mut alone.text);
+        for prefix in checked_prefixes(&alone, matches_redis_keys)?.iter() {
+            let overlaps = |other: &str| other.starts_with(prefix) || prefix.starts_with(other);
+            if settings.redis_global.iter().any(overlaps) {
+                return Err(invalid(
+                    "overlaps a prefix of --redis-global, and a key has only one home",
+                ));
+            }
+            if pairs
+                .iter()
+                .any(|(other, it)| *other != site && overlaps(it))
+            {
+                return Err(invalid(
+                    "overlaps the prefix of another site, and a key has only one home",
+                ));
+            }
+            pairs.push((site.clone(), prefix.to_owned()));
+        }
+    }
+    if !pairs.is_empty() {
+        require_site(given, settings, "only the nodes of sites have homes")?;
+    }
+    Ok(Assignments::new(pairs))
 }
 
 /// Parses `HOST` or `HOST:PORT`. The port defaults to the Redis port.

@@ -29,7 +29,7 @@ pub(crate) struct ClientHistory {
     /// The time of the latest write that an owner has refused for lack of room.
     pub(crate) store_full_at: Option<Millis>,
     /// The writes of the decisions in each scope, apart from most stable ones.
-    decided: [Clock; 2],
+    decided: [Clock; Scope::ALL.len()],
     backlog: Backlog,
     backlog_valid_until: Millis,
 }

@@ -196,7 +196,7 @@ fn level_of(content: &Content) -> Level {
         return if is_raw { Level::Strings } else { Level::Plain };
     };
     let cells = || changes.iter().filter_map(CellChange::cell);
-    if cells().any(|it| it.share().is_some()) {
+    if cells().any(|it| it.needs_shares()) {
         Level::Shares
     } else if cells().any(|it| it.needs_strings()) {
         Level::Strings

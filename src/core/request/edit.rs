@@ -8,6 +8,7 @@ use super::query::{MemberRange, RedisType};
 use crate::core::write::Value;
 use crate::core::write::cell::FIXED_BYTES;
 use crate::core::write::decimal::Decimal;
+use crate::core::write::element::{ElementKind, ListEnd};
 use crate::core::write::score::Score;
 
 /// So many parts fit into one step of the store. An edit removes no more of a range.
@@ -26,10 +27,29 @@ pub enum Edit {
     Remove(RedisType, Vec<Arc<str>>),
     /// Removes and counts the first [`PARTS_PER_STEP`] members of a range.
     RemoveRange(MemberRange),
-    /// Adds to a number by a share. It needs level 5, like the next one.
+    /// Adds to a number by a share. It needs level 5, like all later ones.
     Add(Addition),
     /// Removes the members of a set or sorted set, and deletes any other key. It counts the key.
     Empty,
+    /// Adds elements at one end of a list, and counts the whole list.
+    Push(Push),
+    /// Sets elements by their labels, and counts the new ones.
+    SetElements(ElementKind, Vec<(Arc<str>, Value)>),
+    /// Like `RemoveRange`, for elements.
+    RemoveElements(ElementKind, MemberRange),
+}
+
+/// New elements for a list.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Push {
+    /// The end at which they are added, one after the other.
+    pub end: ListEnd,
+    /// Their stored values.
+    pub values: Vec<Value>,
+    /// A random number for their labels.
+    pub nonce: u64,
+    /// True if the same command removes them elsewhere. A full store takes such a push.
+    pub is_move: bool,
 }
 
 /// An increment of a field, a score or a string.
@@ -74,22 +94,57 @@ impl Edit {
             Self::SetScores(..) | Self::RemoveRange(_) => kind == RedisType::SortedSet,
             Self::Remove(own, _) | Self::Add(Addition { kind: own, .. }) => kind == *own,
             Self::Empty => true,
+            Self::Push(_) => kind == RedisType::List,
+            Self::SetElements(own, _) | Self::RemoveElements(own, _) => kind == (*own).into(),
         }
     }
 
-    /// True if the edit needs no room.
+    /// True if the edit adds no part.
     pub fn only_removes(&self) -> bool {
-        matches!(self, Self::Remove(..) | Self::RemoveRange(_) | Self::Empty)
+        matches!(
+            self,
+            Self::Remove(..) | Self::RemoveRange(_) | Self::RemoveElements(..) | Self::Empty
+        )
+    }
+
+    /// True if a full store takes the edit.
+    pub fn needs_no_room(&self) -> bool {
+        self.only_removes() || matches!(self, Self::Push(push) if push.is_move)
+    }
+
+    /// True if the edit needs level 5.
+    pub fn needs_shares(&self) -> bool {
+        match self {
+            Self::SetFields(_)
+            | Self::AddMembers(_)
+            | Self::SetScores(..)
+            | Self::RemoveRange(_) => false,
+            Self::Remove(kind, _) => kind.element_kind().is_some(),
+            Self::Add(_)
+            | Self::Empty
+            | Self::Push(_)
+            | Self::SetElements(..)
+            | Self::RemoveElements(..) => true,
+        }
+    }
+
+    /// True if making the edit twice leaves the same value as making it once.
+    pub fn is_idempotent(&self) -> bool {
+        !matches!(
+            self,
+            Self::RemoveRange(_) | Self::RemoveElements(..) | Self::Add(_) | Self::Push(_)
+        )
     }
 
     /// Returns the number of parts that the edit names.
     pub fn part_count(&self) -> usize {
         match self {
-            Self::SetFields(fields) => fields.len(),
+            Self::SetFields(fields) | Self::SetElements(_, fields) => fields.len(),
+            Self::Push(push) => push.values.len(),
             Self::AddMembers(labels) | Self::Remove(_, labels) => labels.len(),
             Self::SetScores(scores, _) => scores.len(),
             Self::Add(_) => 1,
-            Self::RemoveRange(_) | Self::Empty => 0,
+            Self::RemoveRange(_) | Self::RemoveElements(..) | Self::Empty => 0,
         }
     }
 
@@ -97,7 +152,7 @@ impl Edit {
     pub fn bytes(&self) -> usize {
         self.part_count() * FIXED_BYTES
             + match self {
-                Self::SetFields(fields) => fields
+                Self::SetFields(fields) | Self::SetElements(_, fields) => fields
                     .iter()
                     .map(|(label, it)| label.len() + it.size())
                     .sum(),
@@ -105,7 +160,8 @@ impl Edit {
                     labels.iter().map(|it| it.len()).sum()
                 }
                 Self::SetScores(scores, _) => scores.iter().map(|(label, _)| label.len()).sum(),
-                Self::RemoveRange(range) => range.weight(),
+                Self::RemoveRange(range) | Self::RemoveElements(_, range) => range.weight(),
+                Self::Push(push) => push.values.iter().map(Value::size).sum(),
                 Self::Add(addition) => addition.label.as_deref().map_or(0, str::len),
                 Self::Empty => 0,
             }

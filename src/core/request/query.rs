@@ -1,12 +1,14 @@
 //! The questions about a key of the Redis port that its owner answers (ADR 47).
 //!
-//! A *collection* is a hash, a set or a sorted set, and a *part* is one of its fields or members.
-//! Parts are named by their stored labels.
+//! A *collection* is a hash, a set, a sorted set, a list or a stream, and a *part* is one of its
+//! fields, members or elements. Parts are named by their stored labels.
 
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use crate::core::write::Value;
+use crate::core::write::element::ElementKind;
 use crate::core::write::score::Score;
 
 /// The types of Redis that the port has.
@@ -20,9 +22,31 @@ pub enum RedisType {
     Set,
     /// An object that has scores, and no other field.
     SortedSet,
+    /// It needs level 5, like the next one.
+    List,
+    /// It exists even without an entry.
+    Stream,
+}
+
+impl From<ElementKind> for RedisType {
+    fn from(kind: ElementKind) -> Self {
+        match kind {
+            ElementKind::List => Self::List,
+            ElementKind::Stream => Self::Stream,
+        }
+    }
 }
 
 impl RedisType {
+    /// Returns `None` unless the type consists of elements.
+    pub fn element_kind(self) -> Option<ElementKind> {
+        match self {
+            Self::List => Some(ElementKind::List),
+            Self::Stream => Some(ElementKind::Stream),
+            Self::String | Self::Hash | Self::Set | Self::SortedSet => None,
+        }
+    }
+
     /// Returns the reply of TYPE.
     pub fn name(self) -> &'static str {
         match self {
@@ -30,6 +54,8 @@ impl RedisType {
             Self::Hash => "hash",
             Self::Set => "set",
             Self::SortedSet => "zset",
+            Self::List => "list",
+            Self::Stream => "stream",
         }
     }
 }
@@ -72,7 +98,7 @@ pub enum KeyQuery {
     Rank(Arc<str>),
     /// The number of members in a range, as the answer's number.
     Count(MemberRange),
-    /// The members in a range.
+    /// The members or elements in a range.
     Range {
         /// Its ranks count from the lowest score, even if the answer is reversed.
         range: MemberRange,
@@ -92,6 +118,26 @@ pub enum KeyQuery {
         /// True if a part may be chosen again.
         may_repeat: bool,
     },
+    /// The elements of a list that have one value. The content of each is its index, in digits. It
+    /// needs level 5, like the next one.
+    Find(ElementSearch),
+    /// The entry or mark with the greatest ID that a stream has had, without its content.
+    GreatestId,
+}
+
+/// A search in a list.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ElementSearch {
+    /// The stored value.
+    pub value: Value,
+    /// True if the search begins at the tail.
+    pub is_reversed: bool,
+    /// The number of matches to skip.
+    pub offset: usize,
+    /// The most matches.
+    pub limit: usize,
+    /// The most elements to compare.
+    pub length_max: usize,
 }
 
 impl KeyQuery {
@@ -104,7 +150,9 @@ impl KeyQuery {
                 | Self::Memory
                 | Self::String
                 | Self::Sample { .. }
-                | Self::PartSample { .. } => 0,
+                | Self::PartSample { .. }
+                | Self::GreatestId => 0,
+                Self::Find(search) => search.value.size(),
                 Self::Named { labels, .. } => labels.iter().map(|it| it.len() + 2).sum(),
                 Self::Page { after, .. } => after.as_deref().map_or(0, str::len),
                 Self::Rank(label) => label.len(),
@@ -113,7 +161,7 @@ impl KeyQuery {
     }
 }
 
-/// Consecutive members of a sorted set.
+/// Consecutive members of a sorted set, or elements. All elements have the same score.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MemberRange {
     /// The first and the last rank. -1 is that of the highest score.

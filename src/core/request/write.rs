@@ -151,7 +151,7 @@ impl ClientWrite {
 
     /// Like [`ClientWrite::needs_strings`], for level 5.
     pub fn needs_shares(&self) -> bool {
-        matches!(&self.change, Change::Edit(edit) if matches!(**edit, Edit::Add(_) | Edit::Empty))
+        matches!(&self.change, Change::Edit(edit) if edit.needs_shares())
     }
 
     /// True if the write depends on the state of its key, so that the store must check it first.
@@ -170,7 +170,7 @@ impl ClientWrite {
             && match &self.change {
                 Change::Put(_) | Change::Save(_) | Change::Delete | Change::Touch => true,
                 Change::Patch(patch) => !patch.is_increment(),
-                Change::Edit(edit) => !matches!(**edit, Edit::RemoveRange(_) | Edit::Add(_)),
+                Change::Edit(edit) => edit.is_idempotent(),
                 Change::Copy(_) => false,
             }
     }
@@ -201,7 +201,7 @@ impl ClientWrite {
             Change::Delete => None,
             Change::Patch(patch) if patch.only_removes() && self.options.expire.is_none() => None,
             Change::Patch(patch) => Some(patch.bytes()),
-            Change::Edit(edit) => (!edit.only_removes()).then(|| edit.bytes()),
+            Change::Edit(edit) => (!edit.needs_no_room()).then(|| edit.bytes()),
             Change::Copy(step) => Some(step.bytes()),
             // Only the check tells the size of the value that the lease copies.
             Change::Touch => Some(0),
@@ -224,6 +224,12 @@ impl Change {
             self,
             Self::Patch(_) | Self::Touch | Self::Save(_) | Self::Edit(_) | Self::Copy(_)
         )
+    }
+
+    /// True for a patch of a list or a stream, which only protocol 12 has.
+    pub fn patches_elements(&self) -> bool {
+        self.as_patch()
+            .is_some_and(|it| matches!(**it, Patch::Elements(..)))
     }
 
     /// True for the only change whose response has the key's new value.

@@ -8,10 +8,10 @@
 //!   as it changes. A key that has only been touched has no parts, and its value is never parsed.
 //! - The dependencies of all its patches and touches.
 //!
-//! Each kind of value has a type with its rules: `Counter`, `Object`, `Set` and `Strings`. The
-//! first three see the parts through `LiveParts`, and know nothing of deadlines. [`Planner`] checks
-//! a write, and [`KeyGarbage`] finds what can be collected. The Redis port reads and edits single
-//! parts through a [`KeyView`].
+//! Each kind of value has a type with its rules: `Counter`, `Object`, `Set`, `Elements` and
+//! `Strings`. The first four see the parts through `LiveParts`, and know nothing of deadlines.
+//! [`Planner`] checks a write, and [`KeyGarbage`] finds what can be collected. The Redis port reads
+//! and edits single parts through a [`KeyView`].
 //!
 //! Invariant: the sums of the parts agree with the lives. Every change of the lives is therefore
 //! followed by [`Parts::follow`] or [`Parts::recounted`]. Likewise, each lease knows whether
@@ -27,6 +27,7 @@ mod codec;
 mod collection;
 mod counter;
 mod editing;
+pub(super) mod elements;
 mod form;
 mod garbage;
 mod groups;

@@ -1,6 +1,6 @@
-//! The queue of changed keys, from which the feeds of watches learn of writes and repairs.
+//! The changed keys, from which the feeds of watches and blocked pops learn of writes and repairs.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
@@ -15,25 +15,32 @@ pub struct ChangedKey {
     pub visible_from: Timestamp,
 }
 
-/// The changes that the feeds have not taken yet. Records nothing until it is enabled.
+/// The changes that the store's caller has not taken yet.
 #[derive(Debug, Default)]
-pub struct ChangedKeys(Option<VecDeque<ChangedKey>>);
+pub struct ChangedKeys {
+    /// All changes, for the feeds; `None` until that is enabled.
+    all: Option<VecDeque<ChangedKey>>,
+    /// The keys whose next change is wanted.
+    awaited: BTreeSet<Key>,
+    /// Those that have changed.
+    arrived: Vec<Key>,
+}
 
 impl ChangedKeys {
     /// Starts or stops recording the keys that a write or a repair changes. The expiry of a value,
     /// the collection of a tombstone and the release of a slot do not count.
     pub fn set_enabled(&mut self, is_enabled: bool) {
-        self.0 = is_enabled.then(|| self.0.take().unwrap_or_default());
+        self.all = is_enabled.then(|| self.all.take().unwrap_or_default());
     }
 
     /// Returns the number of recorded changes that the caller has not taken yet.
     pub fn count(&self) -> usize {
-        self.0.as_ref().map_or(0, VecDeque::len)
+        self.all.as_ref().map_or(0, VecDeque::len)
     }
 
     /// Takes the oldest recorded change.
     pub fn pop(&mut self) -> Option<ChangedKey> {
-        let keys = self.0.as_mut()?;
+        let keys = self.all.as_mut()?;
         if keys.is_empty() {
             // A burst must not leave a large queue behind.
             keys.shrink_to(16);
@@ -43,11 +50,28 @@ impl ChangedKeys {
 
     /// Drops the recorded changes.
     pub fn clear(&mut self) {
-        self.0.iter_mut().for_each(VecDeque::clear);
+        self.all.iter_mut().for_each(VecDeque::clear);
+    }
+
+    /// Asks for the next change of `key`, or ends that.
+    pub fn set_awaited(&mut self, key: &Key, is_awaited: bool) {
+        if is_awaited {
+            self.awaited.insert(key.clone());
+        } else {
+            self.awaited.remove(key);
+        }
+    }
+
+    /// Takes an awaited key that has changed.
+    pub fn pop_awaited(&mut self) -> Option<Key> {
+        self.arrived.pop()
     }
 
     pub(super) fn record(&mut self, key: &Key, visible_from: Timestamp) {
-        if let Some(keys) = &mut self.0 {
+        if !self.awaited.is_empty() {
+            self.arrived.extend(self.awaited.take(key));
+        }
+        if let Some(keys) = &mut self.all {
             let key = key.clone();
             keys.push_back(ChangedKey { key, visible_from });
         }

@@ -108,7 +108,7 @@ pub(super) fn check_write(
                 return plan.map_err(|it| failure(KeyOutcome::Rejected(it), Detail::Outline));
             }
             let view = contents.view_of(key, contents.cells_or_none(key), now);
-            let resolved = KeyView::resolve(view.as_ref(), key, edit);
+            let resolved = KeyView::resolve(view.as_ref(), key, edit, now);
             let resolved = resolved.map_err(|it| failure(it, Detail::Outline))?;
             let chosen = if resolved.leaves_empty_version {
                 ClientWrite::delete(key.clone())
@@ -118,6 +118,9 @@ pub(super) fn check_write(
             let plan = check_write(contents, &chosen, context, now)?;
             Ok(WritePlan {
                 outcome: Some(KeyOutcome::Edited(resolved.count)),
+                // A move frees as much as it adds, and a stream's mark is smaller than an entry.
+                fits_in_place: plan.fits_in_place
+                    || edit.needs_no_room() && chosen.change.patches_elements(),
                 chosen: Some(chosen.change),
                 ..plan
             })

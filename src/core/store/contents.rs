@@ -55,6 +55,8 @@ pub(super) struct Contents {
     pub(super) recent_use: Option<RecentUse>,
     /// The evictable keys that merge like sessions.
     pub(super) sessions: KeyPrefixes,
+    /// The keys that are assigned to a site. Their tombstones are the first to go in an outage.
+    pub(super) assigned: KeyPrefixes,
     pub(super) merge_cache: RefCell<MergeCache>,
     /// The number of times that an object or a set was merged for a reader.
     pub(super) merges: Cell<u64>,
@@ -72,6 +74,7 @@ impl Default for Contents {
             recent_deletes: RecentDeletes::default(),
             recent_use: None,
             sessions: KeyPrefixes::default(),
+            assigned: KeyPrefixes::default(),
             merge_cache: RefCell::default(),
             merges: Cell::new(0),
             meter: WorkMeter::default(),

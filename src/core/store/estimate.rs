@@ -15,7 +15,7 @@ pub(crate) fn estimated_weight(
     parts: usize,
     bytes: usize,
 ) -> usize {
-    let rank = if kind == RedisType::SortedSet {
+    let rank = if kind == RedisType::SortedSet || kind.element_kind().is_some() {
         RANK
     } else {
         0

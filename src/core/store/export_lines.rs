@@ -3,15 +3,17 @@
 use std::fmt::Write;
 use std::sync::Arc;
 
-use super::cells::{KeyView, PartSpans};
+use super::cells::{KeyView, PartSpans, elements};
 use super::databases::is_redis_key;
 use super::slot::SlotData;
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::request::RedisType;
 use crate::core::write::Value;
+use crate::core::write::element::ElementKind;
 
-/// The line of a Redis collection whose cells have more bytes is printed part by part.
+/// The line of a Redis collection whose cells have more bytes is printed part by part, like that of
+/// any list or stream.
 const MERGED_BYTES_MAX: usize = 1 << 20;
 
 /// See [`StoreSnapshot::lines`](super::StoreSnapshot::lines).
@@ -48,6 +50,9 @@ struct LongLine {
 impl LongLine {
     /// Prints parts until `lines` has `bytes` bytes. Returns true once the line is complete.
     fn advance(&mut self, lines: &mut String, bytes: usize) -> bool {
+        if let Some(kind) = self.view.kind().element_kind() {
+            return self.advance_elements(kind, lines, bytes);
+        }
         let is_set = self.view.kind() == RedisType::Set;
         let after = self.after.take();
         if after.is_none() {
@@ -72,6 +77,32 @@ impl LongLine {
         end_line(lines, self.view.until, &[]);
         true
     }
+
+    /// The type stands beside the value, which any HTTP client could have written too.
+    fn advance_elements(&mut self, kind: ElementKind, lines: &mut String, bytes: usize) -> bool {
+        let after = self.after.take();
+        if after.is_none() {
+            begin_line(lines, &self.key);
+            lines.push_str(&self.view.opening(kind));
+        }
+        for (index, part) in self.view.parts_after(after.as_deref()).enumerate() {
+            elements::push_element(
+                lines,
+                kind,
+                &part.label,
+                &part.json,
+                index == 0 && after.is_none(),
+            );
+            if lines.len() >= bytes {
+                self.after = Some(part.label.into_owned());
+                return false;
+            }
+        }
+        let name = RedisType::from(kind).name();
+        lines.extend([elements::closing(kind), r#","redis-type":""#, name, "\""]);
+        end_line(lines, self.view.until, &[]);
+        true
+    }
 }
 
 /// Prints the keys of a slot, except the large collections, which it returns.
@@ -87,7 +118,7 @@ fn push_lines(lines: &mut String, data: &SlotData, now: Timestamp) -> Vec<LongLi
     for (key, patched) in data.cells.iter() {
         let cells = patched.cells();
         if is_redis_key(key)
-            && cells.cell_bytes(now) > MERGED_BYTES_MAX
+            && (cells.cell_bytes(now) > MERGED_BYTES_MAX || cells.element_kind_at(now).is_some())
             && let Some(view) = KeyView::of_cells(cells.clone(), now, |it| PartSpans::of(it).into())
             && view.kind() != RedisType::String
         {

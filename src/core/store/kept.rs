@@ -18,6 +18,8 @@ use crate::core::sharding::slots::SlotSet;
 pub(super) enum KeepRule {
     Nothing,
     All,
+    /// Keeps all but those of the keys that are assigned to a site.
+    Unassigned,
     /// Keeps the expired versions and lives that began at or before this time.
     BegunBy(Timestamp),
 }
@@ -25,10 +27,12 @@ pub(super) enum KeepRule {
 impl KeepRule {
     /// Returns the rule for one key.
     pub(super) fn for_key(self, key: &Key, contents: &Contents) -> Self {
-        if matches!(self, Self::Nothing) || contents.ledger.evictable.contains(key) {
-            return Self::Nothing;
+        match self {
+            Self::Nothing => Self::Nothing,
+            _ if contents.ledger.evictable.contains(key) => Self::Nothing,
+            Self::Unassigned if contents.assigned.contains(key) => Self::Nothing,
+            Self::Unassigned | Self::All | Self::BegunBy(_) => self,
         }
-        self
     }
 
     /// True for the tombstone of a version or life that `began` then. Other tombstones have no such
@@ -36,7 +40,7 @@ impl KeepRule {
     pub(super) fn keeps(self, began: Option<Timestamp>) -> bool {
         match self {
             Self::Nothing => false,
-            Self::All => true,
+            Self::All | Self::Unassigned => true,
             Self::BegunBy(cut) => began.is_some_and(|began| began <= cut),
         }
     }
@@ -53,6 +57,8 @@ pub(super) struct TombstoneSizes {
 pub(super) struct KeptTombstones {
     /// The slots, each by its oldest kept tombstone.
     queues: ByCleanup<SlotQueue>,
+    /// The same for the DELETEs and removals in assigned keys alone.
+    assigned: SlotQueue,
     expired_by_slot: BTreeMap<Slot, TombstoneSizes>,
     /// The sum of `expired_by_slot`.
     expired: TombstoneSizes,
@@ -64,8 +70,12 @@ impl KeptTombstones {
         self.expired
     }
 
-    pub(super) fn queue(&self, cleanup: Cleanup) -> &SlotQueue {
-        &self.queues[cleanup]
+    /// Returns the slots with kept tombstones that `rule` would not keep.
+    pub(super) fn queue(&self, cleanup: Cleanup, rule: KeepRule) -> &SlotQueue {
+        match rule {
+            KeepRule::Unassigned => &self.assigned,
+            _ => &self.queues[cleanup],
+        }
     }
 
     /// Records the tombstones of one kind that `rule` keeps in a slot. Returns the time at which
@@ -79,11 +89,15 @@ impl KeptTombstones {
     ) -> Timestamp {
         let data = contents.scan(slot);
         let mut first_kept = Timestamp::MAX;
+        let mut first_assigned = Timestamp::MAX;
         let mut first_other = Timestamp::MAX;
         let mut sizes = TombstoneSizes::default();
         let mut add_key = |key: &Key, kept: Timestamp, other: Timestamp| {
             first_kept = first_kept.min(kept);
             first_other = first_other.min(other);
+            if contents.assigned.contains(key) {
+                first_assigned = first_assigned.min(kept);
+            }
             contents.meter.count_scan(4);
             if kept < Timestamp::MAX && cleanup == Cleanup::CollectExpired {
                 let summary = contents.ledger.summary_of_key(KeyHash::of(key), data, key);
@@ -118,6 +132,8 @@ impl KeptTombstones {
         self.queues[cleanup].set(slot, first_kept);
         if cleanup == Cleanup::CollectExpired {
             self.set_expired(slot, sizes);
+        } else {
+            self.assigned.set(slot, first_assigned);
         }
         first_other
     }
@@ -128,6 +144,7 @@ impl KeptTombstones {
             for cleanup in Cleanup::ALL {
                 self.queues[cleanup].set(slot, Timestamp::MAX);
             }
+            self.assigned.set(slot, Timestamp::MAX);
             self.set_expired(slot, TombstoneSizes::default());
         }
     }

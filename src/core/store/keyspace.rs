@@ -641,6 +641,10 @@ impl Keyspace {
         self.contents.sessions = prefixes;
     }
 
+    pub(super) fn declare_assigned(&mut self, prefixes: KeyPrefixes) {
+        self.contents.assigned = prefixes;
+    }
+
     /// Moves the summaries to `cutoff`, as far as the step's budget allows. Returns true once all
     /// have it.
     pub(super) fn move_digest_cutoff(&mut self, cutoff: Timestamp) -> bool {

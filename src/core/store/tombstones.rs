@@ -3,11 +3,12 @@
 //! No member has a write that a tombstone below the GC horizon must meet, but a node that is away
 //! may have one. Two kinds therefore outlast the horizon while such a write can still arrive:
 //!
-//! - DELETEs and removed parts must suppress its older writes. They get half of the budget.
+//! - DELETEs and removed parts must suppress its older writes. They get half of the budget. Those
+//!   in assigned keys go first, or finished jobs would displace every logout.
 //! - Expired keys from before the cut must meet its touches. They count as values.
 //!
 //! Other expired keys are the bulk that made the cluster forget the node, and go as usual. So do
-//! the tombstones of evictable keys, which `late_writes` protects instead.
+//! the tombstones of elements, and those of evictable keys, which `late_writes` protects instead.
 
 use super::cells::Garbage;
 use super::contents::Contents;
@@ -73,7 +74,7 @@ impl Collector<'_> {
     /// Like [`Self::collect_unneeded`], but also drops the kept tombstones that have no room.
     pub(super) fn collect(&mut self, limits: StoreLimits) -> Collection {
         let unneeded = self.collect_unneeded();
-        let expired = self.drop_oldest(Cleanup::CollectExpired, |usage| {
+        let expired = self.drop_oldest(Cleanup::CollectExpired, KeepRule::Nothing, |usage| {
             if usage.lasting_bytes() > limits.keeping_threshold() {
                 u64::MAX
             } else {
@@ -81,9 +82,12 @@ impl Collector<'_> {
             }
         });
         let deletes_max = self.usage().tombstone_budget(limits) / 2;
-        let deletes = self.drop_oldest(Cleanup::CollectDeleted, |usage| {
-            usage.ledger.summary.deletes.saturating_sub(deletes_max)
-        });
+        let mut deletes = 0;
+        for rule in [KeepRule::Unassigned, KeepRule::Nothing] {
+            deletes += self.drop_oldest(Cleanup::CollectDeleted, rule, |usage| {
+                usage.ledger.summary.deletes.saturating_sub(deletes_max)
+            });
+        }
         Collection {
             tombstones: unneeded + expired + deletes,
             has_dropped_deletes: deletes > 0,
@@ -91,25 +95,24 @@ impl Collector<'_> {
         }
     }
 
-    /// Collects kept tombstones, oldest first, while `excess` allows any.
-    fn drop_oldest(&mut self, cleanup: Cleanup, excess: impl Fn(StoreUsage) -> u64) -> usize {
+    /// Collects the kept tombstones that `rule` does not keep, oldest first, while `excess` allows
+    /// any.
+    fn drop_oldest(
+        &mut self,
+        cleanup: Cleanup,
+        rule: KeepRule,
+        excess: impl Fn(StoreUsage) -> u64,
+    ) -> usize {
         let mut collected = 0;
         while self.retention == DeleteRetention::MemberAway
             && !self.is_spent()
             && let excess @ 1.. = excess(self.usage()).try_into().unwrap_or(usize::MAX)
-            && let Some((_, slot)) = self.nth_kept(cleanup, 0)
+            && let Some((_, slot)) = self.nth_kept(cleanup, rule, 0)
         {
             let upto = self
-                .nth_kept(cleanup, 1)
+                .nth_kept(cleanup, rule, 1)
                 .map_or(self.upto, |(time, _)| time);
-            collected += collect_in(
-                self.keyspace,
-                slot,
-                cleanup,
-                KeepRule::Nothing,
-                upto,
-                excess,
-            );
+            collected += collect_in(self.keyspace, slot, cleanup, rule, upto, excess);
             self.reschedule(slot, cleanup);
         }
         collected
@@ -127,13 +130,15 @@ impl Collector<'_> {
     /// has ended.
     fn first_due(&self, cleanup: Cleanup) -> Option<Slot> {
         let has_ended = matches!(self.rule(cleanup), KeepRule::Nothing);
-        let kept = self.nth_kept(cleanup, 0).filter(|_| has_ended);
+        let kept = self
+            .nth_kept(cleanup, KeepRule::Nothing, 0)
+            .filter(|_| has_ended);
         let other = || self.keyspace.contents().first_due(cleanup, self.upto);
         kept.map(|(_, slot)| slot).or_else(other)
     }
 
-    fn nth_kept(&self, cleanup: Cleanup, n: usize) -> Option<(Timestamp, Slot)> {
-        self.kept.queue(cleanup).due(self.upto).nth(n)
+    fn nth_kept(&self, cleanup: Cleanup, rule: KeepRule, n: usize) -> Option<(Timestamp, Slot)> {
+        self.kept.queue(cleanup, rule).due(self.upto).nth(n)
     }
 
     fn reschedule(&mut self, slot: Slot, cleanup: Cleanup) {
@@ -210,7 +215,7 @@ fn due_patched_keys(
     let due = contents.slot(slot).cells.due(cleanup, upto);
     due.filter(move |(key, patched)| match rule.for_key(key, contents) {
         KeepRule::Nothing => true,
-        KeepRule::All => false,
+        KeepRule::All | KeepRule::Unassigned => false,
         rule @ KeepRule::BegunBy(_) => {
             contents
                 .cells_of(patched)

@@ -14,6 +14,7 @@ use crate::core::clock::Clock;
 use crate::core::id::{Address, Key, Scope, Zone};
 use crate::core::metadata::Metadata;
 use crate::core::metadata::binary::MetadataFields;
+use crate::core::write::element::StreamId;
 
 /// The most bytes of a message that one frame carries.
 pub const CHUNK_BYTES: usize = 16 << 10;
@@ -68,6 +69,9 @@ pub struct SiteMember {
     /// The sentinel's port at that host. It travels as [`RelayFrame::SentinelPort`].
     #[serde(skip)]
     pub sentinel_port: Option<u16>,
+    /// True if the node assigns keys to sites. It travels as [`RelayFrame::AssignsKeys`].
+    #[serde(skip)]
+    pub assigns_keys: bool,
 }
 
 /// A node's state. It is sent on each connection, and again whenever it has changed.
@@ -77,8 +81,18 @@ pub struct SiteReport {
     pub member: SiteMember,
     /// Its place among the candidates.
     pub seniority: Seniority,
-    /// Its role in each scope.
+    /// Its role in each [chosen](Scope::CHOSEN) scope.
     pub roles: [HomeRole; 2],
+}
+
+impl SiteReport {
+    /// Returns the node's role. The commands for assigned keys go to the site's home.
+    pub fn role(&self, scope: Scope) -> HomeRole {
+        match scope {
+            Scope::Site | Scope::Assigned => self.roles[Scope::Site as usize],
+            Scope::Global => self.roles[Scope::Global as usize],
+        }
+    }
 }
 
 /// One frame. Each request ends with a response, `Busy` or `Abandoned`, or with its connection.
@@ -113,6 +127,10 @@ pub enum RelayFrame {
     /// A part of a [`Callback`], from an owner that runs the receiver's delegation with this
     /// number.
     Callback(RelayId, Chunk),
+    /// The sender takes part in [`Scope::Assigned`]. This precedes its first report.
+    AssignsKeys,
+    /// A step of a blocked command. It gets no response.
+    Waiter(Box<WaiterMessage>),
 }
 
 impl RelayFrame {
@@ -120,10 +138,44 @@ impl RelayFrame {
     pub fn oldest_version(&self) -> u8 {
         match self {
             Self::Detour(..) | Self::Delegation(_) | Self::SentinelPort(_) => DETOUR_VERSION,
-            Self::Callback(..) => SPAN_VERSION,
+            Self::Callback(..) | Self::AssignsKeys | Self::Waiter(_) => SPAN_VERSION,
             _ => STRINGS_VERSION,
         }
     }
+}
+
+/// The number of a blocked command at its client's node.
+pub type TicketId = u64;
+
+/// The parts for which a blocked command waits.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Wanted {
+    /// An element of a list.
+    Element,
+    /// A member of a sorted set.
+    Member,
+    /// An entry of a stream with a greater ID than this one.
+    EntryAfter(StreamId),
+}
+
+/// A message between the node of a blocked command and an owner of its key (protocol §30).
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum WaiterMessage {
+    /// The command waits for the key, or waits again after a wake-up.
+    Wait {
+        /// The command.
+        ticket: TicketId,
+        /// One of its keys.
+        key: Key,
+        /// The parts that end the wait.
+        wanted: Wanted,
+        /// The time since the command has blocked, which gives it its place.
+        waited_us: u64,
+    },
+    /// The command no longer waits for the key.
+    Leave(TicketId, Key),
+    /// The receiver's command should try again.
+    Wake(TicketId),
 }
 
 /// Names a connection between two Redis ports that leads through a third node.

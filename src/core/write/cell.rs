@@ -24,7 +24,7 @@ use crate::core::write::value::Value;
 pub enum CellContent {
     /// A part of a counter. No history of 64-bit increments can overflow it.
     Amount(i128),
-    /// The value of a field or a string.
+    /// The value of a field, an element or a string.
     Field(Value),
     /// The set has the member.
     Member,
@@ -111,6 +111,11 @@ impl Cell {
         matches!(self.name, CellName::FieldOf(..) | CellName::InitialOf(_))
             || self.name.string_origin().is_some()
             || self.value().is_some_and(Value::is_raw)
+    }
+
+    /// True if only nodes at level 5 can store the cell.
+    pub fn needs_shares(&self) -> bool {
+        matches!(self.name, CellName::Share(..) | CellName::Element(..))
     }
 
     /// Returns the cell's part of a counter.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::core::id::writer::WriteId;
+use crate::core::write::element::ElementKind;
 use crate::core::write::life::Life;
 use crate::core::write::share::ShareName;
 
@@ -29,9 +30,12 @@ pub enum ValueType {
     Set,
     /// Any other value, which has no parts.
     Other,
+    /// A list or a stream of the Redis port. Only cells give a key this type.
+    Elements(ElementKind),
 }
 
-/// Identifies a cell within its key. The variants after `Lease` need level 4, and `Share` level 5.
+/// Identifies a cell within its key. The variants after `Lease` need level 4, and the last two
+/// level 5.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CellName {
     /// A top-level field of an object.
@@ -54,6 +58,8 @@ pub enum CellName {
     InitialOf(Life),
     /// A share of a field. Without a label, it adds to the number that is the key's value.
     Share(Option<Arc<str>>, ShareName),
+    /// An element of a list or a stream.
+    Element(ElementKind, Arc<str>),
 }
 
 impl CellName {
@@ -62,24 +68,26 @@ impl CellName {
         NameRef::from(self).value_type()
     }
 
-    /// Returns the text of a field's name, a member or an increment's ID. Any other is empty.
+    /// Returns the label of a field, a member, an element or an increment. Any other is empty.
     pub fn label(&self) -> &str {
         match self {
             Self::Field(label)
             | Self::FieldOf(label, _)
             | Self::Share(Some(label), _)
             | Self::Member(label)
+            | Self::Element(_, label)
             | Self::Increment(label) => label,
             _ => "",
         }
     }
 
-    /// Returns the name of a field, member or share of the same kind, with another label.
+    /// Returns the name of a field, member, element or share of the same kind, with another label.
     pub(crate) fn with_label(&self, label: Arc<str>) -> Self {
         match self {
             Self::Field(_) => Self::Field(label),
             Self::FieldOf(_, life) => Self::FieldOf(label, *life),
             Self::Share(old, name) => Self::Share(old.as_ref().map(|_| label), *name),
+            Self::Element(kind, _) => Self::Element(*kind, label),
             _ => Self::Member(label),
         }
     }
@@ -92,7 +100,7 @@ impl CellName {
         }
     }
 
-    /// True for a part of a counter, an object or a set.
+    /// True for a part of a counter, an object, a set, a list or a stream.
     pub fn is_part(&self) -> bool {
         self.value_type() != ValueType::Other
     }
@@ -136,6 +144,7 @@ pub(crate) enum FieldCopy<'a> {
 pub(crate) enum NameRef<'a> {
     Field(&'a [u8], FieldCopy<'a>),
     Member(&'a [u8]),
+    Element(ElementKind, &'a [u8]),
     Increment(&'a [u8]),
     InitialOf(&'a Life),
     Total(&'a WriteId),
@@ -157,6 +166,7 @@ impl<'a> From<&'a CellName> for NameRef<'a> {
             }
             CellName::Share(None, name) => Self::NumberShare(name),
             CellName::Member(label) => Self::Member(label.as_bytes()),
+            CellName::Element(kind, label) => Self::Element(*kind, label.as_bytes()),
             CellName::Increment(label) => Self::Increment(label.as_bytes()),
             CellName::InitialOf(life) => Self::InitialOf(life),
             CellName::Total(first) => Self::Total(first),
@@ -177,6 +187,7 @@ impl<'a> NameRef<'a> {
             Self::Field(_, FieldCopy::Common) => CellName::Field(text()),
             Self::Field(_, FieldCopy::OfLife(life)) => CellName::FieldOf(text(), *life),
             Self::Member(_) => CellName::Member(text()),
+            Self::Element(kind, _) => CellName::Element(kind, text()),
             Self::Increment(_) => CellName::Increment(text()),
             Self::InitialOf(life) => CellName::InitialOf(*life),
             Self::Total(first) => CellName::Total(*first),
@@ -189,7 +200,10 @@ impl<'a> NameRef<'a> {
     /// See [`CellName::label`].
     pub(crate) fn label(self) -> &'a [u8] {
         match self {
-            Self::Field(label, _) | Self::Member(label) | Self::Increment(label) => label,
+            Self::Field(label, _)
+            | Self::Member(label)
+            | Self::Element(_, label)
+            | Self::Increment(label) => label,
             _ => &[],
         }
     }
@@ -198,6 +212,7 @@ impl<'a> NameRef<'a> {
         match self {
             Self::Field(..) => ValueType::Object,
             Self::Member(_) => ValueType::Set,
+            Self::Element(kind, _) => ValueType::Elements(kind),
             Self::Increment(_) | Self::InitialOf(_) | Self::Total(_) | Self::NumberShare(_) => {
                 ValueType::Counter
             }

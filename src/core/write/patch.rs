@@ -9,6 +9,7 @@ use serde_json::value::RawValue;
 
 use crate::core::json_pairs::{Name, Pairs};
 use crate::core::write::cell::{CellContent, CellName, ValueType};
+use crate::core::write::element::ElementKind;
 use crate::core::write::value::Value;
 
 /// A patch that would grow the visible parts of a key beyond this many bytes is refused, because a
@@ -55,6 +56,8 @@ pub enum Patch {
     Fields(Vec<(Arc<str>, Option<Value>)>),
     /// Changes a set. True adds the member, and false removes it.
     Members(Vec<(Arc<str>, bool)>),
+    /// Like `Fields`, for the elements of a list or a stream. It needs level 5.
+    Elements(ElementKind, Vec<(Arc<str>, Option<Value>)>),
 }
 
 /// The reason why a key does not take a patch. Nothing was written.
@@ -82,6 +85,7 @@ impl Patch {
             Self::Increment { .. } => ValueType::Counter,
             Self::Fields(_) => ValueType::Object,
             Self::Members(_) => ValueType::Set,
+            Self::Elements(kind, _) => ValueType::Elements(*kind),
         }
     }
 
@@ -94,21 +98,26 @@ impl Patch {
     pub fn only_removes(&self) -> bool {
         match self {
             Self::Increment { .. } => false,
-            Self::Fields(fields) => fields.iter().all(|(_, value)| value.is_none()),
+            Self::Fields(fields) | Self::Elements(_, fields) => {
+                fields.iter().all(|(_, value)| value.is_none())
+            }
             Self::Members(members) => members.iter().all(|(_, is_added)| !is_added),
         }
     }
 
-    /// Returns the name and content of each field or member. An increment has none.
+    /// Returns the name and content of each field, member or element. An increment has none.
     pub fn parts(&self) -> impl Iterator<Item = (CellName, CellContent)> {
         let (fields, members) = match self {
             Self::Increment { .. } => (&[][..], &[][..]),
-            Self::Fields(fields) => (&fields[..], &[][..]),
+            Self::Fields(fields) | Self::Elements(_, fields) => (&fields[..], &[][..]),
             Self::Members(members) => (&[][..], &members[..]),
         };
-        let fields = fields.iter().map(|(name, value)| {
-            let content = value.clone().map(CellContent::Field);
-            (CellName::Field(name.clone()), content)
+        let fields = fields.iter().map(move |(label, value)| {
+            let name = match self {
+                Self::Elements(kind, _) => CellName::Element(*kind, label.clone()),
+                _ => CellName::Field(label.clone()),
+            };
+            (name, value.clone().map(CellContent::Field))
         });
         let members = members.iter().map(|(name, is_added)| {
             let content = is_added.then_some(CellContent::Member);
@@ -133,7 +142,7 @@ impl Patch {
     pub fn cell_count(&self) -> usize {
         match self {
             Self::Increment { .. } => 1,
-            Self::Fields(fields) => fields.len(),
+            Self::Fields(fields) | Self::Elements(_, fields) => fields.len(),
             Self::Members(members) => members.len(),
         }
     }

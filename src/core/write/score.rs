@@ -21,6 +21,9 @@ pub(crate) const SCORE_BYTES_MAX: usize = 64;
 pub struct Score(f64);
 
 impl Score {
+    /// The score under which the index of ranks holds every element.
+    pub(crate) const ZERO: Self = Self(0.0);
+
     /// Returns the score of a field, if that is a member of a sorted set.
     pub fn of_field(label: &[u8], json: &[u8]) -> Option<Self> {
         match json {

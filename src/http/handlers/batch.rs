@@ -13,7 +13,7 @@ use self::body::{BatchParser, BatchRead};
 use super::keys::describe;
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
-use crate::core::request::KeyOutcome;
+use crate::core::request::{KeyOutcome, RedisType};
 use crate::core::snapshot::Snapshot;
 use crate::core::store::{PartEntry, PatchedForm};
 use crate::core::wire::forward::{VersionTag, WriteReceipt};
@@ -125,6 +125,7 @@ fn push_form(body: &mut String, form: &PatchedForm) {
         ValueType::Counter => "counter",
         ValueType::Object => "object",
         ValueType::Set | ValueType::Other => "set",
+        ValueType::Elements(kind) => RedisType::from(kind).name(),
     };
     let json = json!({
         "type": value_type,

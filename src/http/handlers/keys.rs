@@ -23,7 +23,7 @@ use crate::service::{ServiceError, conversion};
 /// The bytes to reserve for a typical response, in addition to its value and metadata.
 const OTHER_MEMBERS_BYTES: usize = 96;
 
-const PATCH_MEMBERS: [&str; 10] = [
+const PATCH_MEMBERS: [&str; 12] = [
     METADATA_MEMBER,
     "ttl",
     "if-unchanged",
@@ -34,6 +34,8 @@ const PATCH_MEMBERS: [&str; 10] = [
     "fields",
     "add",
     "remove",
+    "list",
+    "stream",
 ];
 
 /// Reads the key in the path.

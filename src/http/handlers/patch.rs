@@ -1,5 +1,7 @@
 //! Parses the members that make up a patch, in the body of a PATCH or in an entry of a batch.
 
+mod elements;
+
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -20,9 +22,9 @@ const ID_BYTES_MAX: usize = 256;
 /// The memory of a parsed field or member, apart from its text.
 const PARSED_PART_BYTES: usize = 64;
 
-/// The JSON text of `expire`, `if-exists`, `increment`, `id`, `fields`, `add` and `remove`, in that
-/// order.
-pub(super) type PatchMembers<'a> = [Option<&'a RawValue>; 7];
+/// The JSON text of `expire`, `if-exists`, `increment`, `id`, `fields`, `add`, `remove`, `list` and
+/// `stream`, in that order.
+pub(super) type PatchMembers<'a> = [Option<&'a RawValue>; 9];
 
 /// Returns the patch or touch with its options, or `None` if no member asks for one. `ttl` is that
 /// member of the same object. The error is an explanation for the client.
@@ -69,14 +71,19 @@ pub(super) fn parse_ttl_ms(json: &str) -> Result<u64, String> {
     }
 }
 
-fn parse_parts(members: [Option<&RawValue>; 5]) -> Result<Option<Patch>, String> {
+fn parse_parts(members: [Option<&RawValue>; 7]) -> Result<Option<Patch>, String> {
     let present = members.map(|member| member.filter(|json| json.get() != "null"));
     Ok(Some(match present {
-        [None, None, None, None, None] => return Ok(None),
-        [Some(amount), id, None, None, None] => increment(amount, id)?,
+        [None, None, None, None, None, None, None] => return Ok(None),
+        [None, None, None, None, None, Some(json), None] => elements::list(json)?,
+        [None, None, None, None, None, None, Some(json)] => elements::stream(json)?,
+        [.., Some(_), _] | [.., Some(_)] => {
+            return Err(r#""list" and "stream" go with no other change"#.to_owned());
+        }
+        [Some(amount), id, None, None, None, ..] => increment(amount, id)?,
         [None, Some(_), ..] => return Err("only an increment has an \"id\"".to_owned()),
-        [None, None, Some(json), None, None] => fields(json)?,
-        [None, None, None, add, remove] => set_members(add, remove)?,
+        [None, None, Some(json), None, None, ..] => fields(json)?,
+        [None, None, None, add, remove, ..] => set_members(add, remove)?,
         _ => return Err(format!("expected only one of {KINDS}")),
     }))
 }

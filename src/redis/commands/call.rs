@@ -74,6 +74,8 @@ pub(crate) enum Outcome {
     AdoptedMetadata,
     /// WAIT leaves its reply to the connection, which can tell whether the client is still there.
     AwaitsReplicas(ReplicaWait),
+    /// A blocking command has found nothing, and has no reply yet. Only a session has this outcome.
+    Blocked,
     /// EXEC has replied, but has skipped the commands behind a failure.
     Stopped,
     /// The disk has failed during an EXEC. No further reply may be sent.

@@ -20,6 +20,7 @@ use crate::redis::resp::output::Output;
 use crate::redis::state::PortState;
 use crate::redis::state::client::ClientState;
 use crate::redis::state::home_link::HomeLink;
+use crate::redis::state::key_home::KeyHome;
 use crate::redis::state::listings::Listings;
 use crate::redis::state::pace::Pace;
 use crate::redis::state::site::SiteState;
@@ -83,6 +84,8 @@ pub(crate) struct Context<'a> {
     pub(crate) out: Output,
     pub(crate) pace: Pace<'a>,
     pub(crate) caller: Caller,
+    /// The home at which the running command or transaction runs.
+    pub(crate) key_home: KeyHome,
 
     /// True if the running command's reads count as hits and misses.
     pub(crate) counts_lookups: bool,

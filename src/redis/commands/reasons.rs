@@ -17,8 +17,10 @@ pub(crate) const COMPUTATIONS: &str =
 pub(crate) const SKETCHES: &str = "causet has no HyperLogLog; count with a set";
 pub(crate) const PLACES: &str = "causet has no geospatial indexes";
 pub(crate) const LATER: &str = "causet has only the commands of Redis 7.0";
-pub(crate) const QUEUES: &str = "causet has no lists, streams or blocking pops, because two replicas could hand out one item; keep job \
-    queues in a Redis of their own";
+pub(crate) const CONSUMER_GROUPS: &str =
+    "causet has only plain streams, without consumer groups; use XREAD, or a list";
+pub(crate) const SEVERAL_HOMES: &str = "the keys have different homes by --redis-home or \
+     --redis-global; use them in separate commands";
 pub(crate) const CHANNELS: &str = "channels need --redis-site";
 pub(crate) const OTHER_CHANNELS: &str =
     "a site has only plain channels; follow keys with GET /watch over HTTP";

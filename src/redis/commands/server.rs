@@ -140,14 +140,17 @@ fn describe(out: &mut Output, signature: &Signature) -> CommandResult {
         _ => "write",
     });
     let first_last_and_step = match signature.keys {
-        KeyPlaces::Keyless | KeyPlaces::AfterUsage | KeyPlaces::Counted | KeyPlaces::Sources => {
-            [0, 0, 0]
-        }
+        KeyPlaces::Keyless
+        | KeyPlaces::AfterUsage
+        | KeyPlaces::Counted
+        | KeyPlaces::Sources
+        | KeyPlaces::Streams => [0, 0, 0],
         KeyPlaces::First | KeyPlaces::Moved | KeyPlaces::TargetAndSources => [1, 1, 1],
         KeyPlaces::FirstTwo | KeyPlaces::Copied => [1, 2, 1],
         KeyPlaces::FromSecond => [2, -1, 1],
         KeyPlaces::Each => [1, (signature.arity - 1).max(-1), 1],
         KeyPlaces::Pairs => [1, -1, 2],
+        KeyPlaces::BeforeTimeout => [1, -2, 1],
     };
     for number in first_last_and_step {
         out.integer(number);

@@ -16,7 +16,7 @@ pub(crate) enum KeyPlaces {
     Pairs,
     /// The key follows the subcommand USAGE. Any other has none.
     AfterUsage,
-    /// The keys follow a script and their number.
+    /// The keys follow a script or a timeout, and their number.
     Counted,
     FirstTwo,
     /// The keys follow an operator.
@@ -29,6 +29,10 @@ pub(crate) enum KeyPlaces {
     Moved,
     /// Like `FirstTwo`. The option DB gives the database of the second.
     Copied,
+    /// All arguments but the last, which is a timeout.
+    BeforeTimeout,
+    /// The first half of the arguments after STREAMS.
+    Streams,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -80,6 +84,12 @@ impl Signature {
             KeyPlaces::Each => (1, 1, usize::MAX),
             KeyPlaces::FromSecond => (2, 1, usize::MAX),
             KeyPlaces::Pairs => (1, 2, usize::MAX),
+            KeyPlaces::BeforeTimeout => (1, 1, request.count() - 2),
+            KeyPlaces::Streams => {
+                let mut options = (1..request.count()).step_by(2);
+                let word = options.find(|it| is_word(request.argument(*it), "STREAMS"));
+                word.map_or((1, 1, 0), |it| (it + 1, 1, (request.count() - it - 1) / 2))
+            }
             KeyPlaces::Sources => counted(1),
             KeyPlaces::Counted | KeyPlaces::TargetAndSources => counted(2),
             KeyPlaces::AfterUsage => (2, 1, is_word(request.argument(1), "USAGE").into()),

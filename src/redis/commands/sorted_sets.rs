@@ -4,6 +4,7 @@ pub(super) mod combinations;
 
 use std::sync::Arc;
 
+use super::blocking;
 use super::call::Call;
 use super::context::{Context, WriteProgress};
 use super::ops::queries::{KeyFact, Query, ReplyForm, Shown};
@@ -204,16 +205,6 @@ async fn store(
     .await
 }
 
-/// Returns the query for the members with the lowest or the highest scores.
-fn extremes(count: usize, is_highest: bool) -> KeyQuery {
-    KeyQuery::Range {
-        range: MemberRange::Ranks(0, -1),
-        is_reversed: is_highest,
-        offset: 0,
-        limit: count,
-    }
-}
-
 /// ZPOPMIN and ZPOPMAX.
 pub(crate) async fn pop(
     context: &mut Context<'_>,
@@ -224,7 +215,7 @@ pub(crate) async fn pop(
     let answer = answers::one(
         context,
         call.key(),
-        extremes(count.unwrap_or(1), is_highest),
+        pops::extremes(count.unwrap_or(1), is_highest),
     )
     .await?;
     let reply = match (count, &answer) {
@@ -235,34 +226,36 @@ pub(crate) async fn pop(
     pops::remove(context, call.key(), answer).await
 }
 
-pub(crate) async fn zmpop(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
-    let end = call
-        .count(1, 1, "numkeys should be greater than 0")?
-        .saturating_add(2);
-    let is_highest = call
-        .choice(end, &[("MIN", false), ("MAX", true)])
-        .ok_or(SYNTAX)?;
-    let mut count = None;
-    let mut indexes = end + 1..call.request.count();
-    while let Some(option) = indexes.next().map(|it| call.argument(it)) {
-        let index = indexes
-            .next()
-            .filter(|_| count.is_none() && is_word(option, "COUNT"))
-            .ok_or(SYNTAX)?;
-        count = Some(call.count(index, 1, "count should be greater than 0")?);
-    }
-    for (key, name) in call.keys.iter().zip(call.request.arguments(2)) {
-        if let answer @ Some(_) =
-            answers::one(context, key, extremes(count.unwrap_or(1), is_highest)).await?
-        {
-            context.out.begin(Aggregate::Array, 2);
-            context.out.bulk(name)?;
-            ReplyForm::Parts(SortedSet, Shown::Pair, Aggregate::Array)
-                .write(context, answer.as_ref())
-                .await?;
-            return pops::remove(context, key, answer).await;
-        }
-    }
-    context.out.null_array();
-    Ok(())
+/// BZPOPMIN and BZPOPMAX.
+pub(crate) async fn blocking_pop(
+    context: &mut Context<'_>,
+    call: Call<'_>,
+    is_highest: bool,
+) -> CommandResult {
+    blocking::seconds(call.argument(call.request.count() - 1))?;
+    let reply = ReplyForm::Part(SortedSet, Shown::Both);
+    pops::first_of(context, call, 1, pops::extremes(1, is_highest), reply, 3).await
+}
+
+/// ZMPOP and BZMPOP.
+pub(crate) async fn zmpop(
+    context: &mut Context<'_>,
+    call: Call<'_>,
+    has_timeout: bool,
+) -> CommandResult {
+    let index = 1 + usize::from(has_timeout);
+    let (is_highest, count) = pops::end_and_count(call, index, ["MIN", "MAX"])?;
+    has_timeout
+        .then(|| blocking::seconds(call.argument(1)))
+        .transpose()?;
+    let reply = ReplyForm::Parts(SortedSet, Shown::Pair, Aggregate::Array);
+    pops::first_of(
+        context,
+        call,
+        index + 1,
+        pops::extremes(count, is_highest),
+        reply,
+        2,
+    )
+    .await
 }

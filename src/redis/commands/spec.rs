@@ -2,6 +2,7 @@
 
 use futures::future::LocalBoxFuture;
 
+use super::blocking::Blocking;
 use super::call::{Call, Outcome};
 use super::context::Context;
 use super::ops::edits::EditCommand;
@@ -96,6 +97,10 @@ impl Flags {
     pub(crate) const VALUES: Self = Self(1 << 22);
     /// It changes only its key's deadline.
     pub(crate) const TOUCHES: Self = Self(1 << 23);
+    /// It hands out elements or IDs, so its keys need one home for all sites.
+    pub(crate) const HANDS_OUT: Self = Self(1 << 24);
+    /// Its second key only receives an element, and may have any home.
+    pub(crate) const MOVES: Self = Self(1 << 25);
 
     pub(crate) fn has(self, flag: Self) -> bool {
         self.0 & flag.0 != 0
@@ -117,6 +122,11 @@ pub(crate) struct CommandSpec {
     pub(crate) sharing: Option<Sharing>,
     /// The reason for which a node without a site refuses the command, if it does.
     pub(crate) needs_site: Option<&'static str>,
+    /// `None` if the command never waits for an element.
+    pub(crate) blocking: Option<Blocking>,
+    /// Tells from a request and the limit of a write whether it may make several writes. `None` if
+    /// its keys and flags tell that.
+    pub(crate) is_group: Option<fn(&Request, usize) -> bool>,
     /// `None` if no option changes the usage.
     usage_with_options: Option<fn(&Request) -> Usage>,
     flags: Flags,
@@ -145,6 +155,8 @@ pub(super) const fn command(
             _ => None,
         },
         needs_site: None,
+        blocking: None,
+        is_group: None,
         usage_with_options: None,
         flags: Flags(0),
         forms: &[],
@@ -184,6 +196,18 @@ impl CommandSpec {
     /// Lets the command join a run. Queries and edits do so without this column.
     pub(super) const fn sharing(mut self, sharing: Sharing) -> Self {
         self.sharing = Some(sharing);
+        self
+    }
+
+    /// Makes the command wait if it finds nothing.
+    pub(super) const fn blocking(mut self, blocking: Blocking) -> Self {
+        self.blocking = Some(blocking);
+        self
+    }
+
+    /// Runs only some forms of the command as a group.
+    pub(super) const fn grouped_if(mut self, is_group: fn(&Request, usize) -> bool) -> Self {
+        self.is_group = Some(is_group);
         self
     }
 

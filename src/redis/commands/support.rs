@@ -10,7 +10,8 @@ pub(crate) enum CommandSupport {
     Served,
     /// Served, with the grant `script` on a secured node.
     Script,
-
+    /// Served for keys with one home.
+    Queue,
     /// Refused, but applications do without it.
     Operational,
     /// Refused for this reason.
@@ -31,6 +32,7 @@ impl CommandSupport {
             .or(lacks_subcommand.then_some(reasons::NOT_SERVED));
         match (refusal, spec.signature.usage) {
             (None, usage) if usage.needs_script_grant() => Self::Script,
+            _ if flags.has(Flags::HANDS_OUT) || spec.blocking.is_some() => Self::Queue,
             (None, _) => Self::Served,
             _ if flags.has(Flags::OPERATIONAL) && !flags.has(Flags::ESSENTIAL) => Self::Operational,
             (Some(reason), _) => Self::Refused(reason),
@@ -40,7 +42,7 @@ impl CommandSupport {
 
 #[cfg(test)]
 mod tests {
-    use super::CommandSupport::{Operational, Refused, Script, Served};
+    use super::CommandSupport::{Operational, Queue, Refused, Script, Served};
     use super::*;
 
     #[test]
@@ -54,6 +56,9 @@ mod tests {
             ("CONFIG RESETSTAT", Operational),
             ("SCRIPT LOAD", Script),
             ("HINCRBY", Served),
+            ("LPUSH", Served),
+            ("BRPOP", Queue),
+            ("XADD", Queue),
             ("JSON.SET", Refused(reasons::NOT_SERVED)),
         ] {
             assert_eq!(CommandSupport::of(name), expected, "{name}");

@@ -8,9 +8,11 @@ mod index;
 
 pub(crate) use self::index::{Row, find, rows};
 use super::bitmaps::{self, fields};
+use super::blocking::Blocking::{self, MultiPop, Pop};
 use super::keys::{self, expiry, rename, scans, watch};
 use super::ops::edits::{self, EditCommand};
 use super::ops::lifetime::TimeUnit::{Millis, Seconds, UnixMillis, UnixSeconds};
+use super::ops::pops;
 use super::ops::queries::Shown::{Both, Content, ContentLength, Name, Presence};
 use super::ops::queries::{KeyFact, Query};
 use super::publishing::{self, survey};
@@ -18,17 +20,20 @@ use super::server::{self, info, sentinel};
 use super::sets::{self, Combination};
 use super::sharing::{Sharing, SingleWrite};
 use super::signature::KeyPlaces::{
-    AfterUsage, Copied, Counted, Each, First, FirstTwo, FromSecond, Keyless, Moved, Pairs, Sources,
-    TargetAndSources,
+    AfterUsage, BeforeTimeout, Copied, Counted, Each, First, FirstTwo, FromSecond, Keyless, Moved,
+    Pairs, Sources, Streams, TargetAndSources,
 };
 use super::sorted_sets::{self, RangeBy, combinations};
 use super::spec::Handler::{self, Ask, Edit, Evaluate, Immediate, Session};
 use super::spec::{CommandSpec, Control, Flags, command, level_5, refused};
+use super::streams::{self, reading};
 use super::strings::{self, set};
-use super::{client, hashes, increments, reasons, scripts};
-use crate::core::request::RedisType::{Hash, Set, SortedSet};
+use super::{client, hashes, increments, lists, reasons, scripts};
+use crate::core::request::RedisType::{Hash, List, Set, SortedSet, Stream};
 use crate::core::request::ScoreOptions;
 use crate::core::wire::relay::ScriptUse;
+use crate::core::wire::relay::Wanted::{Element, Member};
+use crate::core::write::element::ListEnd::{Head, Tail};
 use crate::redis::pubsub::channels::Topic;
 use crate::redis::state::usage::Usage::{
     Add, Combine, Count, History, LocalReplace, LocalUpdate, Login, Nothing, Read, ReadScript,
@@ -252,7 +257,7 @@ const SORTED_SETS: &[CommandSpec] = &[
         .with(Flags::LISTS).with(Flags::REMOVES).with(Flags::SWEEPS).with(Flags::VALUES),
     level_5("ZPOPMAX", -2, First, LocalUpdate, awaited!(sorted_sets::pop, true))
         .with(Flags::LISTS).with(Flags::REMOVES).with(Flags::SWEEPS).with(Flags::VALUES),
-    level_5("ZMPOP", -4, Sources, LocalUpdate, awaited!(sorted_sets::zmpop))
+    level_5("ZMPOP", -4, Sources, LocalUpdate, awaited!(sorted_sets::zmpop, false))
         .with(Flags::LISTS).with(Flags::REMOVES).with(Flags::SWEEPS).with(Flags::VALUES),
     level_5("ZUNION", -3, Sources, Combine, awaited!(combinations::combine, Combination::Union))
         .with(Flags::LISTS),
@@ -269,54 +274,75 @@ const SORTED_SETS: &[CommandSpec] = &[
         .with(Flags::COPIES).with(Flags::LISTS),
     level_5("ZRANGESTORE", -5, FirstTwo, LocalUpdate, awaited!(sorted_sets::store_range))
         .with(Flags::COPIES).with(Flags::LISTS),
-    refused("BZMPOP", reasons::QUEUES),
-    refused("BZPOPMAX", reasons::QUEUES),
-    refused("BZPOPMIN", reasons::QUEUES),
+    level_5("BZPOPMIN", -3, BeforeTimeout, LocalUpdate, awaited!(sorted_sets::blocking_pop, false))
+        .blocking(Pop(Member)).grouped_if(|_, _| false)
+        .with(Flags::LISTS).with(Flags::REMOVES).with(Flags::VALUES),
+    level_5("BZPOPMAX", -3, BeforeTimeout, LocalUpdate, awaited!(sorted_sets::blocking_pop, true))
+        .blocking(Pop(Member)).grouped_if(|_, _| false)
+        .with(Flags::LISTS).with(Flags::REMOVES).with(Flags::VALUES),
+    level_5("BZMPOP", -5, Counted, LocalUpdate, awaited!(sorted_sets::zmpop, true))
+        .blocking(MultiPop(Member)).with(Flags::SWEEPS)
+        .with(Flags::LISTS).with(Flags::REMOVES).with(Flags::VALUES),
 ];
 
 #[rustfmt::skip]
 const LISTS: &[CommandSpec] = &[
-    refused("BLMOVE", reasons::QUEUES),
-    refused("BLMPOP", reasons::QUEUES),
-    refused("BLPOP", reasons::QUEUES),
-    refused("BRPOP", reasons::QUEUES),
-    refused("BRPOPLPUSH", reasons::QUEUES),
-    refused("LINDEX", reasons::QUEUES),
-    refused("LINSERT", reasons::QUEUES),
-    refused("LLEN", reasons::QUEUES),
-    refused("LMOVE", reasons::QUEUES),
-    refused("LMPOP", reasons::QUEUES),
-    refused("LPOP", reasons::QUEUES),
-    refused("LPOS", reasons::QUEUES),
-    refused("LPUSH", reasons::QUEUES),
-    refused("LPUSHX", reasons::QUEUES),
-    refused("LRANGE", reasons::QUEUES),
-    refused("LREM", reasons::QUEUES),
-    refused("LSET", reasons::QUEUES),
-    refused("LTRIM", reasons::QUEUES),
-    refused("RPOP", reasons::QUEUES),
-    refused("RPOPLPUSH", reasons::QUEUES),
-    refused("RPUSH", reasons::QUEUES),
-    refused("RPUSHX", reasons::QUEUES),
+    level_5("LPUSH", -3, First, Update, awaited!(lists::push, Head, false)).grouped_if(lists::is_large_push),
+    level_5("RPUSH", -3, First, Update, awaited!(lists::push, Tail, false)).grouped_if(lists::is_large_push),
+    level_5("LPUSHX", -3, First, Update, awaited!(lists::push, Head, true)).grouped_if(lists::is_large_push),
+    level_5("RPUSHX", -3, First, Update, awaited!(lists::push, Tail, true)).grouped_if(lists::is_large_push),
+    level_5("LLEN", 2, First, Read, fact!(KeyFact::Length(List))),
+    level_5("LRANGE", 4, First, Read, Ask(lists::lrange)),
+    level_5("LINDEX", 3, First, Read, awaited!(lists::lindex)),
+    level_5("LPOS", -3, First, Read, awaited!(lists::lpos)),
+    level_5("LSET", 4, First, LocalUpdate, awaited!(lists::lset)),
+    level_5("LINSERT", 5, First, LocalUpdate, awaited!(lists::linsert)),
+    level_5("LREM", 4, First, LocalUpdate, awaited!(lists::lrem))
+        .grouped_if(lists::removes_many).with(Flags::REMOVES),
+    level_5("LTRIM", 4, First, LocalUpdate, awaited!(lists::ltrim))
+        .with(Flags::REMOVES).with(Flags::SWEEPS),
+    level_5("LPOP", -2, First, LocalUpdate, awaited!(lists::pop, Head))
+        .grouped_if(pops::has_count).with(Flags::HANDS_OUT).with(Flags::REMOVES),
+    level_5("RPOP", -2, First, LocalUpdate, awaited!(lists::pop, Tail))
+        .grouped_if(pops::has_count).with(Flags::HANDS_OUT).with(Flags::REMOVES),
+    level_5("LMPOP", -4, Sources, LocalUpdate, awaited!(lists::lmpop, false))
+        .with(Flags::HANDS_OUT).with(Flags::REMOVES).with(Flags::SWEEPS),
+    level_5("LMOVE", 5, FirstTwo, LocalUpdate, awaited!(lists::lmove))
+        .with(Flags::HANDS_OUT).with(Flags::REMOVES).with(Flags::MOVES),
+    level_5("RPOPLPUSH", 3, FirstTwo, LocalUpdate, awaited!(lists::rpoplpush))
+        .with(Flags::HANDS_OUT).with(Flags::REMOVES).with(Flags::MOVES),
+    level_5("BLPOP", -3, BeforeTimeout, LocalUpdate, awaited!(lists::blocking_pop, Head))
+        .blocking(Pop(Element)).grouped_if(|_, _| false).with(Flags::REMOVES),
+    level_5("BRPOP", -3, BeforeTimeout, LocalUpdate, awaited!(lists::blocking_pop, Tail))
+        .blocking(Pop(Element)).grouped_if(|_, _| false).with(Flags::REMOVES),
+    level_5("BLMPOP", -5, Counted, LocalUpdate, awaited!(lists::lmpop, true))
+        .blocking(MultiPop(Element)).with(Flags::REMOVES).with(Flags::SWEEPS),
+    level_5("BLMOVE", 6, FirstTwo, LocalUpdate, awaited!(lists::lmove))
+        .blocking(Blocking::Move).with(Flags::REMOVES).with(Flags::MOVES),
+    level_5("BRPOPLPUSH", 4, FirstTwo, LocalUpdate, awaited!(lists::rpoplpush))
+        .blocking(Blocking::Move).with(Flags::REMOVES).with(Flags::MOVES),
 ];
 
 #[rustfmt::skip]
 const STREAMS: &[CommandSpec] = &[
-    refused("XACK", reasons::QUEUES),
-    refused("XADD", reasons::QUEUES),
-    refused("XAUTOCLAIM", reasons::QUEUES),
-    refused("XCLAIM", reasons::QUEUES),
-    refused("XDEL", reasons::QUEUES),
-    refused("XGROUP", reasons::QUEUES),
-    refused("XINFO", reasons::QUEUES),
-    refused("XLEN", reasons::QUEUES),
-    refused("XPENDING", reasons::QUEUES),
-    refused("XRANGE", reasons::QUEUES),
-    refused("XREAD", reasons::QUEUES),
-    refused("XREADGROUP", reasons::QUEUES),
-    refused("XREVRANGE", reasons::QUEUES),
-    refused("XSETID", reasons::QUEUES),
-    refused("XTRIM", reasons::QUEUES),
+    level_5("XADD", -5, First, LocalUpdate, awaited!(streams::xadd))
+        .grouped_if(streams::has_options).with(Flags::HANDS_OUT),
+    level_5("XDEL", -3, First, LocalUpdate, awaited!(streams::xdel))
+        .with(Flags::HANDS_OUT).with(Flags::REMOVES).with(Flags::SWEEPS),
+    level_5("XTRIM", -4, First, LocalUpdate, awaited!(streams::xtrim))
+        .with(Flags::HANDS_OUT).with(Flags::REMOVES).with(Flags::SWEEPS),
+    level_5("XLEN", 2, First, Read, fact!(KeyFact::Length(Stream))),
+    level_5("XRANGE", -4, First, Read, awaited!(reading::xrange, false)),
+    level_5("XREVRANGE", -4, First, Read, awaited!(reading::xrange, true)),
+    level_5("XREAD", -4, Streams, Read, awaited!(reading::xread)).blocking(Blocking::Read),
+    refused("XACK", reasons::CONSUMER_GROUPS),
+    refused("XAUTOCLAIM", reasons::CONSUMER_GROUPS),
+    refused("XCLAIM", reasons::CONSUMER_GROUPS),
+    refused("XGROUP", reasons::CONSUMER_GROUPS),
+    refused("XINFO", reasons::CONSUMER_GROUPS),
+    refused("XPENDING", reasons::CONSUMER_GROUPS),
+    refused("XREADGROUP", reasons::CONSUMER_GROUPS),
+    refused("XSETID", reasons::CONSUMER_GROUPS),
 ];
 
 #[rustfmt::skip]
@@ -560,7 +586,8 @@ mod tests {
             .find(|it| it.starts_with("| way |"))
             .unwrap();
         for signature in rows().map(|it| it.spec.signature) {
-            let is_write = signature.usage.writes() && !matches!(signature.keys, Keyless | Counted);
+            let is_write =
+                signature.usage.writes() && signature.usage != Script && signature.keys != Keyless;
             assert_eq!(
                 table.split([' ', ',']).any(|it| it == signature.name),
                 is_write,

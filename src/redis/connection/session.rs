@@ -5,6 +5,7 @@
 
 use std::net::SocketAddr;
 
+use super::blocked::{BlockedCommand, BlockingCommand};
 use super::pipeline::Pipeline;
 use crate::redis::commands::call::Outcome;
 use crate::redis::commands::context::Context;
@@ -35,6 +36,8 @@ pub(super) struct Session<'a> {
     pub(super) is_closing: bool,
     pub(super) pipeline: Pipeline,
     pub(super) queue: CommandQueue<'a>,
+    /// `None` unless a command waits. The queue has no parsed command then.
+    pub(super) blocked: Option<Box<BlockedCommand<'a>>>,
     executor: &'a Executor,
     transaction: Option<Transaction<'a>>,
     /// True if the pipeline has skipped a change of the connection's settings. The client may rely
@@ -49,6 +52,7 @@ impl<'a> Session<'a> {
             is_closing: false,
             pipeline: Pipeline::New,
             queue: CommandQueue::new(&executor.port),
+            blocked: None,
             executor,
             transaction: None,
             has_stale_settings: false,
@@ -136,6 +140,9 @@ impl Session<'_> {
             },
             Err(error) => self.refuse_unparsed(error),
         }
+        if outcome != Outcome::Blocked {
+            self.blocked = None;
+        }
         self.pipeline.advance();
         outcome
     }
@@ -160,6 +167,9 @@ impl Session<'_> {
         }
         let command = queue.first();
         match (command.spec().control(), &mut self.transaction) {
+            (None, None) if command.blocking().is_some() => {
+                return Box::pin(self.attempt(origin)).await;
+            }
             (None, None) => {
                 return Ok(dispatch(self.executor, context, queue, None, origin)
                     .await?
@@ -224,6 +234,68 @@ impl Session<'_> {
     fn end_transaction(&mut self) {
         self.transaction = None;
         self.context.watches.clear();
+    }
+}
+
+/// Blocking commands.
+impl Session<'_> {
+    /// Runs the first command, and takes its reply back if it has found nothing.
+    async fn attempt(&mut self, origin: Origin<'_>) -> CommandResult<Outcome> {
+        let port = self.context.port;
+        let earlier = self.blocked.take();
+        let command = BlockingCommand::of(self.queue.first());
+        let start = self.context.out.mark();
+        let result = dispatch(
+            self.executor,
+            &mut self.context,
+            &mut self.queue,
+            None,
+            origin,
+        )
+        .await;
+        let Some((mut command, site)) = command.zip(port.site.as_ref()) else {
+            return result.map(|it| it.outcome);
+        };
+        match &result {
+            Ok(_) if command.goes_on_after(self.context.out.since(start)) => {
+                self.context.out.rewind(start);
+            }
+            // The command outlasts a change of its home.
+            Err(error) if error.is_transient() && command.can_wait() => self.queue.advance(1),
+            _ => return result.map(|it| it.outcome),
+        }
+        let blocked = match earlier {
+            Some(mut blocked) => {
+                blocked.command = command;
+                Ok(blocked)
+            }
+            None => BlockedCommand::new(command, port, site).map(Box::new),
+        };
+        match blocked {
+            Ok(blocked) => {
+                self.blocked.insert(blocked).wait(result.is_err());
+                Ok(Outcome::Blocked)
+            }
+            Err(error) => {
+                self.refuse(None, error);
+                Ok(Outcome::Replied)
+            }
+        }
+    }
+
+    /// Makes the blocked command the next request.
+    pub(super) async fn resume(&mut self) {
+        if let Some(blocked) = &self.blocked {
+            self.queue
+                .resume(blocked.command.request.clone(), &mut self.context)
+                .await;
+        }
+    }
+
+    /// Gives the blocked command the reply of a timeout.
+    pub(super) fn end_wait(&mut self) {
+        self.blocked = None;
+        self.context.out.null_array();
     }
 }
 

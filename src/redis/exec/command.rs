@@ -2,8 +2,9 @@
 
 use super::listed;
 use super::route::Route;
-use crate::core::id::{Key, Scope};
+use crate::core::id::Key;
 use crate::core::wire::Level;
+use crate::redis::commands::blocking::Blocking;
 use crate::redis::commands::call::Call;
 use crate::redis::commands::context::Context;
 use crate::redis::commands::ops::edits;
@@ -14,6 +15,8 @@ use crate::redis::keyspace::names::{self, Database};
 use crate::redis::resp::error::{CommandError, CommandResult, shown};
 use crate::redis::resp::input::FREE_WEIGHT;
 use crate::redis::resp::request::Request;
+use crate::redis::state::key_home::KeyHome;
+use crate::redis::state::site::SiteState;
 use crate::redis::state::usage::Usage;
 
 #[derive(Debug)]
@@ -46,14 +49,17 @@ impl Command {
         };
         let row = table::find(name);
         let usage = row.spec.usage_in(&request);
-        let (keys, defect) = match stored_keys(row.spec, &request, database, context).await {
+        let (keys, mut defect) = match stored_keys(row.spec, &request, database, context).await {
             Ok(keys) => (keys, None),
             Err(defect) => (Vec::new(), Some(Box::new(defect))),
         };
         let site = context.port.site.as_ref().filter(|_| {
             defect.is_none() && !usage.stays_at_node() && !context.client.is_at_sentinel
         });
-        let route = site.map(|it| Route::new(it.scope_of(&keys), usage));
+        let mut route = site.map(|it| Route::new(home_of(it, row.spec, &keys, database), usage));
+        if route.take_if(|it| it.home == KeyHome::Several).is_some() {
+            defect = Some(CommandError::unsupported(reasons::SEVERAL_HOMES).into());
+        }
         let mut command = Self {
             request,
             row,
@@ -117,7 +123,41 @@ impl Command {
         if self.spec().has(Flags::LEVEL_5) || self.usage == Usage::Add {
             self.check_level(context).await?;
         }
+        if self.spec().has(Flags::HANDS_OUT) || self.blocking().is_some() {
+            self.check_single_home(context)?;
+        }
         self.check_decision(context)
+    }
+
+    /// Refuses a pop or a stream unless its keys have one home for all sites, and are never evicted.
+    fn check_single_home(&self, context: &Context) -> CommandResult {
+        let port = context.port;
+        let sources = if self.spec().has(Flags::MOVES) {
+            &self.keys[..1]
+        } else {
+            &self.keys
+        };
+        for key in sources {
+            let prefix = || names::database_prefix(key);
+            if port.evictable.contains(key) {
+                return Err(CommandError::unsupported(format!(
+                    "the key is evictable, so a full store would drop jobs; use a database other than {}, and \
+                     assign it with --redis-home",
+                    prefix()
+                )));
+            }
+            let name = match &port.site {
+                Some(site) if site.home_of([key]) != KeyHome::Site => continue,
+                Some(site) => site.name().to_string(),
+                None => "NAME".to_owned(),
+            };
+            return Err(CommandError::unsupported(format!(
+                "each site would hand out the same jobs; give the key one home with --redis-site {name} \
+                 --redis-home {name}={0}, or with --redis-global {0}",
+                prefix()
+            )));
+        }
+        Ok(())
     }
 
     async fn check_level(&self, context: &Context<'_>) -> CommandResult {
@@ -125,7 +165,7 @@ impl Command {
             Ok(())
         } else if self.spec().has(Flags::LEVEL_5) || self.spec().signature.usage != Usage::Add {
             Err(CommandError::unsupported(reasons::LEVEL_5))
-        } else if context.script.is_none() && self.scope() != Some(Scope::Global) {
+        } else if context.script.is_none() && self.home() != Some(KeyHome::Global) {
             Err(CommandError::unsupported(reasons::PART_COUNTS))
         } else {
             Ok(())
@@ -183,18 +223,25 @@ impl Command {
         Ok(())
     }
 
-    /// Returns the scope of the command's home, if it needs one.
-    pub(crate) fn scope(&self) -> Option<Scope> {
-        self.route.map(|it| it.scope)
+    /// Returns the command's home, if it needs one.
+    pub(crate) fn home(&self) -> Option<KeyHome> {
+        self.route.map(|it| it.home)
+    }
+
+    /// Returns `None` unless the command waits if it finds nothing.
+    pub(crate) fn blocking(&self) -> Option<Blocking> {
+        self.spec()
+            .blocking
+            .filter(|it| self.defect.is_none() && it.applies_to(&self.request))
     }
 
     /// True for a script, and for a command that may make several writes.
     pub(super) fn is_group(&self, context: &Context) -> bool {
-        match self.spec().handler {
-            Handler::Evaluate(_) => true,
-            Handler::Edit(_) => {
-                edits::may_need_pieces(&self.request, context.port.limits.body_max_bytes)
-            }
+        let limit = context.port.limits.body_max_bytes;
+        match (self.spec().handler, self.spec().is_group) {
+            (_, Some(is_group)) => is_group(&self.request, limit),
+            (Handler::Evaluate(_), _) => true,
+            (Handler::Edit(_), _) => edits::may_need_pieces(&self.request, limit),
             _ => self.keys.len() > 1 && self.usage.writes() || self.spec().has(Flags::SWEEPS),
         }
     }
@@ -230,6 +277,15 @@ impl Command {
             may_wait: false,
         }
     }
+}
+
+/// A script without keys runs at the home of its database, if all of that is assigned to a site.
+fn home_of(site: &SiteState, spec: &CommandSpec, keys: &[Key], database: Database) -> KeyHome {
+    if keys.is_empty() && matches!(spec.handler, Handler::Evaluate(_)) {
+        let index = Key::new(&database.prefix(b"")).and_then(|it| site.assignments.index_of(&it));
+        return index.map_or(KeyHome::Site, KeyHome::Assigned);
+    }
+    site.home_of(keys)
 }
 
 async fn stored_keys(

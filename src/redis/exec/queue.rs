@@ -1,7 +1,8 @@
 //! The commands of a connection or of a relayed message that have no reply yet.
 //!
 //! A command's keys depend on the selected database. The queue therefore parses no further than the
-//! next command for the connection itself, which could change that.
+//! next command for the connection itself, which could change that. Nor does it parse beyond a
+//! blocking command, which travels alone, because no later one may run while it waits.
 
 use std::collections::VecDeque;
 
@@ -10,6 +11,7 @@ use crate::redis::commands::context::Context;
 use crate::redis::keyspace::names::Database;
 use crate::redis::resp::input::Input;
 use crate::redis::resp::parser::{ParseError, RequestLimits};
+use crate::redis::resp::request::Request;
 use crate::redis::state::PortState;
 
 /// An idle connection keeps room for so many commands.
@@ -77,7 +79,7 @@ impl<'a> CommandQueue<'a> {
         while self
             .commands
             .back()
-            .is_none_or(|it| !it.usage.stays_at_node())
+            .is_none_or(|it| !it.usage.stays_at_node() && it.blocking().is_none())
             && let Some(request) = self.input.take_request()
         {
             self.commands
@@ -93,7 +95,17 @@ impl<'a> CommandQueue<'a> {
     /// Returns the next commands, as far as they may share a run or a message.
     pub(crate) fn together(&self) -> &[Command] {
         let (all, _) = self.commands.as_slices();
-        if self.separated > 0 { &all[..1] } else { all }
+        match all {
+            _ if self.separated > 0 => &all[..1],
+            [others @ .., last] if !others.is_empty() && last.blocking().is_some() => others,
+            _ => all,
+        }
+    }
+
+    /// Makes a blocked command the first again. No other is parsed at that time.
+    pub(crate) async fn resume(&mut self, request: Request, context: &mut Context<'_>) {
+        let command = Command::parse(request, context.client.database, context).await;
+        self.commands.push_front(command);
     }
 
     pub(crate) fn pop(&mut self) -> Command {

@@ -1,13 +1,13 @@
 //! Tells which home a command needs.
 
 use crate::core::id::Scope;
+use crate::redis::state::key_home::KeyHome;
 use crate::redis::state::usage::Usage;
 
 /// The facts that decide where a command or a transaction runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Route {
-    /// The scope of the home that runs it.
-    pub(crate) scope: Scope,
+    pub(crate) home: KeyHome,
     pub(crate) is_decision: bool,
     pub(crate) writes: bool,
 }
@@ -15,15 +15,15 @@ pub(crate) struct Route {
 impl Route {
     /// That of a read, or of an empty transaction.
     pub(crate) const LEAST: Self = Self {
-        scope: Scope::Site,
+        home: KeyHome::Site,
         is_decision: false,
         writes: false,
     };
 
-    pub(crate) fn new(scope: Scope, usage: Usage) -> Self {
+    pub(crate) fn new(home: KeyHome, usage: Usage) -> Self {
         Self {
-            scope,
-            is_decision: usage.is_decision() || usage == Usage::Add && scope == Scope::Global,
+            home,
+            is_decision: usage.is_decision() || usage == Usage::Add && home == KeyHome::Global,
             writes: usage.writes(),
         }
     }
@@ -31,15 +31,28 @@ impl Route {
     /// Returns the route of both together.
     pub(crate) fn join(self, other: Self) -> Self {
         Self {
-            scope: self.scope.max(other.scope),
+            home: self.home.join(other.home),
             is_decision: self.is_decision || other.is_decision,
             writes: self.writes || other.writes,
         }
     }
 
-    /// Returns the scope in which it is a decision. A global one passes its site's home like a
-    /// plain command.
+    /// Returns the scope of the history with which it runs. Assigned keys have that of their site.
+    pub(crate) fn history(self) -> Scope {
+        match self.home.scope() {
+            Scope::Global => Scope::Global,
+            Scope::Site | Scope::Assigned => Scope::Site,
+        }
+    }
+
+    /// Returns that scope if it is a decision.
     pub(crate) fn decides(self) -> Option<Scope> {
-        self.is_decision.then_some(self.scope)
+        self.is_decision.then(|| self.history())
+    }
+
+    /// True if it passes the home of `scope` as a decision. A global one passes its site's home
+    /// like a plain command.
+    pub(crate) fn is_decision_in(self, scope: Scope) -> bool {
+        self.is_decision && (scope != Scope::Site || self.home != KeyHome::Global)
     }
 }

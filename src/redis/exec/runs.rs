@@ -63,7 +63,7 @@ impl<'a> Run<'a> {
         let first = commands.first().filter(|_| commands.len() >= LENGTH_MIN)?;
         let kind = RunKind::of(first, context)?;
         let is_alike =
-            |it: &&Command| it.scope() == first.scope() && RunKind::of(it, context) == Some(kind);
+            |it: &&Command| it.home() == first.home() && RunKind::of(it, context) == Some(kind);
         let length = commands
             .iter()
             .take(LENGTH_MAX)

@@ -20,11 +20,12 @@ use crate::lua::{Script, ScriptEvent, ScriptHash, ScriptRun, Seat};
 use crate::redis::commands::call::Outcome;
 use crate::redis::commands::context::{Context, ScriptState};
 use crate::redis::commands::spec::Flags;
-use crate::redis::commands::{scripts, table};
+use crate::redis::commands::{reasons, scripts, table};
 use crate::redis::resp::error::{CommandError, CommandResult};
 use crate::redis::resp::request::{Request, is_word};
 use crate::redis::scripts::habits::Habit;
 use crate::redis::state::home_link::HomeLink;
+use crate::redis::state::key_home::KeyHome;
 
 /// A script that is always long leaves its span this long after its first write. It then holds up
 /// the other groups only briefly, and a short run is still whole.
@@ -266,10 +267,19 @@ impl Evaluation<'_> {
         command: &Command,
         undeclared: Vec<KeyHash>,
     ) -> CommandResult {
-        if command.scope() == Some(Scope::Global) && context.caller.decides != Some(Scope::Global) {
-            return Err(CommandError::unsupported(
-                "a script that uses global keys must name one of them in KEYS",
-            ));
+        match command.home().filter(|it| *it != context.key_home) {
+            None | Some(KeyHome::Site) => {}
+            Some(KeyHome::Global) if context.key_home == KeyHome::Site => {
+                return Err(CommandError::unsupported(
+                    "a script that uses global keys must name one of them in KEYS",
+                ));
+            }
+            Some(_) if context.key_home == KeyHome::Site => {
+                return Err(CommandError::unsupported(
+                    "a script that uses keys under --redis-home must name one of them in KEYS",
+                ));
+            }
+            Some(_) => return Err(CommandError::unsupported(reasons::SEVERAL_HOMES)),
         }
         let may_restart = !context.has_had_effect();
 

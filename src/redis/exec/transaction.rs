@@ -18,6 +18,7 @@ use crate::redis::commands::call::Outcome;
 use crate::redis::commands::context::Context;
 use crate::redis::commands::keys::watch;
 use crate::redis::commands::publishing::{self, deferral};
+use crate::redis::commands::reasons;
 use crate::redis::commands::sharing::Sharing;
 use crate::redis::commands::spec::Flags;
 use crate::redis::keyspace::names::Database;
@@ -25,8 +26,8 @@ use crate::redis::resp::error::{CommandError, CommandResult};
 use crate::redis::resp::input::FREE_WEIGHT;
 use crate::redis::resp::output::Aggregate;
 use crate::redis::state::PortState;
+use crate::redis::state::key_home::KeyHome;
 use crate::redis::state::usage::Usage;
-use crate::redis::state::watches::Watches;
 
 /// The memory of a queued command beyond its own weight, including a short reply.
 const COMMAND_WEIGHT: usize = 128;
@@ -90,12 +91,16 @@ impl<'a> Transaction<'a> {
                 "a transaction runs at the site's home; log in or subscribe before MULTI",
             ));
         }
+        let route = self.route.join(command.route.unwrap_or(Route::LEAST));
+        if route.home == KeyHome::Several {
+            return Err(CommandError::unsupported(reasons::SEVERAL_HOMES));
+        }
         self.reserve(command, context.port)?;
         let mut command = queue.pop();
         if self.holds_budget() {
             command.request.shrink();
         }
-        self.route = self.route.join(command.route.unwrap_or(Route::LEAST));
+        self.route = route;
         self.commands.push(command);
         Ok(())
     }
@@ -141,25 +146,30 @@ impl Transaction<'_> {
 
     /// Returns `None` without a site, or if EXEC will run nothing.
     pub(crate) fn route(&self, context: &Context) -> Option<Route> {
+        self.check(context).ok()?;
+        self.route_with_watches(context)
+    }
+
+    fn route_with_watches(&self, context: &Context) -> Option<Route> {
         let watches = &context.watches;
-        let site = context
-            .port
-            .site
-            .as_ref()
-            .filter(|_| !self.is_aborted && !watches.is_refused)?;
         Some(self.route.join(Route {
-            scope: site.scope_of(watches.keys()),
+            home: context.port.site.as_ref()?.home_of(watches.keys()),
             is_decision: !watches.is_empty(),
             writes: false,
         }))
     }
 
     /// Returns the reason, if any, why EXEC will run nothing.
-    pub(super) fn check(&self, watches: &Watches) -> CommandResult {
-        if watches.is_refused {
+    pub(super) fn check(&self, context: &Context) -> CommandResult {
+        if context.watches.is_refused {
             Err(CommandError::Unwatched)
         } else if self.is_aborted {
             Err(CommandError::Aborted)
+        } else if self
+            .route_with_watches(context)
+            .is_some_and(|it| it.home == KeyHome::Several)
+        {
+            Err(CommandError::unsupported(reasons::SEVERAL_HOMES))
         } else {
             Ok(())
         }

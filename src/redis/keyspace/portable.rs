@@ -3,12 +3,16 @@
 
 use std::borrow::Cow;
 
+use serde::Deserialize;
+use serde_json::value::RawValue;
+
 use super::names::{self, Database};
 use super::stored;
 use crate::core::request::RedisType;
 use crate::core::store::REDIS_KEY_ROOT;
 use crate::core::write::Value;
 use crate::core::write::boxes::{self, JsonForm, RAW_FIELD};
+use crate::core::write::element::StreamId;
 use crate::core::write::label::unescape;
 use crate::core::write::patch::part_tokens;
 use crate::core::write::score::Score;
@@ -34,18 +38,69 @@ pub(crate) fn string_json(bytes: &[u8], has_deadline: bool) -> Value {
         .unwrap_or_else(|| JsonForm::of_string(bytes, has_deadline, RAW_FIELD).to_value())
 }
 
-/// Returns a field or a member as it stands in a patch, or `None` if its score is no number.
+/// Returns a field or a member as it stands in a patch, or `None` if its score is no number. The
+/// `name` of a list's element is its index.
 pub(crate) fn part_json(kind: RedisType, name: &[u8], content: &[u8]) -> Option<String> {
     let label = serde_json::Value::from(&*stored::label(kind, name));
     let content = match kind {
-        RedisType::Hash => JsonForm::of_content(content).to_value(),
+        RedisType::Hash | RedisType::List => JsonForm::of_content(content).to_value(),
         RedisType::SortedSet => doubles::parse(content)?.to_value(),
-        RedisType::Set | RedisType::String => return Some(label.to_string()),
+        RedisType::Set | RedisType::String | RedisType::Stream => return Some(label.to_string()),
     };
     Some(format!("{label}:{}", content.json()))
 }
 
-/// Returns the type that the port reports for a valid JSON value.
+/// Returns a stream's entry as it stands in a patch. Without fields, it only keeps its ID.
+pub(crate) fn entry_json(id: StreamId, fields: &[Vec<u8>]) -> String {
+    let entry = stored::encode_entry(fields.iter().map(Vec::as_slice), usize::MAX);
+    match entry.ok().filter(|_| !fields.is_empty()) {
+        Some(entry) => format!(r#""{id}":{}"#, entry.json()),
+        None => format!(r#""{id}":null"#),
+    }
+}
+
+/// A stream as HTTP and exports show it.
+#[derive(Debug)]
+pub(crate) struct StreamView<'a> {
+    pub(crate) greatest: StreamId,
+    /// Each ID with the JSON of its fields.
+    pub(crate) entries: Vec<(StreamId, &'a str)>,
+}
+
+impl<'a> StreamView<'a> {
+    /// Returns `None` for any other value.
+    pub(crate) fn parse(json: &'a str) -> Option<Self> {
+        #[derive(Deserialize)]
+        struct Shape<'a> {
+            #[serde(rename = "last-id")]
+            greatest: &'a str,
+            #[serde(borrow)]
+            entries: Vec<(&'a str, &'a RawValue)>,
+        }
+        let shape: Shape = serde_json::from_str(json).ok()?;
+        let id = |text: &str| StreamId::parse(text.as_bytes(), 0);
+        let entries = shape
+            .entries
+            .into_iter()
+            .map(|(text, it)| Some((id(text)?, it.get())));
+        Some(Self {
+            greatest: id(shape.greatest)?,
+            entries: entries.collect::<Option<_>>()?,
+        })
+    }
+
+    /// Returns the greatest ID, unless the last entry has it.
+    pub(crate) fn mark(&self) -> Option<StreamId> {
+        Some(self.greatest).filter(|it| self.entries.last().is_none_or(|last| last.0 < *it))
+    }
+}
+
+/// Iterates over the elements of a list, or over the names and values of a stream's entry.
+pub(crate) fn strings(json: &str) -> impl Iterator<Item = Cow<'_, [u8]>> {
+    stored::entry_fields(json)
+}
+
+/// Returns the type that the port reports for a valid JSON value that a PUT has written.
 pub(crate) fn type_of(json: &str) -> RedisType {
     let is_member = |(label, content): (Cow<'_, str>, &str)| {
         Score::of_field(label.as_bytes(), content.as_bytes()).is_some()

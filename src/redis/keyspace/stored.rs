@@ -6,6 +6,8 @@
 //! | A hash | `{"f":"text","g":{"base64":"/w=="}}` |
 //! | A set | `["a"]` |
 //! | A sorted set | `{"$z:a":"1.5"}` |
+//! | An element of a list | Like the value of a field |
+//! | An entry of a stream | Its names and values in an array: `["f","text"]` |
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -14,6 +16,7 @@ use crate::core::request::{AnswerPart, RedisType};
 use crate::core::write::Value;
 use crate::core::write::boxes::{self, JsonForm, RAW_FIELD};
 use crate::core::write::label::{escape, escape_field, unescape};
+use crate::core::write::patch::part_tokens;
 use crate::core::write::score::{SCORE_MARKER, Score};
 use crate::redis::resp::error::{CommandError, CommandResult, DAMAGED};
 use crate::service::conversion;
@@ -60,12 +63,43 @@ pub(crate) fn encode_field(bytes: &[u8], limit: usize) -> CommandResult<Value> {
     within(JsonForm::of_content(bytes), limit).map(JsonForm::to_value)
 }
 
+/// Returns the value of a stream's entry, if it has at most `limit` bytes.
+pub(crate) fn encode_entry<'a>(
+    fields: impl Iterator<Item = &'a [u8]>,
+    limit: usize,
+) -> CommandResult<Value> {
+    let mut json = String::new();
+    for bytes in fields {
+        let separator = if json.is_empty() { "[" } else { "," };
+        json.extend([separator, encode_field(bytes, limit)?.json()]);
+        if json.len() >= limit {
+            return Err(CommandError::too_large(limit));
+        }
+    }
+    Ok(Value::from_trusted(&(json + "]")))
+}
+
+/// Reverses [`encode_entry`].
+pub(crate) fn entry_fields(json: &str) -> impl Iterator<Item = Cow<'_, [u8]>> {
+    part_tokens(json).map(|(item, _)| boxes::decode(item))
+}
+
+/// Returns the value of a field or an element, for a copy.
+pub(crate) fn part_value(part: AnswerPart) -> CommandResult<Value> {
+    str::from_utf8(part.content)
+        .ok()
+        .and_then(Value::new)
+        .ok_or(DAMAGED)
+}
+
 /// Returns the label of the field or member `name`.
 pub(crate) fn label(kind: RedisType, name: &[u8]) -> Arc<str> {
     match kind {
         RedisType::Hash => escape_field(name).into(),
         RedisType::SortedSet => [SCORE_MARKER, &escape(name)].concat().into(),
-        RedisType::Set | RedisType::String => escape(name).into(),
+        RedisType::Set | RedisType::String | RedisType::List | RedisType::Stream => {
+            escape(name).into()
+        }
     }
 }
 

@@ -89,6 +89,8 @@ pub(crate) const NOT_AN_INTEGER: CommandError =
     CommandError::Invalid(Cow::Borrowed("value is not an integer or out of range"));
 pub(crate) const NOT_A_FLOAT: CommandError =
     CommandError::Invalid(Cow::Borrowed("value is not a valid float"));
+pub(crate) const NEGATIVE_TIMEOUT: CommandError =
+    CommandError::Invalid(Cow::Borrowed("timeout is negative"));
 pub(crate) const OVERFLOW: CommandError = CommandError::Unsupported(Cow::Borrowed(
     "not executed, because the pipeline's unread replies fill --bodies-max-bytes; send fewer commands at a time",
 ));

@@ -178,6 +178,11 @@ impl Output {
         }
     }
 
+    /// Returns the replies in RESP that follow `mark`.
+    pub(crate) fn since(&self, mark: Mark) -> &[u8] {
+        &self.bytes[mark.bytes..]
+    }
+
     /// Takes back all that follows `mark`.
     pub(crate) fn rewind(&mut self, mark: Mark) {
         self.bytes.truncate(mark.bytes);

@@ -17,6 +17,7 @@ use crate::redis::exec::seating::GroupScripts;
 use crate::redis::exec::transaction::Transaction;
 use crate::redis::exec::{Answered, Diversion, DiversionCause, Execution, Executor};
 use crate::redis::resp::error::{CommandError, CommandResult};
+use crate::redis::state::key_home::KeyHome;
 
 /// A group runs in steps after so many attempts to delegate it. Their pauses add up to 300 ms, in
 /// which a reset link or a new shard map arrives.
@@ -60,8 +61,16 @@ pub(crate) async fn dispatch<'e>(
         return Err(CommandError::Service(ClientRefusal::Stopping.into()));
     }
     context.caller.decides = route.and_then(Route::decides);
+    context.key_home = route.map_or(KeyHome::Site, |it| it.home);
+    let decides_assigned = context.caller.decides.is_some() && !matches!(origin, Origin::Home);
+    let assigned = site
+        .filter(|_| decides_assigned)
+        .and_then(|it| Some((it, it.site_of(context.key_home)?)));
+    if let Some((site, _)) = assigned.filter(|it| it.0.stand_ins.are_awaited()) {
+        Box::pin(site.stand_ins.adopt(context.store)).await?;
+    }
     // The global keys have their own history, which the site's commands join and leave here.
-    let joins_global = route.is_some_and(|it| it.scope == Scope::Global)
+    let joins_global = context.key_home == KeyHome::Global
         && matches!(origin, Origin::Client(_) | Origin::Peer(Scope::Site));
     if joins_global {
         context.port.global_metadata.follow(&context.port.metadata);
@@ -71,6 +80,9 @@ pub(crate) async fn dispatch<'e>(
     if joins_global {
         context.store = &executor.store;
         Box::pin(context.store.catch_up_with(&context.port.global_metadata)).await;
+    }
+    if let Some((site, _)) = assigned.filter(|(site, name)| site.name() != *name) {
+        site.stand_ins.record(&context.caller.written);
     }
     let answered = result?;
     queue.advance(answered.count);

@@ -3,12 +3,13 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use tokio::sync::mpsc::UnboundedReceiver;
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::task::spawn_local;
 use tokio::time::sleep;
 
 use super::arrivals::Arrivals;
 use super::threads::RelayThreads;
+use super::waiters::{self, WaiterNews};
 use super::{TICK, gauges, site_of};
 use crate::core::id::{Scope, Zone};
 use crate::core::wire::relay::{RelayId, encode_head};
@@ -22,18 +23,22 @@ pub(crate) async fn serve(
     mut events: UnboundedReceiver<SiteEvent>,
 ) {
     let arrivals = Rc::new(Arrivals::new(executor.clone()));
+    let (news, received) = unbounded_channel();
+    let waiters = spawn_local(waiters::serve(executor.clone(), news.clone(), received));
     let handle_all = async {
         while let Some(event) = events.recv().await {
-            handle(event, &executor, threads, &arrivals);
+            handle(event, &executor, threads, &arrivals, &news);
         }
     };
     // With a task of its own, this does not check the view at each event.
     let announcements = spawn_local(announce_homes(executor.clone()));
     tokio::select! {
         biased;
-        () = handle_all => announcements.abort(),
+        () = handle_all => {}
         () = tick(&executor, threads, &arrivals) => {}
     }
+    announcements.abort();
+    waiters.abort();
 }
 
 fn handle(
@@ -41,12 +46,14 @@ fn handle(
     executor: &Rc<Executor>,
     threads: &RelayThreads,
     arrivals: &Rc<Arrivals>,
+    waiters: &UnboundedSender<WaiterNews>,
 ) {
     let site = site_of(executor);
     match event {
         SiteEvent::PeerLinked(channel, peer_site) => {
             executor.port.metadata.note_new_link();
             executor.port.delegated.note_new_link();
+            let _ = waiters.send(WaiterNews::Linked(channel.peer));
             site.scripting.begin_sharing(&channel);
             spawn_local(feed(executor.clone(), channel, peer_site));
         }
@@ -57,11 +64,17 @@ fn handle(
         SiteEvent::MessagePublished(channel, id, message) => {
             arrivals.receive(&channel, id, &message);
         }
+        SiteEvent::WaiterSignalled(peer, message) => {
+            let _ = waiters.send(WaiterNews::Message(peer, message));
+        }
         SiteEvent::HomeReleased(channel, id, scope) => {
             spawn_local(hand_over(executor.clone(), channel, id, scope));
         }
         SiteEvent::HistoryReceived(scope, history, adopted) => {
-            executor.port.import(scope, history);
+            match scope {
+                Scope::Assigned => site.stand_ins.import(&history),
+                Scope::Site | Scope::Global => executor.port.import(scope, history),
+            }
             let _ = adopted.send(());
         }
     }
@@ -86,8 +99,12 @@ async fn feed(executor: Rc<Executor>, channel: Arc<RelayChannel>, peer_site: Zon
 }
 
 async fn hand_over(executor: Rc<Executor>, channel: Arc<RelayChannel>, id: RelayId, scope: Scope) {
-    site_of(&executor).scripting.share(&channel).await;
-    let history = executor.port.metadata_of(scope).export(Some(scope));
+    let site = site_of(&executor);
+    site.scripting.share(&channel).await;
+    let history = match scope {
+        Scope::Assigned => site.stand_ins.export(),
+        Scope::Site | Scope::Global => executor.port.metadata_of(scope).export(Some(scope)),
+    };
     channel.respond(id, encode_head(&history, 0).into()).await;
 }
 

@@ -18,6 +18,12 @@ pub(super) fn start(site: &SiteState, metrics: &Metrics) {
             .with_label_values(&[prefix])
             .set(1);
     }
+    for assignment in site.assignments.names() {
+        metrics
+            .redis_assigned_prefix
+            .with_label_values(&[assignment])
+            .set(1);
+    }
     for outcome in ["answered", "refused", "unanswered"] {
         metrics.redis_relays.with_label_values(&[outcome]);
     }

@@ -29,6 +29,7 @@ use crate::redis::resp::error::{CommandError, CommandResult};
 use crate::redis::resp::input::READ_BYTES;
 use crate::redis::state::client::ClientState;
 use crate::redis::state::home_link::HomeLink;
+use crate::service::SharedMetadata;
 use crate::service::site::{RelayedCommands, SiteHandle};
 
 /// A node that has lost its place as the home, as for a slow disk, waits this long for its writes
@@ -65,8 +66,8 @@ async fn run(executor: &Executor, relayed: &RelayedCommands) -> Option<(Vec<u8>,
             );
             (Origin::Home, &*delegated)
         }
-        (false, Scope::Site) => (Origin::Peer(Scope::Site), &executor.store),
         (false, Scope::Global) => (Origin::Peer(Scope::Global), &executor.global_store),
+        (false, scope) => (Origin::Peer(scope), &executor.store),
     };
     let site = &port.site.as_ref()?.handle;
     let sender = relayed.channel.peer;
@@ -77,6 +78,11 @@ async fn run(executor: &Executor, relayed: &RelayedCommands) -> Option<(Vec<u8>,
     }
     if relayed.is_delegated {
         store.history().import(head.scope, &head.history);
+    } else if head.scope == Scope::Assigned {
+        // The site's own commands must not wait for the writes of the sender's site.
+        let theirs = SharedMetadata::default();
+        theirs.import(head.scope, &head.history);
+        Box::pin(store.catch_up_with(&theirs)).await;
     } else {
         port.import(head.scope, head.history);
     }
@@ -251,7 +257,7 @@ impl HostedRun<'_> {
         self.answered += 1;
     }
 
-    /// Answers the commands that the global home may have run, or the sender would repeat them.
+    /// Answers the commands that a further home may have run, or the sender would repeat them.
     fn report_doubts(&mut self) {
         while self.queue.has_doubts() {
             self.fail_next(CommandError::Unanswered);

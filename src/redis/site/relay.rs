@@ -1,7 +1,7 @@
 //! Takes commands to their home, or decides that this node runs them (protocol §27).
 //!
-//! A command for a global key passes its site's home on the way. It thus carries the writes of the
-//! whole site, and the whole site sees the causes of its reply.
+//! A command for a global or assigned key passes its site's home on the way. It thus carries the
+//! writes of the whole site, and the whole site sees the causes of its reply.
 //!
 //! Invariant: a write is sent again only if its home has certainly not run it.
 
@@ -11,6 +11,7 @@ use bytes::Bytes;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout_at};
 
+use crate::core::Millis;
 use crate::core::home::{NextHop, Scope};
 use crate::core::id::Address;
 use crate::core::wire::relay::{
@@ -23,6 +24,7 @@ use crate::redis::exec::route::Route;
 use crate::redis::exec::transaction::Transaction;
 use crate::redis::keyspace::names::Database;
 use crate::redis::resp::error::{CommandError, CommandResult};
+use crate::redis::state::key_home::KeyHome;
 use crate::redis::state::site::SiteState;
 use crate::service::site::{CallbackRequest, HomePermit, RelayFailure, SiteView};
 
@@ -32,7 +34,7 @@ const SEARCH_TIME: Duration = Duration::from_secs(5);
 const PAUSE_MIN: Duration = Duration::from_millis(2);
 const PAUSE_MAX: Duration = Duration::from_millis(50);
 
-/// Consecutive commands of one scope, or a transaction, which travel in one message.
+/// Consecutive commands with one home, or a transaction, which travel in one message.
 #[derive(Debug)]
 pub(super) struct RelayRequest<'r> {
     /// The commands that get a reply. For a transaction, that is its EXEC.
@@ -49,7 +51,7 @@ pub(super) struct RelayRequest<'r> {
 /// The permission to run a command on this node. A handover waits until it is dropped.
 #[derive(Debug, Default)]
 pub(super) struct Admission {
-    permits: [Option<HomePermit>; 2],
+    permits: [Option<HomePermit>; Scope::ALL.len()],
     /// The home that has refused the command.
     refused_by: Option<(Scope, Address)>,
 }
@@ -60,9 +62,7 @@ impl Admission {
         site.handle.read(|view, now| {
             let mut admission = Self::default();
             for &scope in scopes(origin.relayed_in(), route) {
-                let permit = view
-                    .admit(scope, route.decides() == Some(scope), now)
-                    .ok()?;
+                let permit = admit(site, view, scope, route, now).ok()?;
                 admission.permits[scope as usize] = Some(permit);
             }
             Some(admission)
@@ -78,11 +78,29 @@ impl Admission {
     }
 }
 
+fn admit(
+    site: &SiteState,
+    view: &SiteView,
+    scope: Scope,
+    route: Route,
+    now: Millis,
+) -> Result<HomePermit, NextHop> {
+    let is_decision = route.is_decision_in(scope);
+    match site
+        .site_of(route.home)
+        .filter(|_| scope == Scope::Assigned)
+    {
+        Some(name) => view.admit_assigned(name, is_decision, now),
+        None => view.admit(scope, is_decision, now),
+    }
+}
+
 /// Returns the scopes of the homes that a command has yet to pass.
 fn scopes(relayed_in: Option<Scope>, route: Route) -> &'static [Scope] {
-    match (relayed_in, route.scope) {
+    match (relayed_in, route.home.scope()) {
         (Some(Scope::Global), _) => &[Scope::Global],
-        (_, Scope::Global) => &Scope::ALL,
+        (_, Scope::Global) => &[Scope::Site, Scope::Global],
+        (_, Scope::Assigned) => &[Scope::Site, Scope::Assigned],
         (_, Scope::Site) => &[Scope::Site],
     }
 }
@@ -122,7 +140,7 @@ impl<'r> RelayRequest<'r> {
         let alike = commands
             .iter()
             .skip(1)
-            .map_while(|it| it.route.filter(|it| it.scope == first.scope));
+            .map_while(|it| it.route.filter(|it| it.home == first.home));
         Self {
             commands: &commands[..commands.len().min(1 + alike.clone().count())],
             queued: transaction.map(Transaction::commands),
@@ -142,16 +160,17 @@ impl<'r> RelayRequest<'r> {
         let deadline = Instant::now() + SEARCH_TIME;
         let mut admission = Admission::default();
         for &scope in scopes(self.relayed_in, self.first) {
-            let joins_global = scope == Scope::Global && self.relayed_in != Some(scope);
-            if joins_global {
-                context.port.global_metadata.follow(&context.port.metadata);
+            let leaves_site = scope != Scope::Site && self.relayed_in != Some(scope);
+            let history = context.port.metadata_of(scope);
+            if leaves_site {
+                history.follow(&context.port.metadata);
             }
             if let Some(count) = self
                 .pass(site, scope, &mut admission, context, deadline)
                 .await?
             {
-                if joins_global {
-                    Box::pin(context.store.catch_up_with(&context.port.global_metadata)).await;
+                if leaves_site {
+                    Box::pin(context.store.catch_up_with(history)).await;
                 }
                 return Ok(Placement::Answered(count));
             }
@@ -176,7 +195,7 @@ impl<'r> RelayRequest<'r> {
         match self
             .send(
                 site,
-                self.all.scope,
+                self.all.history(),
                 Recipient::Owner(owner, callbacks),
                 context,
             )
@@ -201,27 +220,33 @@ impl<'r> RelayRequest<'r> {
         context: &mut Context<'_>,
         deadline: Instant,
     ) -> CommandResult<Option<usize>> {
-        let is_decision = self.first.decides() == Some(scope);
-        let admit = |view: &SiteView, now| view.admit(scope, is_decision, now);
+        let is_decision = self.first.is_decision_in(scope);
+        let admit = |view: &SiteView, now| admit(site, view, scope, self.first, now);
+        let may_pass_on = self
+            .relayed_in
+            .is_none_or(|it| it == Scope::Site && scope != it);
         let mut error = CommandError::NoHome;
         let mut pause = PAUSE_MIN;
         loop {
             self.hold_after_pause(site, context).await;
             // A write would otherwise repeat what another site did while this node was away.
-            let lacks_writes = site
-                .handle
-                .read(|view, _| view.homes.awaits_other_sites(scope));
+            let lacks_writes = scope == Scope::Global
+                && site
+                    .handle
+                    .read(|view, _| view.homes.awaits_other_sites(scope));
             let may_fall_back = !(is_decision || self.first.writes && lacks_writes);
             match site.handle.read(admit) {
                 Ok(permit) => {
                     admission.permits[scope as usize] = Some(permit);
                     return Ok(None);
                 }
-                Err(hop) if hop != NextHop::HereSoon && self.relayed_in == Some(scope) => {
+                Err(hop) if hop != NextHop::HereSoon && !may_pass_on => {
                     return Ok(Some(0));
                 }
                 Err(_) if context.port.shutdown.is_overdue() => return Err(error),
                 Err(NextHop::Fallback) if may_fall_back => return Ok(None),
+                // The permit of the site's former home would hold up its handover.
+                Err(NextHop::Fallback) if scope == Scope::Assigned => return Err(error),
                 Err(_) if Instant::now() >= deadline => {
                     return if may_fall_back { Ok(None) } else { Err(error) };
                 }
@@ -364,10 +389,10 @@ impl<'r> RelayRequest<'r> {
             &response.written,
             deciding_in,
         );
-        if self.all.scope == Scope::Site || matches!(recipient, Recipient::Owner(..)) {
+        if self.all.history() == Scope::Site || matches!(recipient, Recipient::Owner(..)) {
             shared.add_written(&response.written);
         }
-        if self.all.scope != sent.scope {
+        if self.all.home == KeyHome::Global && sent.scope != Scope::Global {
             // If the site's home is also the global one and crashes, its successor asks this node.
             let decisions = self
                 .all

@@ -22,7 +22,7 @@ impl DelegatedHistories {
             all.clear();
         }
         let new = match scope {
-            Scope::Site => SharedMetadata::default,
+            Scope::Site | Scope::Assigned => SharedMetadata::default,
             Scope::Global => SharedMetadata::for_global_keys,
         };
         all.entry((home, scope)).or_insert_with(new).clone()

@@ -3,7 +3,11 @@
 use std::collections::BTreeSet;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use super::key_home::KeyHome;
+use super::stand_ins::StandIns;
+use super::tickets::TicketOffice;
 use crate::config::{Settings, SiteMemory};
+use crate::core::home::Assignments;
 use crate::core::id::{Key, Scope, Zone};
 use crate::core::store::KeyPrefixes;
 use crate::core::wire::relay::SiteReport;
@@ -23,6 +27,9 @@ pub(crate) struct SiteState {
     pub(crate) handle: SiteHandle,
     name: Zone,
     pub(crate) global: KeyPrefixes,
+    pub(crate) assignments: Assignments,
+    pub(crate) stand_ins: StandIns,
+    pub(crate) tickets: TicketOffice,
     pub(crate) memory: SiteMemory,
     pub(crate) scripting: Scripting,
     pub(crate) channels: Channels,
@@ -60,6 +67,9 @@ impl SiteState {
             services: Mutex::new([name.to_string().into(), USUAL_SERVICE.into()].into()),
             name,
             global: settings.redis_global.clone(),
+            assignments: settings.redis_home.clone(),
+            stand_ins: StandIns::default(),
+            tickets: TicketOffice::new(),
         }
     }
 
@@ -67,12 +77,23 @@ impl SiteState {
         &self.name
     }
 
-    /// Returns the scope of a command that names these keys.
-    pub(crate) fn scope_of<'k>(&self, keys: impl IntoIterator<Item = &'k Key>) -> Scope {
-        if keys.into_iter().any(|it| self.global.contains(it)) {
-            Scope::Global
-        } else {
-            Scope::Site
+    /// Returns the home of a command that names these keys.
+    pub(crate) fn home_of<'k>(&self, keys: impl IntoIterator<Item = &'k Key>) -> KeyHome {
+        let home = |key| match self.assignments.index_of(key) {
+            Some(index) => KeyHome::Assigned(index),
+            None if self.global.contains(key) => KeyHome::Global,
+            None => KeyHome::Site,
+        };
+        keys.into_iter()
+            .map(home)
+            .fold(KeyHome::Site, KeyHome::join)
+    }
+
+    /// Returns the site to which the keys are assigned, if they are.
+    pub(crate) fn site_of(&self, home: KeyHome) -> Option<&Zone> {
+        match home {
+            KeyHome::Assigned(index) => Some(self.assignments.site(index)),
+            KeyHome::Site | KeyHome::Global | KeyHome::Several => None,
         }
     }
 

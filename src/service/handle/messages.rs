@@ -32,7 +32,7 @@ use crate::messages::causality::{
 };
 use crate::messages::mailbox::{Edge, MailboxError, Reply};
 use crate::messages::peers::{ForwardOnLink, ReadLargeWrite};
-use crate::messages::store::{Examine, PollFeeds, ShrinkCache};
+use crate::messages::store::{AwaitChange, Examine, PollFeeds, ShrinkCache};
 use crate::messages::view::{
     AddMember, AddOutcome, ChangeMap, MapChange, MapLearned, MapOutcome, ReadView, RemoveMember,
     RemoveOutcome,
@@ -292,6 +292,17 @@ impl NodeHandle {
         let (reply, response) = oneshot::channel();
         self.parts.edges.poll_feeds.tell(PollFeeds { poll, reply });
         response.await.map_err(|_| ServiceError::ActorStopped)
+    }
+
+    /// Returns a channel that tells of the next change of `key` at this node. A full mailbox does
+    /// not refuse the request, because the Redis port has at most one in flight for each key.
+    pub(crate) fn await_change(&self, key: Key) -> oneshot::Receiver<()> {
+        let (reply, change) = oneshot::channel();
+        self.parts
+            .edges
+            .await_change
+            .tell(AwaitChange { key, reply });
+        change
     }
 
     pub(in crate::service) async fn read_large_write(

@@ -36,7 +36,7 @@ use crate::messages::causality::{
 use crate::messages::mailbox::Edge;
 use crate::messages::peers::{ForwardOnLink, ReadLargeWrite};
 use crate::messages::shared_value::SharedValue;
-use crate::messages::store::{Examine, PollFeeds, ShrinkCache};
+use crate::messages::store::{AwaitChange, Examine, PollFeeds, ShrinkCache};
 use crate::messages::view::{
     AddMember, ChangeMap, MapLearned, ReadView, RemoveMember, SharedTopology,
 };
@@ -74,6 +74,7 @@ pub(crate) struct HandleEdges {
     pub(crate) read_repair: Edge<ReadRepair>,
     // To `Store`.
     pub(crate) poll_feeds: Edge<PollFeeds>,
+    pub(crate) await_change: Edge<AwaitChange>,
     pub(crate) examine: Edge<Examine>,
     pub(crate) shrink_cache: Edge<ShrinkCache>,
     // To `Broadcaster`.

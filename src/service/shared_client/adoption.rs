@@ -61,6 +61,26 @@ impl SharedClient {
         }
     }
 
+    /// Adopts `news`, apart from the writes that are lost or that only members which are down have.
+    /// Fails if the others take too long.
+    pub(crate) async fn require(&self, news: Metadata) -> Result<(), ServiceError> {
+        let deadline = Instant::now() + ADOPTION_TIME;
+        loop {
+            let available = self.available_part(news.clone()).await?;
+            match self.adopt(available, ATTEMPT_WAIT_MS, news.timestamp).await {
+                Err(error) if is_transient(&error) && Instant::now() < deadline => {
+                    sleep(PAUSE).await;
+                }
+                Err(error) if is_transient(&error) => return Err(error),
+                Ok(true) => return Ok(()),
+                Ok(false) | Err(_) => {
+                    self.shared.lock().metadata.merge(&news);
+                    return Ok(());
+                }
+            }
+        }
+    }
+
     async fn await_and_adopt(&self, news: Metadata) {
         let deadline = Instant::now() + ADOPTION_TIME;
         let mut wait_ms = 0;

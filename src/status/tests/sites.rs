@@ -80,6 +80,24 @@ fn global_prefixes_are_compared_among_the_nodes_with_a_redis_port() {
 }
 
 #[test]
+fn assignments_get_a_warning_if_they_differ_or_name_a_site_without_a_node() {
+    let assign = |reports: &mut Reports, sites: [&str; 4]| {
+        agree(reports);
+        for (n, site) in sites.into_iter().enumerate() {
+            let series = format!("redis_assigned_prefix{{assignment=\"{site}=redis/3/\"}}");
+            reports.set(n, &series, 1);
+        }
+    };
+    assert_warnings(&[], |it| assign(it, ["west"; 4]));
+    assert_warnings(&["a site that no node has (wset)"], |it| {
+        assign(it, ["wset"; 4]);
+    });
+    assert_warnings(&["assign different prefixes to sites"], |it| {
+        assign(it, ["east", "east", "west", "west"]);
+    });
+}
+
+#[test]
 fn distance_gets_a_warning_only_within_a_site() {
     let expected = "site west spans distant nodes (80 ms between n2:1 and n3:1)";
     assert_warnings(&[expected], |it| {

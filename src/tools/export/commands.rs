@@ -11,7 +11,8 @@ use serde_json::value::RawValue;
 
 use super::destination::Destination;
 use crate::core::request::RedisType;
-use crate::redis::portable;
+use crate::core::write::element::StreamId;
+use crate::redis::portable::{self, StreamView};
 
 /// This key remains in database 0 of a Redis that has received only a part of an export.
 const INCOMPLETE: &[u8] = b"causet-export-is-incomplete";
@@ -27,6 +28,9 @@ struct KeyLine<'a> {
     value: &'a RawValue,
     /// In seconds since 1970.
     expires: Option<f64>,
+    /// `None` except for a list or a stream.
+    #[serde(rename = "redis-type")]
+    redis_type: Option<&'a str>,
 }
 
 pub(super) struct CommandWriter {
@@ -79,9 +83,16 @@ impl CommandWriter {
         };
         self.select(database);
         let json = line.value.get();
-        match portable::type_of(json) {
-            RedisType::String => self.push(&[b"SET", &name, &portable::string_bytes(json)]),
-            kind => self.write_collection(&name, kind, json)?,
+        match line.redis_type {
+            Some("list") => self.write_collection(&name, RedisType::List, json)?,
+            Some(_) => self.write_stream(
+                &name,
+                &StreamView::parse(json).ok_or(io::ErrorKind::InvalidData)?,
+            )?,
+            None => match portable::type_of(json) {
+                RedisType::String => self.push(&[b"SET", &name, &portable::string_bytes(json)]),
+                kind => self.write_collection(&name, kind, json)?,
+            },
         }
         if let Some(seconds) = line.expires {
             self.push(&[
@@ -95,12 +106,19 @@ impl CommandWriter {
 
     fn write_collection(&mut self, name: &[u8], kind: RedisType, json: &str) -> io::Result<()> {
         self.push(&[b"DEL", name]);
-        let command = match kind {
+        let command: &[u8] = match kind {
+            RedisType::List => b"RPUSH",
             RedisType::Hash => b"HSET",
             RedisType::SortedSet => b"ZADD",
             _ => b"SADD",
         };
-        let mut parts = portable::parts(kind, json).peekable();
+        let parts: Box<dyn Iterator<Item = _>> = match kind {
+            RedisType::List => {
+                Box::new(portable::strings(json).map(|it| (it.into_owned(), Cow::default())))
+            }
+            _ => Box::new(portable::parts(kind, json)),
+        };
+        let mut parts = parts.peekable();
         while parts.peek().is_some() {
             let mut arguments: Vec<Cow<'_, [u8]>> = vec![command.into(), name.into()];
             let mut bytes = 0;
@@ -119,6 +137,36 @@ impl CommandWriter {
             if self.buffer.len() >= COMMAND_BYTES {
                 self.flush()?;
             }
+        }
+        Ok(())
+    }
+
+    /// Two sites can give two entries one ID. Redis refuses that, so the second gets the next ID.
+    fn write_stream(&mut self, name: &[u8], stream: &StreamView<'_>) -> io::Result<()> {
+        self.push(&[b"DEL", name]);
+        let mut latest = StreamId::ZERO;
+        let mut add = |writer: &mut Self, id: StreamId, fields: &str| {
+            latest = latest.next().map_or(id, |it| it.max(id));
+            let id = latest.to_string();
+            let fields: Vec<_> = portable::strings(fields).collect();
+            let head = [b"XADD".as_slice(), name, id.as_bytes()];
+            writer.push(
+                &head
+                    .into_iter()
+                    .chain(fields.iter().map(AsRef::as_ref))
+                    .collect::<Vec<_>>(),
+            );
+            id
+        };
+        for (id, fields) in &stream.entries {
+            add(self, *id, fields);
+            if self.buffer.len() >= COMMAND_BYTES {
+                self.flush()?;
+            }
+        }
+        if let Some(mark) = stream.mark() {
+            let id = add(self, mark, r#"["",""]"#);
+            self.push(&[b"XDEL", name, id.as_bytes()]);
         }
         Ok(())
     }

@@ -12,11 +12,11 @@ use causet::core::watch::{
     SentWrites, WatchQuery,
 };
 use causet::messages::causality::ClientReply;
-use causet::messages::store::{AdvanceFeeds, ApplyPage, OpenFeed, PollFeeds};
+use causet::messages::store::{AdvanceFeeds, ApplyPage, AwaitChange, OpenFeed, PollFeeds};
 use tokio::sync::oneshot;
 
 use super::{Fixture, collect_upto};
-use crate::builders::{at, delete, generation, put, put_expiring, writer};
+use crate::builders::{at, delete, generation, key, put, put_expiring, writer};
 use crate::support::{answered, in_virtual_time, pass};
 
 fn progress(now_ms: u64) -> FeedProgress {
@@ -231,5 +231,34 @@ fn the_longest_feeds_are_reset_when_all_together_have_too_many_due_keys() {
             updates.iter().map(is_reset).collect::<Vec<_>>(),
             [false, true]
         );
+    });
+}
+
+#[test]
+fn an_awaited_key_signals_its_next_local_write_push_or_repair_and_no_other() {
+    in_virtual_time(async {
+        let store = Fixture::new();
+        let repair = || {
+            let page = RepairPage {
+                writes: vec![put("jobs", 4)],
+                ..RepairPage::default()
+            };
+            store.actor.tell(ApplyPage { page });
+        };
+        let causes: [&dyn Fn(); 3] = [
+            &|| drop(store.begin_write(put("jobs", 2))),
+            &|| store.apply([put("jobs", 3)]),
+            &repair,
+        ];
+        for (cause, ms) in causes.into_iter().zip(10..) {
+            let key = key("jobs");
+            let mut change = store.actor.request(|reply| AwaitChange { key, reply });
+            store.apply([put("other", ms)]);
+            pass(1).await;
+            assert_eq!(answered(&mut change), None);
+            cause();
+            pass(1).await;
+            assert_eq!(answered(&mut change), Some(()));
+        }
     });
 }

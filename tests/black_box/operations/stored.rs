@@ -24,6 +24,10 @@ const FORMAT_4: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/dire
 const FORMAT_5: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/directory-5");
 
 const FORMAT_6: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/directory-6");
+const ELEMENTS: &str = concat!(
+    env!("CARGO_MANIFEST_DIR"),
+    "/tests/fixtures/directory-6-elements"
+);
 const RESHARDED: &str = concat!(
     env!("CARGO_MANIFEST_DIR"),
     "/tests/fixtures/directory-1-resharded"
@@ -264,6 +268,25 @@ fn format_6_opens_with_its_shares_and_a_returning_replica_restores_no_count() {
         ]);
     }
     Client::of(&cluster[0]).expect("HINCRBY hash plain 1", "7");
+}
+
+#[test]
+fn format_6_opens_with_its_lists_and_streams_and_a_returning_replica_restores_no_job() {
+    let dir = temp_dir();
+    let node = || redis::site_node("east", &[("redis-home", "east=redis/0/")]);
+    let cluster = start_as(node, ELEMENTS, &dir, 2);
+    cluster.await_convergence(TIMEOUT);
+    redis::await_home(&cluster);
+    let mut client = Client::of(&cluster[1]);
+    client.expect_all(&[
+        ("LRANGE jobs 0 -1", "[head b between changed]"),
+        ("STRLEN jobs", "-WRONGTYPE"),
+        ("XRANGE log - +", "[[1-1 [f a]]]"),
+        ("XADD log 2-* f c", "2-3"),
+        ("RPUSH jobs tail", "5"),
+        ("RPOP jobs 2", "[tail changed]"),
+    ]);
+    client.expect("LPOP long", &"x".repeat(5_000));
 }
 
 #[test]

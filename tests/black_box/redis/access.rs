@@ -21,7 +21,8 @@ const FOR_KEYS: &[(&str, &str)] = &[
          ZRANGE k 0 1; ZREVRANGE k 0 1; ZRANGEBYSCORE k 0 1; ZREVRANGEBYSCORE k 1 0; \
          ZRANGEBYLEX k - +; ZREVRANGEBYLEX k + -; ZSCAN k 0; RANDOMKEY; HRANDFIELD k; \
          ZRANDMEMBER k; SINTERCARD 2 own k; ZINTERCARD 2 own k; ZUNION 2 own k; ZINTER 2 own k; \
-         ZDIFF 2 own k; GETBIT k 0; BITCOUNT k; BITPOS k 0; BITFIELD_RO k",
+         ZDIFF 2 own k; GETBIT k 0; BITCOUNT k; BITPOS k 0; BITFIELD_RO k; LLEN k; LRANGE k 0 1; LINDEX k 0; \
+         LPOS k v; XLEN k; XRANGE k - +; XREVRANGE k + -; XREAD STREAMS own k 0 0",
     ),
     (
         "w",
@@ -38,6 +39,8 @@ const FOR_KEYS: &[(&str, &str)] = &[
          COPY k own; COPY own k; COPY own own DB 2; MOVE own 2; RENAMENX own k; SMOVE own k m; SPOP k; \
          ZPOPMIN k; ZPOPMAX k; ZMPOP 2 own k MIN; ZUNIONSTORE k 1 own; ZINTERSTORE own 1 k; \
          ZDIFFSTORE own 2 own k; ZRANGESTORE own k 0 1; SETBIT k 0 0; BITOP OR own k; BITFIELD k; \
+         LPUSH k v; RPUSH k v; LPUSHX k v; RPUSHX k v; LSET k 0 v; LINSERT k AFTER a b; LREM k 0 v; \
+         LTRIM k 0 1; \
          FLUSHDB; FLUSHALL",
     ),
 ];
@@ -49,6 +52,12 @@ const IN_A_SITE: &[(&str, &str)] = &[
     (
         "rw",
         "SUNIONSTORE k own; SINTERSTORE own k; SDIFFSTORE own own k",
+    ),
+    (
+        "rw",
+        "LPOP k; RPOP k; LMPOP 1 k LEFT; LMOVE k own LEFT LEFT; RPOPLPUSH k own; BLPOP k 1; \
+         BRPOP k 1; BLMPOP 1 1 k LEFT; BLMOVE k own LEFT LEFT 1; BRPOPLPUSH k own 1; BZPOPMIN k 1; \
+         BZPOPMAX k 1; BZMPOP 1 1 k MIN; XADD k * f v; XDEL k 1; XTRIM k MAXLEN 0",
     ),
 ];
 
@@ -108,7 +117,7 @@ fn check_commands_before_auth(node: &Replica, credentials: &Credentials) {
     client.expect("HELLO 3 AUTH default wrong", "-WRONGPASS");
     for command in commands
         .into_iter()
-        .chain(["LPUSH k x", credentials.token()])
+        .chain(["PFADD k x", credentials.token()])
     {
         client.expect(command, "-NOAUTH");
     }

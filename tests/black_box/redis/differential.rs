@@ -36,7 +36,12 @@ const SORTED_SET_WRITES: [&str; 5] = [
 const LEVEL_5_COMMANDS: &str = "append bitcount bitfield bitfield_ro bitop bitpos copy getbit \
     hincrby hincrbyfloat hrandfield incrbyfloat move msetnx pubsub randomkey renamenx setbit setrange \
     sintercard smove spop zdiff zdiffstore zincrby zinter zintercard zinterstore zmpop zpopmax zpopmin \
-    zrandmember zrangestore zunion zunionstore";
+    zrandmember zrangestore zunion zunionstore lindex linsert llen lpos lpush lpushx lrange lrem lset \
+    ltrim rpush rpushx";
+
+/// The commands that are compared only where all keys have one home, and none is evictable.
+const QUEUE_COMMANDS: &str = "blmove blmpop blpop brpop brpoplpush bzmpop bzpopmax bzpopmin lmove \
+    lmpop lpop rpop rpoplpush xadd xdel xlen xrange xread xrevrange xtrim";
 
 /// Only [`scripts`] and [`publishing`] compare these.
 const STATEFUL_COMMANDS: [&str; 7] = [
@@ -259,7 +264,8 @@ fn types(reply: &Reply) -> Reply {
 }
 
 pub(super) fn start_redis() -> Option<(RedisServer, Client)> {
-    let server = RedisServer::start(&[])?;
+    // Redis notices the timeout of a blocked command only so often.
+    let server = RedisServer::start(&["--hz", "500"])?;
     let mut client = server.client();
     // Other versions word some errors differently.
     let is_reference = client
@@ -284,7 +290,14 @@ pub(crate) fn commands_of(node: &Replica) -> BTreeSet<String> {
         .filter(|name| level >= 5 || !LEVEL_5_COMMANDS.split(' ').any(|it| it == name));
     names
         .filter(|it| is_in_redis(it) && !STATEFUL_COMMANDS.contains(&it.as_str()))
+        .filter(|name| !QUEUE_COMMANDS.split(' ').any(|it| it == name))
         .collect()
+}
+
+fn commands_with_queues(node: &Replica) -> BTreeSet<String> {
+    let mut names = commands_of(node);
+    names.extend(QUEUE_COMMANDS.split(' ').map(String::from));
+    names
 }
 
 /// A `redis-server` that holds data does not know SENTINEL.
@@ -419,6 +432,23 @@ fn a_site_with_shards_and_global_keys_replies_like_redis_through_a_rolling_resta
     compare_in_site(2, 4, &settings);
 }
 
+fn compare_queues(protocol: u64, nodes: usize, settings: &[(&str, &str)]) {
+    slots::HEAVY.take_slot();
+    let cluster = redis::site(nodes, settings);
+    let [_, node] = home_first(&cluster).map(|it| &cluster[it]);
+    compare_at(node, protocol, &commands_with_queues(node));
+}
+
+#[test]
+fn assigned_queues_reply_like_redis_from_two_shards() {
+    compare_queues(2, 4, &[("shard-count", "2"), ("redis-home", "east=redis/")]);
+}
+
+#[test]
+fn global_queues_reply_like_redis() {
+    compare_queues(3, 2, &[("redis-global", "redis/")]);
+}
+
 /// Redis rounds after each addition, and causet rounds each amount to 17 decimals.
 #[test]
 fn fractional_sums_agree_with_redis_in_twelve_digits() {
@@ -456,7 +486,7 @@ fn each_command_of_redis_is_compared_or_refused_with_a_reason() {
     let Some(mut pair) = Pair::start(&cluster[0]) else {
         return;
     };
-    let compared = commands_of(&cluster[0]);
+    let compared = commands_with_queues(&cluster[0]);
     for command in pair.redis.call("COMMAND").items() {
         let name = command.items()[0].to_string();
         if compared.contains(&name) || STATEFUL_COMMANDS.contains(&name.as_str()) {
@@ -468,13 +498,11 @@ fn each_command_of_redis_is_compared_or_refused_with_a_reason() {
             "{name}: {reply}"
         );
         let categories = command.items()[6].to_string();
-        let is_data = ["@string", "@hash", "@set", "@sortedset", "@bitmap"]
+        let is_data = ["@string", "@hash", "@set", "@sortedset", "@bitmap", "@list"]
             .iter()
             .any(|it| categories.contains(it));
         assert!(
-            !is_data
-                || categories.contains("@blocking")
-                || ["lcs", "sort", "sort_ro"].contains(&name.as_str()),
+            !is_data || ["lcs", "sort", "sort_ro"].contains(&name.as_str()),
             "{name}"
         );
     }

@@ -44,6 +44,20 @@ const SORTED_SET_READS: &[(&str, &str)] = &[
     ("HGETALL hash", "*[$$z:a, $1]"),
 ];
 
+const ELEMENT_READS: &[(&str, &str)] = &[
+    ("LRANGE jobs 0 -1", r"*[$first, $7, $between, $, $\xff, $7]"),
+    ("PERSIST jobs", ":1"),
+    ("LPUSH jobs head", ":7"),
+    ("RPUSH jobs tail", ":8"),
+    ("LPOS jobs 7 COUNT 0", "*[:2, :6]"),
+    (
+        "XRANGE log - +",
+        r"*[*[$1-1, *[$f, $7, $f, $\xff]], *[$5-0, *[$g, $text]]]",
+    ),
+    ("TYPE empty", "+stream"),
+    ("XLEN empty", ":0"),
+];
+
 fn inline(client: &mut Client, line: &str) -> String {
     client.send(format!("{line}\n")).unwrap();
     format!("{:?}", client.receive().unwrap())
@@ -77,7 +91,7 @@ fn contents(node: &Replica) -> (Value, Vec<String>) {
 fn check_fixture(fixture: &str, reads: &[(&str, &str)]) {
     let commands = fs::read_to_string(format!("{FIXTURES}/{fixture}/commands.txt")).unwrap();
     let old = imported(fixture);
-    let new = redis::node(&[]).start();
+    let new = redis::site_node("east", &[("redis-home", "east=redis/")]).start();
     let mut writer = Client::of(&new);
     for line in commands.lines() {
         assert!(!inline(&mut writer, line).starts_with('-'), "{line}");
@@ -97,6 +111,11 @@ fn the_fixture_reads_as_it_was_written_and_this_build_writes_the_same() {
 #[test]
 fn the_sorted_sets_read_as_they_were_written_and_this_build_writes_the_same() {
     check_fixture("redis-1-sorted-sets", SORTED_SET_READS);
+}
+
+#[test]
+fn the_lists_and_streams_read_as_they_were_written_and_this_build_writes_the_same() {
+    check_fixture("redis-1-elements", ELEMENT_READS);
 }
 
 #[test]

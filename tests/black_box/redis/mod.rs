@@ -20,6 +20,7 @@ mod operation;
 mod outages;
 mod parts;
 mod pipelines;
+mod queues;
 mod reference;
 mod refusals;
 mod rules;

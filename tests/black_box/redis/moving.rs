@@ -100,6 +100,8 @@ fn states(client: &mut Client, names: &[Reply]) -> Vec<(Reply, BTreeSet<Vec<Repl
             b"hash" => vec![b"HGETALL", name.bytes()],
             b"set" => vec![b"SMEMBERS", name.bytes()],
             b"zset" => vec![b"ZRANGE", name.bytes(), b"0", b"-1", b"WITHSCORES"],
+            b"list" => vec![b"LRANGE", name.bytes(), b"0", b"-1"],
+            b"stream" => vec![b"XRANGE", name.bytes(), b"-", b"+"],
             _ => vec![b"MGET", name.bytes()],
         });
     let values = call_all(client, &reads.collect::<Vec<_>>());
@@ -108,9 +110,11 @@ fn states(client: &mut Client, names: &[Reply]) -> Vec<(Reply, BTreeSet<Vec<Repl
         .zip(values)
         .zip(deadlines)
         .map(|((kind, value), deadline)| {
-            let parts = value
-                .items()
-                .chunks(if kind.bytes() == b"set" { 1 } else { 2 });
+            let parts = value.items().chunks(match kind.bytes() {
+                b"set" | b"stream" => 1,
+                b"list" => usize::MAX,
+                _ => 2,
+            });
             (
                 kind,
                 parts.map(<[_]>::to_vec).collect(),
@@ -159,6 +163,8 @@ fn fill_mixed(client: &mut Client, count: u64) {
                 1 => format!("SADD key:{n} a b {n}"),
                 2 => format!("ZADD key:{n} {n}.25 a -1 b"),
                 3 => format!("SET key:{n} {n}"),
+                4 => format!("RPUSH key:{n} b a b {n}"),
+                5 if n % 100 == 5 => format!("XADD key:{n} {n}-* f {n} f text"),
                 _ => format!("SET key:{n} \"{n:0>200}\""),
             };
             let expiry = format!("EXPIRE key:{n} {}", 10_000 + n % 7 * 1_000);
@@ -239,6 +245,43 @@ fn mixed_keys_arrive_equal_within_bounded_memory_and_go_back() {
 }
 
 #[test]
+fn long_lists_and_streams_arrive_in_order_with_their_greatest_ids_and_go_back() {
+    let Some(mut it) = Move::start(&[], &[("redis-home", "east=redis/0/")]) else {
+        return;
+    };
+    it.old.run_all((1..=4_500).flat_map(|n| {
+        [
+            format!("LPUSH jobs {}", n % 70),
+            format!("XADD log {n}-0 f {n}"),
+        ]
+    }));
+    call_all(
+        &mut it.old,
+        &[vec![b"RPUSH", b"jobs", b"", b"\xff", b"null"]],
+    );
+    it.old.run_all([
+        "XDEL log 4500-0",
+        "XADD empty MAXLEN 0 7-7 f v",
+        "EXPIRE jobs 20000",
+    ]);
+    it.import(&[], 0);
+    it.assert_equal();
+    it.old
+        .run_all(["LPOP jobs 700", "RPUSH jobs new", "XTRIM log MAXLEN 3000"]);
+    assert_has(&it.import(&[], 0), &["2 keys copied, 1 unchanged"]);
+    it.assert_equal();
+
+    let back = move_back(&it.node);
+    assert_equal(it.old, back.client());
+    for mut client in [it.new, back.client()] {
+        client.expect_all(&[
+            ("XADD log 4500-* f v", "4500-1"),
+            ("XADD empty 7-* f v", "7-8"),
+        ]);
+    }
+}
+
+#[test]
 fn any_bytes_reach_all_shards_and_go_back() {
     let Some(server) = RedisServer::start(&[]) else {
         return;
@@ -311,8 +354,9 @@ fn keys_that_cannot_be_copied_are_named_and_the_others_arrive() {
     );
     it.old.run_all([
         &format!("SET {long} 1"),
-        "RPUSH jobs a",
+        "XGROUP CREATE jobs workers $ MKSTREAM",
         "XADD log * a b",
+        "XGROUP CREATE log readers 0",
         "SELECT 17",
         "SET high 1",
     ]);

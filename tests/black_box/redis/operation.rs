@@ -30,13 +30,7 @@ fn a_refused_command_names_its_reason_and_shows_in_status_log_and_metrics() {
             "{command}"
         );
     }
-    for command in [
-        "WATCH k",
-        "LPUSH k v",
-        "PFADD k a",
-        "no\r\nsuch",
-        "SETNX k v",
-    ] {
+    for command in ["WATCH k", "LPOP k", "PFADD k a", "no\r\nsuch", "SETNX k v"] {
         client.expect("MULTI", "OK");
         client.expect("SET k v", "QUEUED");
         client.expect(command, "-UNSUPPORTED");

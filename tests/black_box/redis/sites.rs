@@ -26,8 +26,13 @@ const SMALL_BUDGETS: &[(&str, &str)] = &[
 
 /// Starts the sites `east` and `west`, with one node each.
 pub(super) fn two_sites() -> TwoSites {
+    two_sites_with(&[])
+}
+
+pub(super) fn two_sites_with(settings: &[(&str, &str)]) -> TwoSites {
     timeouts::detect_silence();
-    let nodes = ["east", "west"].map(|it| site_node(it, timeouts::QUICK_RECOVERY));
+    let nodes =
+        ["east", "west"].map(|it| site_node(it, timeouts::QUICK_RECOVERY).settings(settings));
     let (cluster, proxy) = Cluster::behind_proxy(nodes);
     cluster.await_highest_level();
     for node in [0, 1] {
@@ -43,7 +48,7 @@ pub(super) fn home_first<const N: usize>(cluster: &Cluster) -> [usize; N] {
 }
 
 /// Connects to the nodes of a site, beginning with its home.
-fn clients<const N: usize>(cluster: &Cluster) -> [Client; N] {
+pub(super) fn clients<const N: usize>(cluster: &Cluster) -> [Client; N] {
     home_first(cluster).map(|it| Client::of(&cluster[it]))
 }
 

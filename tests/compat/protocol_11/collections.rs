@@ -22,7 +22,7 @@ use causet::core::write::{Content, Value, Version, Write};
 
 use super::FIXTURES;
 use crate::samples::{self, at, forwarding, key, value, write_id};
-use crate::variants::{every_variant, every_variant_before};
+use crate::variants::every_variant_before;
 
 fn score() -> Score {
     1.5.try_into().unwrap()
@@ -59,7 +59,7 @@ fn queries() -> impl Iterator<Item = KeyQuery> {
                 limit: 2,
             },
         ],
-        &["PartSample"],
+        &["PartSample", "Find", "GreatestId"],
     )
 }
 
@@ -70,20 +70,26 @@ fn queries_and_edits_keep_their_bytes() {
         must_rise: Some(false),
         counts_changes: true,
     };
-    let kinds = every_variant([
-        RedisType::String,
-        RedisType::Hash,
-        RedisType::Set,
-        RedisType::SortedSet,
-    ]);
+    let kinds = every_variant_before(
+        [
+            RedisType::String,
+            RedisType::Hash,
+            RedisType::Set,
+            RedisType::SortedSet,
+        ],
+        &["List", "Stream"],
+    );
     let edits = kinds.map(|it| Edit::Remove(it, vec!["a".into()])).chain([
         Edit::SetFields(vec![("f".into(), value())]),
         Edit::AddMembers(vec!["m".into()]),
         Edit::SetScores(vec![("$z:a".into(), score())], options),
         Edit::RemoveRange(MemberRange::Ranks(-3, 7)),
     ]);
-    let writes = every_variant_before(edits, &["Add", "Empty"])
-        .map(|it| KvsOperation::Write(ClientWrite::edit(key(), it)));
+    let writes = every_variant_before(
+        edits,
+        &["Add", "Empty", "Push", "SetElements", "RemoveElements"],
+    )
+    .map(|it| KvsOperation::Write(ClientWrite::edit(key(), it)));
     let operations = queries()
         .map(|it| KvsOperation::Query(key(), it.into()))
         .chain(writes);

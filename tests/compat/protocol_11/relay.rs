@@ -19,6 +19,7 @@ fn report((condition, role): (Condition, HomeRole)) -> RelayFrame {
             has_global_keys: true,
             endpoint: ("east-1".to_owned(), 6379),
             sentinel_port: None,
+            assigns_keys: false,
         },
         seniority: Seniority {
             condition,

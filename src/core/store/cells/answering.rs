@@ -6,10 +6,12 @@ use std::ops::Range;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::collection::Collection;
+use super::elements::Elements;
 use super::ranking::Ranking;
 use super::version_parts::MergedPart;
 use crate::core::request::{
-    AnswerHead, AnswerPart, AnswerWriter, Extent, KeyQuery, PARTS_PER_STEP, RedisType,
+    AnswerHead, AnswerPart, AnswerWriter, ElementSearch, Extent, KeyQuery, PARTS_PER_STEP,
+    RedisType,
 };
 use crate::core::write::Value;
 use crate::core::write::patch::WHOLE_BYTES_MAX;
@@ -86,7 +88,6 @@ impl<'a> Answering<'a, '_> {
     fn fill(&mut self, query: &'a KeyQuery) -> Result<(), Extent> {
         let collection = self.collection;
         match query {
-            KeyQuery::Outline | KeyQuery::Memory => {}
             KeyQuery::String => self.push("", self.string.map_or(&[], Value::as_ref))?,
             KeyQuery::Named {
                 labels,
@@ -142,6 +143,11 @@ impl<'a> Answering<'a, '_> {
                 };
                 self.range(&ranking, first..first + count, *is_reversed)?;
             }
+            KeyQuery::Find(search) if self.head.kind == RedisType::List => self.find(search)?,
+            KeyQuery::GreatestId if self.head.kind == RedisType::Stream => {
+                self.push(&Elements(collection).greatest().unwrap_or_default(), &[])?;
+            }
+            KeyQuery::Outline | KeyQuery::Memory | KeyQuery::Find(_) | KeyQuery::GreatestId => {}
         }
         Ok(())
     }
@@ -182,9 +188,42 @@ impl<'a> Answering<'a, '_> {
         if is_reversed {
             members.reverse();
         }
-        members
-            .iter()
-            .try_for_each(|it| self.push(it.text.label_text(), &it.json()))
+        members.iter().try_for_each(|it| {
+            let json = if self.collection.has_elements() {
+                Elements(self.collection).json(it)
+            } else {
+                it.json()
+            };
+            self.push(it.text.label_text(), &json)
+        })
+    }
+
+    fn find(&mut self, search: &ElementSearch) -> Result<(), Extent> {
+        let elements = Elements(self.collection);
+        let ranking = self.collection.ranking();
+        let len = ranking.len();
+        let mut matches = 0;
+        for distance in 0..len.min(search.length_max) {
+            self.budget.examine(1)?;
+            let index = if search.is_reversed {
+                len - 1 - distance
+            } else {
+                distance
+            };
+            let element = ranking.members(index..index + 1).next();
+            let Some(element) = element.filter(|it| *elements.json(it) == *search.value.as_ref())
+            else {
+                continue;
+            };
+            matches += 1;
+            if matches > search.offset {
+                self.push(element.text.label_text(), index.to_string().as_bytes())?;
+            }
+            if matches == search.offset.saturating_add(search.limit) {
+                break;
+            }
+        }
+        Ok(())
     }
 
     fn sample(&mut self, seed: u64, count: usize, may_repeat: bool) -> Result<(), Extent> {

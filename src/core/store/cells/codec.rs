@@ -13,6 +13,7 @@ use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{WriteId, Writer};
 use crate::core::write::cell::{Cell, CellContent, CellName, FieldCopy, NameRef};
 use crate::core::write::decimal::Decimal;
+use crate::core::write::element::ElementKind;
 use crate::core::write::life::{Basis, Life, LifeTag};
 use crate::core::write::share::{Share, ShareAuthor, ShareName};
 
@@ -28,6 +29,7 @@ enum PackedName<T> {
     InitialOf,
     /// The life and the author follow.
     Share(Option<T>),
+    Element(ElementKind, T),
 }
 
 /// Unlike [`CellContent`], it does not validate a value when it is read.
@@ -121,6 +123,7 @@ impl Packer {
             NameRef::NumberShare(_) => PackedName::Share(None),
             NameRef::InitialOf(_) => PackedName::InitialOf,
             NameRef::Member(_) => PackedName::Member(cell.label()),
+            NameRef::Element(kind, _) => PackedName::Element(kind, cell.label()),
             NameRef::Increment(_) => PackedName::Increment(cell.label()),
             NameRef::Total(_) => PackedName::Total,
             NameRef::Lease(_) | NameRef::String(_) | NameRef::Rewrite(_) => {
@@ -260,6 +263,7 @@ impl<'a> Unpacker<'a> {
                 (CellName::FieldOf(blank(), self.take_life()), Some(label))
             }
             PackedName::Member(label) => (CellName::Member(blank()), Some(label)),
+            PackedName::Element(kind, label) => (CellName::Element(kind, blank()), Some(label)),
             PackedName::Increment(label) => (CellName::Increment(label.into()), None),
             PackedName::Share(label) => {
                 let name = ShareName {

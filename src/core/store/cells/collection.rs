@@ -1,4 +1,4 @@
-//! Reads single parts of an object or a set, without merging its value (ADR 47).
+//! Reads single parts of an object, a set, a list or a stream, without merging its value (ADR 47).
 //!
 //! Invariant: a collection has exactly the parts of the merged value.
 
@@ -63,11 +63,15 @@ impl<'a> Collection<'a> {
                 }
             }
             ValueType::Set => RedisType::Set,
+            ValueType::Elements(kind) => kind.into(),
             ValueType::Counter | ValueType::Other => RedisType::String,
         }
     }
 
     pub(super) fn len(self) -> usize {
+        if self.has_elements() {
+            return self.score_lists().map(ScoreList::len).sum();
+        }
         let hidden = self.cells.map_or(0, |it| it.parts.hidden().count);
         let in_version = self.version.map_or(0, |it| it.len().saturating_sub(hidden));
         let in_cells: usize = self.groups().map(|it| it.sums.plain()).sum();
@@ -75,6 +79,18 @@ impl<'a> Collection<'a> {
         let surplus = fields.map_or(0, |it| it.parts.surplus_copies(it.lives, it.now));
         let added = fields.and_then(|it| it.tally(|tally| tally.added_fields));
         (in_version + in_cells + added.unwrap_or(0)).saturating_sub(surplus)
+    }
+
+    pub(super) fn has_elements(self) -> bool {
+        matches!(self.value_type, ValueType::Elements(_))
+    }
+
+    /// Returns the name of the member or element with this label.
+    fn name_of(self, label: &str) -> NameRef<'_> {
+        match self.value_type {
+            ValueType::Elements(kind) => NameRef::Element(kind, label.as_bytes()),
+            _ => NameRef::Member(label.as_bytes()),
+        }
     }
 
     fn groups(self) -> impl Iterator<Item = &'a Group> {
@@ -98,12 +114,7 @@ impl<'a> Collection<'a> {
         let state = match self.cells {
             None => PartState::default(),
             Some(live) if self.value_type == ValueType::Object => live.field(label.as_bytes()),
-            Some(live) => self.state_of(
-                live.parts
-                    .cells()
-                    .get(NameRef::Member(label.as_bytes()))
-                    .into_iter(),
-            ),
+            Some(live) => self.state_of(live.parts.cells().get(self.name_of(label)).into_iter()),
         };
         with_original(state, || self.version?.get(label))
     }
@@ -120,11 +131,12 @@ impl<'a> Collection<'a> {
         self,
         label: Option<&'a str>,
     ) -> impl Iterator<Item = Option<MergedPart<'a>>> {
-        let start = match (self.value_type, label.map(str::as_bytes)) {
+        let start = match (self.value_type, label) {
             (ValueType::Object, label) => {
-                label.map(|it| NameRef::Field(it, FieldCopy::OfLife(&Life::GREATEST)))
+                label.map(|it| NameRef::Field(it.as_bytes(), FieldCopy::OfLife(&Life::GREATEST)))
             }
-            (_, Some(label)) => Some(NameRef::Member(label)),
+            (_, Some(label)) => Some(self.name_of(label)),
+            (ValueType::Elements(_), None) => Some(self.name_of("")),
             // No label has this byte, so all fields sort before it.
             (_, None) => Some(NameRef::Field(&[u8::MAX], FieldCopy::Common)),
         };
@@ -189,6 +201,7 @@ impl<'a> Collection<'a> {
         }
         let mut lists = match self
             .cells
+            .filter(|_| !self.has_elements())
             .and_then(|it| it.tally(|tally| tally.scores.clone()))
         {
             Some(summed) => vec![Cow::Owned(summed)],

@@ -7,10 +7,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::collection::Collection;
+use super::elements::Elements;
 use super::parts::LiveParts;
 use crate::core::id::Key;
+use crate::core::id::timestamp::Timestamp;
 use crate::core::request::{
-    ClientWrite, Edit, KeyOutcome, PARTS_PER_STEP, RedisType, ScoreOptions,
+    ClientWrite, Edit, KeyOutcome, MemberRange, PARTS_PER_STEP, RedisType, ScoreOptions,
 };
 use crate::core::write::cell::ValueType;
 use crate::core::write::patch::{KEY_BYTES_MAX, PARTS_MAX, Patch, PatchError};
@@ -32,6 +34,7 @@ pub(super) fn resolve(
     existing: Option<Collection>,
     key: &Key,
     edit: &Edit,
+    now: Timestamp,
 ) -> Result<ResolvedEdit, KeyOutcome> {
     if existing.is_some_and(|it| !edit.takes(it.kind())) {
         return Err(KeyOutcome::Rejected(PatchError::WrongType));
@@ -46,7 +49,7 @@ pub(super) fn resolve(
             .map(|it| emptying(it, key))
             .ok_or(KeyOutcome::Absent);
     }
-    let (patch, count) = patch_for(collection, edit).ok_or(KeyOutcome::Absent)?;
+    let (patch, count) = patch_for(collection, edit, now).ok_or(KeyOutcome::Absent)?;
     if patch.cell_count() == 0 {
         return Err(KeyOutcome::Absent);
     }
@@ -71,7 +74,7 @@ fn emptying(collection: Collection, key: &Key) -> ResolvedEdit {
         && collection.cells.map_or(0, LiveParts::cell_bytes) <= KEY_BYTES_MAX;
     let patch = if is_one_patch {
         let labels = collection.after(None).flatten().map(|it| it.label.into());
-        ClientWrite::patch(key.clone(), removal(kind, labels.collect()).0)
+        ClientWrite::patch(key.clone(), removal(collection, kind, labels.collect()).0)
     } else {
         ClientWrite::delete(key.clone())
     };
@@ -83,7 +86,7 @@ fn emptying(collection: Collection, key: &Key) -> ResolvedEdit {
 }
 
 /// Returns `None` for the edits that have functions of their own.
-fn patch_for(collection: Collection, edit: &Edit) -> Option<(Patch, usize)> {
+fn patch_for(collection: Collection, edit: &Edit, now: Timestamp) -> Option<(Patch, usize)> {
     Some(match edit {
         Edit::Add(_) | Edit::Empty => return None,
         Edit::SetFields(fields) => {
@@ -98,17 +101,34 @@ fn patch_for(collection: Collection, edit: &Edit) -> Option<(Patch, usize)> {
         Edit::SetScores(scores, options) => set_scores(collection, scores, *options),
         Edit::Remove(kind, labels) => {
             let found = labels.iter().filter_map(|it| collection.find_state(it));
-            removal(*kind, found.map(|(label, _)| label.into()).collect())
-        }
-        Edit::RemoveRange(range) => {
-            let ranking = collection.ranking();
-            let members = ranking.members(ranking.ranks(range)).take(PARTS_PER_STEP);
             removal(
-                RedisType::SortedSet,
-                members.map(|it| it.text.label_text().into()).collect(),
+                collection,
+                *kind,
+                found.map(|(label, _)| label.into()).collect(),
             )
         }
+        Edit::RemoveRange(range) => range_removal(collection, RedisType::SortedSet, range),
+        Edit::RemoveElements(kind, range) => range_removal(collection, (*kind).into(), range),
+        Edit::Push(push) => (
+            Elements(collection).push(push, now),
+            collection.len() + push.values.len(),
+        ),
+        Edit::SetElements(kind, elements) => {
+            let elements = elements.iter().map(|(label, it)| (label, Some(it.clone())));
+            let (elements, added) = additions(collection, elements);
+            (Patch::Elements(*kind, elements), added)
+        }
     })
+}
+
+fn range_removal(collection: Collection, kind: RedisType, range: &MemberRange) -> (Patch, usize) {
+    let ranking = collection.ranking();
+    let members = ranking.members(ranking.ranks(range)).take(PARTS_PER_STEP);
+    removal(
+        collection,
+        kind,
+        members.map(|it| it.text.label_text().into()).collect(),
+    )
 }
 
 /// Returns the last content for each stored label, and the number of new labels.
@@ -153,13 +173,16 @@ fn set_scores(
     (Patch::Fields(fields.collect()), count)
 }
 
-fn removal(kind: RedisType, mut labels: Vec<Arc<str>>) -> (Patch, usize) {
+fn removal(collection: Collection, kind: RedisType, mut labels: Vec<Arc<str>>) -> (Patch, usize) {
     labels.sort_unstable();
     labels.dedup();
     let count = labels.len();
-    let patch = match kind {
-        RedisType::Set => Patch::Members(labels.into_iter().map(|it| (it, false)).collect()),
-        _ => Patch::Fields(labels.into_iter().map(|it| (it, None)).collect()),
+    let patch = match kind.element_kind() {
+        Some(kind) => Elements(collection).removal(kind, labels),
+        None if kind == RedisType::Set => {
+            Patch::Members(labels.into_iter().map(|it| (it, false)).collect())
+        }
+        None => Patch::Fields(labels.into_iter().map(|it| (it, None)).collect()),
     };
     (patch, count)
 }

@@ -12,7 +12,7 @@ use crate::core::write::patch::ReservedId;
 /// The facts about a value that depends on patches.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PatchedForm {
-    /// A counter, an object or a set.
+    /// Any type with parts.
     pub value_type: ValueType,
     /// The time of the patch that created the key. `None` if the value builds on a PUT.
     pub created: Option<Timestamp>,

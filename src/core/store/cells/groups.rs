@@ -103,7 +103,7 @@ pub(super) struct Group {
     /// Once all groups of the life have expired, the time from which it can be collected. Otherwise
     /// [`Timestamp::MAX`], as always for the groups that follow the version.
     pub(super) due_at: Timestamp,
-    /// The cells that are members of a sorted set; `None` until there is one.
+    /// The cells that are members of a sorted set, or elements; `None` until there is one.
     pub(super) scores: Option<Box<ScoreList>>,
 }
 
@@ -221,7 +221,7 @@ impl Groups {
                 group
                     .scores
                     .get_or_insert_default()
-                    .insert(score, text.clone());
+                    .insert(score, text.into_owned());
             }
             group.is_expired
         });

@@ -7,6 +7,7 @@ use super::KeyCells;
 use super::answering::{AnswerBudget, Answering};
 use super::collection::Collection;
 use super::editing::{self, ResolvedEdit};
+use super::elements::Elements;
 use super::version_parts::{MergedPart, PartSpans, VersionParts};
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
@@ -16,6 +17,7 @@ use crate::core::request::{
 use crate::core::write::Value;
 use crate::core::write::boxes::is_box_name;
 use crate::core::write::cell::{NameRef, ValueType};
+use crate::core::write::element::ElementKind;
 
 /// A key that exists. An owned view is a snapshot, which shares its parts with the store.
 #[derive(Debug, Clone)]
@@ -122,6 +124,11 @@ impl<'a> KeyView<'a> {
         ))
     }
 
+    /// Returns the start of the value of a list or a stream, up to its first element.
+    pub(in crate::core::store) fn opening(&self, kind: ElementKind) -> String {
+        Elements(self.collection()).opening(kind)
+    }
+
     /// Iterates in order over the parts beyond `label`.
     pub(in crate::core::store) fn parts_after<'b>(
         &'b self,
@@ -184,8 +191,9 @@ impl<'a> KeyView<'a> {
         view: Option<&Self>,
         key: &Key,
         edit: &Edit,
+        now: Timestamp,
     ) -> Result<ResolvedEdit, KeyOutcome> {
-        editing::resolve(view.map(Self::collection), key, edit)
+        editing::resolve(view.map(Self::collection), key, edit, now)
     }
 }
 

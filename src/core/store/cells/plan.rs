@@ -309,6 +309,8 @@ impl<'a> Planner<'a> {
                 return Ok(());
             }
             Patch::Members(_) if is_collection => return Ok(()),
+            Patch::Elements(..) if is_collection && self.query.context.has_shares => return Ok(()),
+            Patch::Elements(..) => return Err(PatchError::WrongType),
             Patch::Fields(_) | Patch::Members(_) => growth(patch, live),
         };
         let is_full = live.bytes() + added > KEY_BYTES_MAX + freed

@@ -1,4 +1,4 @@
-//! The order of a sorted set: by score, and then by member.
+//! The order of a sorted set: by score, and then by member. Elements all have the same score.
 //!
 //! Each group of cells has a [`ScoreList`] of its own, so the expiry of a life changes no list. A
 //! [`Ranking`] reads the lists of the live groups as one.
@@ -16,7 +16,7 @@ use crate::core::write::score::Score;
 #[derive(Debug, Clone)]
 pub(super) struct RankedMember {
     score: Score,
-    /// It has no JSON if the score is a sum.
+    /// It has no JSON if the score is a sum, or for a long element.
     pub(super) text: PartText,
 }
 

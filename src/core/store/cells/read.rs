@@ -4,7 +4,9 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 
 use super::KeyCells;
+use super::collection::Collection;
 use super::counter::Counter;
+use super::elements::Elements;
 use super::groups::Group;
 use super::number::Number;
 use super::object::Object;
@@ -17,6 +19,7 @@ use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::WriteId;
 use crate::core::write::boxes::is_box_name;
 use crate::core::write::cell::ValueType;
+use crate::core::write::element::ElementKind;
 use crate::core::write::life::Life;
 use crate::core::write::{Content, Dependencies, Merged, Value, Version, fingerprint};
 
@@ -149,6 +152,14 @@ impl KeyCells {
         }
     }
 
+    /// Returns `None` unless the key is a list or a stream at `now`.
+    pub(in crate::core::store) fn element_kind_at(&self, now: Timestamp) -> Option<ElementKind> {
+        match self.lead(now)?.cell_type? {
+            ValueType::Elements(kind) => Some(kind),
+            _ => None,
+        }
+    }
+
     /// Returns the latest deadline of a part that a reader at `now` does not see, or zero.
     fn expired_upto(&self, now: Timestamp) -> Timestamp {
         let term = self.lives.term();
@@ -211,18 +222,24 @@ impl KeyCells {
             (ValueType::Counter, _) => Some(Value::from_trusted(
                 itoa::Buffer::new().format(Counter(live).sum()),
             )),
-            (ValueType::Object | ValueType::Set, Detail::Value) => None,
+            (ValueType::Object | ValueType::Set | ValueType::Elements(_), Detail::Value) => None,
             _ => Some(Value::from_trusted("null")),
         }
     }
 
-    /// Returns the value of an object or a set with cells. Takes time in proportion to its size.
+    /// Returns the value of a collection with cells. Takes time in proportion to its size.
     pub(in crate::core::store) fn merge(&self, now: Timestamp) -> Value {
         let (Some(live), Some(lead)) = (self.live_parts(now), self.lead(now)) else {
             return Value::from_trusted("null");
         };
         Value::from_trusted(&match lead.value_type(live.parts) {
             ValueType::Object => Object(live).merge(),
+            value_type @ ValueType::Elements(kind) => Elements(Collection {
+                value_type,
+                version: None,
+                cells: Some(live),
+            })
+            .merge(kind),
             _ => Set(live).merge(),
         })
     }

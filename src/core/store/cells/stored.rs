@@ -9,6 +9,7 @@
 //! Every touch gives later cells another deadline. A cell therefore keeps the lower 32 bits of its
 //! deadline's milliseconds in its text, if that has room. One template then serves for 49 days.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -22,6 +23,7 @@ use crate::core::store::weights;
 use crate::core::write::Value;
 use crate::core::write::cell::{Cell, CellContent, CellName, FieldCopy, NameRef, hash_with_id};
 use crate::core::write::decimal::Decimal;
+use crate::core::write::element::is_mark;
 use crate::core::write::life::{Basis, Life, LifeTag};
 use crate::core::write::score::{SCORE_BYTES_MAX, Score, has_marker};
 use crate::core::write::share::Share;
@@ -54,11 +56,13 @@ impl From<Arc<Cell>> for StoredCell {
 fn text_of(cell: &Cell, label: &str, json: &[u8]) -> PartText {
     let text = match (&cell.name, cell.share()) {
         (CellName::Share(..), Some(share)) => PartText::new(label, &share_bytes(share)),
-        (CellName::Member(_) | CellName::Field(_) | CellName::FieldOf(..), None)
-            if json.len() <= COPIED_BYTES_MAX =>
-        {
-            PartText::new(label, json)
-        }
+        (
+            CellName::Member(_)
+            | CellName::Field(_)
+            | CellName::FieldOf(..)
+            | CellName::Element(..),
+            None,
+        ) if json.len() <= COPIED_BYTES_MAX => PartText::new(label, json),
         _ => return PartText::Unused,
     };
     #[expect(clippy::cast_possible_truncation, reason = "the template has the rest")]
@@ -170,6 +174,7 @@ impl StoredCell {
                 NameRef::Field(self.text.label(), FieldCopy::Share(name))
             }
             CellName::Share(None, name) => NameRef::NumberShare(name),
+            CellName::Element(kind, _) => NameRef::Element(*kind, self.text.label()),
             _ => NameRef::Member(self.text.label()),
         }
     }
@@ -216,10 +221,23 @@ impl StoredCell {
         }
     }
 
-    /// Returns the score and the text, if the cell is a member of a sorted set.
-    pub(super) fn score(&self) -> Option<(Score, &PartText)> {
-        let score = Score::of_field(self.text.label(), self.json())?;
-        matches!(self.shared.name, CellName::Field(_)).then_some((score, &self.text))
+    /// Returns the score and the text for the index of ranks, if the cell is a member of a sorted
+    /// set or an element. The text of a long element lacks its value.
+    pub(super) fn score(&self) -> Option<(Score, Cow<'_, PartText>)> {
+        let score = match self.name() {
+            NameRef::Field(label, FieldCopy::Common) => Score::of_field(label, self.json())?,
+            NameRef::Element(_, label) if !is_mark(label) => Score::ZERO,
+            _ => return None,
+        };
+        Some(if self.takes_template() {
+            (score, Cow::Borrowed(&self.text))
+        } else {
+            (score, Cow::Owned(PartText::new(self.label(), &[])))
+        })
+    }
+
+    fn is_element(&self) -> bool {
+        matches!(self.shared.name, CellName::Element(..))
     }
 
     pub(super) fn id(&self) -> WriteId {
@@ -266,10 +284,12 @@ impl StoredCell {
         self.shared.amount()
     }
 
-    /// Returns the cleanup that a tombstone needs, and `None` for any other cell.
+    /// Returns the cleanup that a tombstone needs, and `None` for any other cell. That of an element
+    /// does not stay for a member that is away, because a queue's would displace all other deletes.
     pub(super) fn cleanup(&self) -> Option<Cleanup> {
         match self.shared.content {
             CellContent::Expired => Some(Cleanup::CollectExpired),
+            CellContent::Removed if self.is_element() => Some(Cleanup::CollectExpired),
             _ => self.is_tombstone().then_some(Cleanup::CollectDeleted),
         }
     }
@@ -288,7 +308,8 @@ impl StoredCell {
     /// Returns the memory of the cell, without a template.
     pub(super) fn weight(&self) -> usize {
         if self.takes_template() {
-            let is_ranked = has_marker(self.text.label()) && !self.json().is_empty();
+            let is_ranked =
+                (self.is_element() || has_marker(self.text.label())) && !self.json().is_empty();
             return weights::CELL_ENTRY
                 + self.text.weight()
                 + usize::from(is_ranked) * weights::RANK;
@@ -296,6 +317,9 @@ impl StoredCell {
         let label = match self.name() {
             NameRef::Field(label, _) | NameRef::Increment(label) => {
                 weights::allocation(size_of::<usize>() + label.len())
+            }
+            NameRef::Element(_, label) => {
+                2 * weights::allocation(size_of::<usize>() + label.len()) + weights::RANK
             }
             _ => 0,
         };

@@ -19,7 +19,7 @@ fn traits(cell: &Cell) -> impl Ord {
         CellName::FieldOf(_, life) => Some(life),
         _ => None,
     };
-    let name = (matches!(cell.name, CellName::Member(_)), life);
+    let name = (cell.name.value_type(), life);
     let content = (
         cell.is_tombstone(),
         matches!(cell.content, CellContent::Removed),

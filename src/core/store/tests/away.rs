@@ -1,7 +1,9 @@
 //! Tests of the tombstones that stay for a member that is away, and of its late writes.
 
 use super::*;
-use crate::core::testing::{increment, text_at, write_for};
+use crate::core::testing::{increment, text_at, write_for, write_with_strings};
+use crate::core::write::element::{ElementKind, imported_label};
+use crate::core::write::patch::Patch;
 
 const ROOMY: StoreLimits = StoreLimits {
     bytes: 1 << 30,
@@ -56,6 +58,37 @@ fn kept_expired_keys_are_outside_the_budget_and_displace_no_delete() {
     store.apply_all(vec![delete(1, 1, 150), delete(2, 1, 151)]);
     assert_eq!(collect(&mut store, 900, ROOMY).tombstones, 0);
     assert!(!store.usage().is_crowded(ROOMY));
+}
+
+#[test]
+fn the_deletes_of_assigned_keys_go_before_older_ones() {
+    let mut store = Store::default();
+    store.declare_assigned(KeyPrefixes::new(["k2"]));
+    store.apply(delete(1, 1, 110));
+    store.apply_all((20..26).map(|n| delete(n, 1, 100 + n)).collect());
+    collect(&mut store, 900, ROOMY);
+    assert!(
+        (0..30)
+            .filter(|n| current_id(&store, *n).is_some())
+            .eq([1, 25])
+    );
+}
+
+#[test]
+fn the_tombstones_of_elements_displace_no_delete() {
+    let mut store = Store::default();
+    store.apply_all(vec![delete(1, 1, 110), delete(2, 1, 111)]);
+    for (ms, value) in [(120, Value::new("1")), (121, None)] {
+        let elements = (0..9).map(|it| (imported_label(it), value.clone()));
+        let patch = Patch::Elements(ElementKind::List, elements.collect());
+        let request = ClientWrite::patch(Key::new("redis/2/jobs").unwrap(), patch);
+        let id = write_id(1, ms);
+        store.apply(write_with_strings(&store, &request, id, id.timestamp).unwrap());
+    }
+    assert_eq!(store.summary().cells, 9);
+    collect(&mut store, 900, ROOMY);
+    assert_eq!(store.summary().cells, 0);
+    assert!([1, 2].iter().all(|n| current_id(&store, *n).is_some()));
 }
 
 #[test]

@@ -101,6 +101,7 @@ pub enum FrozenOperation {
 fn has_options(change: &Change, options: WriteOptions) -> bool {
     options != WriteOptions::default()
         || !matches!(change, Change::Put(_) | Change::Delete | Change::Patch(_))
+        || change.patches_elements()
 }
 
 fn freeze_request(request: KvsRequest) -> FrozenRequest {
@@ -321,6 +322,9 @@ impl From<Arc<Patch>> for FrozenPatch {
             Patch::Increment { amount, id } => Self::Increment { amount, id },
             Patch::Fields(fields) => Self::Fields(fields),
             Patch::Members(members) => Self::Members(members),
+            patch @ Patch::Elements(..) => {
+                Self::WithOptions(Change::Patch(patch.into()), WriteOptions::default())
+            }
         }
     }
 }

@@ -20,7 +20,7 @@ use crate::http::request::{METADATA_MEMBER, Request};
 use crate::security::tokens::Grants;
 use crate::service::Batch;
 
-const WRITE_MEMBERS: [&str; 14] = [
+const WRITE_MEMBERS: [&str; 16] = [
     "key",
     "value",
     "ttl",
@@ -35,6 +35,8 @@ const WRITE_MEMBERS: [&str; 14] = [
     "fields",
     "add",
     "remove",
+    "list",
+    "stream",
 ];
 
 /// The parser lets the thread's other tasks run after this many bytes.

@@ -5,11 +5,12 @@ use std::sync::Arc;
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::request::{
-    Answer, AnswerHead, AnswerPart, Change, ClientWrite, CopyStep, KeyOutcome, KeyQuery,
+    Answer, AnswerHead, AnswerPart, Change, ClientWrite, CopyStep, Edit, KeyOutcome, KeyQuery,
     PARTS_PER_STEP, RedisType,
 };
 use crate::core::write::Value;
 use crate::core::write::boxes::box_field;
+use crate::core::write::element::ElementKind;
 use crate::core::write::patch::{PARTS_MAX, Patch};
 use crate::redis::commands::call::Call;
 use crate::redis::commands::context::{Context, deletion};
@@ -127,7 +128,11 @@ async fn duplicate(
     if target == source || !replaces && answers::outline(context, target).await?.is_some() {
         return Ok(Some(false));
     }
-    if needs_patches(head, context.port.limits.body_max_bytes)
+    if let Some(kind) = head.kind.element_kind() {
+        context.write(deletion(target)).await?;
+        let result = copy_elements(context, source, target, kind, head).await;
+        discard_fragment(context, target, result).await?;
+    } else if needs_patches(head, context.port.limits.body_max_bytes)
         && context.store.has_strings().await?
     {
         copy_parts(context, source, target, head).await?;
@@ -201,11 +206,52 @@ async fn copy_parts(
         version: written.ok_or(DAMAGED)?.timestamp,
     };
     let result = copy.finish(context, last.label.into()).await;
+    discard_fragment(context, target, result).await
+}
+
+/// Deletes the target of a copy that has failed halfway. The source is still whole.
+async fn discard_fragment(
+    context: &mut Context<'_>,
+    target: &Key,
+    result: CommandResult,
+) -> CommandResult {
     if result.is_err() {
-        // The source is still whole, and a fragment must not pass for its copy.
         let _ = context.write(deletion(target)).await;
     }
     result.map_err(CommandError::after_some_writes)
+}
+
+/// Fills an absent target with the elements of a list or a stream, which no PUT can write.
+async fn copy_elements(
+    context: &mut Context<'_>,
+    source: &Key,
+    target: &Key,
+    kind: ElementKind,
+    head: AnswerHead,
+) -> CommandResult {
+    let mut after = None;
+    let mut has_begun = false;
+    loop {
+        let page = page_after(context, source, head.kind, after).await?;
+        let parts: Vec<_> = page.parts().flatten().collect();
+        for piece in pieces(&parts, context.port.limits.body_max_bytes) {
+            let elements = piece
+                .iter()
+                .map(|it| Ok((it.label.into(), stored::part_value(*it)?)));
+            let edit = Edit::SetElements(kind, elements.collect::<CommandResult<_>>()?);
+            let must_exist = has_begun && context.port.evictable.contains(target);
+            edits::write(context, target, edit, must_exist).await?;
+            if !std::mem::replace(&mut has_begun, true) && head.ttl_ms.is_some() {
+                context
+                    .try_write(Lifetime::left(head.ttl_ms).write_for(target))
+                    .await?;
+            }
+        }
+        after = answers::next_page(&page);
+        if after.is_none() {
+            return Ok(());
+        }
+    }
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -292,10 +338,8 @@ fn patch_of(kind: RedisType, parts: &[AnswerPart]) -> Option<Patch> {
             parts.iter().map(|it| (it.label.into(), true)).collect(),
         ));
     }
-    let field = |part: &AnswerPart| {
-        let value = Value::new(str::from_utf8(part.content).ok()?)?;
-        Some((Arc::from(part.label), Some(value)))
-    };
+    let field =
+        |part: &AnswerPart| Some((Arc::from(part.label), Some(stored::part_value(*part).ok()?)));
     parts
         .iter()
         .map(field)

@@ -225,7 +225,7 @@ pub(crate) async fn scan_parts(
             match kind {
                 RedisType::Hash => context.out.bulk(stored::content(part))?,
                 RedisType::SortedSet => context.out.bulk(doubles::print(stored::score(part)?))?,
-                RedisType::Set | RedisType::String => {}
+                RedisType::Set | RedisType::String | RedisType::List | RedisType::Stream => {}
             }
         }
         context

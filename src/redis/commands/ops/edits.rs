@@ -22,7 +22,7 @@ use crate::redis::state::usage::Usage;
 const EXPANSION_MAX: usize = 8;
 
 /// So many small parts fit into a push. A peer fetches any larger write by a call.
-pub(super) const PIECE_PARTS: usize = 500;
+pub(crate) const PIECE_PARTS: usize = 500;
 const SCORE_OPTIONS: [&str; 6] = ["NX", "XX", "GT", "LT", "CH", "INCR"];
 
 /// A command that names the parts which it changes.

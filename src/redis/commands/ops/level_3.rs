@@ -192,7 +192,8 @@ pub(crate) async fn edit(
     }
     let state = context.read(key).await?;
     let own_key = key.clone();
-    let resolve = move |view: Option<&KeyView>| KeyView::resolve(view, &own_key, &edit);
+    let resolve =
+        move |view: Option<&KeyView>| KeyView::resolve(view, &own_key, &edit, Timestamp::ZERO);
     let resolved = match with_view(state.value, None, Timestamp::ZERO, resolve).await? {
         Ok(resolved) => resolved,
         Err(KeyOutcome::Rejected(error)) => return Err(error.into()),

@@ -1,13 +1,17 @@
-//! Removes the members that a query has found. Two sites can each pop the same member.
+//! Removes the members or elements that a query has found. Two homes can each pop the same one.
 
 use std::sync::Arc;
 
-use super::edits;
+use super::queries::ReplyForm;
+use super::{answers, edits};
 use crate::core::id::Key;
-use crate::core::request::{Answer, Edit, PARTS_PER_STEP, RedisType};
+use crate::core::request::{Answer, Edit, KeyQuery, MemberRange, PARTS_PER_STEP, RedisType};
+use crate::core::write::element::ElementKind;
 use crate::redis::commands::call::Call;
 use crate::redis::commands::context::{Context, WriteProgress};
 use crate::redis::resp::error::{CommandResult, SYNTAX};
+use crate::redis::resp::output::Aggregate;
+use crate::redis::resp::request::{Request, is_word};
 
 /// Parses the number of members that may follow the key.
 pub(crate) fn optional_count(call: Call) -> CommandResult<Option<usize>> {
@@ -18,6 +22,90 @@ pub(crate) fn optional_count(call: Call) -> CommandResult<Option<usize>> {
             .map(Some),
         _ => Err(SYNTAX),
     }
+}
+
+/// True if a pop has a count, and may thus need several writes.
+pub(crate) fn has_count(request: &Request, _: usize) -> bool {
+    request.count() > 2
+}
+
+/// Parses the arguments of LMPOP or ZMPOP from the number of keys on, which has `index`. Returns
+/// true for the second of the two `ends`, and the count.
+pub(crate) fn end_and_count(
+    call: Call,
+    index: usize,
+    ends: [&str; 2],
+) -> CommandResult<(bool, usize)> {
+    let end = call
+        .count(index, 1, "numkeys should be greater than 0")?
+        .saturating_add(index + 1);
+    let is_last = call
+        .choice(end, &[(ends[0], false), (ends[1], true)])
+        .ok_or(SYNTAX)?;
+    let mut count = None;
+    let mut indexes = end + 1..call.request.count();
+    while let Some(option) = indexes.next().map(|it| call.argument(it)) {
+        let index = indexes
+            .next()
+            .filter(|_| count.is_none() && is_word(option, "COUNT"))
+            .ok_or(SYNTAX)?;
+        count = Some(call.count(index, 1, "count should be greater than 0")?);
+    }
+    Ok((is_last, count.unwrap_or(1)))
+}
+
+/// Returns the query for the first or the last parts in the order of ranks.
+pub(crate) fn extremes(count: usize, is_last: bool) -> KeyQuery {
+    KeyQuery::Range {
+        range: MemberRange::Ranks(0, -1),
+        is_reversed: is_last,
+        offset: 0,
+        limit: count,
+    }
+}
+
+/// Pops from the first of the command's keys that exists, whose names begin at `index`. The reply
+/// is an array of `length` items: the name, and those of `reply`.
+pub(crate) async fn first_of(
+    context: &mut Context<'_>,
+    call: Call<'_>,
+    index: usize,
+    query: KeyQuery,
+    reply: ReplyForm,
+    length: usize,
+) -> CommandResult {
+    for (key, name) in call.keys.iter().zip(call.request.arguments(index)) {
+        if let answer @ Some(_) = answers::one(context, key, query.clone()).await? {
+            context.out.begin(Aggregate::Array, length);
+            context.out.bulk(name)?;
+            reply.write(context, answer.as_ref()).await?;
+            return remove(context, key, answer).await;
+        }
+    }
+    context.out.null_array();
+    Ok(())
+}
+
+/// Removes so many of the first or the last elements, and adds them to `progress`.
+pub(crate) async fn trim(
+    context: &mut Context<'_>,
+    key: &Key,
+    kind: ElementKind,
+    is_last: bool,
+    count: usize,
+    progress: &mut WriteProgress,
+) -> CommandResult {
+    for done in (0..count).step_by(edits::PIECE_PARTS) {
+        let piece = i64::try_from(edits::PIECE_PARTS.min(count - done)).unwrap_or(0);
+        let range = if is_last {
+            MemberRange::Ranks(-piece, -1)
+        } else {
+            MemberRange::Ranks(0, piece - 1)
+        };
+        let outcome = edits::write(context, key, Edit::RemoveElements(kind, range), false).await;
+        progress.record(outcome.map_err(|it| progress.explain(it))?);
+    }
+    Ok(())
 }
 
 /// The caller writes its reply first, because a command that finds no room for it starts again.
@@ -38,7 +126,7 @@ pub(crate) async fn remove(
     .await
 }
 
-pub(super) async fn remove_all(
+pub(crate) async fn remove_all(
     context: &mut Context<'_>,
     key: &Key,
     kind: RedisType,

@@ -29,7 +29,7 @@ impl Output {
         self.status("OK");
     }
 
-    pub(crate) fn status(&mut self, text: &'static str) {
+    pub(crate) fn status(&mut self, text: &str) {
         self.push_text(ItemKind::Status, text.as_bytes());
     }
 

@@ -7,6 +7,8 @@ use crate::config::Limits;
 
 /// The level that has sorted sets, and collections of any size.
 pub(crate) const COLLECTION_LEVEL: u64 = 4;
+/// The level that has lists and streams.
+pub(crate) const ELEMENT_LEVEL: u64 = 5;
 
 /// The facts about the target that all entries share. Each is asked for when it is first needed.
 pub(crate) struct Capacity {
@@ -30,7 +32,7 @@ impl Capacity {
         let mut body_bytes = Limit::unknown(Quantity::BodyBytes);
         body_bytes.assume(Limits::default().body_max_bytes);
         Self {
-            level: COLLECTION_LEVEL.into(),
+            level: ELEMENT_LEVEL.into(),
             checks_room: true.into(),
             body_bytes: Mutex::new(body_bytes),
         }

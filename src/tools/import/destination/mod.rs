@@ -66,6 +66,14 @@ impl Destination {
         )
     }
 
+    /// True unless the cluster is known to lack lists and streams.
+    pub(super) async fn may_have_elements(&self) -> bool {
+        !self
+            .level()
+            .await
+            .is_ok_and(|it| it < capacity::ELEMENT_LEVEL)
+    }
+
     pub(super) async fn has_large_collections(&self) -> bool {
         self.level().await.is_ok_and(|it| it >= COLLECTION_LEVEL)
     }

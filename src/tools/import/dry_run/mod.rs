@@ -151,7 +151,7 @@ impl<'a> Predictor<'a> {
             return Ok(Some(NOT_GRANTED.to_owned()));
         }
         let to = self.destination;
-        let method = match Collection::of(&entry.key, &entry.value) {
+        let method = match Collection::of(entry) {
             Some(collection) => to.write_method(entry, collection).await.map_err(text)?,
             None => WriteMethod::Put,
         };

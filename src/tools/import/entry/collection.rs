@@ -1,4 +1,4 @@
-//! Recognizes the hashes, sets and sorted sets of the Redis port, and cuts them into slices.
+//! Recognizes the collections of the Redis port, and cuts them into slices.
 //!
 //! A collection may have millions of parts, so only one slice is parsed at a time, and it borrows
 //! the entry's text. This module does no I/O.
@@ -7,10 +7,12 @@ use std::collections::HashSet;
 
 use serde::Deserialize;
 
+use super::ImportEntry;
 use crate::core::store::REDIS_KEY_ROOT;
 use crate::core::write::boxes::is_box_name;
 use crate::core::write::patch::part_tokens;
 use crate::core::write::score::Score;
+use crate::redis::portable::{self, StreamView};
 
 /// So many short parts fit into a push. The peers would have to fetch a larger write, and both
 /// sides would then handle several in one step.
@@ -24,6 +26,15 @@ pub(crate) enum CollectionType {
     Set,
     #[serde(rename = "zset")]
     SortedSet,
+    List,
+    Stream,
+}
+
+impl CollectionType {
+    /// True if a replica ranks the parts, which only those that patches have written are.
+    pub(crate) fn is_ranked(self) -> bool {
+        matches!(self, Self::SortedSet | Self::List | Self::Stream)
+    }
 }
 
 /// A field or a member, as JSON text.
@@ -71,19 +82,21 @@ pub(crate) struct Collection<'a> {
 
 impl<'a> Collection<'a> {
     /// Returns `None` for other keys and values, and if a field is `null`, which no patch can set.
-    pub(crate) fn of(key: &str, json: &'a str) -> Option<Self> {
-        let kind = match json.as_bytes() {
-            _ if !key.starts_with(REDIS_KEY_ROOT) => return None,
-            _ if is_sorted_set(key, json) => CollectionType::SortedSet,
-            [b'{', ..] => CollectionType::Hash,
-            [b'[', ..] => CollectionType::Set,
+    pub(crate) fn of(entry: &'a ImportEntry) -> Option<Self> {
+        let json = &entry.value;
+        let kind = match (entry.elements, json.as_bytes()) {
+            _ if !entry.key.starts_with(REDIS_KEY_ROOT) => return None,
+            (Some(kind), _) => kind,
+            _ if is_sorted_set(&entry.key, json) => CollectionType::SortedSet,
+            (_, [b'{', ..]) => CollectionType::Hash,
+            (_, [b'[', ..]) => CollectionType::Set,
             _ => return None,
         };
         let mut count = 0;
         let mut largest_part_bytes = 0;
         for part in parts(json) {
             let is_string = is_box_name(part.label()?.as_bytes()) && part.content.is_some();
-            if is_string || part.content == Some("null") {
+            if is_string || part.content == Some("null") && entry.elements.is_none() {
                 return None;
             }
             count += 1;
@@ -122,9 +135,51 @@ impl<'a> Collection<'a> {
         let texts: Vec<String> = slice.iter().map(CollectionPart::text).collect();
         match self.kind {
             CollectionType::Set => format!(r#""add":[{}]"#, texts.join(",")),
-            _ => format!(r#""fields":{{{}}}"#, texts.join(",")),
+            CollectionType::List => format!(r#""list":{{{}}}"#, texts.join(",")),
+            CollectionType::Stream => format!(r#""stream":{{{}}}"#, texts.join(",")),
+            CollectionType::Hash | CollectionType::SortedSet => {
+                format!(r#""fields":{{{}}}"#, texts.join(","))
+            }
         }
     }
+}
+
+/// Returns the exported value of a list or a stream as an object that names each element.
+pub(super) fn named_elements(
+    key: &str,
+    kind: CollectionType,
+    json: &str,
+) -> Result<String, String> {
+    let named: Vec<String> = match kind {
+        _ if !key.starts_with(REDIS_KEY_ROOT) => {
+            return Err(format!(
+                r#"only a key under {REDIS_KEY_ROOT} has a "redis-type""#
+            ));
+        }
+        CollectionType::List if json.starts_with('[') => {
+            let items = part_tokens(json).enumerate();
+            items
+                .map(|(index, (item, _))| format!(r#""{index}":{item}"#))
+                .collect()
+        }
+        CollectionType::Stream => StreamView::parse(json).map_or_else(Vec::new, |stream| {
+            let entries = stream
+                .entries
+                .iter()
+                .map(|(id, fields)| format!(r#""{id}":{fields}"#));
+            entries
+                .chain(stream.mark().map(|it| portable::entry_json(it, &[])))
+                .collect()
+        }),
+        _ => Vec::new(),
+    };
+    if named.is_empty() {
+        return Err(
+            r#"expected the "redis-type" "list" with an array of elements, or "stream" with "last-id" and "entries""#
+                .to_owned(),
+        );
+    }
+    Ok(format!("{{{}}}", named.join(",")))
 }
 
 pub(crate) fn is_sorted_set(key: &str, json: &str) -> bool {

@@ -9,7 +9,7 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use serde::de::IgnoredAny;
 
-use self::collection::is_summary;
+use self::collection::{CollectionType, is_summary};
 use super::input::members::Members;
 use super::input::records::Record;
 use crate::core::collect::CollectTree;
@@ -40,7 +40,7 @@ impl Format {
     /// True if an import understands a member with this name.
     fn knows(self, name: &str) -> bool {
         let own: &[&str] = match self {
-            Self::Causet => &["ids", WARNINGS_MEMBER],
+            Self::Causet => &["ids", "redis-type", WARNINGS_MEMBER],
             Self::Etcd => &["create_revision", "mod_revision", "version", "lease"],
             Self::Consul => &["flags", "namespace", "partition"],
             Self::WorkersKv => &WORKERS_KV_MEMBERS,
@@ -72,6 +72,8 @@ pub(super) struct ImportEntry {
     pub(super) key: String,
     /// The value as JSON text.
     pub(super) value: String,
+    /// `None` except for a list or a stream, whose `value` then names each element as a patch does.
+    pub(super) elements: Option<CollectionType>,
     /// The deadline, in seconds since the Unix epoch.
     pub(super) expires: Option<f64>,
     /// The time to live from the moment of the write, in seconds.
@@ -186,13 +188,20 @@ fn content(key: &str, members: &Members<'_>, format: Format) -> Result<ImportEnt
         // Workers KV ignores the deadline of an entry that has both.
         expires = expires.filter(|_| ttl.is_none());
     }
-    let value = decode_value(members, format)?;
+    let mut value = decode_value(members, format)?;
     if is_summary(key, &value) {
         return Err(
             "the value is only the summary that lists and watches show for a large \
                     collection; `causet export` writes its contents"
                 .to_owned(),
         );
+    }
+    let elements = match format {
+        Format::Causet => members.optional("redis-type", r#""list" or "stream""#)?,
+        _ => None,
+    };
+    if let Some(kind) = elements {
+        value = collection::named_elements(key, kind, &value)?;
     }
     // Other programs' files may have members with these names, which earlier releases ignored.
     let is_counter = format == Format::Causet && value.parse::<i128>().is_ok();
@@ -207,6 +216,7 @@ fn content(key: &str, members: &Members<'_>, format: Format) -> Result<ImportEnt
     Ok(ImportEntry {
         key: String::new(),
         value,
+        elements,
         expires,
         ttl,
         is_value_omitted: members.get("value")?.is_none(),

@@ -1,6 +1,6 @@
 //! The second pass over the input: several batches at a time.
 //!
-//! An entry that is large, has IDs, is a sorted set, or that its batch has not written, gets
+//! An entry that is large, has IDs or ranked parts, or that its batch has not written, gets
 //! requests of its own. That path has the retries and the exact refusals, and works with nodes that
 //! have no batches.
 
@@ -91,6 +91,7 @@ pub(super) async fn write_all(
 fn suits_batch(entry: &ImportEntry) -> bool {
     entry.value.len() <= BATCHED_VALUE_MAX_BYTES
         && entry.ids.is_empty()
+        && entry.elements.is_none()
         && !is_sorted_set(&entry.key, &entry.value)
 }
 

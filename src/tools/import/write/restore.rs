@@ -28,7 +28,7 @@ pub(crate) async fn write(to: &Destination, entry: &ImportEntry) -> Result<Impor
     if let Some(steps) = parts::of_counter(entry) {
         return write_steps(to, entry, &steps).await;
     }
-    if let Some(collection) = Collection::of(&entry.key, &entry.value) {
+    if let Some(collection) = Collection::of(entry) {
         if has_expired(entry) {
             return Ok(ImportOutcome::Expired);
         }

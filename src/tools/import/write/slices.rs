@@ -13,7 +13,7 @@ use crate::terminal::ticker::Ticker;
 use crate::tools::admin::{AttemptError, DenialKind, Patience, RequestError};
 use crate::tools::import::destination::Destination;
 use crate::tools::import::entry::ImportEntry;
-use crate::tools::import::entry::collection::{Collection, CollectionType};
+use crate::tools::import::entry::collection::Collection;
 use crate::tools::import::entry::parts::quoted;
 use crate::tools::import::plan::pending::{has_expired, remaining_s};
 use crate::tools::import::report::ImportOutcome;
@@ -54,7 +54,7 @@ pub(super) async fn write(
     slice_bytes: usize,
 ) -> Result<ImportOutcome, String> {
     let key = &entry.key;
-    let is_sorted = collection.kind == CollectionType::SortedSet;
+    let is_sorted = collection.kind.is_ranked();
     let room = to
         .room_members(key, collection.count, entry.value.len(), is_sorted)
         .await;

@@ -4,10 +4,10 @@
 
 use super::put::{NOT_GRANTED, value_too_large};
 use crate::tools::import::destination::Destination;
-use crate::tools::import::destination::capacity::COLLECTION_LEVEL;
+use crate::tools::import::destination::capacity::{COLLECTION_LEVEL, ELEMENT_LEVEL};
 use crate::tools::import::destination::probe::ProbeError;
 use crate::tools::import::entry::ImportEntry;
-use crate::tools::import::entry::collection::{Collection, CollectionType};
+use crate::tools::import::entry::collection::Collection;
 use crate::tools::import::entry::parts::{self, quoted};
 
 /// The bytes of a PUT's body besides its value.
@@ -54,17 +54,21 @@ impl Destination {
         entry: &ImportEntry,
         collection: Collection<'_>,
     ) -> Result<WriteMethod, ProbeError> {
-        // The replica indexes only those members of a sorted set that patches have written.
-        let is_sorted = collection.kind == CollectionType::SortedSet;
+        let is_sorted = collection.kind.is_ranked();
         let put_bytes = entry.value.len() + PUT_OVERHEAD_BYTES;
         let limit = self.body_limit(&entry.key, put_bytes).await?;
         if limit == put_bytes && !is_sorted && collection.count <= PUT_PARTS_MAX {
             return Ok(WriteMethod::Put);
         }
         let level = self.level().await?;
+        let (needed, subject) = match (entry.elements, is_sorted) {
+            (Some(_), _) => (ELEMENT_LEVEL, "a list or a stream"),
+            (None, true) => (COLLECTION_LEVEL, "a sorted set"),
+            (None, false) => (COLLECTION_LEVEL, "a collection of this size"),
+        };
         let part_bytes = collection.largest_part_bytes + slice_overhead(entry);
         let parts_fit = self.body_limit(&entry.key, part_bytes).await? == part_bytes;
-        if parts_fit && level >= COLLECTION_LEVEL {
+        if parts_fit && level >= needed {
             return Ok(WriteMethod::Slices(self.slice_bytes(entry).await?));
         }
         let room = limit.saturating_sub(PUT_OVERHEAD_BYTES);
@@ -76,14 +80,9 @@ impl Destination {
         if !parts_fit {
             return Ok(WriteMethod::Refused(value_too_large(entry)));
         }
-        let subject = if is_sorted {
-            "a sorted set"
-        } else {
-            "a collection of this size"
-        };
         Ok(WriteMethod::Refused(format!(
-            "{subject} needs level {COLLECTION_LEVEL}, and the cluster has level {level}; \
-             run `causet level {COLLECTION_LEVEL}`"
+            "{subject} needs level {needed}, and the cluster has level {level}; \
+             run `causet level {needed}`"
         )))
     }
 }

@@ -8,8 +8,8 @@ use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 
 use super::templates::{
-    AFTER_WATCH, BEFORE_WATCH, COLLECTION_EDITS, FOR_HASHES_AND_SETS, FOR_KEYS, FOR_SITES,
-    FOR_SORTED_SETS, OTHERS, READS, STRING_EDITS, WRITES,
+    AFTER_WATCH, BEFORE_WATCH, COLLECTION_EDITS, FOR_HASHES_AND_SETS, FOR_KEYS, FOR_LISTS,
+    FOR_SITES, FOR_SORTED_SETS, FOR_STREAMS, OTHERS, POPS, READS, STRING_EDITS, WRITES,
 };
 
 pub(super) type Command = Vec<Vec<u8>>;
@@ -19,6 +19,8 @@ const HASH_KEYS: &[&[u8]] = &[b"h:1", b"h\xff", b"h\xee\xbf\xbf"];
 const SET_KEYS: &[&[u8]] = &[b"m*", b"", b"[m]"];
 const SORTED_SET_KEYS: &[&[u8]] = &[b"z", b"$z:", b"z\xfe"];
 const EQUAL_SCORE_KEYS: &[&[u8]] = &[b"l1", b"l2", b"l3"];
+const LIST_KEYS: &[&[u8]] = &[b"q", b"q\xfd"];
+const STREAM_KEYS: &[&[u8]] = &[b"x1", b"x2"];
 const NAMES: &[&[u8]] = &[
     b"a",
     b"",
@@ -82,13 +84,22 @@ const SIZES: [usize; 7] = [0, 0, 15, 0, 40, 0, 1_300];
 const ONE_PAGE_MAX: usize = 100;
 
 /// The templates of successive rounds. A round with few of them builds longer histories of a key.
-const THEMES: [&[&str]; 6] = [
+const THEMES: [&[&str]; 8] = [
     &[STRING_EDITS],
     &[COLLECTION_EDITS],
     &[FOR_KEYS, FOR_HASHES_AND_SETS],
     &[FOR_SORTED_SETS],
     &[FOR_KEYS, FOR_HASHES_AND_SETS, FOR_SORTED_SETS],
     &[FOR_KEYS, FOR_HASHES_AND_SETS, FOR_HASHES_AND_SETS],
+    &[FOR_LISTS],
+    &[FOR_KEYS, FOR_LISTS],
+];
+
+/// Where queues are served, every other round has one of these.
+const QUEUE_THEMES: [&[&str]; 3] = [
+    &[FOR_LISTS, POPS],
+    &[FOR_STREAMS],
+    &[FOR_KEYS, FOR_LISTS, POPS, FOR_STREAMS, FOR_STREAMS],
 ];
 
 /// Deadlines are far enough apart that GT and LT do not depend on the time of a command.
@@ -106,6 +117,8 @@ pub(super) struct Generator {
     round: usize,
     rng: ChaCha8Rng,
     latest_deadline: u64,
+    /// The first half of the latest ID for a stream.
+    latest_id: u64,
 }
 
 impl Generator {
@@ -116,6 +129,7 @@ impl Generator {
             round: 0,
             rng: ChaCha8Rng::seed_from_u64(seed),
             latest_deadline: 0,
+            latest_id: 0,
         }
     }
 
@@ -128,6 +142,7 @@ impl Generator {
             ("SADD", SET_KEYS, "#"),
             ("ZADD", SORTED_SET_KEYS, "$quarter #"),
             ("ZADD", EQUAL_SCORE_KEYS, "0 #"),
+            ("RPUSH", LIST_KEYS, "#"),
         ] {
             for (index, key) in keys.iter().enumerate() {
                 let mut command = vec![verb.into(), key.to_vec()];
@@ -192,7 +207,11 @@ impl Generator {
 
     fn command(&mut self) -> Command {
         let is_for_keys = self.rng.random_bool(0.92);
-        let theme = THEMES[self.round % THEMES.len()];
+        let theme = match (self.names.contains("lpop"), self.round % 2) {
+            (false, _) => THEMES[self.round % THEMES.len()],
+            (true, 0) => THEMES[self.round / 2 % THEMES.len()],
+            (true, _) => QUEUE_THEMES[self.round / 2 % QUEUE_THEMES.len()],
+        };
         let mut command = self.draw(if is_for_keys { theme } else { &[OTHERS] });
         match self.rng.random_range(0..60) {
             0 if is_for_keys && command.len() > 1 && name(&command) != "spop" => {
@@ -230,9 +249,30 @@ impl Generator {
             "$h" if !is_odd => HASH_KEYS.to_vec(),
             "$m" if !is_odd => SET_KEYS.to_vec(),
             "$z" if !is_odd => SORTED_SET_KEYS.to_vec(),
-            "$s" | "$h" | "$m" | "$z" | "$key" => {
-                [STRING_KEYS, HASH_KEYS, SET_KEYS, SORTED_SET_KEYS].concat()
+            "$q" if !is_odd => LIST_KEYS.to_vec(),
+            "$x" if !is_odd => STREAM_KEYS.to_vec(),
+            "$s" | "$h" | "$m" | "$z" | "$q" | "$x" | "$key" => [
+                STRING_KEYS,
+                HASH_KEYS,
+                SET_KEYS,
+                SORTED_SET_KEYS,
+                LIST_KEYS,
+                STREAM_KEYS,
+            ]
+            .concat(),
+            "$element" if self.rng.random() => return self.argument("a|a|7|007"),
+            "$element" if self.rng.random() => return self.argument("$name"),
+            "$element" | "$value" => VALUES.to_vec(),
+            "$timeout" if is_odd => return self.argument("-1|x|"),
+            "$timeout" => vec![&b"0.002"[..]],
+            "$newid" | "$id" if is_odd => return self.argument("0|0-0|x|1-x|1-2-3|-1"),
+            "$newid" => {
+                self.latest_id += self.rng.random_range(0..3);
+                return self.id(0, "|-1|-*|-*");
             }
+            "$id" => return self.id(8, "|-0|-1"),
+            "$bound" if self.rng.random_bool(0.3) => return self.argument("-|+"),
+            "$bound" => return self.fill("||( $id").concat(),
             "$f" => return self.argument("f1|f2"),
             "$c" => return self.argument("c1|c2"),
             "$r" => return self.argument("r1|r2"),
@@ -266,7 +306,6 @@ impl Generator {
             "$rank" | "$limit" if is_odd => return self.argument(NUMBERS),
             "$rank" => return self.argument(RANKS),
             "$limit" => return self.argument("0|0|1|1|2|20|1100|-1"),
-            "$value" => VALUES.to_vec(),
             "$pattern" => PATTERNS.to_vec(),
             "$number" => return self.argument(NUMBERS),
             // The greatest time in milliseconds is valid, and beyond causet's 100 years.
@@ -276,6 +315,14 @@ impl Generator {
             _ => word.split('|').map(str::as_bytes).collect(),
         };
         choices.choose(&mut self.rng).unwrap().to_vec()
+    }
+
+    /// Returns an ID that is at most `age_max` before the latest, with one of these endings.
+    fn id(&mut self, age_max: u64, endings: &str) -> Vec<u8> {
+        let ms = self
+            .latest_id
+            .saturating_sub(self.rng.random_range(0..=age_max));
+        [ms.to_string().into(), self.argument(endings)].concat()
     }
 
     fn time(&mut self, word: &str) -> u64 {

@@ -108,3 +108,29 @@ ZUNION|ZINTER 2 $z $z WEIGHTS 1|2|0.5|x 1|3|inf AGGREGATE SUM|min|MAX|x WITHSCOR
 ZUNIONSTORE|ZINTERSTORE|ZDIFFSTORE $z 2 $z $z; ZUNIONSTORE|ZINTERSTORE $z 2 $z $m WEIGHTS 1|2 0|-2
 ZRANGESTORE $z $z $rank $rank; ZRANGESTORE $z $z $min $max BYSCORE|BYSCORE|WITHSCORES LIMIT $limit $limit
 ZRANGE $z 0 -1 WITHSCORES; SMEMBERS $m; PUBSUB NUMPAT|CHANNELS|NUMSUB";
+
+/// `$q` is mostly a list. Its elements repeat, so that searches find several.
+pub(super) const FOR_LISTS: &str = "\
+LPUSH|RPUSH $q $element; LPUSH|RPUSH|LPUSHX|RPUSHX $q $element $element $element; LLEN|TYPE|TTL $q
+LRANGE $q 0 -1; LRANGE $q $rank $rank; LINDEX $q $rank; LSET $q $rank $element; LTRIM $q $rank $rank
+LINSERT $q BEFORE|after|BEFORE|after|x $element $element; LREM $q 0|1|2|-1|-2|x $element; LPOS $q $element
+LPOS $q $element RANK 1|2|-1|-2|0|x COUNT 0|1|2|-1; LPOS $q $element MAXLEN|COUNT|x 0|1|3|-1
+RENAME|COPY $q $q; EXPIRE $q $seconds; LTRIM $q 0|1 -1|-2";
+
+/// A blocking command that finds nothing waits for 2 ms.
+pub(super) const POPS: &str = "\
+LPOP|RPOP $q; LPOP|RPOP $q $limit; LMPOP 2|2|2|0|3 $q $q LEFT|right; LMPOP 1 $q LEFT|RIGHT|x COUNT $limit
+LMOVE $q $q LEFT|right LEFT|RIGHT|left|x; RPOPLPUSH $q $q; BLPOP|BRPOP $q $q $timeout
+BLMPOP $timeout 2 $q $q LEFT|RIGHT COUNT 1|3; BLMOVE $q $q LEFT|RIGHT LEFT|RIGHT $timeout
+BRPOPLPUSH $q $q $timeout; ZADD $z $score $name; BZPOPMIN|BZPOPMAX $z $z $timeout
+BZMPOP $timeout 2 $z $z MIN|MAX COUNT 1|3";
+
+/// `$x` is mostly a stream. Each server has its own clock, and Redis its own approximate trims, so
+/// neither occurs here.
+pub(super) const FOR_STREAMS: &str = "\
+XADD $x $newid $name $value; XADD $x $newid $name $value $name $value; XADD $x $id $name $value
+XADD $x NOMKSTREAM $newid f $value; XADD $x MAXLEN|maxlen|MINID = 0|3|9|9|-1|x $newid f v
+XTRIM $x MAXLEN 0|2|5|9|-1; XTRIM $x MINID $id; XTRIM $x MAXLEN|x 5 LIMIT|MINID 1; XDEL $x $id; XDEL $x $id $id
+XLEN|TYPE|TTL $x; XRANGE $x - +; XRANGE|XREVRANGE $x $bound $bound; XREVRANGE $x + $bound COUNT $limit
+XREAD STREAMS $x $id; XREAD COUNT $limit STREAMS $x $x $id 0|$; XREAD BLOCK 2|2|-1|x STREAMS $x $id
+XREAD BLOCK 2 STREAMS $x $|>; RENAME|COPY $x $x; EXPIRE $x $seconds";

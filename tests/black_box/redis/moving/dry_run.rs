@@ -41,17 +41,19 @@ fn it_lists_refused_commands_flags_and_memory_without_a_cluster() {
     }
     client.expect("HINCRBY h f 1", "1");
     assert_has(&check(0), &["HINCRBY"]);
+    client.run_all(["LPUSH jobs a b", "RPOP jobs"]);
+    assert_has(&check(0), &["--redis-home NAME=redis/0/"]);
     client.run_all([
-        "LPUSH jobs a",
-        "LPUSH jobs b",
+        "XGROUP CREATE log one $ MKSTREAM",
+        "XGROUP CREATE log two $",
         "CONFIG SET notify-keyspace-events Ex",
     ]);
     call_all(&mut client, &[vec![b"SET", b"large", &vec![b'x'; 9 << 20]]]);
     assert_has(
         &check(1),
         &[
-            "refused: LPUSH (2 calls)",
-            "\"jobs\"",
+            "refused: XGROUP",
+            "\"log\"",
             "notify-keyspace-events",
             "--body-max-bytes",
             "see Keys and Commands",

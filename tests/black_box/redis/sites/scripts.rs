@@ -152,14 +152,11 @@ fn a_counter_that_scripts_create_at_both_sites_keeps_the_counts_of_both() {
 #[test]
 fn a_refusal_ends_a_script_even_in_pcall_and_tells_whether_it_has_written() {
     let cluster = redis::site(2, &[]);
-    let queue = "pcall(redis.pcall, 'LPUSH', 'jobs', 1) redis.call('SET', 'after', 1)";
+    let queue = "pcall(redis.pcall, 'LPOP', 'jobs') redis.call('SET', 'after', 1)";
     for mut client in clients::<2>(&cluster) {
         let refusal = client.eval(queue, "0");
         assert_eq!(refusal.code(), Some("UNSUPPORTED"));
-        assert!(
-            refusal.to_string().contains("a Redis of their own"),
-            "{refusal}"
-        );
+        assert!(refusal.to_string().contains("--redis-home"), "{refusal}");
         let halfway = client.eval(&format!("redis.call('INCR', 'before') {queue}"), "0");
         assert_eq!(halfway.code(), Some("INDOUBT"));
         client.expect_all(&[("GETDEL before", "1"), ("GET after", "nil")]);

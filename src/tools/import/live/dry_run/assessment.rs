@@ -165,6 +165,7 @@ struct UsedCommands {
     /// By reason.
     refused: BTreeMap<&'static str, Vec<String>>,
     has_scripts: bool,
+    has_queues: bool,
 }
 
 impl UsedCommands {
@@ -174,8 +175,11 @@ impl UsedCommands {
             let counted = format!("{name} ({})", pluralize(calls, "call"));
             let support = CommandSupport::of(&name);
             used.has_scripts |= support == CommandSupport::Script;
+            used.has_queues |= support == CommandSupport::Queue;
             match support {
-                CommandSupport::Served | CommandSupport::Script => used.served.push(name),
+                CommandSupport::Served | CommandSupport::Script | CommandSupport::Queue => {
+                    used.served.push(name);
+                }
 
                 CommandSupport::Operational => used.operational.push(counted),
                 CommandSupport::Refused(reason) => {
@@ -202,6 +206,7 @@ fn flags(info: &ServerInfo, keys: &KeySurvey, commands: &UsedCommands) -> Vec<St
         flags.push("--redis-sessions redis/N/ in its place if N also holds sessions".to_owned());
     }
 
+    flags.extend(queue_flags(keys, commands));
     if let Some(bytes) = raised_body_bytes(keys) {
         flags.push(format!("--body-max-bytes {bytes}, for the largest value"));
     }
@@ -216,6 +221,35 @@ fn flags(info: &ServerInfo, keys: &KeySurvey, commands: &UsedCommands) -> Vec<St
         flags.push("with tokens, the grant `script` for the applications".to_owned());
     }
     flags
+}
+
+/// Proposes homes if the source has run pops or written streams. A queue is often empty, and its
+/// database is then unknown.
+fn queue_flags(keys: &KeySurvey, commands: &UsedCommands) -> Vec<String> {
+    if !commands.has_queues {
+        return Vec::new();
+    }
+    let found = keys.databases.iter().filter(|(_, it)| it.has_elements);
+    let mut prefixes: Vec<_> = found
+        .map(|(number, _)| format!("redis/{number}/"))
+        .collect();
+    let remark = if prefixes.is_empty() {
+        prefixes.push("redis/N/".to_owned());
+        "for each database N with job queues or streams"
+    } else {
+        "for the job queues and streams"
+    };
+    let homes: Vec<_> = prefixes.iter().map(|it| format!("NAME={it}")).collect();
+    vec![
+        format!(
+            "--redis-home {}, {remark}; give each further region a database of its own",
+            homes.join(",")
+        ),
+        format!(
+            "--redis-global {} in its place if all regions must use the same database",
+            prefixes.join(",")
+        ),
+    ]
 }
 
 /// Returns the limit on bodies that the largest value needs, unless the default suffices.

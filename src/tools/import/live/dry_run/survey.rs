@@ -17,6 +17,8 @@ use crate::tools::import::live::tally::{Omission, Omissions};
 pub(super) struct DatabaseSize {
     pub(super) keys: u64,
     pub(super) store_bytes: u64,
+    /// True if it has a list or a stream.
+    pub(super) has_elements: bool,
 }
 
 #[derive(Debug, Default)]
@@ -35,7 +37,7 @@ impl KeySurvey {
         source: &Source,
         database: u32,
     ) -> Result<(), String> {
-        let mut scan = KeyScan::new(source);
+        let mut scan = KeyScan::new(source, true);
         while let Some(scanned) = scan.next().await? {
             match scanned {
                 Scanned::Small(group) => {
@@ -100,6 +102,7 @@ impl KeySurvey {
         let record_bytes = ENTRY_BYTES * 4 / 3;
         let size = self.databases.entry(database).or_default();
         size.keys += 1;
+        size.has_elements |= key.shape.kind.element_kind().is_some();
         size.store_bytes += (weight + record_bytes) as u64;
     }
 }

@@ -94,8 +94,9 @@ impl Mirror {
     /// Copies the keys that are new or have changed. Reads the next group while it writes one.
     pub(super) async fn copy(&mut self, pass: &mut Pass, source: &Source) -> Result<(), String> {
         let (sender, mut receiver) = mpsc::channel(1);
+        let takes_elements = pass.cluster.destination().may_have_elements().await;
         let read = async move {
-            let mut scan = KeyScan::new(source);
+            let mut scan = KeyScan::new(source, takes_elements);
             while let Some(scanned) = scan.next().await?
                 && sender.send(scanned).await.is_ok()
             {}

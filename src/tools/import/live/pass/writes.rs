@@ -45,7 +45,7 @@ pub(super) async fn replace(
                     key,
                     count,
                     text_bytes,
-                    original.shape.kind == RedisType::SortedSet,
+                    !matches!(original.shape.kind, RedisType::Hash | RedisType::Set),
                 )
                 .await;
             vec![
@@ -71,7 +71,11 @@ fn change(original: &SourceKey, page: &Page) -> String {
         Page::Parts(parts) if original.shape.kind == RedisType::Set => {
             format!(r#""add":[{}]"#, parts.join(","))
         }
-        Page::Parts(parts) => format!(r#""fields":{{{}}}"#, parts.join(",")),
+        Page::Parts(parts) => {
+            let kind = original.shape.kind;
+            let member = kind.element_kind().map_or("fields", |_| kind.name());
+            format!(r#""{member}":{{{}}}"#, parts.join(","))
+        }
     }
 }
 

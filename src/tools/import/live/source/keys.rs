@@ -5,11 +5,12 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use redis_client::{Pipeline, cmd, pipe};
+use redis_client::{FromRedisValue, Pipeline, Value, cmd, pipe};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::{Replies, Source};
 use crate::core::request::RedisType;
+use crate::core::write::element::StreamId;
 use crate::redis::portable;
 use crate::time::{SystemClock, WallClock};
 
@@ -35,7 +36,9 @@ pub(crate) struct Shape {
 
 impl Shape {
     fn is_large(self) -> bool {
-        self.estimated_bytes > PAGE_BYTES
+        // A stream needs a further request for its greatest ID.
+        self.kind == RedisType::Stream
+            || self.estimated_bytes > PAGE_BYTES
             || self.kind != RedisType::String && self.length > PAGE_PARTS
     }
 }
@@ -126,14 +129,17 @@ impl<'a> NameScan<'a> {
 pub(crate) struct KeyScan<'a> {
     source: &'a Source,
     names: NameScan<'a>,
+    /// False if the cluster's level lacks lists and streams.
+    takes_elements: bool,
     /// The small keys whose values are still unread.
     small: VecDeque<SourceKey>,
     ready: VecDeque<Scanned>,
 }
 
 impl<'a> KeyScan<'a> {
-    pub(crate) fn new(source: &'a Source) -> Self {
+    pub(crate) fn new(source: &'a Source, takes_elements: bool) -> Self {
         Self {
+            takes_elements,
             source,
             names: NameScan::new(source),
             small: VecDeque::new(),
@@ -162,7 +168,7 @@ impl<'a> KeyScan<'a> {
         let mut replies = self.source.query_all(&commands).await?;
         let mut typed = Vec::new();
         for name in names {
-            match take_type(&mut replies) {
+            match take_type(&mut replies, self.takes_elements) {
                 Ok(kind) => typed.extend(kind.map(|it| (name, it))),
                 Err(reason) => self.ready.push_back(Scanned::Uncopyable { name, reason }),
             }
@@ -208,6 +214,9 @@ impl<'a> KeyScan<'a> {
                 RedisType::String => commands.cmd("GET").arg(name),
                 RedisType::Hash => commands.cmd("HGETALL").arg(name),
                 RedisType::Set => commands.cmd("SMEMBERS").arg(name),
+                RedisType::List | RedisType::Stream => {
+                    commands.cmd("LRANGE").arg(name).arg(&["0", "-1"])
+                }
                 RedisType::SortedSet => {
                     commands
                         .cmd("ZRANGE")
@@ -238,18 +247,23 @@ impl<'a> KeyScan<'a> {
 }
 
 /// Returns `None` if the key has just ended.
-fn take_type(replies: &mut Replies) -> Result<Option<RedisType>, String> {
+fn take_type(replies: &mut Replies, takes_elements: bool) -> Result<Option<RedisType>, String> {
     let name: String = replies.take()?;
     let kinds = [
         RedisType::String,
         RedisType::Hash,
         RedisType::Set,
         RedisType::SortedSet,
+        RedisType::List,
+        RedisType::Stream,
     ];
     match kinds.into_iter().find(|it| it.name() == name) {
         None if name != "none" => Err(format!(
             "causet lacks the type {name}; keep such keys in a Redis of their own"
         )),
+        Some(kind) if kind.element_kind().is_some() && !takes_elements => {
+            Err("lists and streams need level 5; run `causet level 5`".to_owned())
+        }
         kind => Ok(kind),
     }
 }
@@ -260,10 +274,15 @@ fn ask_shape(commands: &mut Pipeline, name: &[u8], kind: RedisType) {
         RedisType::Hash => "HLEN",
         RedisType::Set => "SCARD",
         RedisType::SortedSet => "ZCARD",
+        RedisType::List => "LLEN",
+        RedisType::Stream => "XLEN",
     };
     commands.cmd(length).arg(name).cmd("PTTL").arg(name);
     if kind != RedisType::String {
         commands.cmd("MEMORY").arg("USAGE").arg(name);
+    }
+    if kind == RedisType::Stream {
+        commands.cmd("XINFO").arg("GROUPS").arg(name);
     }
 }
 
@@ -272,6 +291,11 @@ fn take_shape(replies: &mut Replies, kind: RedisType) -> Result<(Shape, i64), St
     let length = replies.take::<usize>();
     let ttl_ms = replies.take();
     let memory = (kind != RedisType::String).then(|| replies.take());
+    if kind == RedisType::Stream && replies.take::<Vec<Value>>().is_ok_and(|it| !it.is_empty()) {
+        return Err(
+            "causet has no consumer groups; keep such streams in a Redis of their own".to_owned(),
+        );
+    }
     let length = length?;
     let estimated_bytes = memory.map_or(length, |it| it.unwrap_or(length * ASSUMED_PART_BYTES));
     Ok((
@@ -290,20 +314,34 @@ fn take_value(replies: &mut Replies, kind: RedisType) -> Result<Vec<Page>, Strin
         let bytes: Option<Vec<u8>> = replies.take()?;
         return Ok(bytes.map(Page::String).into_iter().collect());
     }
-    paginate(kind, &replies.take::<Vec<Vec<u8>>>()?)
+    pages_of(kind, 0, &replies.take::<Vec<Vec<u8>>>()?)
 }
 
-/// Cuts the items of a reply into pages. Except in a set, each name is followed by its content.
-fn paginate(kind: RedisType, items: &[Vec<u8>]) -> Result<Vec<Page>, String> {
+/// Cuts the items of a reply into pages. Those of a list begin at the index `start`. In a hash or
+/// a sorted set, each name is followed by its content.
+fn pages_of(kind: RedisType, start: u64, items: &[Vec<u8>]) -> Result<Vec<Page>, String> {
+    if kind == RedisType::List {
+        let element = |(index, item): (u64, &Vec<u8>)| {
+            portable::part_json(kind, index.to_string().as_bytes(), item)
+        };
+        return Ok(paginate((start..).zip(items).filter_map(element)));
+    }
     let width = if kind == RedisType::Set { 1 } else { 2 };
     let distinct: BTreeMap<_, _> = items
         .chunks_exact(width)
         .map(|it| (&it[0], &it[width - 1]))
         .collect();
+    let parts = distinct
+        .into_iter()
+        .map(|(name, content)| portable::part_json(kind, name, content));
+    let parts: Option<Vec<_>> = parts.collect();
+    Ok(paginate(parts.ok_or("a score is not a number")?))
+}
+
+fn paginate(parts: impl IntoIterator<Item = String>) -> Vec<Page> {
     let mut pages: Vec<Vec<String>> = Vec::new();
     let mut bytes = 0;
-    for (name, content) in distinct {
-        let part = portable::part_json(kind, name, content).ok_or("a score is not a number")?;
+    for part in parts {
         bytes += part.len();
         match pages.last_mut() {
             Some(page) if page.len() < PAGE_PARTS && bytes <= PAGE_BYTES => page.push(part),
@@ -313,15 +351,17 @@ fn paginate(kind: RedisType, items: &[Vec<u8>]) -> Result<Vec<Page>, String> {
             }
         }
     }
-    Ok(pages.into_iter().map(Page::Parts).collect())
+    pages.into_iter().map(Page::Parts).collect()
 }
 
 /// A scan of one large key. A string has one page.
 pub(crate) struct Pages<'a> {
     source: &'a Source,
     key: &'a SourceKey,
-    /// `None` once the server has returned all parts.
+    /// The cursor of a scan, or the next index of a list; `None` once the server has returned all.
     cursor: Option<u64>,
+    /// The last entry of a stream so far.
+    latest: Option<StreamId>,
     ready: Vec<Page>,
 }
 
@@ -331,6 +371,7 @@ impl<'a> Pages<'a> {
             source,
             key,
             cursor: Some(0),
+            latest: None,
             ready: Vec::new(),
         }
     }
@@ -340,7 +381,17 @@ impl<'a> Pages<'a> {
         while self.ready.is_empty()
             && let Some(cursor) = self.cursor.take()
         {
+            let count = GROUP_BYTES * shape.length / shape.estimated_bytes.max(1);
+            let count = count.clamp(1, 4 * PAGE_PARTS - 50);
             let mut scan = cmd(match shape.kind {
+                RedisType::List => {
+                    self.read_elements(cursor, count as u64).await?;
+                    continue;
+                }
+                RedisType::Stream => {
+                    self.read_entries(count).await?;
+                    continue;
+                }
                 RedisType::String => {
                     let bytes: Option<Vec<u8>> = self.source.query(cmd("GET").arg(name)).await?;
                     return Ok(bytes.map(Page::String));
@@ -349,16 +400,68 @@ impl<'a> Pages<'a> {
                 RedisType::Set => "SSCAN",
                 RedisType::SortedSet => "ZSCAN",
             });
-            let count = GROUP_BYTES * shape.length / shape.estimated_bytes.max(1);
-            scan.arg(name)
-                .arg(cursor)
-                .arg("COUNT")
-                .arg(count.clamp(1, 4 * PAGE_PARTS - 50));
+            scan.arg(name).arg(cursor).arg("COUNT").arg(count);
             let (next, items): (u64, Vec<Vec<u8>>) = self.source.query(&scan).await?;
             self.cursor = Some(next).filter(|it| *it != 0);
-            self.ready = paginate(shape.kind, &items)?;
+            self.ready = pages_of(shape.kind, 0, &items)?;
         }
         Ok(self.ready.pop())
+    }
+
+    async fn read_elements(&mut self, start: u64, count: u64) -> Result<(), String> {
+        let mut range = cmd("LRANGE");
+        range.arg(&self.key.name).arg(start).arg(start + count - 1);
+        let items: Vec<Vec<u8>> = self.source.query(&range).await?;
+        self.cursor = (items.len() as u64 == count).then_some(start + count);
+        self.ready = pages_of(RedisType::List, start, &items)?;
+        Ok(())
+    }
+
+    /// The last page keeps the stream's greatest ID, if no entry has that.
+    async fn read_entries(&mut self, count: usize) -> Result<(), String> {
+        let parse =
+            |id: &str| StreamId::parse(id.as_bytes(), 0).ok_or("Redis sent an unexpected ID");
+        let start = self.latest.and_then(StreamId::next).unwrap_or_default();
+        let mut range = cmd("XRANGE");
+        range
+            .arg(&self.key.name)
+            .arg(start.to_string())
+            .arg("+")
+            .arg("COUNT")
+            .arg(count);
+        let entries: Vec<Value> = self.source.query(&range).await?;
+        self.cursor = (entries.len() == count).then_some(0);
+        let mut parts = Vec::new();
+        for entry in entries {
+            let (id, fields): (String, Vec<Vec<u8>>) = FromRedisValue::from_redis_value(entry)
+                .map_err(|_| "Redis sent an unexpected entry")?;
+            parts.push(portable::entry_json(
+                *self.latest.insert(parse(&id)?),
+                &fields,
+            ));
+        }
+        self.cursor.take_if(|_| self.latest == Some(StreamId::MAX));
+        if self.cursor.is_none() {
+            // The key may have just ended.
+            let mut commands = pipe();
+            commands.cmd("XINFO").arg("STREAM").arg(&self.key.name);
+            let info = self
+                .source
+                .query_all(&commands)
+                .await?
+                .take::<BTreeMap<String, Value>>();
+            let greatest = info
+                .ok()
+                .and_then(|mut it| String::from_redis_value(it.remove("last-generated-id")?).ok());
+            let mark = greatest
+                .as_deref()
+                .map(parse)
+                .transpose()?
+                .filter(|it| Some(*it) > self.latest);
+            parts.extend(mark.map(|it| portable::entry_json(it, &[])));
+        }
+        self.ready = paginate(parts);
+        Ok(())
     }
 
     /// Returns the sum of the [checksums](Page::checksum) of all pages.

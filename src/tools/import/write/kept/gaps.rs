@@ -18,10 +18,19 @@ use crate::tools::import::entry::parts::quoted;
 #[derive(Debug, Clone, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(super) struct ReportedForm {
+    #[serde(rename = "type", default)]
+    kind: String,
     pub(super) created_ms: Option<u64>,
     pub(super) touched: bool,
     initial: i64,
     restored: Option<i64>,
+}
+
+impl ReportedForm {
+    /// True for a list or a stream, whose value looks like that of a set or a hash.
+    pub(super) fn has_elements(&self) -> bool {
+        matches!(self.kind.as_str(), "list" | "stream")
+    }
 }
 
 /// The member `collection` of a batch read's result.
@@ -63,6 +72,7 @@ impl Gap {
             _ if lost.is_empty() => None,
             CollectionType::Set => Some(Self::Members(lost)),
             CollectionType::Hash | CollectionType::SortedSet => Some(Self::Fields(lost)),
+            CollectionType::List | CollectionType::Stream => None,
         }
     }
 

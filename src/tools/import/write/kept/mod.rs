@@ -77,7 +77,10 @@ impl KeptKeys {
         let mut outcomes = Vec::new();
         let mut small = Vec::new();
         for (place, entry) in entries {
-            if entry.value.len() > WHOLE_MAX_BYTES
+            if entry.elements.is_some() {
+                // The elements that the key lacks may be jobs that have run since.
+                outcomes.push((*place, ImportOutcome::Kept));
+            } else if entry.value.len() > WHOLE_MAX_BYTES
                 && let Some(outcome) = self.examine_in_slices(at, entry, metadata).await
             {
                 outcomes.push((*place, outcome));
@@ -139,6 +142,7 @@ impl KeptKeys {
         let form = self.recreated_form(stored)?;
         let lacks_deadline = !form.touched && remaining_s(entry).is_some() != stored.ttl.is_some();
         let parts = match (extent, &stored.collection) {
+            _ if form.has_elements() => Some(Gap::OTHER_TYPE),
             (Extent::Whole, _) => Gap::between(entry, stored.value.as_ref()?.get(), form),
             (Extent::Slice(kind, slice), Some(stored)) => Gap::of_slice(kind, slice, stored),
             (Extent::Slice(..), None) => Some(Gap::OTHER_TYPE),

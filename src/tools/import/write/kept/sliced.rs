@@ -16,7 +16,7 @@ impl KeptKeys {
         entry: &ImportEntry,
         metadata: &str,
     ) -> Option<ImportOutcome> {
-        let collection = Collection::of(&entry.key, &entry.value)?;
+        let collection = Collection::of(entry)?;
         if !at.has_large_collections().await {
             return None;
         }

@@ -1,0 +1,85 @@
+//! The forms of the commands that wait if they find nothing.
+//!
+//! Their functions never wait. The client's connection takes an empty reply back, and repeats the
+//! command when its keys have changed.
+
+use std::time::Duration;
+
+use super::streams::reading::ReadOptions;
+use crate::core::wire::relay::Wanted;
+use crate::core::write::score::Score;
+use crate::redis::resp::doubles;
+use crate::redis::resp::error::{CommandError, CommandResult, NEGATIVE_TIMEOUT};
+use crate::redis::resp::request::Request;
+
+/// The way in which a command states its wait.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Blocking {
+    /// The timeout follows the keys.
+    Pop(Wanted),
+    /// The timeout precedes the keys.
+    MultiPop(Wanted),
+    /// Like `Pop`, but it waits only for its first key.
+    Move,
+    /// XREAD, which waits only with its option BLOCK.
+    Read,
+}
+
+impl Blocking {
+    pub(crate) fn applies_to(self, request: &Request) -> bool {
+        !matches!(self, Self::Read)
+            || ReadOptions::parse(request).is_ok_and(|it| it.block_ms.is_some())
+    }
+
+    /// Returns `None` if the command waits for any time.
+    pub(crate) fn timeout(self, request: &Request) -> CommandResult<Option<Duration>> {
+        let timeout = match self {
+            Self::Pop(_) | Self::Move => seconds(request.argument(request.count() - 1))?,
+            Self::MultiPop(_) => seconds(request.argument(1))?,
+            Self::Read => Duration::from_millis(ReadOptions::parse(request)?.block_ms.unwrap_or(0)),
+        };
+        Ok(Some(timeout).filter(|it| !it.is_zero()))
+    }
+
+    /// Returns what ends the wait, for the first keys. Returns `None` while an ID is still `$`.
+    pub(crate) fn wanted(self, request: &Request) -> Option<Vec<Wanted>> {
+        match self {
+            Self::Pop(wanted) | Self::MultiPop(wanted) => Some(vec![wanted; request.count()]),
+            Self::Move => Some(vec![Wanted::Element]),
+            Self::Read => {
+                let ids = ReadOptions::parse(request).ok()?.ids(request);
+                ids.map(|it| it.ok()?.map(Wanted::EntryAfter)).collect()
+            }
+        }
+    }
+
+    /// True if an attempt with this reply has found nothing. XREAD then replies with the IDs after
+    /// which it waits, and `request` takes those.
+    pub(crate) fn goes_on_after(self, reply: &[u8], request: &mut Request) -> bool {
+        match (self, reply) {
+            (Self::Read, [b'+', ids @ .., b'\r', b'\n']) => {
+                let ids: Vec<_> = ids.split(|it| *it == b' ').collect();
+                let kept = request
+                    .arguments(0)
+                    .take(request.count().saturating_sub(ids.len()));
+                *request = Request::of(kept.chain(ids).map(Vec::from).collect());
+                true
+            }
+            (_, b"*-1\r\n" | b"$-1\r\n" | b"_\r\n") => true,
+            _ => false,
+        }
+    }
+}
+
+/// Parses the timeout of a pop.
+pub(super) fn seconds(text: &[u8]) -> CommandResult<Duration> {
+    const SECONDS_MAX: f64 = 9.2e15;
+    match doubles::parse(text).map(Score::get) {
+        None => Err(CommandError::invalid(
+            "timeout is not a float or out of range",
+        )),
+        Some(..0.0) => Err(NEGATIVE_TIMEOUT),
+        Some(SECONDS_MAX..) => Err(CommandError::invalid("timeout is out of range")),
+        Some(seconds) => Ok(Duration::from_secs_f64(seconds)),
+    }
+}

@@ -1,0 +1,150 @@
+//! The state of a blocking command between its attempts (protocol §30).
+//!
+//! Each attempt is an ordinary command that does not wait. In between, the command holds only a
+//! ticket, and its share of the budget for requests.
+
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep_until};
+
+use crate::budget::Reservation;
+use crate::core::id::Key;
+use crate::redis::commands::blocking::Blocking;
+use crate::redis::exec::command::Command;
+use crate::redis::resp::error::{CommandError, CommandResult};
+use crate::redis::resp::input::FREE_WEIGHT;
+use crate::redis::resp::request::Request;
+use crate::redis::state::PortState;
+use crate::redis::state::key_home::KeyHome;
+use crate::redis::state::site::SiteState;
+use crate::redis::state::statistics::Counted;
+use crate::redis::state::tickets::Ticket;
+
+/// The memory that the wait for one key takes, at this node and at the key's owner.
+const KEY_WEIGHT: usize = 1 << 10;
+
+/// Attempts begin at most at this interval after the first few. The home may be changing, or may
+/// lack the element that an owner has.
+const ATTEMPT_INTERVAL: Duration = Duration::from_millis(2);
+const ATTEMPT_INTERVAL_MAX: Duration = Duration::from_millis(100);
+
+/// A blocking command as its client has sent it.
+#[derive(Debug)]
+pub(super) struct BlockingCommand {
+    blocking: Blocking,
+    pub(super) request: Request,
+    keys: Vec<Key>,
+    home: KeyHome,
+    began: Instant,
+}
+
+impl BlockingCommand {
+    /// Returns `None` for any other command.
+    pub(super) fn of(command: &Command) -> Option<Self> {
+        Some(Self {
+            blocking: command.blocking()?,
+            home: command.home()?,
+            request: command.request.clone(),
+            keys: command.keys.clone(),
+            began: Instant::now(),
+        })
+    }
+
+    /// True if an attempt with this reply has found nothing. The request then takes what the next
+    /// attempt must know.
+    pub(super) fn goes_on_after(&mut self, reply: &[u8]) -> bool {
+        self.blocking.goes_on_after(reply, &mut self.request)
+    }
+
+    /// True if the command can wait although no attempt has succeeded.
+    pub(super) fn can_wait(&self) -> bool {
+        self.blocking.wanted(&self.request).is_some()
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct BlockedCommand<'a> {
+    pub(super) command: BlockingCommand,
+    /// `None` if it waits for any time.
+    deadline: Option<Instant>,
+    ticket: Ticket<'a>,
+    /// The earliest time of the next attempt, and the pause after that one.
+    next_attempt: Instant,
+    pause: Duration,
+    /// True if the last attempt has failed, so that the next needs no wake-up.
+    has_failed: bool,
+    _memory: Reservation<'a>,
+    _counted: Counted<'a>,
+}
+
+impl<'a> BlockedCommand<'a> {
+    pub(super) fn new(
+        command: BlockingCommand,
+        port: &'a PortState,
+        site: &'a SiteState,
+    ) -> CommandResult<Self> {
+        let timeout = command.blocking.timeout(&command.request)?;
+        let memory = port.bodies.reservation();
+        let weight = command.request.weight() + command.keys.len() * KEY_WEIGHT;
+        memory
+            .resize(weight.saturating_sub(FREE_WEIGHT))
+            .map_err(|_| CommandError::NoRoom)?;
+        Ok(Self {
+            deadline: timeout.and_then(|it| command.began.checked_add(it)),
+            ticket: site.tickets.issue(command.began),
+            next_attempt: command.began,
+            pause: Duration::ZERO,
+            has_failed: false,
+            command,
+            _memory: memory,
+            _counted: port.statistics.blocked.hold(),
+        })
+    }
+
+    /// Goes on waiting after an attempt that has found nothing, or `has_failed`.
+    pub(super) fn wait(&mut self, has_failed: bool) {
+        let BlockingCommand {
+            blocking,
+            request,
+            keys,
+            home,
+            ..
+        } = &self.command;
+        let wanted = blocking.wanted(request).unwrap_or_default();
+        self.ticket
+            .wait_for(keys.iter().cloned().zip(wanted).collect(), *home);
+        self.has_failed = has_failed;
+        self.next_attempt = Instant::now() + self.pause;
+        self.pause = (2 * self.pause).clamp(ATTEMPT_INTERVAL, ATTEMPT_INTERVAL_MAX);
+    }
+
+    /// Returns true when the next attempt is due, and false at the end of the timeout.
+    pub(super) fn attempt_due(&self) -> impl Future<Output = bool> + use<> {
+        let wake_up = self.ticket.wake_up();
+        let Self {
+            deadline,
+            next_attempt,
+            has_failed,
+            ..
+        } = *self;
+        let due = async move {
+            if !has_failed {
+                wake_up.notified().await;
+            }
+            if Instant::now() < next_attempt {
+                sleep_until(next_attempt).await;
+            }
+        };
+        async move {
+            let Some(deadline) = deadline else {
+                due.await;
+                return true;
+            };
+            tokio::select! {
+                biased;
+                () = sleep_until(deadline) => false,
+                () = due => true,
+            }
+        }
+    }
+}

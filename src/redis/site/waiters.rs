@@ -1,0 +1,69 @@
+//! Wakes blocked commands (protocol §30). All of it runs on the actors' thread.
+//!
+//! A command waits at its client's node. For each of its keys, that node's [`Blocked`] has it
+//! listed in the [`WaitingRoom`] of one owner, which learns of every write from its own store. No
+//! home has any state for it, so it outlasts each of them.
+
+mod blocked;
+mod outbox;
+mod room;
+
+use std::rc::Rc;
+
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender};
+use tokio::time::{MissedTickBehavior, interval};
+
+use self::blocked::Blocked;
+use self::outbox::Outbox;
+use self::room::WaitingRoom;
+use super::{TICK, site_of};
+use crate::core::id::Address;
+use crate::core::wire::relay::WaiterMessage;
+use crate::redis::exec::Executor;
+use crate::redis::state::tickets::TicketEvent;
+
+/// News from a peer, or from this node itself.
+#[derive(Debug)]
+pub(super) enum WaiterNews {
+    Message(Address, WaiterMessage),
+    /// The peer has a new connection, on which it lists its waiters again.
+    Linked(Address),
+}
+
+/// Serves the blocked commands of this node, and the waiters of the keys that it owns. `own` sends
+/// to `news`.
+pub(super) async fn serve(
+    executor: Rc<Executor>,
+    own: UnboundedSender<WaiterNews>,
+    mut news: UnboundedReceiver<WaiterNews>,
+) {
+    let Some(mut tickets) = site_of(&executor).tickets.take_events() else {
+        return;
+    };
+    let outbox = Rc::new(Outbox::new(executor.clone(), own));
+    let room = Rc::new(WaitingRoom::new(executor.clone(), outbox.clone()));
+    let mut blocked = Blocked::new(executor, outbox);
+    let mut ticks = interval(TICK);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    loop {
+        tokio::select! {
+            biased;
+            _ = ticks.tick(), if !blocked.is_empty() || !room.is_empty() => {
+                blocked.review();
+                room.review_nodes();
+            }
+            Some(news) = news.recv() => match news {
+                WaiterNews::Linked(peer) => room.remove_node(peer),
+                WaiterNews::Message(_, WaiterMessage::Wake(ticket)) => blocked.wake(ticket),
+                WaiterNews::Message(node, WaiterMessage::Leave(ticket, key)) => room.remove(&key, (node, ticket)),
+                WaiterNews::Message(node, WaiterMessage::Wait { ticket, key, wanted, waited_us }) => {
+                    room.add(key, (node, ticket), wanted, waited_us);
+                }
+            },
+            Some(event) = tickets.recv() => match event {
+                TicketEvent::Blocked(ticket, wait) => blocked.add(ticket, wait),
+                TicketEvent::Ended(ticket) => blocked.remove(ticket),
+            },
+        }
+    }
+}

@@ -1,0 +1,34 @@
+//! The home that the keys of a command have.
+
+use crate::core::id::Scope;
+
+/// The home of some keys. Keys with the caller's own home go along with any others.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum KeyHome {
+    /// That of the caller's site.
+    Site,
+    Global,
+    /// That of the site with this index in the node's assignments.
+    Assigned(usize),
+    /// The keys have different homes, so no node may run their command.
+    Several,
+}
+
+impl KeyHome {
+    /// Returns the home of the keys of both.
+    pub(crate) fn join(self, other: Self) -> Self {
+        match (self, other) {
+            (Self::Site, home) | (home, Self::Site) => home,
+            _ if self == other => self,
+            _ => Self::Several,
+        }
+    }
+
+    pub(crate) fn scope(self) -> Scope {
+        match self {
+            Self::Site | Self::Several => Scope::Site,
+            Self::Global => Scope::Global,
+            Self::Assigned(_) => Scope::Assigned,
+        }
+    }
+}

@@ -1,0 +1,58 @@
+//! The decisions that homes have made for the keys of a site that was out of reach (protocol §30).
+//!
+//! Only that site's decisions on its assigned keys wait for them. No other command waits at a heal,
+//! and none at all if no home has stood in.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use crate::core::clock::Clock;
+use crate::core::metadata::Metadata;
+use crate::core::wire::relay::RelayedHistory;
+use crate::service::{ServiceError, SharedClient};
+
+#[derive(Debug, Default)]
+pub(crate) struct StandIns {
+    /// The writes that this node has made in place of another home.
+    made: Mutex<Clock>,
+    /// The writes that peers have handed over, until the site's history includes them.
+    awaited: Mutex<Clock>,
+}
+
+impl StandIns {
+    pub(crate) fn record(&self, written: &Clock) {
+        lock(&self.made).merge(written);
+    }
+
+    /// Returns the response to a request for a handover.
+    pub(crate) fn export(&self) -> RelayedHistory {
+        RelayedHistory {
+            decided: lock(&self.made).clone(),
+            ..RelayedHistory::default()
+        }
+    }
+
+    pub(crate) fn import(&self, history: &RelayedHistory) {
+        lock(&self.awaited).merge(&history.decided);
+    }
+
+    pub(crate) fn are_awaited(&self) -> bool {
+        !lock(&self.awaited).is_empty()
+    }
+
+    /// Waits until the callers of `store` depend on the writes that were handed over.
+    pub(crate) async fn adopt(&self, store: &SharedClient) -> Result<(), ServiceError> {
+        let writes = lock(&self.awaited).clone();
+        let mut metadata = Metadata {
+            timestamp: writes.highest(),
+            ..Metadata::default()
+        };
+        Arc::make_mut(&mut metadata.deps).clock.merge(&writes);
+        store.require(metadata).await?;
+        lock(&self.awaited).retain(|writer, timestamp| timestamp > writes.get(writer));
+        Ok(())
+    }
+}
+
+fn lock(clock: &Mutex<Clock>) -> MutexGuard<'_, Clock> {
+    clock.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,148 @@
+//! Commands that wait for an element.
+
+use super::HOMES;
+use crate::redis::sites::{home_first, restart_home};
+use crate::support::redis::{self, Client};
+use crate::support::{Replica, TIMEOUT, until};
+
+fn await_blocked(node: &Replica, count: usize) {
+    let mut client = Client::of(node);
+    until(TIMEOUT, "the node has so many blocked clients", || {
+        let info = client.call("INFO clients").to_string();
+        info.contains(&format!("blocked_clients:{count}\r"))
+    });
+}
+
+/// Sends inline commands in database 2, without reading a reply.
+fn begin(node: &Replica, commands: &str) -> Client {
+    let mut client = Client::of(node).select(2);
+    client.send(format!("{commands}\n")).unwrap();
+    client
+}
+
+#[test]
+fn waiters_are_served_in_order_and_one_that_has_gone_takes_nothing() {
+    let cluster = redis::site(1, HOMES);
+    let node = &cluster[0];
+    let commands = [
+        "BLPOP other jobs 0",
+        "BLPOP jobs 0",
+        "BLMOVE jobs active LEFT LEFT 0",
+        "BLPOP jobs 0\nLLEN jobs",
+    ];
+    let mut count = 0;
+    let [mut first, gone, mut third, mut last] = commands.map(|it| {
+        let client = begin(node, it);
+        count += 1;
+        await_blocked(node, count);
+        client
+    });
+    drop(gone);
+    await_blocked(node, 3);
+    let mut producer = Client::of(node).select(2);
+    for (job, waiter, reply) in [
+        ("a", &mut first, "[jobs a]"),
+        ("b", &mut third, "b"),
+        ("c", &mut last, "[jobs c]"),
+    ] {
+        producer.run_all([format!("RPUSH jobs {job}")]);
+        waiter.expect_next(reply);
+    }
+    last.expect_next("0");
+    producer.expect("LRANGE active 0 -1", "[b]");
+}
+
+#[test]
+fn any_write_of_a_key_wakes_its_waiters_in_any_shard() {
+    let cluster = redis::site(4, &[HOMES, &[("shard-count", "2")]].concat());
+    let [_, waiting, writing] = home_first(&cluster).map(|it| &cluster[it]);
+    let mut writer = Client::of(writing).select(2);
+    for round in 0..4 {
+        for (command, cause, reply) in [
+            ("BRPOP #1 0", "RPUSH #0 a;RENAME #0 #1", "[#1 a]"),
+            (
+                "BLPOP #2 0",
+                "EVAL return(redis.call('LPUSH',KEYS[1],'b')) 1 #2",
+                "[#2 b]",
+            ),
+            (
+                "BZPOPMIN #3 0",
+                "MULTI;ZADD #3 2 late 1 early;EXEC",
+                "[#3 early 1]",
+            ),
+            (
+                "XREAD BLOCK 0 STREAMS #4 $",
+                "XADD #4 5-0 f v",
+                "[[#4 [[5-0 [f v]]]]]",
+            ),
+            (
+                "XREAD BLOCK 0 STREAMS #4 $",
+                "XADD #4 6-0 f w",
+                "[[#4 [[6-0 [f w]]]]]",
+            ),
+        ] {
+            let fill = |text: &str| text.replace('#', &format!("key{round}:"));
+            let mut waiter = begin(waiting, &fill(command));
+            await_blocked(waiting, 1);
+            writer.run_all(fill(cause).split(';'));
+            waiter.expect_next(&fill(reply));
+            await_blocked(waiting, 0);
+        }
+    }
+}
+
+#[test]
+fn no_command_blocks_in_a_transaction_or_a_script() {
+    let cluster = redis::site(1, HOMES);
+    let mut client = Client::of(&cluster[0]).select(2);
+    let replies = client.pipeline([
+        "MULTI",
+        "BLPOP jobs 0",
+        "XREAD BLOCK 0 STREAMS log $",
+        "EXEC",
+    ]);
+    assert_eq!(replies[3].to_string(), "[nil nil]");
+    let reply = client.eval(
+        "return redis.call('BRPOPLPUSH', KEYS[1], KEYS[2], 0)",
+        "2 jobs active",
+    );
+    assert_eq!(reply.to_string(), "nil");
+}
+
+#[test]
+fn a_waiter_outlasts_its_home_and_gets_nil_from_its_own_stopping_node() {
+    let mut cluster = redis::site(2, HOMES);
+    let [home, other] = home_first(&cluster);
+    let [mut stopped, mut surviving] = [home, other].map(|node| {
+        let client = begin(&cluster[node], "BLPOP jobs 0");
+        await_blocked(&cluster[node], 1);
+        client
+    });
+    restart_home(&mut cluster);
+    stopped.expect_next("nil");
+    assert!(stopped.gets_closed());
+    Client::of(&cluster[home])
+        .select(2)
+        .run_all(["RPUSH jobs a"]);
+    surviving.expect_next("[jobs a]");
+}
+
+#[test]
+fn hundreds_of_relayed_waiters_hold_up_no_command_and_each_gets_one_job() {
+    const WAITERS: usize = 400;
+    let cluster = redis::site(2, HOMES);
+    let [_, node] = home_first(&cluster).map(|it| &cluster[it]);
+    let waiters: Vec<_> = (0..WAITERS).map(|_| begin(node, "BLPOP jobs 0")).collect();
+    await_blocked(node, WAITERS);
+    let mut producer = Client::of(node).select(2);
+    producer.run_all((0..WAITERS).map(|it| format!("RPUSH jobs {it}")));
+    let job_of = |mut waiter: Client| {
+        waiter.receive().unwrap().items()[1]
+            .to_string()
+            .parse()
+            .unwrap()
+    };
+    let mut jobs: Vec<usize> = waiters.into_iter().map(job_of).collect();
+    jobs.sort_unstable();
+    assert!(jobs.into_iter().eq(0..WAITERS));
+}
