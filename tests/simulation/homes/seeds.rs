@@ -1,4 +1,4 @@
-//! Seeds of `cargo simulate --homes`, `--groups` and `--counts`.
+//! Seeds of `cargo simulate --homes`, `--groups`, `--counts` and `--queues`.
 
 use causet_simulator::batch::BatchSummary;
 use causet_simulator::homes::HomesPlan;
@@ -70,7 +70,24 @@ fn counts_add_up_across_sites() {
     );
 }
 
+#[test]
+fn each_job_is_handed_out_once_unless_a_fault_excuses_it() {
+    assert_occur(
+        &run_plans(HomesPlan::with_queues, 9..15),
+        &["recovered: jobs", "audit: jobs"],
+    );
+}
+
 mod long {
+    #[test]
+    #[ignore = "second tier"]
+    fn more_queues_keep_their_promise() {
+        assert_eq!(
+            super::run_plans(super::HomesPlan::with_queues, 15..45).queue_coverage_gaps(),
+            [""; 0]
+        );
+    }
+
     #[test]
     #[ignore = "second tier"]
     fn more_counts_add_up() {

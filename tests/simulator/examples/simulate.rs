@@ -64,6 +64,9 @@ struct Arguments {
     /// With --homes: add to the same fields, scores and fractions at all sites instead
     #[arg(long, requires = "homes", conflicts_with = "groups")]
     counts: bool,
+    /// With --homes: push and pop jobs instead, also while a site is away
+    #[arg(long, requires = "homes", conflicts_with_all = ["groups", "counts"])]
+    queues: bool,
     /// Add clients of Redis strings, and raise the level during some runs; not with --homes
     #[arg(long)]
     strings: bool,
@@ -81,6 +84,8 @@ impl Arguments {
             HomesPlan::with_groups(seed)
         } else if self.counts {
             HomesPlan::with_counts(seed)
+        } else if self.queues {
+            HomesPlan::with_queues(seed)
         } else {
             HomesPlan::from_seed(seed)
         }
@@ -424,6 +429,8 @@ fn run_all(arguments: &Arguments) -> ExitCode {
         batch.group_coverage_gaps()
     } else if arguments.counts {
         batch.count_coverage_gaps()
+    } else if arguments.queues {
+        batch.queue_coverage_gaps()
     } else if arguments.homes {
         batch.home_coverage_gaps()
     } else {
@@ -437,13 +444,14 @@ fn report_failures(result: &BatchSummary, arguments: &Arguments) {
     let homes = if arguments.homes { " --homes" } else { "" };
     let groups = if arguments.groups { " --groups" } else { "" };
     let counts = if arguments.counts { " --counts" } else { "" };
+    let queues = if arguments.queues { " --queues" } else { "" };
     let strings = if arguments.strings { " --strings" } else { "" };
     let flags = arguments.kind.flags();
     for (seed, violations) in &result.failures {
         println!("seed {seed}: {}", violations[0].name);
         println!("  {}", violations[0].text.replace('\n', "\n  "));
         println!(
-            "  replay: cargo simulate --seed {seed}{site}{homes}{groups}{counts}{flags}{strings}"
+            "  replay: cargo simulate --seed {seed}{site}{homes}{groups}{counts}{queues}{flags}{strings}"
         );
     }
 }

@@ -245,6 +245,18 @@ impl BatchSummary {
         ])
     }
 
+    /// Like [`BatchSummary::home_coverage_gaps`], for runs with queues.
+    pub fn queue_coverage_gaps(&self) -> Vec<String> {
+        self.gaps_among(&[
+            "cut: jobs",
+            "cut: jobs of the other site",
+            "lost site: jobs of the other site",
+            "frozen site: jobs of the other site",
+            "reshard: jobs",
+            "rolling restart: jobs",
+        ])
+    }
+
     fn gaps_among(&self, events: &[&str]) -> Vec<String> {
         let gaps = events.iter().copied().filter(|name| self.lacks(name));
         gaps.map(str::to_owned).collect()

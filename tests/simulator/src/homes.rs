@@ -4,8 +4,8 @@
 //! to the next node of their site (`pool`), while an `operator` restarts and reshards the cluster,
 //! and injects one fault at a time. The `judge` allows no anomaly and no error, except those that
 //! the present fault can cause. It also limits the waits of the commands that the fault has spared.
-//! Other runs have the clients of `groups` instead, which look for halves of transactions, or those
-//! of `counts`, which add to the same keys at all sites.
+//! Other runs have the clients of `groups` instead, which look for halves of transactions, those of
+//! `counts`, which add to the same keys at all sites, or the producers and workers of `queues`.
 //!
 //! Scripted tests use the [`Deployment`] without these clients.
 
@@ -16,6 +16,7 @@ mod groups;
 mod judge;
 mod operator;
 mod pool;
+mod queues;
 mod workloads;
 
 use futures::future::{try_join, try_join_all};
@@ -29,6 +30,7 @@ use self::groups::Groups;
 use self::judge::Judge;
 use self::operator::{HomeFault, Operator, Phase};
 use self::pool::Pool;
+use self::queues::Queues;
 use self::workloads::{Application, Records};
 use crate::clock::in_virtual_time;
 use crate::plan::Durability;
@@ -45,6 +47,7 @@ enum Workload {
     Decisions,
     Groups,
     Counts,
+    Queues,
 }
 
 /// Everything that happens in one run.
@@ -113,8 +116,31 @@ impl HomesPlan {
         plan
     }
 
+    /// Like [`HomesPlan::from_seed`], for job queues. In each such run with two sites, one is lost,
+    /// frozen or cut off, and then returns.
+    pub fn with_queues(seed: u64) -> Self {
+        let mut plan = Self::from_seed(seed);
+        let rng = &mut ChaCha8Rng::seed_from_u64(seed ^ 0x10B5);
+        plan.workload = Workload::Queues;
+        plan.phases.truncate(2);
+        if plan.layout.sites.len() > 1 {
+            // Without disks, the shards that only the lost site owns would be empty for good.
+            let may_be_lost = plan.layout.disks.is_some() || plan.layout.shards.is_none();
+            let faults = [HomeFault::Cut, HomeFault::FrozenSite, HomeFault::LostSite];
+            let outage = Phase::Fault {
+                fault: faults[rng.random_range(0..2 + usize::from(may_be_lost))],
+                lasts_ms: rng.random_range(3_000..14_000),
+            };
+            plan.phases.insert(rng.random_range(0..2), outage);
+        }
+        plan
+    }
+
     fn deploy(&self) -> Deployment {
         let mut deployment = Deployment::new(&self.layout, self.seed);
+        if self.workload == Workload::Queues {
+            queues::assign(&mut deployment);
+        }
         for settings in deployment
             .settings
             .iter_mut()
@@ -129,7 +155,9 @@ impl HomesPlan {
                 settings.limits.store_max_bytes = SMALL_STORE_BYTES;
             }
             match (self.workload, self.seed / 3 % 3) {
-                (Workload::Counts, 0) => settings.membership.forget_after_ms = 4_000,
+                (Workload::Counts | Workload::Queues, 0) => {
+                    settings.membership.forget_after_ms = 4_000;
+                }
                 (Workload::Counts, 1) => settings.limits.tombstones_max = 1,
                 _ => {}
             }
@@ -163,6 +191,7 @@ impl HomesPlan {
         let groups = Groups::new(deployment, judge);
         let pool = |number| Pool::new(deployment, judge, number % self.layout.sites.len());
         let counts = Counts::new(judge);
+        let queues = Queues::new(judge, self.layout.sites.len(), !self.seed.is_multiple_of(4));
         let pace = &operator.pace;
         let work = async |number, seed| match self.workload {
             Workload::Decisions => {
@@ -172,6 +201,7 @@ impl HomesPlan {
             }
             Workload::Groups => groups.work(number, pool(number), seed, pace).await,
             Workload::Counts => counts.work(pool(number), seed, pace).await,
+            Workload::Queues => queues.work(pool(number), seed, pace).await,
         };
         let applications = (0..APPLICATIONS).map(|number| work(number, rng.random()));
         try_join(try_join_all(applications), operator.perform(&self.phases)).await?;
@@ -179,6 +209,9 @@ impl HomesPlan {
             groups.audit(pool(site)).await?;
         }
         let mut pools: Vec<_> = (0..self.layout.sites.len()).map(pool).collect();
+        if self.workload == Workload::Queues {
+            return queues.audit(&mut pools).await;
+        }
         counts.audit(&mut pools).await
     }
 }

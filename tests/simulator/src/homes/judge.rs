@@ -45,6 +45,9 @@ pub(super) struct Period {
 /// The consequences that one fault may have until the cluster has recovered.
 #[derive(Debug, Clone)]
 pub(super) struct Excuse {
+    pub(super) began_ms: u64,
+    /// True if a whole site has crashed, so that only the other hands out jobs.
+    pub(super) is_site_lost: bool,
     /// The sites that need not behave like one Redis. Global keys never need to in a fault.
     pub(super) sites: Vec<usize>,
     /// The nodes at which even plain commands may fail.
@@ -134,6 +137,17 @@ impl Judge {
             .any(|it| time_ms.contains(it))
     }
 
+    /// Returns the faults of `keyspace` that overlap `time_ms`.
+    pub(super) fn faults_in(&self, keyspace: Keyspace, time_ms: Range<u64>) -> Vec<Excuse> {
+        let faults = self.faults.borrow();
+        let overlapping = faults.iter().filter(|(excuse, recovered_ms)| {
+            excuse.covers(keyspace)
+                && excuse.began_ms <= time_ms.end
+                && recovered_ms.is_none_or(|it| time_ms.start <= it)
+        });
+        overlapping.map(|it| it.0.clone()).collect()
+    }
+
     pub(super) fn end_fault(&self) {
         if let Some((_, recovered_ms)) = self.faults.borrow_mut().last_mut() {
             *recovered_ms = Some(self.now_ms());
@@ -198,6 +212,8 @@ mod tests {
     fn judge_in_a_fault() -> Judge {
         let judge = Judge::new(&Layout::default());
         judge.begin_fault(Excuse {
+            began_ms: 0,
+            is_site_lost: false,
             spared_from_ms: Vec::new(),
             distant: Vec::new(),
             sites: vec![0],

@@ -55,6 +55,10 @@ pub(super) enum HomeFault {
     /// A node that is no home loses all its links, and its clients still reach it.
     LoneNode,
     HungDisk,
+    /// All nodes of one site crash at once.
+    LostSite,
+    /// Like a pause, it holds back messages and clients, but no node can tell that from a cut.
+    FrozenSite,
 }
 
 impl Phase {
@@ -105,6 +109,8 @@ impl Phase {
                 HomeFault::BrokenLink => "broken link",
                 HomeFault::LoneNode => "lone node",
                 HomeFault::HungDisk => "hung disk",
+                HomeFault::LostSite => "lost site",
+                HomeFault::FrozenSite => "frozen site",
             },
         }
     }
@@ -250,14 +256,20 @@ impl<'a> Operator<'a> {
         );
         let excuse = self.excuse(fault, node, peer);
         self.judge.begin_fault(excuse.clone());
+        let victims = self.victims(fault, node);
         match fault {
-            HomeFault::Crash { power_cut } => {
+            HomeFault::Crash { .. } | HomeFault::LostSite => {
                 self.judge.record_crash();
-                deployment.crash(node, power_cut);
+                let power_cut = !matches!(fault, HomeFault::Crash { power_cut: false });
+                for victim in &victims {
+                    deployment.crash(*victim, power_cut);
+                }
             }
-            HomeFault::Pause => {
+            HomeFault::Pause | HomeFault::FrozenSite => {
                 let time = Duration::from_millis(lasts_ms);
-                deployment.network.pause(deployment.address(node), time);
+                for victim in &victims {
+                    deployment.network.pause(deployment.address(*victim), time);
+                }
             }
             HomeFault::Cut => deployment.separate(&deployment.nodes_of(0), &deployment.nodes_of(1)),
             HomeFault::BrokenLink => deployment.separate(&[node], &[peer]),
@@ -280,8 +292,12 @@ impl<'a> Operator<'a> {
         }
         log::warn!("{} ms: the fault ends", self.judge.now_ms());
         match fault {
-            HomeFault::Crash { .. } => deployment.start(node),
-            HomeFault::Pause => {}
+            HomeFault::Crash { .. } | HomeFault::LostSite => {
+                for victim in victims {
+                    deployment.start(victim);
+                }
+            }
+            HomeFault::Pause | HomeFault::FrozenSite => {}
             HomeFault::Cut | HomeFault::BrokenLink | HomeFault::LoneNode => {
                 deployment.network.heal();
             }
@@ -337,6 +353,16 @@ impl<'a> Operator<'a> {
         }
     }
 
+    /// Returns `node`, or all nodes of its site.
+    fn victims(&self, fault: HomeFault, node: usize) -> Vec<usize> {
+        match fault {
+            HomeFault::LostSite | HomeFault::FrozenSite => {
+                self.deployment.nodes_of(self.deployment.site_of(node))
+            }
+            _ => vec![node],
+        }
+    }
+
     fn excuse(&self, fault: HomeFault, node: usize, peer: usize) -> Excuse {
         let deployment = self.deployment;
         let mut dependent: Vec<usize> = deployment.nodes().collect();
@@ -347,7 +373,7 @@ impl<'a> Operator<'a> {
                 (Vec::new(), Vec::new())
             }
             HomeFault::BrokenLink => (vec![node, peer], Vec::new()),
-            _ => (vec![node], vec![node]),
+            _ => (self.victims(fault, node), self.victims(fault, node)),
         };
         let sites = hit.iter().chain(&dependent);
         let is_sharded = deployment.cluster().shards().len() > 1;
@@ -378,7 +404,9 @@ impl<'a> Operator<'a> {
                 .collect(),
             sites: sites.map(|it| deployment.site_of(*it)).collect(),
             nodes: failing,
+            began_ms: self.judge.now_ms(),
             noticed_ms: self.judge.now_ms() + NOTICE_MS,
+            is_site_lost: matches!(fault, HomeFault::LostSite),
         }
     }
 
