@@ -38,7 +38,7 @@ def logout() -> str:
 
 LIMITERS = {
     strategy: Limiter(lambda: request.path, app=app, storage_uri=URL, strategy=strategy, key_prefix=strategy)
-    for strategy in ("fixed-window", "sliding-window-counter")
+    for strategy in ("fixed-window", "moving-window", "sliding-window-counter")
 }
 
 

@@ -15,7 +15,7 @@ use std::process::Command;
 
 use crate::rigs::haproxy::{self, Haproxy};
 use crate::rigs::wan::{Path, Wan};
-use crate::support::files::temp_dir;
+use crate::support::files::{TempDir, path_in, temp_dir};
 use crate::support::python::web_python;
 use crate::support::redis::{self, Client};
 use crate::support::{
@@ -28,6 +28,14 @@ const SITES: [[usize; 2]; 2] = [[0, 1], [2, 3]];
 
 const LARAVEL_AND_PYTHON: &[&str] = &["laravel", "django", "flask"];
 const CASHEWS_AND_RSPAMD: &[&str] = &["cashews", "rspamd"];
+const QUEUES: &[&str] = &[
+    "celery",
+    "rq",
+    "dramatiq",
+    "bullmq",
+    "sidekiq",
+    "laravel-queue",
+];
 const OTHERS: &[&str] = &[
     "symfony-phpredis",
     "symfony-predis",
@@ -44,14 +52,25 @@ struct Deployment {
     addresses: [SocketAddr; 2],
     _balancers: [Haproxy; 2],
     wan: Wan,
+    _disks: TempDir,
 }
 
 impl Deployment {
     fn start(wan: Wan) -> Self {
+        Self::start_with(wan, false, &[])
+    }
+
+    fn start_with(wan: Wan, has_disks: bool, further: &[(&str, &str)]) -> Self {
         timeouts::detect_silence();
+        let disks = temp_dir();
         let nodes = [(0, "east"), (0, "east"), (1, "west"), (1, "west")].map(|(region, site)| {
             let settings = [("zone", site), ("redis-site", site), ("evict", "redis/1/")];
-            wan.redis_node(region).settings(&settings)
+            let node = wan.redis_node(region).settings(&settings).settings(further);
+            if !has_disks {
+                return node;
+            }
+            let directory = path_in(&disks, &node.address().port().to_string());
+            node.settings(&[("data-dir", &directory), ("sync", "background")])
         });
         let cluster = Cluster::spawn(nodes.into());
         cluster.await_connected();
@@ -67,6 +86,7 @@ impl Deployment {
             addresses,
             _balancers: balancers,
             wan,
+            _disks: disks,
         };
         deployment.await_service();
         deployment
@@ -149,7 +169,9 @@ fn run_scenario(
     let (input, mut replies) = io::pipe().unwrap();
     // The servers and their workers end with the scenario, which is their namespace's first process.
     let mut command = Command::new("unshare");
-    command.args(["--pid", "--kill-child"]).stdin(input);
+    command
+        .args(["--pid", "--mount-proc", "--kill-child"])
+        .stdin(input);
     command.arg(web_python().unwrap().get_program());
     command.args(["-B", &format!("{FOLDER}/{script}")]);
     command.arg(dir.path());
@@ -168,6 +190,18 @@ fn check_two_sites(applications: &[&str]) {
         return;
     };
     run_scenario("scenario.py", applications, deployment.addresses, |event| {
+        deployment.perform(event);
+    });
+    deployment.assert_nothing_was_refused();
+}
+
+fn check_queues(settings: &[(&str, &str)]) {
+    let settings = [settings, &[("redis-home", "east=redis/3/,west=redis/4/")]].concat();
+    let Some(mut deployment) = network().map(|it| Deployment::start_with(it, true, &settings))
+    else {
+        return;
+    };
+    run_scenario("scenario.py", QUEUES, deployment.addresses, |event| {
         deployment.perform(event);
     });
     deployment.assert_nothing_was_refused();
@@ -236,4 +270,16 @@ fn the_others_work_at_two_sites() {
 #[ignore = "needs the packages of scripts/redis-libraries"]
 fn the_others_work_with_redis() {
     check_control(OTHERS);
+}
+
+#[test]
+#[ignore = "needs the packages of scripts/redis-libraries"]
+fn job_queues_work_at_two_sites() {
+    check_queues(&[]);
+}
+
+#[test]
+#[ignore = "needs the packages of scripts/redis-libraries"]
+fn job_queues_work_at_two_sites_with_shards() {
+    check_queues(&[("shard-count", "2")]);
 }

@@ -17,6 +17,7 @@ from behaviours import Behaviour, Caching, Limits, Locks, Logins, Messages, Tags
 from gitea import Gitea, Renames
 from mediawiki import MediaWiki
 from oauth2_proxy import OAuth2Proxy, Refreshes
+from queues import FRAMEWORKS, Jobs, Queue
 from rspamd import Learning, Rspamd
 
 import redis
@@ -25,6 +26,8 @@ import redis
 def start(directory: Path, redis_ports: Sequence[int]) -> list[Behaviour]:
     """Starts the application that the directory is named after. Returns what the guide says of it."""
     name = directory.name
+    if name in FRAMEWORKS:
+        return [Jobs(Queue(directory, redis_ports))]
     if name == "gitea":
         gitea = Gitea(directory, redis_ports)
         return [Logins(gitea), Caching(gitea, "commits", validates=True), Renames(gitea)]
@@ -52,7 +55,8 @@ def start(directory: Path, redis_ports: Sequence[int]) -> list[Behaviour]:
         case "flask":
             app.serve(sys.executable, "-B", FOLDER / "flask_app.py")
             sliding = Limits(app, "sliding-window-counter", adds_up=True, initial=1)
-            return [Logins(app), Limits(app, "fixed-window", adds_up=True), sliding]
+            windows = [Limits(app, it, adds_up=True) for it in ("fixed-window", "moving-window")]
+            return [Logins(app), *windows, sliding]
         case "cashews":
             app.serve(sys.executable, "-B", FOLDER / "cashews_app.py", PYTHONPATH=str(PYTHON_PACKAGES))
             limits = [Limits(app, it, adds_up=True) for it in ("fixed", "sliding")]

@@ -1,0 +1,39 @@
+<?php
+// Laravel's queue with phpredis. queues.py describes the interface.
+
+require 'Illuminate/autoload.php';
+
+class Record
+{
+    public function fire($job, $name)
+    {
+        file_put_contents('done', "$name\n", FILE_APPEND);
+        $job->delete();
+    }
+}
+
+$app = new Illuminate\Foundation\Application(getcwd());
+$app->instance('config', new Illuminate\Config\Repository([
+    'database' => ['redis' => [
+        'client' => 'phpredis',
+        'jobs' => ['host' => '127.0.0.1', 'port' => getenv('REDIS_PORT'), 'database' => getenv('REDIS_DATABASE')],
+    ]],
+    'queue' => ['default' => 'redis', 'connections' => [
+        'redis' => ['driver' => 'redis', 'connection' => 'jobs', 'queue' => 'default', 'retry_after' => 20, 'block_for' => 2],
+    ]],
+    'logging' => ['default' => 'errorlog', 'channels' => ['errorlog' => ['driver' => 'errorlog']]],
+]));
+$app->singleton(Illuminate\Contracts\Debug\ExceptionHandler::class, Illuminate\Foundation\Exceptions\Handler::class);
+$app->register(Illuminate\Redis\RedisServiceProvider::class);
+$app->register(Illuminate\Queue\QueueServiceProvider::class);
+Illuminate\Support\Facades\Facade::setFacadeApplication($app);
+
+if (PHP_SAPI === 'cli') {
+    exit($app['queue.worker']->daemon('redis', 'default', new Illuminate\Queue\WorkerOptions(sleep: 0, maxTries: 3)));
+}
+
+// PHP would otherwise answer an uncaught exception with the status 200.
+http_response_code(500);
+[, , $name, $seconds] = explode('/', $_SERVER['REQUEST_URI']);
+$seconds ? $app['queue']->later((int) $seconds, 'Record', $name) : $app['queue']->push('Record', $name);
+http_response_code(200);
