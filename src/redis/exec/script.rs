@@ -212,6 +212,9 @@ impl Evaluation<'_> {
         let undeclared = self.group.turn.undeclared(&command.keys);
         if !undeclared.is_empty() {
             Box::pin(self.claim_keys(context, command, undeclared)).await?;
+            if let Some(group) = &mut context.caller.group {
+                group.follow_other_clients();
+            }
         }
         // A script that searches for its keys is likely to use all shards.
         if command.usage.reads() {

@@ -12,6 +12,7 @@ use crate::core::sharding::placement::slot_of;
 use crate::core::span::SpanSize;
 use crate::core::store::KeyPrefixes;
 use crate::messages::causality::{SpanHandle, SpanPlace};
+use crate::service::reads::snapshot::RequestContext;
 
 /// The reason why the writes of a group do not share a span.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -69,6 +70,8 @@ pub(crate) struct Group {
     /// While this is set, writes are only judged.
     pub(crate) trial: Option<Trial>,
     pub(super) place: Option<SpanPlace>,
+    /// The context with which the group has opened, until it writes or claims a key.
+    pub(super) opening: Option<RequestContext>,
     writes: usize,
     /// Set once a write may have missed the span of the first.
     stepwise: Option<StepCause>,
@@ -99,6 +102,22 @@ impl Group {
     /// Leaves the span. A group that has not written joins another at its first write.
     pub(crate) fn leave_span(&mut self) {
         self.place = None;
+    }
+
+    /// Makes later reads depend on all that the node's clients have seen by then, as they must once
+    /// the group has waited for one of those.
+    pub(crate) fn follow_other_clients(&mut self) {
+        self.opening = None;
+    }
+
+    /// Returns the context for a read. In a span, that is the opening's. With the dependencies that
+    /// other clients have gained since, the read would wait, and let incoming writes pass.
+    pub(super) fn context_for_read(&self, latest: RequestContext) -> RequestContext {
+        let Some(mut context) = self.span().and_then(|_| self.opening.clone()) else {
+            return latest;
+        };
+        context.metadata.as_of = latest.metadata.as_of;
+        context
     }
 
     /// Continues in steps if one of `keys` is outside the span's shard.
@@ -143,6 +162,7 @@ impl Group {
             self.stepwise = Some(self.plan.steps.unwrap_or(StepCause::Bounds));
         }
         self.writes += 1;
+        self.follow_other_clients();
     }
 }
 

@@ -93,6 +93,7 @@ impl SharedClient {
         }
         group.room = opened.room;
         group.place = opened.place;
+        group.opening = Some(context.clone());
         Ok(opened.pin)
     }
 
@@ -148,6 +149,7 @@ impl SharedClient {
     ) -> Result<KvsResponse, ServiceError> {
         self.retry(caller.terms(), async |mut context| {
             let Some(write) = operation.as_write() else {
+                let context = caller.context_for_read(context);
                 return self
                     .kvs_at_any_owner(operation, context, ATTEMPT_WAIT_MS, caller)
                     .await;

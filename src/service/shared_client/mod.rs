@@ -96,6 +96,13 @@ impl Caller {
         self.group.as_ref().is_some_and(|it| it.trial.is_some())
     }
 
+    fn context_for_read(&self, latest: RequestContext) -> RequestContext {
+        match &self.group {
+            Some(group) => group.context_for_read(latest),
+            None => latest,
+        }
+    }
+
     fn terms(&self) -> Terms {
         Terms {
             as_of: self.as_of(),
@@ -425,6 +432,7 @@ impl SharedClient {
         attempt: impl AsyncFn(&RequestContext) -> Result<Served<Snapshot>, ServiceError>,
     ) -> Result<Snapshot, ServiceError> {
         self.retry(caller.terms(), async |context| {
+            let context = caller.context_for_read(context);
             let Served { response, missing } = attempt(&context).await?;
             self.observe(
                 &context.metadata,

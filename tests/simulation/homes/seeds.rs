@@ -62,6 +62,13 @@ fn no_site_shows_half_of_a_group() {
     );
 }
 
+/// Between two reads of a transaction, another client of its node gains a dependency that is still
+/// on its way.
+#[test]
+fn a_transaction_reads_from_one_state() {
+    run_plans(HomesPlan::with_groups, [33_000_284]);
+}
+
 #[test]
 fn counts_add_up_across_sites() {
     assert_occur(
