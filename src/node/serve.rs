@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use actix_server::Server;
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use super::actor_config::{connect_timeout_ms, peer_message_max, repair_response_max};
 use super::open_files::{FileBudget, TooFewFiles};
@@ -45,6 +45,11 @@ use crate::transport::stream::Stream;
 
 /// How long a shutdown waits for the HTTP server to finish sending its responses.
 const LAST_RESPONSES: Duration = Duration::from_millis(300);
+
+/// An owner refuses forwarded calls for this long after its goodbye, and for a round trip. A write
+/// whose call met the closing port instead would have an unknown outcome.
+const PEER_NOTICE: Duration = Duration::from_millis(100);
+const ROUND_TRIP_MAX_MS: u64 = 500;
 
 /// A node of a site fails its probes for this long after it has closed its Redis port. A balancer
 /// then marks it down while it has no connection, and not after a quick restart has brought some.
@@ -185,7 +190,12 @@ pub async fn serve(
         redis.stop(router).await;
     }
     let closed_at = Instant::now();
+    let topology = node.handle().topology();
     node.stop().await;
+    if topology.map.is_sharded() {
+        let round_trip_ms = topology.round_trips_ms.values().copied().fold(0, u64::max);
+        sleep(PEER_NOTICE + Duration::from_millis(round_trip_ms.min(ROUND_TRIP_MAX_MS))).await;
+    }
     if settings.redis_site.is_some() {
         sleep_until(closed_at + BALANCER_NOTICE).await;
     }

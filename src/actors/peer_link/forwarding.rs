@@ -17,6 +17,7 @@ use futures::{FutureExt, StreamExt};
 use super::PeerLink;
 use crate::core::id::Address;
 use crate::core::link::session::LinkSession;
+use crate::core::membership::liveness::Contact;
 use crate::core::wire::ForwardResponse;
 use crate::core::wire::link::{ForwardFrame, LinkRequest, RequestId};
 use crate::messages::mailbox::{Mail, Reply};
@@ -90,7 +91,9 @@ impl Handler<Mail<ForwardOnLink>> for PeerLink {
             connection.forwards.replies.insert(id, reply);
             self.parts.metrics.link_forwards.inc();
         } else {
-            let _ = reply.send(None);
+            // A call could reach a peer that has said goodbye just as it closes its port.
+            let has_left = self.link.status(self.now()).contact == Contact::Left;
+            let _ = reply.send(has_left.then_some(ForwardResponse::NotServing));
         }
     }
 }

@@ -167,5 +167,7 @@ fn a_request_without_a_response_at_the_peers_goodbye_may_go_to_another_owner() {
         pass(1).await;
         link.send(Frame::Goodbye).await;
         assert_eq!(own.await, Ok(Some(ForwardResponse::NotServing)));
+        let later = link.forward(0).await;
+        assert_eq!(later, Ok(Some(ForwardResponse::NotServing)));
     });
 }
