@@ -115,9 +115,6 @@ pub(crate) fn client(context: &mut Context, call: Call) -> CommandResult {
                 "unknown subcommand 'MAINT_NOTIFICATIONS'. Try CLIENT HELP.",
             ));
         }
-        ("ID" | "GETNAME" | "SETNAME" | "SETINFO", _) => {
-            return Err(CommandError::arity(&format!("client|{subcommand}")));
-        }
         _ => {
             return Err(CommandError::unsupported(
                 "CLIENT has only SETNAME, GETNAME, SETINFO and ID",

@@ -40,12 +40,6 @@ pub(crate) async fn script(context: &mut Context<'_>, call: Call<'_>) -> Command
             scripting.flush();
             context.out.ok();
         }
-        (b"load" | b"exists", _) => {
-            return Err(CommandError::arity(&format!(
-                "script|{}",
-                subcommand.escape_ascii()
-            )));
-        }
         _ => {
             return Err(CommandError::unsupported(
                 "SCRIPT has only LOAD, EXISTS and FLUSH; a slow script ends by itself",

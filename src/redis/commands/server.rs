@@ -56,9 +56,6 @@ pub(crate) async fn config(context: &mut Context<'_>, call: Call<'_>) -> Command
             "CONFIG has only GET; a node's settings are its flags",
         ));
     }
-    if call.request.count() < 3 {
-        return Err(CommandError::arity("config|get"));
-    }
     let port = context.port;
     let settings = [
         ("appendonly", if port.has_directory { "yes" } else { "no" }),

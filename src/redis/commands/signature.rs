@@ -35,6 +35,19 @@ pub(crate) enum KeyPlaces {
     Streams,
 }
 
+/// The subcommands with an arity of their own. As in Redis, a violation aborts a transaction.
+const SUBCOMMANDS: [(&str, &str, i8); 9] = [
+    ("CLIENT", "GETNAME", 2),
+    ("CLIENT", "ID", 2),
+    ("CLIENT", "SETINFO", 4),
+    ("CLIENT", "SETNAME", 3),
+    ("CONFIG", "GET", -3),
+    ("MEMORY", "USAGE", -3),
+    ("PUBSUB", "NUMPAT", 2),
+    ("SCRIPT", "EXISTS", -3),
+    ("SCRIPT", "LOAD", 3),
+];
+
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Signature {
     /// In capitals.
@@ -56,11 +69,15 @@ impl Signature {
         if !self.takes(request.count()) {
             return Err(CommandError::arity(self.name));
         }
-        if self.keys == KeyPlaces::AfterUsage
-            && request.count() == 2
-            && request.continues_with("USAGE")
-        {
-            return Err(CommandError::arity(&format!("{}|usage", self.name)));
+        if matches!(self.keys, KeyPlaces::Keyless | KeyPlaces::AfterUsage) {
+            for (name, word, arity) in SUBCOMMANDS {
+                if name == self.name
+                    && request.continues_with(word)
+                    && !(Self { arity, ..*self }).takes(request.count())
+                {
+                    return Err(CommandError::arity(&format!("{name}|{word}")));
+                }
+            }
         }
         Ok(())
     }

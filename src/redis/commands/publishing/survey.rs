@@ -34,7 +34,6 @@ pub(crate) async fn pubsub(context: &mut Context<'_>, call: Call<'_>) -> Command
             context.out.integer(patterns.len());
             Ok(())
         }
-        (b"NUMPAT", _) => Err(CommandError::arity("pubsub|numpat")),
         (b"HELP", _) => {
             context.out.begin(Aggregate::Array, HELP.len());
             for line in HELP {
