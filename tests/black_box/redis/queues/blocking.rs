@@ -55,8 +55,8 @@ fn waiters_are_served_in_order_and_one_that_has_gone_takes_nothing() {
 #[test]
 fn any_write_of_a_key_wakes_its_waiters_in_any_shard() {
     let cluster = redis::site(4, &[HOMES, &[("shard-count", "2")]].concat());
-    let [_, waiting, writing] = home_first(&cluster).map(|it| &cluster[it]);
-    let mut writer = Client::of(writing).select(2);
+    let [_, waiting, source] = home_first(&cluster).map(|it| &cluster[it]);
+    let mut producer = Client::of(source).select(2);
     for round in 0..4 {
         for (command, cause, reply) in [
             ("BRPOP #1 0", "RPUSH #0 a;RENAME #0 #1", "[#1 a]"),
@@ -84,7 +84,7 @@ fn any_write_of_a_key_wakes_its_waiters_in_any_shard() {
             let fill = |text: &str| text.replace('#', &format!("key{round}:"));
             let mut waiter = begin(waiting, &fill(command));
             await_blocked(waiting, 1);
-            writer.run_all(fill(cause).split(';'));
+            producer.run_all(fill(cause).split(';'));
             waiter.expect_next(&fill(reply));
             await_blocked(waiting, 0);
         }
