@@ -172,7 +172,7 @@ pub enum WaiterMessage {
         /// The time since the command has blocked, which gives it its place.
         waited_us: u64,
     },
-    /// The command no longer waits for the key.
+    /// Ends the wait of the command for the key.
     Leave(TicketId, Key),
     /// The receiver's command should try again.
     Wake(TicketId),
