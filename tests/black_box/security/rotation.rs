@@ -66,13 +66,13 @@ impl<'a> Operator<'a> {
     fn offer_tls(&mut self) {
         let allow = vec![("plain-http", "allow")];
         self.restart_in_turn(&[self.credentials.tls_settings(), allow].concat());
-        self.load
-            .reconfigure(sessions(&self.cluster, self.credentials));
+        self.renew_sessions();
     }
 
     fn require_tls_and_tokens(&mut self) {
         let refuse = vec![("plain-http", "refuse")];
         self.restart_in_turn(&[self.credentials.token_settings(), refuse].concat());
+        self.renew_sessions();
         for client in self.cluster.iter().map(Replica::endpoint) {
             let plain = client.clone().without_tls().fetch("/view");
             plain.expect_error(403, "HTTPS is required");
@@ -125,8 +125,22 @@ impl<'a> Operator<'a> {
         self.load.check("a new certificate");
         replace(&self.credentials.ca_file, new.pem());
         // Open connections keep their handshake, so only new ones meet the new certificate.
+        self.renew_sessions();
+    }
+
+    /// Waits until each node forwards for its own client again. The old sessions avoid the nodes
+    /// that have restarted.
+    fn renew_sessions(&mut self) {
         self.load
             .reconfigure(sessions(&self.cluster, self.credentials));
+        for node in self.cluster.iter() {
+            let forwards = || {
+                node.metrics()
+                    .sum(&["causet_forwards_total", "\"answered\""])
+            };
+            let earlier = forwards();
+            until(TIMEOUT, "the node forwards", || forwards() > earlier);
+        }
     }
 
     /// Takes every node through the three lists, each at one node after another.
@@ -209,13 +223,6 @@ mod long {
         operator.rotate_token();
         operator.rotate_certificate();
 
-        for node in operator.cluster.iter() {
-            assert!(
-                node.metrics()
-                    .sum(&["causet_forwards_total", "\"answered\""])
-                    > 0.0
-            );
-        }
         let readers = sessions(&operator.cluster, &credentials);
         operator.load.finish(&readers);
         operator.cluster.await_convergence(TIMEOUT);
