@@ -16,6 +16,7 @@ use super::exec::origin::SEND_BYTES;
 use super::exec::turns::KeyTurns;
 use super::site::events;
 use super::site::threads::RelayThreads;
+use super::site::waiters::hold::PopHold;
 use super::state::PortState;
 use super::state::shutdown::StopDelay;
 use super::state::statistics::Counted;
@@ -101,6 +102,7 @@ impl Port {
             return closing.await;
         };
         let steps = async {
+            let hold = PopHold::begin(site, &store).await;
             site.handle.leave().await;
             let topology = store.handle().topology();
             let round_trip = Duration::from_millis(topology.longest_distance().round_trip_ms());
@@ -112,6 +114,9 @@ impl Port {
                 sleep(2 * round_trip).await;
             }
             closing.await;
+            if let Some(hold) = hold {
+                hold.end().await;
+            }
             site.publisher.drain().await;
         };
         let _ = timeout(SITE_STOP_TIME, steps).await;

@@ -19,7 +19,7 @@ mod gauges;
 mod hosting;
 mod relay;
 pub(crate) mod threads;
-mod waiters;
+pub(super) mod waiters;
 
 use std::time::Duration;
 

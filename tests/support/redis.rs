@@ -3,6 +3,7 @@
 use std::fmt;
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{Ipv4Addr, TcpStream};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use rand::rngs::ChaCha8Rng;
@@ -105,6 +106,16 @@ pub(crate) fn await_home_among(cluster: &Cluster, nodes: &[usize], scope: &str) 
         let common = homes[0].filter(|_| homes.iter().all(|it| *it == homes[0]));
         common.ok_or(homes)
     })
+}
+
+/// Lets one test at a time open 10,000 connections. Returns `None` if the test must be skipped.
+pub(crate) fn reserve_files_for_clients() -> Option<MutexGuard<'static, ()>> {
+    static FILES: Mutex<()> = Mutex::new(());
+    let files = rlimit::increase_nofile_limit(16_384).ok();
+    super::tools::require("16,384 open files", files.filter(|it| *it >= 16_384))?;
+    let turn = FILES.lock().unwrap_or_else(PoisonError::into_inner);
+    super::slots::HEAVY.take_slot();
+    Some(turn)
 }
 
 /// Returns a text that keeps its size in the store, in JSON and as one word of a command.

@@ -176,6 +176,11 @@ pub enum WaiterMessage {
     Leave(TicketId, Key),
     /// The receiver's command should try again.
     Wake(TicketId),
+    /// The sender is stopping, and the receiver's blocking pops must take nothing for now.
+    Hold {
+        /// The remaining time, which replaces that of an earlier message.
+        ms: u16,
+    },
 }
 
 /// Names a connection between two Redis ports that leads through a third node.

@@ -56,6 +56,10 @@ impl BlockingCommand {
         self.blocking.goes_on_after(reply, &mut self.request)
     }
 
+    pub(super) fn is_pop(&self) -> bool {
+        !matches!(self.blocking, Blocking::Read)
+    }
+
     /// True if the command can wait although no attempt has succeeded.
     pub(super) fn can_wait(&self) -> bool {
         self.blocking.wanted(&self.request).is_some()

@@ -245,14 +245,24 @@ impl Session<'_> {
         let earlier = self.blocked.take();
         let command = BlockingCommand::of(self.queue.first());
         let start = self.context.out.mark();
-        let result = dispatch(
-            self.executor,
-            &mut self.context,
-            &mut self.queue,
-            None,
-            origin,
-        )
-        .await;
+        let is_held = command.as_ref().is_some_and(BlockingCommand::is_pop)
+            && port
+                .site
+                .as_ref()
+                .is_some_and(|it| it.tickets.are_pops_held());
+        let result = if is_held {
+            self.queue.first().check(&mut self.context).await?;
+            Err(CommandError::NoHome)
+        } else {
+            dispatch(
+                self.executor,
+                &mut self.context,
+                &mut self.queue,
+                None,
+                origin,
+            )
+            .await
+        };
         let Some((mut command, site)) = command.zip(port.site.as_ref()) else {
             return result.map(|it| it.outcome);
         };
@@ -260,7 +270,7 @@ impl Session<'_> {
             Ok(_) if command.goes_on_after(self.context.out.since(start)) => {
                 self.context.out.rewind(start);
             }
-            // The command outlasts a change of its home.
+            // The command outlasts a hold, and a change of its home.
             Err(error) if error.is_transient() && command.can_wait() => self.queue.advance(1),
             _ => return result.map(|it| it.outcome),
         }

@@ -5,6 +5,7 @@
 //! home has any state for it, so it outlasts each of them.
 
 mod blocked;
+pub(crate) mod hold;
 mod outbox;
 mod room;
 
@@ -42,7 +43,7 @@ pub(super) async fn serve(
     };
     let outbox = Rc::new(Outbox::new(executor.clone(), own));
     let room = Rc::new(WaitingRoom::new(executor.clone(), outbox.clone()));
-    let mut blocked = Blocked::new(executor, outbox);
+    let mut blocked = Blocked::new(executor.clone(), outbox);
     let mut ticks = interval(TICK);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
@@ -55,6 +56,7 @@ pub(super) async fn serve(
             Some(news) = news.recv() => match news {
                 WaiterNews::Linked(peer) => room.remove_node(peer),
                 WaiterNews::Message(_, WaiterMessage::Wake(ticket)) => blocked.wake(ticket),
+                WaiterNews::Message(_, WaiterMessage::Hold { ms }) => site_of(&executor).tickets.hold_pops(ms),
                 WaiterNews::Message(node, WaiterMessage::Leave(ticket, key)) => room.remove(&key, (node, ticket)),
                 WaiterNews::Message(node, WaiterMessage::Wait { ticket, key, wanted, waited_us }) => {
                     room.add(key, (node, ticket), wanted, waited_us);

@@ -2,6 +2,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use tokio::sync::Notify;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
@@ -33,6 +34,8 @@ pub(crate) struct TicketOffice {
     latest: AtomicU64,
     sender: UnboundedSender<TicketEvent>,
     events: Mutex<Option<UnboundedReceiver<TicketEvent>>>,
+    /// Blocking pops take nothing before this time.
+    held_until: Mutex<Instant>,
 }
 
 impl TicketOffice {
@@ -42,6 +45,7 @@ impl TicketOffice {
             latest: AtomicU64::new(0),
             sender,
             events: Mutex::new(Some(events)),
+            held_until: Mutex::new(Instant::now()),
         }
     }
 
@@ -51,6 +55,23 @@ impl TicketOffice {
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
             .take()
+    }
+
+    /// Keeps all elements from this node's blocking pops for so many milliseconds from now.
+    pub(crate) fn hold_pops(&self, ms: u16) {
+        let end = Instant::now() + Duration::from_millis(ms.into());
+        *self
+            .held_until
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner) = end;
+    }
+
+    pub(crate) fn are_pops_held(&self) -> bool {
+        Instant::now()
+            < *self
+                .held_until
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn issue(&self, began: Instant) -> Ticket<'_> {

@@ -11,7 +11,7 @@ use causet::core::write::plan::{PatchPlan, PlannedLife};
 
 use super::FIXTURES;
 use crate::samples::{key, value, write_id};
-use crate::variants::every_variant;
+use crate::variants::{every_variant, every_variant_before};
 
 const ID: StreamId = StreamId {
     ms: 300,
@@ -72,7 +72,7 @@ fn the_frames_of_queues_keep_their_bytes_and_reach_no_earlier_release() {
         waited_us: 70_000,
     });
     let others = [WaiterMessage::Leave(6, key()), WaiterMessage::Wake(7)];
-    let frames = every_variant(waits.chain(others))
+    let frames = every_variant_before(waits.chain(others), &["Hold"])
         .map(|it| RelayFrame::Waiter(it.into()))
         .chain([RelayFrame::AssignsKeys])
         .inspect(|it| assert_eq!(it.oldest_version(), 12))
@@ -82,4 +82,9 @@ fn the_frames_of_queues_keep_their_bytes_and_reach_no_earlier_release() {
         "queue-frames",
         &[frames.map(Frame::Relay).collect::<Vec<_>>()],
     );
+}
+
+#[test]
+fn the_hold_of_pops_keeps_its_bytes() {
+    FIXTURES.assert_call("pop-hold", &[WaiterMessage::Hold { ms: 300 }]);
 }

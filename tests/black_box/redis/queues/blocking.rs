@@ -1,5 +1,7 @@
 //! Commands that wait for an element.
 
+use std::thread;
+
 use super::HOMES;
 use crate::redis::sites::{home_first, restart_home};
 use crate::support::redis::{self, Client};
@@ -128,8 +130,31 @@ fn a_waiter_outlasts_its_home_and_gets_nil_from_its_own_stopping_node() {
 }
 
 #[test]
-fn hundreds_of_relayed_waiters_hold_up_no_command_and_each_gets_one_job() {
-    const WAITERS: usize = 400;
+fn the_stop_of_a_node_with_a_subscriber_holds_the_blocking_pops_of_its_site_for_a_while() {
+    let mut cluster = redis::site(2, HOMES);
+    let [home, other] = home_first(&cluster);
+    let mut subscriber = Client::of(&cluster[other]);
+    subscriber.run_all(["PSUBSCRIBE control.*"]);
+    let mut worker = Client::of(&cluster[home]).select(2);
+    worker.run_all(["RPUSH jobs a"]);
+    thread::scope(|scope| {
+        scope.spawn(|| {
+            until(TIMEOUT, "the pops are held", || {
+                worker.call("BLMOVE jobs jobs LEFT LEFT 0.01").to_string() == "nil"
+            });
+        });
+        cluster[other].stop();
+    });
+    assert!(subscriber.gets_closed());
+    worker.expect("BLPOP jobs 0", "[jobs a]");
+}
+
+#[test]
+fn ten_thousand_relayed_waiters_hold_up_no_command_and_each_gets_one_job() {
+    const WAITERS: usize = 10_000;
+    let Some(_files) = redis::reserve_files_for_clients() else {
+        return;
+    };
     let cluster = redis::site(2, HOMES);
     let [_, node] = home_first(&cluster).map(|it| &cluster[it]);
     let waiters: Vec<_> = (0..WAITERS).map(|_| begin(node, "BLPOP jobs 0")).collect();

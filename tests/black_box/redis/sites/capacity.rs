@@ -4,15 +4,12 @@ use std::time::Duration;
 
 use crate::support::redis::{self, Client};
 use crate::support::waiting::sleep;
-use crate::support::{slots, tools};
 
 #[test]
 fn the_defaults_take_ten_thousand_clients() {
-    let files = rlimit::increase_nofile_limit(16_384).ok();
-    if tools::require("16,384 open files", files.filter(|it| *it >= 16_384)).is_none() {
+    let Some(_files) = redis::reserve_files_for_clients() else {
         return;
-    }
-    slots::HEAVY.take_slot();
+    };
     let cluster = redis::site(1, &[]);
     let before = cluster[0].memory();
     let connect = |_| {

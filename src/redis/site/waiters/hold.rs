@@ -1,0 +1,75 @@
+//! Holds the blocking pops of a site while one of its nodes closes its connections (ADR 61).
+//!
+//! A worker with a subscription has several connections, possibly at several nodes. When any of
+//! them closes, it puts back the jobs that it has not acknowledged, even those that have begun.
+
+use std::time::Duration;
+
+use futures::future::join_all;
+use tokio::time::{sleep, timeout};
+
+use crate::core::id::Scope;
+use crate::core::wire::Level;
+use crate::core::wire::relay::{RelayFrame, SubscriptionQuery, WaiterMessage};
+use crate::redis::state::site::SiteState;
+use crate::service::SharedClient;
+
+/// Workers have this long to acknowledge their jobs before the first connection closes.
+const LEAD_TIME: Duration = Duration::from_millis(500);
+
+/// The hold ends after this time if the stopping node fails to shorten it.
+const LONGEST_MS: u16 = 5_000;
+
+/// A worker that is reconnecting still runs the job of its last pop, which waits for 1 s.
+const TRAIL_MS: u16 = 1_100;
+
+/// A frozen peer delays each step by at most this long.
+const PEER_TIME: Duration = Duration::from_millis(200);
+
+/// A hold that this node has begun.
+pub(crate) struct PopHold<'a>(&'a SiteState);
+
+impl<'a> PopHold<'a> {
+    /// Returns once connections may close. Returns `None` if the site can have no such worker.
+    pub(crate) async fn begin(site: &'a SiteState, store: &SharedClient) -> Option<Self> {
+        let is_needed = async {
+            !(site.assignments.is_empty() && site.global.is_empty())
+                && store.has_level(Level::Shares).await.is_ok_and(|it| it)
+                && has_subscribers(site).await
+        };
+        timeout(PEER_TIME, is_needed).await.ok().filter(|it| *it)?;
+        let hold = Self(site);
+        hold.announce(LONGEST_MS).await;
+        sleep(LEAD_TIME).await;
+        Some(hold)
+    }
+
+    /// Lets the pops go on shortly, because the node's connections have closed.
+    pub(crate) async fn end(self) {
+        self.announce(TRAIL_MS).await;
+    }
+
+    async fn announce(&self, ms: u16) {
+        let site = self.0;
+        site.tickets.hold_pops(ms);
+        let channels: Vec<_> = site.handle.read(|view, now| {
+            let peers = view.homes.peers_in(Scope::Site, now);
+            peers
+                .filter_map(|(peer, _)| view.channels.get(&peer).cloned())
+                .collect()
+        });
+        let frame = || RelayFrame::Waiter(WaiterMessage::Hold { ms }.into());
+        let sends = channels.iter().map(|it| it.send([frame()]));
+        let _ = timeout(PEER_TIME, join_all(sends)).await;
+    }
+}
+
+async fn has_subscribers(site: &SiteState) -> bool {
+    let elsewhere = async |query| {
+        let names = site.publisher.survey_elsewhere(&query).await;
+        names.into_iter().flatten().next().is_some()
+    };
+    site.channels.latest_subscriber().is_some()
+        || elsewhere(SubscriptionQuery::Patterns).await
+        || elsewhere(SubscriptionQuery::Prefix(bytes::Bytes::new())).await
+}
