@@ -241,7 +241,7 @@ local NAMED_NUMBERS = { inf = math.huge, infinity = math.huge, nan = math.abs(0 
 
 -- The limit on the length keeps the match short, which the hook cannot interrupt.
 local function split_numeral(text, pattern)
-  if type(text) == "string" and #text < 64 then return string.match(string.lower(text), pattern) end
+  if type(text) == "string" and #text < 160 then return string.match(string.lower(text), pattern) end
 end
 
 --- Lua 5.4 wraps large hexadecimal numbers around, such as a part of a hash. 5.1 gives a float.
@@ -251,15 +251,22 @@ local function unwrapped(number, digits)
   return float >= 2 ^ 63 and float or number
 end
 
+--- With a base, Lua 5.1 reads up to 64 bits without a sign, and gives the maximum for more.
+local function parse_unsigned(text, base)
+  local digits = base == 16 and split_numeral(text, "^%s*0x(%x+)%s*$")
+    or split_numeral(text, "^%s*(%w+)%s*$")
+  local wrapped = tonumber(digits or text, base)
+  if not wrapped or not digits or base ^ #digits < 2 ^ 63 then return wrapped end
+  local estimate = 0.0
+  for digit in string.gmatch(digits, ".") do estimate = estimate * base + tonumber(digit, base) end
+  -- The lowest bit stays, because it can decide the rounding.
+  local number = wrapped < 0 and 2.0 * (wrapped >> 1 | wrapped & 1) or wrapped
+  return estimate - number > 2 ^ 63 and 2 ^ 64 or number
+end
+
 function exposed.tonumber(value, base)
   base = base and support.integer(base, 2, "tonumber") or 10
-  if base ~= 10 then
-    value = support.text(value, 1, "tonumber")
-    if base ~= 16 then return tonumber(value, base) end
-    local digits = split_numeral(value, "^%s*0x(%x+)%s*$") or split_numeral(value, "^%s*(%x+)%s*$")
-    local number = unwrapped(tonumber(digits or value, 16), digits)
-    return number and number > 2 ^ 64 and 2 ^ 64 or number
-  end
+  if base ~= 10 then return parse_unsigned(support.text(value, 1, "tonumber"), base) end
   local number = tonumber(value)
   if math_type(number) == "float" then return number end
   if number and value ~= number and #value > 17 then

@@ -46,10 +46,19 @@ function library.rep(subject, count)
   return string.rep(subject, count)
 end
 
+local ESCAPES = { ['"'] = '\\"', ["\\"] = "\\\\", ["\n"] = "\\\n", ["\r"] = "\\r", ["\0"] = "\\000" }
+
+-- Lua 5.4 would write all control characters as numbers.
+local function quoted(value, index, name)
+  value = text(value, index, name)
+  announce(#value)
+  return '"' .. string.gsub(value, '["\\\n\r\0]', ESCAPES) .. '"'
+end
+
 local unsigned = support.unsigned
 local CONVERSIONS = {
   c = integer, d = integer, i = integer, o = unsigned, u = unsigned, x = unsigned, X = unsigned,
-  q = text, s = text,
+  q = quoted, s = text,
 }
 
 -- C ignores these flags, and Lua 5.4 refuses them.
@@ -57,7 +66,8 @@ local IDLE_FLAGS = {
   c = "[+ #0]", d = "#", i = "#", o = "[+ ]", s = "[+ #0]", u = "[+ #]", x = "[+ ]", X = "[+ ]",
 }
 
-local function without_idle_flags(flags, size, letter)
+local function translate_directive(flags, size, letter)
+  if letter == "q" then return "%s" end
   local idle = IDLE_FLAGS[letter]
   return idle and "%" .. string.gsub(flags, idle, "") .. size .. letter
 end
@@ -65,16 +75,18 @@ end
 function library.format(template, ...)
   template = text(template, 1, "format")
   local values, index, length = table.pack(...), 0, #template
+  local has_quotes = false
   for letter in string.gmatch(template, "%%[-+ #%d.]*(.?)") do
     if letter == "p" then support.fail("invalid option '%p' to 'format'") end
     if letter ~= "%" then index = index + 1 end
     local convert = CONVERSIONS[letter]
     if convert then values[index] = convert(values[index], index + 1, "format") end
-    if convert == text then length = length + #values[index] end
+    has_quotes = has_quotes or convert == quoted
+    if convert == text or convert == quoted then length = length + #values[index] end
   end
   announce(length)
-  if #template < 4096 and string.find(template, "%%%-?[+ #0]") then
-    template = string.gsub(template, "%%([-+ #0]*)([%d.]*)(.?)", without_idle_flags)
+  if has_quotes or #template < 4096 and string.find(template, "%%%-?[+ #0]") then
+    template = string.gsub(template, "%%([-+ #0]*)([%d.]*)(.?)", translate_directive)
   end
   return string.format(template, table.unpack(values, 1, values.n))
 end
