@@ -104,22 +104,25 @@ impl RawSetting {
     /// # Errors
     /// Fails if the list is empty, or if a prefix looks like a pattern or like several prefixes.
     pub fn prefixes(&self) -> Result<KeyPrefixes, SettingsError> {
-        const EXPECTED: &str = "the start of keys, such as cache/, comma-separated; or * alone";
+        self.prefixes_like("the start of keys, such as cache/, comma-separated; or * alone")
+    }
+
+    fn prefixes_like(&self, expected: &str) -> Result<KeyPrefixes, SettingsError> {
         let parts = self.text.split(',').map(trim_value);
         let prefixes = parts.filter(|it| !it.is_empty()).map(|part| match part {
             KeyPrefixes::ALL_KEYS => Ok(""),
-            _ if part.contains('*') => Err(self.invalid(part, "has a wildcard", EXPECTED)),
+            _ if part.contains('*') => Err(self.invalid(part, "has a wildcard", expected)),
             _ if part.contains(char::is_control) => {
-                Err(self.invalid(part, "has a control character", EXPECTED))
+                Err(self.invalid(part, "has a control character", expected))
             }
             _ if part.contains(char::is_whitespace) => {
-                Err(self.invalid(part, "has a blank", EXPECTED))
+                Err(self.invalid(part, "has a blank", expected))
             }
             _ => Ok(part),
         });
         let prefixes: Vec<&str> = prefixes.collect::<Result<_, _>>()?;
         if prefixes.is_empty() {
-            return Err(self.invalid(&self.text, "names no prefix", EXPECTED));
+            return Err(self.invalid(&self.text, "names no prefix", expected));
         }
         Ok(KeyPrefixes::new(prefixes))
     }

@@ -27,6 +27,9 @@ fn prefixes_are_assigned_to_sites_unless_a_key_would_have_two_homes() {
     for (text, problem) in [
         ("redis/2/", "names no site"),
         ("=redis/2/", "does not begin with a site name"),
+        ("east=redis/2/;west=redis/3/", "without a comma"),
+        ("east=redis/2/ west=redis/3/", "without a comma"),
+        ("east=", "such as redis/1/"),
         ("east=jobs", "matches no key"),
         ("east=redis/2/*", "has a wildcard"),
         (

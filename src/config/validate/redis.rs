@@ -80,10 +80,10 @@ fn checked_prefixes(
     given: &RawSetting,
     is_reachable: fn(&str) -> bool,
 ) -> Result<KeyPrefixes, SettingsError> {
-    let prefixes = given.prefixes()?;
+    const EXPECTED: &str = "redis/, a database, a slash and the start of keys, such as redis/1/";
+    let prefixes = given.prefixes_like(EXPECTED)?;
     if let Some(prefix) = prefixes.iter().find(|it| !is_reachable(it)) {
-        let expected = "redis/, a database, a slash and the start of keys, such as redis/1/";
-        return Err(given.invalid(prefix, "matches no key of the Redis port", expected));
+        return Err(given.invalid(prefix, "matches no key of the Redis port", EXPECTED));
     }
     Ok(prefixes)
 }
@@ -124,6 +124,9 @@ pub(super) fn homes(given: &RawSetting, settings: &Settings) -> Result<Assignmen
         let site: Zone = trim_value(name)
             .parse()
             .map_err(|_| invalid("does not begin with a site name"))?;
+        if text.contains(&format!("={REDIS_KEY_ROOT}")) {
+            return Err(invalid("has several pairs without a comma"));
+        }
         let mut alone = given.clone();
         text.clone_into(&mut alone.text);
         for prefix in checked_prefixes(&alone, matches_redis_keys)?.iter() {
