@@ -11,6 +11,7 @@ use super::mailbox::Reply;
 use super::relay_channel::{RelayChannel, RelayMessage};
 use crate::budget::ResponseBudget;
 use crate::core::Millis;
+use crate::core::clock::Clock;
 use crate::core::home::{Homes, NextHop};
 use crate::core::id::{Address, Scope, Zone};
 use crate::core::wire::relay::{RelayId, RelayedHistory, WaiterMessage};
@@ -156,6 +157,8 @@ pub enum SiteEvent {
     MessagePublished(Arc<RelayChannel>, RelayId, Bytes),
     /// A peer has sent a step of a blocked command.
     WaiterSignalled(Address, WaiterMessage),
+    /// A peer has sent the writes that their site has made in place of another.
+    StandInsShared(Clock),
     /// A peer's request for a handover is due. The port must respond with its history.
     HomeReleased(Arc<RelayChannel>, RelayId, Scope),
     /// A peer has handed over. That counts once the port has adopted its history, and replies.

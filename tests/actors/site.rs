@@ -6,6 +6,7 @@ use actix::Actor;
 use bytes::Bytes;
 use causet::actors::site::{Site, SiteParts};
 use causet::budget::ResponseBudget;
+use causet::core::clock::Clock;
 use causet::core::home::{HANDOVER_MS, Homes, NextHop, TICK_MS};
 use causet::core::id::Scope;
 use causet::core::replica::ReplicaHealth;
@@ -13,7 +14,7 @@ use causet::core::sharding::map::ShardMap;
 use causet::core::sharding::routing::Topology;
 use causet::core::wire::relay::{
     Chunk, Condition, HomeRole, RelayFrame, RelayedHistory, Seniority, SiteMember, SiteReport,
-    encode_head,
+    WaiterMessage, encode_head,
 };
 use causet::messages::causality::ReadHealth;
 use causet::messages::lifecycle::Halt;
@@ -25,7 +26,7 @@ use causet::metrics::Metrics;
 use causet::time::Uptime;
 use tokio::sync::mpsc;
 
-use crate::builders::{address, addresses};
+use crate::builders::{address, addresses, at, writer};
 use crate::support::{Mailbox, answered, in_virtual_time, pass, probe};
 
 const LINK_BREAK_MS: u64 = 1_000;
@@ -303,6 +304,27 @@ fn a_stand_in_hands_over_after_its_running_command_and_keeps_the_keys_of_its_own
         drop(running);
         pass(1).await;
         assert!(has_released());
+    });
+}
+
+#[test]
+fn the_port_learns_of_a_peers_stand_ins_and_of_its_hold() {
+    in_virtual_time(async {
+        let (mut rig, peer) = Rig::home().await;
+        while rig.events.try_recv().is_ok() {}
+        let mut writes = Clock::default();
+        writes.raise(writer(2), at(5));
+        let hold = WaiterMessage::Hold { ms: 7 };
+        peer.send([
+            RelayFrame::StandIns(writes.clone().into()),
+            RelayFrame::Waiter(hold.clone().into()),
+        ])
+        .await;
+        pass(1).await;
+        assert!(matches!(rig.events.try_recv(), Ok(SiteEvent::StandInsShared(it)) if it == writes));
+        assert!(
+            matches!(rig.events.try_recv(), Ok(SiteEvent::WaiterSignalled(_, it)) if it == hold)
+        );
     });
 }
 

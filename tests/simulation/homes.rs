@@ -6,6 +6,7 @@ mod fallback;
 mod global;
 mod handover;
 mod links;
+mod queues;
 mod seeds;
 
 use std::ops::Deref;

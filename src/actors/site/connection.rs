@@ -101,6 +101,7 @@ impl Connection {
             RelayFrame::Waiter(message) => self
                 .port
                 .tell(SiteEvent::WaiterSignalled(channel.peer, *message)),
+            RelayFrame::StandIns(writes) => self.port.tell(SiteEvent::StandInsShared(*writes)),
             RelayFrame::Detour(id, step) => self.tell_actor(ConnectionEvent::Detour(id, step)),
             RelayFrame::Report(mut report) => {
                 report.member.sentinel_port = self.sentinel_port;

@@ -131,6 +131,8 @@ pub enum RelayFrame {
     AssignsKeys,
     /// A step of a blocked command. It gets no response.
     Waiter(Box<WaiterMessage>),
+    /// The writes that the homes of the sender's site have made in place of another site's.
+    StandIns(Box<Clock>),
 }
 
 impl RelayFrame {
@@ -138,7 +140,9 @@ impl RelayFrame {
     pub fn oldest_version(&self) -> u8 {
         match self {
             Self::Detour(..) | Self::Delegation(_) | Self::SentinelPort(_) => DETOUR_VERSION,
-            Self::Callback(..) | Self::AssignsKeys | Self::Waiter(_) => SPAN_VERSION,
+            Self::Callback(..) | Self::AssignsKeys | Self::Waiter(_) | Self::StandIns(_) => {
+                SPAN_VERSION
+            }
             _ => STRINGS_VERSION,
         }
     }

@@ -67,6 +67,7 @@ fn handle(
         SiteEvent::WaiterSignalled(peer, message) => {
             let _ = waiters.send(WaiterNews::Message(peer, message));
         }
+        SiteEvent::StandInsShared(writes) => site.stand_ins.record(&writes),
         SiteEvent::HomeReleased(channel, id, scope) => {
             spawn_local(hand_over(executor.clone(), channel, id, scope));
         }
@@ -80,7 +81,7 @@ fn handle(
     }
 }
 
-/// Sends this node's scripts and published messages to a peer, until their connection ends.
+/// Sends this node's scripts, stand-ins and published messages to a peer, until their connection ends.
 async fn feed(executor: Rc<Executor>, channel: Arc<RelayChannel>, peer_site: Zone) {
     let site = site_of(&executor);
     let store = &executor.store;
@@ -89,9 +90,11 @@ async fn feed(executor: Rc<Executor>, channel: Arc<RelayChannel>, peer_site: Zon
         let metadata = available.unwrap_or_else(|_| store.metadata());
         site.publisher.feed(&channel, &peer_site, metadata).await;
     };
+    let shares_stand_ins = *site.name() == peer_site && !site.assignments.is_empty();
     tokio::select! {
         biased;
         () = channel.ended() => {}
+        () = site.stand_ins.keep_sharing(&channel), if shares_stand_ins => {}
         () = site.scripting.keep_sharing(&channel) => {}
         () = messages => {}
     }

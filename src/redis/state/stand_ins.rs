@@ -4,15 +4,20 @@
 //! and none at all if no home has stood in.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use tokio::time::sleep;
 
 use crate::core::clock::Clock;
+use crate::core::home::TICK_MS;
 use crate::core::metadata::Metadata;
-use crate::core::wire::relay::RelayedHistory;
+use crate::core::wire::relay::{RelayFrame, RelayedHistory};
+use crate::service::site::RelayChannel;
 use crate::service::{ServiceError, SharedClient};
 
 #[derive(Debug, Default)]
 pub(crate) struct StandIns {
-    /// The writes that this node has made in place of another home.
+    /// The writes that the homes of this site have made in place of another site's.
     made: Mutex<Clock>,
     /// The writes that peers have handed over, until the site's history includes them.
     awaited: Mutex<Clock>,
@@ -21,6 +26,21 @@ pub(crate) struct StandIns {
 impl StandIns {
     pub(crate) fn record(&self, written: &Clock) {
         lock(&self.made).merge(written);
+    }
+
+    /// Keeps a node of the same site informed, so that the record outlasts a restart of either.
+    pub(crate) async fn keep_sharing(&self, channel: &RelayChannel) {
+        let mut sent = Clock::default();
+        loop {
+            let made = lock(&self.made).clone();
+            if made != sent {
+                channel
+                    .send([RelayFrame::StandIns(made.clone().into())])
+                    .await;
+                sent = made;
+            }
+            sleep(Duration::from_millis(TICK_MS)).await;
+        }
     }
 
     /// Returns the response to a request for a handover.

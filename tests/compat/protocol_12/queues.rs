@@ -10,7 +10,7 @@ use causet::core::write::patch::Patch;
 use causet::core::write::plan::{PatchPlan, PlannedLife};
 
 use super::FIXTURES;
-use crate::samples::{key, value, write_id};
+use crate::samples::{clock, key, value, write_id};
 use crate::variants::{every_variant, every_variant_before};
 
 const ID: StreamId = StreamId {
@@ -87,4 +87,11 @@ fn the_frames_of_queues_keep_their_bytes_and_reach_no_earlier_release() {
 #[test]
 fn the_hold_of_pops_keeps_its_bytes() {
     FIXTURES.assert_call("pop-hold", &[WaiterMessage::Hold { ms: 300 }]);
+}
+
+#[test]
+fn the_frame_of_stand_ins_keeps_its_bytes_and_reaches_no_earlier_release() {
+    let frame = RelayFrame::StandIns(clock().into());
+    assert_eq!(frame.oldest_version(), 12);
+    FIXTURES.assert_call("stand-ins", &[Frame::Relay(frame)]);
 }
