@@ -1,9 +1,9 @@
-# The application and the link. The base is that of causet's image, so Docker already has it.
+# The application, the worker and the link. Docker already has the base from causet's image.
 FROM debian:bookworm-slim
 RUN apt-get update \
  && apt-get install -y --no-install-recommends python3-flask python3-redis socat \
  && rm -rf /var/lib/apt/lists/*
 WORKDIR /app
-COPY logins.py page.html ./
+COPY logins.py region.py worker.py page.html ./
 USER nobody
 CMD ["python3", "logins.py"]

@@ -1,4 +1,4 @@
-# Two regions, each with two nodes and an application. README.md leads through a cut between them.
+# Two regions, each with two nodes, an application and a worker. README.md leads through a cut.
 #
 # The ports are published on loopback only, because the nodes and the application accept everyone.
 
@@ -14,6 +14,7 @@ x-settings: &settings
   CAUSET_SYNC: background
   CAUSET_REDIS_PORT: "6379"
   CAUSET_EVICT: redis/1/
+  CAUSET_REDIS_HOME: east=redis/2/,west=redis/3/
 
 x-example: &example
   image: causet-regions
@@ -48,9 +49,15 @@ services:
   east-app:
     <<: *example
     depends_on: [east-1, east-2]
-    environment: {REGION: east}
+    environment: &east {REGION: east, QUEUE_DATABASE: "2"}
     networks: [east]
     ports: ["127.0.0.1:8001:8000"]
+  east-worker:
+    <<: *example
+    command: [python3, worker.py]
+    depends_on: [east-1, east-2]
+    environment: *east
+    networks: [east]
 
   west-1:
     <<: *node
@@ -78,9 +85,15 @@ services:
   west-app:
     <<: *example
     depends_on: [west-1, west-2]
-    environment: {REGION: west}
+    environment: &west {REGION: west, QUEUE_DATABASE: "3"}
     networks: [west]
     ports: ["127.0.0.1:8002:8000"]
+  west-worker:
+    <<: *example
+    command: [python3, worker.py]
+    depends_on: [west-1, west-2]
+    environment: *west
+    networks: [west]
 
   # Stands for the network between the regions; a real deployment has no such service. In each
   # region, it answers to the names of the other region's nodes, and relays to the real ones.

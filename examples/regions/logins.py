@@ -1,22 +1,18 @@
-"""Logins without passwords, kept in Redis by redis-py. No line here is specific to causet."""
+"""Logins without passwords, and jobs, kept in Redis by redis-py. No line here is specific to causet."""
 
 import json
-import os
 import secrets
 
 from flask import Flask, redirect, render_template, request
+from region import REGION, queue, store
 from werkzeug import Response
 
-from redis import Redis, RedisError, Sentinel
+from redis import RedisError
 
-REGION = os.environ["REGION"]
 COOKIE = "regions-session"
 SESSION_TTL_S = 3600
 
 app = Flask(__name__, template_folder=".")
-# A Sentinel client changes to the region's other node if one fails.
-sentinel = Sentinel([(f"{REGION}-1", 6379), (f"{REGION}-2", 6379)], socket_timeout=2)
-store: Redis = sentinel.master_for(REGION)
 
 
 def session_key() -> str:
@@ -63,6 +59,20 @@ def logout() -> Response:
     """Leaves the cookie in place, so that only the store decides whether the login holds."""
     store.delete(session_key())
     return reply("logged out")
+
+
+@app.post("/jobs")
+def add_job() -> Response:
+    name = request.form.get("name")
+    if not name:
+        return reply("the field 'name' needs a name", status=400)
+    queue.rpush("jobs", name)
+    return reply(f"queued {name}")
+
+
+@app.get("/jobs")
+def finished_jobs() -> Response:
+    return reply(", ".join(map(str, store.lrange("finished", 0, -1))) or "no job has run")
 
 
 @app.errorhandler(RedisError)

@@ -56,7 +56,13 @@ fn compose_command() -> Option<&'static str> {
 fn overrides(image: &str) -> String {
     let labelled = json!({"labels": [docker::label()]});
     let mut file = json!({
-        "services": {"east-app": labelled, "west-app": labelled, "link": labelled},
+        "services": {
+            "east-app": labelled,
+            "east-worker": labelled,
+            "west-app": labelled,
+            "west-worker": labelled,
+            "link": labelled,
+        },
         "networks": {"east": labelled, "west": labelled},
     });
     for node in NODES {
