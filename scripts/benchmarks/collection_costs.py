@@ -7,17 +7,18 @@ A row has a name for `--collections`, such as `hget-1000`, and a title for its t
 
 import contextlib
 import time
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from typing import ClassVar
 
-from local_cluster import Client, Violation, wait_until
+from local_cluster import Client, Cluster, Violation, wait_until
 
-from . import redis, samples
+from . import redis, samples, sites
 from .collection_load import (
     COUNTS,
     HASH,
+    QUEUE,
     RANKING,
     SET,
     SORTED_SET,
@@ -68,6 +69,7 @@ ROWS: dict[str, Row] = {
         for verb, (collection, read) in COMMANDS.items()
         for parts in (10, 1_000, 50_000)
     },
+    **{f"queue-{it}": CommandCpu(f"RPUSH and LPOP, {it:,} jobs", PartCommands(QUEUE, None, it)) for it in (10, 1_000_000)},
     "flushdb": FlushCpu("FLUSHDB of 300,000 keys", 300_000),
     "pipeline-set-one": CommandCpu("SET, pipelines of 100 on 1 connection", Pipelines("SET", 1, 100)),
     "pipeline-set-many": CommandCpu("SET, pipelines of 16 on 50 connections", Pipelines("SET", 50, 16)),
@@ -82,6 +84,15 @@ def measure_commands(plan: Plan, subjects: Mapping[str, AbstractContextManager[S
         started = [(name, stack.enter_context(it)) for name, it in subjects.items()]
         for row in rows:
             yield from cpu_rounds(plan, started, row.title, row.load)
+
+
+@contextlib.contextmanager
+def home_of_queues(plan: Plan) -> Iterator[Servers]:
+    cluster = Cluster(plan.causet)
+    for replica in cluster.replicas:
+        replica.environment["CAUSET_REDIS_HOME"] = "east=redis/0/"
+    with sites.running(sites.HOME, cluster) as site:
+        yield site.entry()
 
 
 def await_collection(node: str) -> None:
@@ -115,9 +126,13 @@ def measure_flush(plan: Plan, subjects: Subjects, row: FlushCpu) -> Figures:
 def measure_rows(plan: Plan, rows: list[Row]) -> Figures:
     subjects = beside_redis(plan)
     commands = [it for it in rows if isinstance(it, CommandCpu)]
-    if on_parts := [it for it in commands if isinstance(it.load, PartCommands)]:
+    queues = [it for it in commands if isinstance(it.load, PartCommands) and it.load.collection is QUEUE]
+    if on_parts := [it for it in commands if isinstance(it.load, PartCommands) and it not in queues]:
         plain = {name: it.plain() for name, it in subjects.items()}
         yield from isolated(plan, [it.title for it in on_parts], measure_commands(plan, plain, on_parts))
+    if queues:
+        homes = {name: home_of_queues(plan) if name == "causet" else it.plain() for name, it in subjects.items()}
+        yield from isolated(plan, [it.title for it in queues], measure_commands(plan, homes, queues))
     for row in rows:
         if isinstance(row, FlushCpu):
             yield from isolated(plan, [row.title], measure_flush(plan, subjects, row))

@@ -1,4 +1,4 @@
-"""Sends commands for hashes, sets and sorted sets, and pipelines, to Redis or to causet's port."""
+"""Sends commands for collections and queues, and pipelines, to Redis or to causet's port."""
 
 import contextlib
 import random
@@ -31,6 +31,7 @@ SET = Collection("SADD", "{name}", ("SADD {key} {new}", "SREM {key} {new}"))
 SORTED_SET = Collection("ZADD", "{number} {name}", ("ZADD {key} {number} {name}",))
 COUNTS = Collection("HSET", "{name} {number}", ("HINCRBY {key} {name} 1",))
 RANKING = Collection("ZADD", "{number} {name}", ("ZINCRBY {key} {number} {name}",))
+QUEUE = Collection("RPUSH", VALUE, (f"RPUSH {{key}} {VALUE}", "LPOP {key}"))
 
 
 def part_name(number: int) -> str:
@@ -59,7 +60,7 @@ class PartCommands:
         """Fills the key unless an earlier row has, and warms up the servers."""
         if redis.ask(servers.addresses[0], f"EXISTS {self.key}") != b":1\r\n":
             parts = [self.collection.part.format(name=part_name(it), number=it) for it in range(self.parts)]
-            fills = (f"{self.collection.verb} {self.key} {' '.join(it)}" for it in chunks(parts, 1_000))
+            fills = (f"{self.collection.verb} {self.key} {' '.join(it)}" for it in chunks(parts, 500))
             redis.pipe(servers.addresses[0], [*fills, f"EXPIRE {self.key} {TTL_SECONDS}"])
         self.run(servers, scale / 5)
 

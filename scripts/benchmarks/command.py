@@ -6,7 +6,7 @@
   deployed    CPU time, disk writes and capacity of a site on disk, beside Redis with its append-only file
   scripting   CPU time of a limiter's script and of a message to 100 subscribers, beside Redis and Valkey
   strings     memory, traffic and CPU time of sessions and pages at that port, beside Redis and Valkey
-  collections CPU time at 10 to 50,000 parts, of sharded pipelines and of FLUSHDB, beside Redis
+  collections CPU time at 10 to 50,000 parts, of queues, of sharded pipelines and of FLUSHDB, beside Redis
   batches     CPU time for a key in batches of 50 to 1,000, on six nodes
   patches     CPU time for an increment of one key, an add to a set and a touch, beside a PUT
   large       CPU time for a PUT of 100 KB, and the traffic of a page between zones
