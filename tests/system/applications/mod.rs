@@ -4,15 +4,19 @@
 //! for a line in reply. The same scenario runs against one redis-server as the control. Everything
 //! runs in a [`Wan`], so no application can reach a real network.
 //!
-//! `move.py` takes two of the applications from redis-server to the sites and back.
+//! `move.py` takes two of the applications from redis-server to the sites and back. `crashes.py`
+//! counts the jobs that crashes lose or repeat, also at Redis with Sentinel.
 //!
 //! `scripts/redis-libraries` also runs the ignored tests.
+
+mod sentinel;
 
 use std::convert::identity;
 use std::io::{self, BufRead, BufReader, Write};
 use std::net::SocketAddr;
 use std::process::Command;
 
+use self::sentinel::RedisWithSentinel;
 use crate::rigs::haproxy::{self, Haproxy};
 use crate::rigs::wan::{Path, Wan};
 use crate::support::files::{TempDir, path_in, temp_dir};
@@ -123,6 +127,7 @@ impl Deployment {
             }
             "restart-east" => self.restart_home(SITES[0]),
             "restart-west" => self.restart_home(SITES[1]),
+            "crash-east" => self.crash_home(SITES[0]),
             _ => panic!("unknown event: {event}"),
         }
     }
@@ -131,6 +136,15 @@ impl Deployment {
     fn restart_home(&mut self, nodes: [usize; 2]) {
         let home = redis::await_home_among(&self.cluster, &nodes, "site");
         self.cluster[home].stop();
+        self.cluster[home].rejoin();
+        self.await_service();
+    }
+
+    fn crash_home(&mut self, nodes: [usize; 2]) {
+        let home = redis::await_home_among(&self.cluster, &nodes, "site");
+        self.cluster[home].kill();
+        let others: Vec<_> = nodes.into_iter().filter(|it| *it != home).collect();
+        redis::await_home_among(&self.cluster, &others, "site");
         self.cluster[home].rejoin();
         self.await_service();
     }
@@ -195,13 +209,13 @@ fn check_two_sites(applications: &[&str]) {
     deployment.assert_nothing_was_refused();
 }
 
-fn check_queues(settings: &[(&str, &str)]) {
+fn check_queues(script: &str, frameworks: &[&str], settings: &[(&str, &str)]) {
     let settings = [settings, &[("redis-home", "east=redis/3/,west=redis/4/")]].concat();
     let Some(mut deployment) = network().map(|it| Deployment::start_with(it, true, &settings))
     else {
         return;
     };
-    run_scenario("scenario.py", QUEUES, deployment.addresses, |event| {
+    run_scenario(script, frameworks, deployment.addresses, |event| {
         deployment.perform(event);
     });
     deployment.assert_nothing_was_refused();
@@ -232,6 +246,11 @@ fn laravel_django_and_flask_work_at_two_sites() {
 #[test]
 fn laravel_django_and_flask_work_with_redis() {
     check_control(LARAVEL_AND_PYTHON);
+}
+
+#[test]
+fn celery_and_laravels_queue_work_at_two_sites() {
+    check_queues("scenario.py", &["celery", "laravel-queue"], &[]);
 }
 
 #[test]
@@ -275,11 +294,29 @@ fn the_others_work_with_redis() {
 #[test]
 #[ignore = "needs the packages of scripts/redis-libraries"]
 fn job_queues_work_at_two_sites() {
-    check_queues(&[]);
+    check_queues("scenario.py", QUEUES, &[]);
 }
 
 #[test]
 #[ignore = "needs the packages of scripts/redis-libraries"]
 fn job_queues_work_at_two_sites_with_shards() {
-    check_queues(&[("shard-count", "2")]);
+    check_queues("scenario.py", QUEUES, &[("shard-count", "2")]);
+}
+
+#[test]
+#[ignore = "needs the packages of scripts/redis-libraries"]
+fn workers_recover_from_crashes_of_their_home() {
+    check_queues("crashes.py", QUEUES, &[]);
+}
+
+#[test]
+#[ignore = "needs the packages of scripts/redis-libraries"]
+fn workers_recover_from_crashes_of_redis_with_sentinel() {
+    let Some(_wan) = network() else {
+        return;
+    };
+    let mut redis = RedisWithSentinel::start();
+    run_scenario("crashes.py", QUEUES, [redis.address; 2], |_| {
+        redis.crash_master()
+    });
 }

@@ -16,17 +16,17 @@ from behaviours import Behaviour, expect
 FRAMEWORKS = ("celery", "rq", "dramatiq", "bullmq", "sidekiq", "laravel-queue")
 # mod.rs assigns these databases to east and west.
 DATABASES = (3, 4)
-# scripts/redis-libraries installs them.
+# scripts/redis-libraries installs them. Celery is among the web tools.
 PACKAGES = FOLDER.parents[2] / "target/redis-queues"
 BATCH = 30
 
 
 class Queue(Application):
-    def __init__(self, directory: Path, redis_ports: Sequence[int]) -> None:
+    def __init__(self, directory: Path, redis_ports: Sequence[int], sites: Sequence[int] = SITES) -> None:
         super().__init__(directory, redis_ports)
         self.done = directory / "done"
         self.done.touch()
-        for site in SITES:
+        for site in sites:
             variables = {"REDIS_DATABASE": str(DATABASES[site]), "PYTHONPATH": f"{PACKAGES}:{FOLDER}"}
             program: list[str | Path]
             match directory.name:
@@ -40,6 +40,9 @@ class Queue(Application):
             self.serve_at(site, *server, **variables)
             # Some workers exit when their connection closes, so they need a supervisor.
             self.spawn(site, "sh", "-c", 'while :; do "$@" work; sleep 1; done', "sh", *program, **variables)
+
+    def runs(self) -> Counter[str]:
+        return Counter(self.done.read_text().split())
 
 
 class Jobs(Behaviour):
@@ -56,12 +59,9 @@ class Jobs(Behaviour):
         for index in range(BATCH):
             self.push(site, 2 if index % 5 == 0 else 0)
 
-    def runs(self) -> Counter[str]:
-        return Counter(self.app.done.read_text().split())
-
     def await_all(self) -> None:
-        until("all accepted jobs have run", lambda: self.accepted <= set(self.runs()))
-        expect([name for name, count in self.runs().items() if count > 1], [])
+        until("all accepted jobs have run", lambda: self.accepted <= set(self.app.runs()))
+        expect([name for name, count in self.app.runs().items() if count > 1], [])
 
     def use_both_sites(self) -> None:
         for site in SITES:

@@ -7,7 +7,7 @@ use serde_json::json;
 use super::six_nodes;
 use crate::rigs::browser::{Browser, ENTER};
 use crate::support::{
-    Metadata, Replica, Request, TIMEOUT, eventually, requests, run, secured_mode, tools,
+    Metadata, Replica, Request, TIMEOUT, eventually, redis, requests, run, secured_mode, tools,
 };
 
 const KEYS: &str = "#keys .key";
@@ -93,6 +93,23 @@ fn a_collection_that_is_too_large_to_read_is_explained_and_not_editable() {
     browser.await_text("#editor", "This hash of 33 fields is too large");
     browser.await_texts("#save", &[]);
     browser.expect_no_errors(&[("/kvs/redis", "status of 413")]);
+}
+
+#[test]
+fn lists_and_streams_are_shown_with_their_markup_as_text() {
+    let Some(browser) = Browser::start() else {
+        return;
+    };
+    secured_mode::without_security();
+    let replica = redis::site_node("east", &[("redis-home", "east=redis/0/")]).start();
+    redis::Client::of(&replica).run_all(["RPUSH jobs <b>a</b> b", "XADD log 1-1 f <b>v</b>"]);
+    browser.open(&format!("{}/#/keys", replica.url()));
+    for (key, text) in [("redis/0/jobs", "<b>a</b>"), ("redis/0/log", "<b>v</b>")] {
+        open_key(&browser, key, key);
+        browser.await_text("#keys .preview", text);
+        browser.await_texts("main b", &[]);
+    }
+    browser.expect_no_errors(&[]);
 }
 
 fn encode(key: &str) -> String {

@@ -79,6 +79,16 @@ impl ContainerCluster {
         options: &[String],
         test: &str,
     ) -> Option<Self> {
+        Self::launch_each(size, |_| variables.to_vec(), options, test)
+    }
+
+    /// Like [`ContainerCluster::launch`], for replicas whose variables differ.
+    pub(super) fn launch_each<'a>(
+        size: usize,
+        variables_of: impl Fn(usize) -> Vec<(&'a str, &'a str)>,
+        options: &[String],
+        test: &str,
+    ) -> Option<Self> {
         let image = image::acquire()?;
         let name = docker::unique_name(test);
         let cluster = Self {
@@ -90,7 +100,7 @@ impl ContainerCluster {
             tunnels: Mutex::default(),
         };
         for replica in cluster.all() {
-            cluster.create_container(replica, variables);
+            cluster.create_container(replica, &variables_of(replica));
         }
         cluster.start_containers(&cluster.all().collect::<Vec<_>>());
         cluster.await_serving();
@@ -225,6 +235,11 @@ impl ContainerCluster {
     /// Kills the replica with SIGKILL.
     pub(super) fn kill(&self, replica: usize) {
         docker::run(&["kill", &self.container(replica)]);
+    }
+
+    /// Stops the replica with SIGTERM, so that its disk has all of its data.
+    pub(super) fn stop(&self, replica: usize) {
+        docker::run(&["stop", &self.container(replica)]);
     }
 
     /// Starts a replica that was killed or stopped.

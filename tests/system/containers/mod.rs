@@ -21,6 +21,7 @@ mod memory;
 mod overload;
 mod partition;
 mod project;
+mod queues;
 mod redis_limits;
 mod redis_scripts;
 mod regions;
