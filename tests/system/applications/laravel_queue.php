@@ -1,7 +1,8 @@
 <?php
-// Laravel's queue with phpredis. queues.py describes the interface.
+// Laravel's queue with phpredis, or with the library in CLIENT. queues.py describes the interface.
 
 require 'Illuminate/autoload.php';
+require 'Predis/autoload.php';
 
 class Record
 {
@@ -15,7 +16,7 @@ class Record
 $app = new Illuminate\Foundation\Application(getcwd());
 $app->instance('config', new Illuminate\Config\Repository([
     'database' => ['redis' => [
-        'client' => 'phpredis',
+        'client' => getenv('CLIENT') ?: 'phpredis',
         'jobs' => ['host' => '127.0.0.1', 'port' => getenv('REDIS_PORT'), 'database' => getenv('REDIS_DATABASE')],
     ]],
     'queue' => ['default' => 'redis', 'connections' => [

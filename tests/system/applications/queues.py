@@ -22,12 +22,12 @@ BATCH = 30
 
 
 class Queue(Application):
-    def __init__(self, directory: Path, redis_ports: Sequence[int], sites: Sequence[int] = SITES) -> None:
+    def __init__(self, directory: Path, redis_ports: Sequence[int], sites: Sequence[int] = SITES, **settings: str) -> None:
         super().__init__(directory, redis_ports)
         self.done = directory / "done"
         self.done.touch()
         for site in sites:
-            variables = {"REDIS_DATABASE": str(DATABASES[site]), "PYTHONPATH": f"{PACKAGES}:{FOLDER}"}
+            variables = {"REDIS_DATABASE": str(DATABASES[site]), "PYTHONPATH": f"{PACKAGES}:{FOLDER}", **settings}
             program: list[str | Path]
             match directory.name:
                 case "laravel-queue":
