@@ -632,12 +632,16 @@ impl Homes {
         }
     }
 
-    /// True while the links of a started node are too young for a detour to an unheard member.
+    /// True while a detour may yet bring a started node the first report of a member.
     fn expects_detours(&self, now: Millis) -> bool {
+        let is_unheard = |member| {
+            let peer = self.peers.get(member);
+            peer.is_none_or(|it| it.is_detour && it.report.is_none())
+        };
         self.started_at
             .is_some_and(|it| now < it + CARRIER_AGE_MS + PATIENCE_MS)
             && self.peers.values().any(|it| it.is_linked)
-            && self.members.iter().any(|it| !self.peers.contains_key(it))
+            && self.members.iter().any(is_unheard)
     }
 
     fn most_senior(&self, scope: Scope, now: Millis) -> Option<Address> {

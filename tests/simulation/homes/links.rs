@@ -192,3 +192,19 @@ fn a_detour_outlasts_the_planned_restarts_of_its_third_nodes_and_of_its_end() {
         assert_eq!(sites.call(0, "INCR n").await, "72");
     });
 }
+
+/// The time of the restart decides which end opens the detour.
+#[test]
+fn a_node_that_starts_without_a_link_to_its_home_awaits_the_report_of_its_detour() {
+    run(async {
+        let sites = Sites::settled(layout(&[2, 2])).await;
+        sites.separate(&[0], &[1]);
+        for round in 0..8 {
+            sleep_ms(5_000 + 37 * round).await;
+            sites.stop(1).await;
+            sites.start(1);
+            assert_eq!(sites.call(1, &format!("INCR n{round}")).await, "1");
+            assert_eq!(sites.call(0, &format!("INCR n{round}")).await, "2");
+        }
+    });
+}
