@@ -27,8 +27,9 @@ fn a_drained_job_does_not_return_after_restarts_at_the_site_that_took_it() {
                 sites.start(node);
                 sleep_ms(15_000).await;
             }
+            sites.take_many_locks(2, "").await;
             sites.network.heal();
-            // The links are up by then, and still withhold their writes.
+            // The links are up by then, and the repair has barely begun.
             sleep_ms(2_000).await;
             assert_eq!(sites.call(0, "BLPOP jobs 0").await, "[jobs b]");
         });
