@@ -6,7 +6,7 @@ use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{ShardRange, Writer};
 use crate::core::id::{Address, Scope};
 use crate::core::metadata::Metadata;
-use crate::core::metadata::overdue::OverdueWriters;
+use crate::core::metadata::overdue::{OverdueWriters, UnadoptedWrites};
 use crate::core::metadata::waiver::{Backlog, WriterCaps};
 use crate::core::write::Dependencies;
 
@@ -20,8 +20,7 @@ pub(crate) struct ClientHistory {
     /// The client's own writes, apart from those that it has given up.
     pub(crate) written: Clock,
     pub(crate) overdue: OverdueWriters,
-    /// The writers of another history that the client has waited for in vain, and not adopted.
-    pub(crate) unadopted: OverdueWriters,
+    pub(crate) unadopted: UnadoptedWrites,
     /// True if the client waits for a link that withholds writes, as that of the global keys does.
     pub(crate) awaits_withheld: bool,
     /// Since when this node has lacked dependencies of the client that another owner has.

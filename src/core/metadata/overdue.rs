@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use crate::core::Millis;
 use crate::core::id::writer::Writer;
+use crate::core::metadata::Metadata;
 use crate::core::write::Dependencies;
 
 /// A writer is awaited again once no request has skipped it for this long.
@@ -29,6 +30,29 @@ impl OverdueWriters {
         self.0
             .get(&writer)
             .is_some_and(|skipped_at| now < skipped_at + OVERDUE_MS)
+    }
+}
+
+/// The writes of another history that a client has last waited for in vain.
+#[derive(Debug, Default)]
+pub(crate) struct UnadoptedWrites {
+    writes: Metadata,
+    writers: OverdueWriters,
+}
+
+impl UnadoptedWrites {
+    /// Records that `missing` has kept the client from adopting `writes`.
+    pub(crate) fn record(&mut self, writes: Metadata, missing: &Dependencies, now: Millis) {
+        self.writes = writes;
+        self.writers.record(missing, now);
+    }
+
+    /// Returns those writes, if a writer of `missing` has recently held them up.
+    pub(crate) fn preceding(&self, missing: &Dependencies, now: Millis) -> Option<Metadata> {
+        let mut writers = missing.clock.iter().map(|(writer, _)| writer);
+        writers
+            .any(|it| self.writers.contains(it, now))
+            .then(|| self.writes.clone())
     }
 }
 

@@ -155,6 +155,18 @@ impl Forwarder {
             .await
     }
 
+    /// Forwards an operation to the owner that any request tries first, and returns its refusal.
+    pub(in crate::service) async fn to_preferred_owner(
+        &self,
+        operation: &ForwardedOperation,
+        deadline: Deadline,
+    ) -> Result<ForwardResponse, ServiceError> {
+        let mut round = Round::new(OwnerChoice::Nearest);
+        // Only the refusal of an owner that was allowed to wait ends a round.
+        let wait = || Wait::Stated(deadline.remaining().limit_ms().max(1));
+        self.run_round(operation, &mut round, wait).await
+    }
+
     async fn to_any_owner_except(
         &self,
         operation: &ForwardedOperation,

@@ -27,7 +27,7 @@ const PAUSE: Duration = Duration::from_millis(5);
 
 impl SharedClient {
     /// Adopts the writes on which the callers of `other` depend, apart from those that only members
-    /// which are down have. If they take too long, the next calls do not wait for their writers.
+    /// which are down have. While such writes are overdue, later calls do not wait.
     pub(crate) async fn catch_up_with(&self, other: &SharedMetadata) {
         let mut news = other.lock().metadata.clone();
         let own = self.metadata();
@@ -96,7 +96,10 @@ impl SharedClient {
             match attempt.await {
                 Ok(true) => return,
                 Err(error) if is_transient(&error) => {
-                    if self.gives_up(&error, Instant::now() >= deadline) {
+                    if Instant::now() >= deadline {
+                        return self.record_unadopted(&error, news);
+                    }
+                    if Box::pin(self.still_lacks_unadopted(&error)).await {
                         return;
                     }
                 }
@@ -109,20 +112,25 @@ impl SharedClient {
         }
     }
 
-    fn gives_up(&self, error: &ServiceError, is_late: bool) -> bool {
+    fn record_unadopted(&self, error: &ServiceError, news: Metadata) {
+        if let ServiceError::Refused(ClientRefusal::UnmetDependencies { missing, .. }) = error {
+            let now = self.handle().uptime_ms();
+            self.shared.lock().unadopted.record(news, missing, now);
+        }
+    }
+
+    /// True if a caller has just waited in vain for a writer that `error` names, and the writes of
+    /// that time have still not arrived.
+    async fn still_lacks_unadopted(&self, error: &ServiceError) -> bool {
         let ServiceError::Refused(ClientRefusal::UnmetDependencies { missing, .. }) = error else {
-            return is_late;
+            return false;
         };
         let now = self.handle().uptime_ms();
-        let unadopted = &mut self.shared.lock().unadopted;
-        if is_late {
-            unadopted.record(missing, now);
-        }
-        is_late
-            || missing
-                .clock
-                .iter()
-                .any(|(writer, _)| unadopted.contains(writer, now))
+        let Some(earlier) = self.shared.lock().unadopted.preceding(missing, now) else {
+            return false;
+        };
+        let timestamp = earlier.timestamp;
+        self.adopt(earlier, 0, timestamp).await.is_err()
     }
 
     /// Waits up to `wait_ms` until every shard has the writes of `token`, and then depends on them.
@@ -209,10 +217,15 @@ impl SharedClient {
         let response = if self.handle().topology().owns(shard_range.shard()) {
             local::respond(self.handle(), operation).await?
         } else {
-            self.router
-                .forwarder
-                .to_near_owner(&operation, deadline)
-                .await?
+            self.refresh_backlog().await?;
+            let forwarder = &self.router.forwarder;
+            // With a backlog, callers skip the writes that their owner lacks, and ask no other.
+            let has_backlog = self.shared.lock().has_backlog();
+            if has_backlog {
+                Box::pin(forwarder.to_preferred_owner(&operation, deadline)).await?
+            } else {
+                forwarder.to_near_owner(&operation, deadline).await?
+            }
         };
         match response {
             ForwardResponse::Part(part) => Ok(part),

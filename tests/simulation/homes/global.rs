@@ -1,9 +1,10 @@
 //! Global keys have one home for both sites, whose own homes are nodes 0 and 2.
 
-use futures::future::join_all;
+use causet_simulator::homes::Layout;
+use futures::future::{join, join_all};
 use tokio::time::Instant;
 
-use super::{Sites, layout, sleep_ms};
+use super::{Sites, layout, sharded, sleep_ms};
 use crate::cluster::run;
 
 #[test]
@@ -35,6 +36,60 @@ fn the_holder_of_a_global_lock_sees_the_last_holders_writes_through_any_node() {
             assert_eq!(sites.call(second[0], "GET balance").await, "7");
         });
     }
+}
+
+#[test]
+fn a_holder_sees_those_writes_as_soon_as_a_long_repair_has_ended() {
+    run(async {
+        let sites = Sites::settled(layout(&[2, 2])).await;
+        sites.separate(&[0, 1], &[2, 3]);
+        sleep_ms(5_000).await;
+        sites.take_many_locks(0, "").await;
+        sites.network.heal();
+        sleep_ms(3_000).await;
+        assert_eq!(sites.call(2, "SETNX global:early a").await, "1");
+        sites.network.slow_down_copies(None);
+        sleep_ms(4_000).await;
+
+        sites.delay_replication(0).await;
+        assert_eq!(
+            sites.call(0, "SET balance 7; DEL global:early").await,
+            "OK; 1"
+        );
+        assert_eq!(sites.call(2, "SETNX global:early b").await, "1");
+        assert_eq!(sites.call(2, "GET balance").await, "7");
+    });
+}
+
+/// Both owners of a shard are near then, and only that of the writer's site has the write.
+#[test]
+fn a_holder_at_a_nearby_site_sees_those_writes_right_after_a_heal() {
+    run(async {
+        let nearby = Layout {
+            round_trip_ms: 2,
+            ..sharded(&[2, 2])
+        };
+        let sites = Sites::settled(nearby).await;
+        sites.separate(&[0, 1], &[2, 3]);
+        sleep_ms(5_000).await;
+        sites.network.heal();
+        sleep_ms(4_000).await;
+        for round in 0..4 {
+            sites.separate(&[1], &[3]);
+            let release = format!("SET balance{round} 7; DEL global:lock");
+            sites.call(0, &release).await;
+            let holder = async {
+                assert_eq!(sites.call(2, "SETNX global:lock b").await, "1");
+                assert_eq!(sites.call(2, &format!("GET balance{round}")).await, "7");
+            };
+            let link = async {
+                sleep_ms(100).await;
+                sites.network.heal();
+            };
+            join(holder, link).await;
+            sleep_ms(100).await;
+        }
+    });
 }
 
 #[test]
