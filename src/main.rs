@@ -2,6 +2,8 @@
 //! share one build.
 
 use std::ffi::{c_int, c_long};
+use std::thread;
+use std::time::Duration;
 
 /// Replaces the system allocator, which is slow at freeing memory that another thread allocated. A
 /// request frees most of its memory in that way.
@@ -12,13 +14,15 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 const PURGE_DELAY: c_int = 15;
 /// The allocator's own default is a second, in which large requests would fill a small machine.
 const PURGE_DELAY_MS: c_long = 10;
+/// A stalled purge lets the resident memory grow for at most this long.
+const FORCED_PURGE_INTERVAL: Duration = Duration::from_millis(100);
 
 fn main() -> std::process::ExitCode {
     configure_allocator();
     causet::cli::run()
 }
 
-/// Keeps the resident memory close to the allocated memory. `MIMALLOC_PURGE_DELAY` still works.
+/// Keeps the resident memory close to the allocated memory, unless `MIMALLOC_PURGE_DELAY` is -1.
 #[expect(unsafe_code, reason = "mimalloc has no safe interface to its options")]
 fn configure_allocator() {
     unsafe extern "C" {
@@ -31,4 +35,25 @@ fn configure_allocator() {
     // refuses the call, the node only takes more memory.
     #[cfg(target_os = "linux")]
     let _ = rustix::thread::disable_transparent_huge_pages(true);
+    let _ = thread::Builder::new()
+        .name("purge".to_owned())
+        .spawn(force_purges);
+}
+
+/// If one thread frees memory while another ends a purge, mimalloc 3.3 can lose its timer, and then
+/// never returns memory again. A forced purge restarts that timer. It also visits the heap of its
+/// thread, so it has a thread with an empty one.
+#[expect(unsafe_code, reason = "mimalloc has no safe interface for this")]
+#[expect(clippy::disallowed_methods, reason = "this thread has no runtime")]
+fn force_purges() {
+    // SAFETY: Any thread may call both functions at any time.
+    unsafe extern "C" {
+        safe fn mi_thread_init();
+        safe fn mi_collect(force: bool);
+    }
+    mi_thread_init();
+    loop {
+        thread::sleep(FORCED_PURGE_INTERVAL);
+        mi_collect(true);
+    }
 }
