@@ -10,7 +10,8 @@ from redis import RedisError
 while True:
     try:
         if popped := queue.blpop(["jobs"], timeout=5):
-            store.pipeline().rpush("finished", f"{popped[1]!s} ran at {REGION}").ltrim("finished", -10, -1).execute()
+            store.rpush("finished", f"{popped[1]!s} ran at {REGION}")
+            store.ltrim("finished", -10, -1)
     except RedisError as error:
         print(f"the store is not ready: {error}", file=sys.stderr)
         time.sleep(1)
