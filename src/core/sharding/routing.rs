@@ -171,15 +171,31 @@ impl Topology {
     }
 
     /// Returns the owners of `shard` that are farther than both its nearest owner and `radius`, and
-    /// the unreachable nodes, which may turn out to be as far when they return.
+    /// the unreachable nodes, which may turn out to be as far when they return. Those of other
+    /// sites count as far too, unless requests go to another site first.
     pub fn possibly_far(&self, shard: ShardId, radius: Option<Distance>) -> BTreeSet<Address> {
         let owners = self.candidates(shard, OwnerChoice::Nearest);
         let nearest = owners.iter().map(|it| self.distance_to(*it)).min();
         let far = owners.iter().filter(|owner| {
             let distance = self.distance_to(**owner);
             Some(distance) > radius && !distance.is_about(nearest.unwrap_or_default())
+                || self.is_in_other_site(**owner) && !self.is_in_other_site(owners[0])
         });
         far.chain(&self.unreachable).copied().collect()
+    }
+
+    /// True if `node` may serve this node's shard while this node lacks a dependency.
+    ///
+    /// With shards, a read in one can bring a dependency whose link to the other has just been cut.
+    /// A write at the other site would then get no response, however near that site is.
+    pub fn may_stand_in(&self, node: Address, radius: Option<Distance>) -> bool {
+        Some(self.distance_to(node)) <= radius
+            && !(self.map.is_sharded() && self.is_in_other_site(node))
+    }
+
+    fn is_in_other_site(&self, node: Address) -> bool {
+        let sites = self.sites.get(&self.own_address).zip(self.sites.get(&node));
+        sites.is_some_and(|(own, theirs)| own != theirs)
     }
 
     /// Returns the distance to `node`. It counts as zero until the round trip has been measured.

@@ -217,7 +217,7 @@ impl Forwarder {
     ) -> Result<ForwardResponse, ServiceError> {
         let mut round = Round::new(OwnerChoice::Nearest);
         let topology = self.handle.topology();
-        let is_far = |it: &Address| Some(topology.distance_to(*it)) > self.policy.stand_ins_within;
+        let is_far = |it: &Address| !topology.may_stand_in(*it, self.policy.stand_ins_within);
         round.tried = topology.view.iter().copied().filter(is_far).collect();
         self.run_round(operation, &mut round, || Wait::NEVER).await
     }

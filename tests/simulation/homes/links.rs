@@ -208,3 +208,28 @@ fn a_node_that_starts_without_a_link_to_its_home_awaits_the_report_of_its_detour
         }
     });
 }
+
+/// Each read at the west brings a dependency on the writes that its home has missed.
+#[test]
+fn a_cut_that_begins_in_one_shard_sends_no_write_to_a_nearby_site() {
+    run(async {
+        let nearby = Layout {
+            round_trip_ms: 2,
+            ..sharded(&[2, 2])
+        };
+        let sites = Sites::settled(nearby).await;
+        sites.separate(&[0], &[2, 3]);
+        for key in 0..8 {
+            assert_eq!(sites.call(0, &format!("SET k{key} a")).await, "OK");
+        }
+        sleep_ms(20).await;
+        sites.separate(&[1], &[2, 3]);
+        let reads = (0..8).map(async |it| sites.call(2, &format!("GET k{it}")).await);
+        let writes = (0..8).map(async |it| {
+            sleep_ms(20).await;
+            sites.call(2, &format!("INCR n{it}")).await
+        });
+        let (_, numbers) = futures::join!(join_all(reads), join_all(writes));
+        assert_eq!(numbers, ["1"; 8]);
+    });
+}
