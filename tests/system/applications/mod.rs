@@ -317,6 +317,6 @@ fn workers_recover_from_crashes_of_redis_with_sentinel() {
     };
     let mut redis = RedisWithSentinel::start();
     run_scenario("crashes.py", QUEUES, [redis.address; 2], |_| {
-        redis.crash_master()
+        redis.crash_master();
     });
 }

@@ -56,7 +56,7 @@ fn job(number: u32) -> String {
     format!("{number:0200}")
 }
 
-/// As in RQ and BullMQ, a job also has a record of its own.
+/// As in RQ, a job also has a record of its own.
 fn push(queue: &mut Client, numbers: Range<u32>) {
     queue.run_all(numbers.flat_map(|it| {
         [
