@@ -81,7 +81,7 @@ fn handle(
     }
 }
 
-/// Sends this node's scripts, stand-ins and published messages to a peer, until their connection ends.
+/// Sends this node's scripts, stand-ins and messages to a peer, until their connection ends.
 async fn feed(executor: Rc<Executor>, channel: Arc<RelayChannel>, peer_site: Zone) {
     let site = site_of(&executor);
     let store = &executor.store;
