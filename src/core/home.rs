@@ -119,7 +119,7 @@ pub struct Homes {
     /// Until the node has the other sites' writes from before its start or its latest pause, the
     /// last time at which it has heard one of them, or else that event.
     awaits_sites_since: Option<Millis>,
-    /// True from the loss of all links until the node has caught up again.
+    /// True from the loss of all links, or from a pause, until the node has caught up again.
     was_alone: bool,
     /// The node's latest write, as of the last observation.
     last_written: Timestamp,
@@ -190,7 +190,9 @@ impl Homes {
         }
         let condition = self.health.observe(health, is_home, now);
         // A lone node that forgets its peers has nothing to catch up with, but is still alone.
-        let has_returned = !self.health.is_behind() && self.peers.values().any(|it| it.is_linked);
+        let has_returned = !self.health.is_behind()
+            && !self.is_waking(now)
+            && self.peers.values().any(|it| it.is_linked);
         self.was_alone = self.is_alone(now) || self.was_alone && !has_returned;
         if let Some(condition) = condition.filter(|it| *it != self.report.seniority.condition) {
             let lead_ms = if is_home && health.is_isolated {
@@ -219,6 +221,8 @@ impl Homes {
         }
         if was_paused {
             self.woke_at = Some(now);
+            // The peers have ended their links, but this node's ends may not have timed out yet.
+            self.was_alone |= self.has_site_peers();
             if self.hears_other_site() {
                 self.awaits_sites_since = Some(now);
                 // The site may keep its home, but another one may have stood in for that.
@@ -498,28 +502,33 @@ impl Homes {
     }
 
     /// True if the node has no link at all while another of its site may run, or none to its home.
-    /// After a time without any link, it must also have caught up, or its commands would wait.
+    /// After a pause or a time without any link, it must also have caught up.
     pub fn is_cut_off(&self, now: Millis) -> bool {
         let choice = &self.choices[Scope::Site as usize];
         let home = choice.home.and_then(|it| self.peers.get(&it));
         self.was_alone
             || self.is_alone(now)
+            || self.is_outdated(now) && self.has_site_peers()
             || home.is_some_and(|it| {
                 it.has_detour_for(LONG_DETOUR_MS, now) || now >= choice.trusted_at + PATIENCE_MS
             })
     }
 
     fn is_alone(&self, now: Millis) -> bool {
-        let may_serve_site = |member| {
+        self.peers
+            .values()
+            .all(|it| it.connected_at.is_none() && now >= it.expected_until)
+            && self.has_site_peers()
+    }
+
+    /// True if another member may serve this node's site.
+    fn has_site_peers(&self) -> bool {
+        self.members.iter().any(|member| {
             let report = self.peers.get(member).and_then(|it| it.report.as_ref());
             report.is_none_or(|it| {
                 self.shares(Scope::Site, it) && it.seniority.condition != Condition::Stopping
             })
-        };
-        self.peers
-            .values()
-            .all(|it| it.connected_at.is_none() && now >= it.expected_until)
-            && self.members.iter().any(may_serve_site)
+        })
     }
 
     /// True if decisions here wait for those that a peer reports. A site's established home has
@@ -1071,6 +1080,33 @@ mod tests {
             node.pass(TICK_MS);
             assert!(!node.homes.is_cut_off(node.now));
         }
+    }
+
+    #[test]
+    fn a_paused_node_is_cut_off_until_it_has_caught_up_although_its_links_seem_up() {
+        let mut node = Node::home();
+        node.now += 5_000;
+        assert!(node.homes.is_cut_off(node.now));
+        assert!(node.homes.detect_pause(node.now));
+        node.pass(SEEK_MS / 2);
+        assert!(node.homes.is_cut_off(node.now));
+        node.health.is_isolated = true;
+        node.pass(SEEK_MS);
+        assert!(node.homes.is_cut_off(node.now));
+        node.health.is_isolated = false;
+        node.pass(TICK_MS);
+        assert!(!node.homes.is_cut_off(node.now));
+    }
+
+    #[test]
+    fn a_pause_does_not_cut_off_the_only_node() {
+        let mut node = Node::started();
+        node.homes = Homes::new(address(1), settings("east"), 500);
+        node.homes.observe(node.health, BTreeSet::new(), node.now);
+        node.now += 5_000;
+        assert!(!node.homes.is_cut_off(node.now));
+        assert!(node.homes.detect_pause(node.now));
+        assert!(!node.homes.is_cut_off(node.now));
     }
 
     #[test]

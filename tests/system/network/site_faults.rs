@@ -215,9 +215,11 @@ fn the_guides_balancer_keeps_all_clients_at_one_of_two_lone_nodes() {
     connect().expect("SETNX lock a", "1");
     cluster[0].thaw();
     until(TIMEOUT, "the first backup returns", || {
-        proxy.is_up("first-alone") && !proxy.is_up("first")
+        proxy.is_up("first-alone")
     });
     connect().expect("SETNX lock b", "0");
+    let log = proxy.process.stderr();
+    assert!(!log.contains("causet/first is UP"), "{log}");
 }
 
 #[test]
