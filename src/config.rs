@@ -8,13 +8,15 @@
 mod error;
 mod memory;
 mod security;
+mod size;
 mod table;
 mod validate;
 
 pub use error::{SettingSource, SettingsError};
 pub use security::{PlainHttp, SecuritySettings, TOKEN_PREFIX, resembles_credential};
+pub(crate) use size::{SIZE_EXAMPLES, parse_size};
 pub use table::{NumberSetting, SETTINGS, Setting, SettingKind, Unit};
-pub(crate) use validate::redis::matches_redis_keys;
+pub(crate) use validate::redis::{matches_redis_keys, site as parse_site};
 pub use validate::{RawSetting, trim_value};
 
 use std::net::IpAddr;
@@ -392,6 +394,8 @@ pub struct Limits {
     /// The time that a request for a key may wait in the node's queues before it gets 503. 0 means
     /// no refusals.
     pub queue_max_ms: u64,
+    /// A Redis command that takes at least this long enters the slow log.
+    pub redis_slow_ms: u64,
     /// The size of the steps of background jobs. It has no flag; only the simulator changes it.
     pub job_pace: JobPace,
 }
@@ -432,6 +436,7 @@ impl Default for Limits {
             max_drift_ms: 60_000,
             mailbox_max: 10_000,
             queue_max_ms: 0,
+            redis_slow_ms: 10,
             job_pace: JobPace::DEFAULT,
         }
     }

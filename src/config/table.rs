@@ -267,6 +267,7 @@ pub static SETTINGS: &[Setting] = &[
     text!("redis-announce", "CAUSET_REDIS_ANNOUNCE", RedisAnnounce, "Address at which Sentinel clients reach this node's Redis port, if it is behind NAT"),
     text!("redis-sessions", "CAUSET_REDIS_SESSIONS", RedisSessions, "Prefixes of the keys, such as redis/0/, that are evicted for room but merge like sessions; comma-separated, or repeat the flag"),
     text!("redis-local", "CAUSET_REDIS_LOCAL", RedisPrefixes, "Prefixes of the keys, such as redis/1/, that take SET with NX or GET, SETNX, GETSET and GETDEL without a site; each replica decides these by its own copy, so they are no locks; comma-separated, or repeat the flag"),
+    number!("redis-slow-ms", "REDIS_SLOW_MS", Millis, 0..=DAY_MS, U64 limits.redis_slow_ms, "Time from which a Redis command enters the slow log; 0 logs all commands"),
     text!("allowed-origins", "CAUSET_ALLOWED_ORIGINS", Origins, "Web origins whose scripts may call this replica, such as https://example.org, comma-separated; * allows all"),
     text!("log", "CAUSET_LOG", Log, "Log filter: LEVEL or MODULE=LEVEL, comma-separated; the levels are off, error, warn, info, debug, trace"),
     text!("log-format", "CAUSET_LOG_FORMAT", LogFormat, "Form of the log on standard error: text, or json for one object on each line"),

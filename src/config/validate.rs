@@ -8,6 +8,7 @@ use std::ops::RangeInclusive;
 use std::path::PathBuf;
 
 use super::error::quoted;
+use super::size::{SIZE_EXAMPLES, parse_size};
 use super::{
     ANY_ORIGIN, LogFormat, NumberSetting, PlainHttp, SETTINGS, Setting, SettingKind, SettingSource,
     Settings, SettingsError, SyncMode, Unit, is_ipv6,
@@ -47,14 +48,22 @@ impl RawSetting {
         settings.any(|setting| setting.flag == self.flag && setting.is_obsolete())
     }
 
-    /// Parses the value as a whole number.
+    /// Parses the value as a whole number, or as a size with an optional unit if it counts bytes.
     ///
     /// # Errors
-    /// Fails if it is not a whole number within `range`.
+    /// Fails if it is no such number within `range`.
     pub fn number(&self, unit: Unit, range: &RangeInclusive<u64>) -> Result<u64, SettingsError> {
-        let expected = || format!("{} from {} to {}", unit.name(), range.start(), range.end());
-        let bad = |problem: &str| self.invalid(&self.text, problem, expected());
-        let value = whole_number(&self.text).ok_or_else(|| bad("is not a whole number"))?;
+        let bounds = format!("{} from {} to {}", unit.name(), range.start(), range.end());
+        let (value, defect, expected) = match unit {
+            Unit::Bytes => (
+                parse_size(&self.text),
+                "is not a size",
+                format!("{bounds}, with an optional unit, {SIZE_EXAMPLES}"),
+            ),
+            _ => (whole_number(&self.text), "is not a whole number", bounds),
+        };
+        let bad = |problem: &str| self.invalid(&self.text, problem, &expected);
+        let value = value.ok_or_else(|| bad(defect))?;
         if range.contains(&value) {
             Ok(value)
         } else {

@@ -6,11 +6,13 @@ use clap::builder::RangedU64ValueParser;
 
 use crate::cli::node_args::NodeArgs;
 use crate::cli::variables::Variables;
+use crate::config::{SIZE_EXAMPLES, parse_size};
 use crate::core::batch::BATCH_MAX;
 use crate::tools::admin::Credentials;
 use crate::tools::bench::{Api, Distribution, Settings, WriteKind, fresh_prefix};
 
 const SECONDS_MAX: f64 = 1_000_000.0;
+const VALUE_MAX_BYTES: usize = 64 << 20;
 const DEFAULT_MEMBERS: usize = 10;
 
 /// Measure the throughput and latency of a running cluster.
@@ -59,8 +61,8 @@ pub(in crate::cli) struct BenchArgs {
     /// How keys are chosen; with zipf, a few keys get most requests
     #[arg(long, value_enum, default_value_t = Distribution::Uniform)]
     distribution: Distribution,
-    /// The length of each value, or of each field
-    #[arg(long, value_name = "N", default_value_t = 100, value_parser = count(0, 64 << 20))]
+    /// The length of each value, or of each field, such as 100 or 4kb
+    #[arg(long, value_name = "SIZE", default_value_t = 100, value_parser = parse_value_bytes)]
     value_bytes: usize,
     /// Send no causal metadata
     #[arg(long)]
@@ -153,6 +155,13 @@ impl BenchArgs {
 
 fn count(min: u64, max: u64) -> RangedU64ValueParser<usize> {
     RangedU64ValueParser::new().range(min..=max)
+}
+
+fn parse_value_bytes(text: &str) -> Result<usize, String> {
+    let bytes = parse_size(text).and_then(|it| usize::try_from(it).ok());
+    bytes.filter(|it| *it <= VALUE_MAX_BYTES).ok_or_else(|| {
+        format!("expected at most {VALUE_MAX_BYTES} bytes, with an optional unit, {SIZE_EXAMPLES}")
+    })
 }
 
 fn parse_seconds(text: &str) -> Result<Duration, String> {

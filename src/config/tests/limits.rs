@@ -83,3 +83,24 @@ fn the_store_gets_half_of_the_memory_unless_that_is_small() {
     };
     assert_eq!([256, 1_024, 32_768].map(store_mib), [102, 512, 16_384]);
 }
+
+#[test]
+fn every_byte_limit_takes_a_unit_as_a_flag_and_as_a_variable() {
+    let defaults = validated(&[ADDRESS]).unwrap();
+    for setting in SETTINGS {
+        let SettingKind::Number(number) = &setting.kind else {
+            continue;
+        };
+        assert_eq!(setting.flag.ends_with("-bytes"), number.unit == Unit::Bytes);
+        if number.unit == Unit::Bytes {
+            let mebibytes = 2 * number.get(&defaults) / MEBIBYTE;
+            for name in [format!("--{}", setting.flag).as_str(), setting.variable] {
+                let settings = validated(&[ADDRESS, (name, &format!("{mebibytes}mb"))]).unwrap();
+                assert_eq!(number.get(&settings), mebibytes * MEBIBYTE, "{name}");
+            }
+        }
+    }
+    let error = refusal(&[("--store-max-bytes", "2 gigs")]);
+    assert!(error.contains("not a size") && error.contains("512MiB"));
+    assert!(refusal(&[("--body-max-bytes", "2gb")]).contains("out of bounds"));
+}

@@ -88,7 +88,8 @@ fn checked_prefixes(
     Ok(prefixes)
 }
 
-pub(super) fn site(given: &RawSetting) -> Result<Option<Zone>, SettingsError> {
+/// Parses the name of a site. A blank value means no site.
+pub(crate) fn site(given: &RawSetting) -> Result<Option<Zone>, SettingsError> {
     const EXPECTED: &str = "up to 63 ASCII letters, digits, '-', '_' or '.', such as east";
     let text = &given.text;
     let site = (!text.is_empty()).then(|| text.parse()).transpose();
