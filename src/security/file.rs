@@ -150,9 +150,12 @@ impl TextFile {
 
     /// Returns the trimmed lines with their numbers, except blank lines and `#` comments. Appending
     /// one file to another can leave a byte order mark on any line, so each line is trimmed of it.
+    /// A line ends with LF, CRLF or CR.
     pub fn lines(&self) -> impl Iterator<Item = (usize, &str)> {
         let is_padding = |c: char| c.is_whitespace() || c == '\u{feff}';
-        let lines = (1..).zip(self.text.lines().map(move |it| it.trim_matches(is_padding)));
+        let lines = self.text.lines();
+        let lines = lines.flat_map(|it| it.trim_end_matches('\r').split('\r'));
+        let lines = (1..).zip(lines.map(move |it| it.trim_matches(is_padding)));
         lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#'))
     }
 
@@ -192,6 +195,16 @@ mod tests {
         assert_eq!(file.lines().collect::<Vec<_>>(), [(1, "a"), (4, "c")]);
         let message = file.error_at(4, "wrong").to_string();
         assert!(message.starts_with("--tokens-file /") && message.ends_with("s, line 4: wrong"));
+    }
+
+    #[test]
+    fn a_comment_ends_with_any_kind_of_line_end() {
+        let source = FileSource::new("--tokens-file", Path::new("tokens"));
+        for end in ["\n", "\r\n", "\r", "\r\r\n"] {
+            let file = source.with_text(["# a", "b", "", "c # d", "e", ""].join(end));
+            let lines: Vec<_> = file.lines().collect();
+            assert_eq!(lines, [(2, "b"), (4, "c # d"), (5, "e")], "{end:?}");
+        }
     }
 
     #[test]
