@@ -28,7 +28,14 @@ pub(super) fn warnings(settings: &Settings, given: &[RawSetting]) -> Vec<String>
 }
 
 fn doubt_about(prefix: &str, flag: &str, settings: &Settings) -> Option<String> {
-    let rest = prefix.strip_prefix(REDIS_KEY_ROOT)?;
+    let Some(rest) = prefix.strip_prefix(REDIS_KEY_ROOT) else {
+        let is_mistaken = settings.redis_port.is_some() && resembles_redis_prefix(prefix);
+        return is_mistaken.then(|| {
+            "matches no key of the Redis port, where key K of database N is redis/N/K, as in \
+             redis/1/cache:"
+                .into()
+        });
+    };
     // No other database's number is the start of a longer one.
     if rest == "1" {
         return Some("also covers the databases 10 to 15; for database 1, use redis/1/".into());
@@ -41,6 +48,12 @@ fn doubt_about(prefix: &str, flag: &str, settings: &Settings) -> Option<String> 
         );
     }
     let (database, name) = rest.split_once('/')?;
+    if name.contains(REDIS_KEY_ROOT) {
+        return Some("is taken for one prefix; separate prefixes by commas".into());
+    }
+    if name.contains(['?', '[']) || name.ends_with('%') {
+        return Some("is taken literally; a prefix has no wildcards".into());
+    }
     let lacks_cache = settings.evict == settings.redis_sessions;
     (flag == "redis-sessions" && !name.is_empty() && lacks_cache).then(|| {
         format!(
@@ -48,6 +61,16 @@ fn doubt_about(prefix: &str, flag: &str, settings: &Settings) -> Option<String> 
              {REDIS_KEY_ROOT}{database}/"
         )
     })
+}
+
+/// True if a prefix outside the Redis port has the form of a Redis key, of a database's number, or
+/// of a misspelt `redis/`.
+fn resembles_redis_prefix(prefix: &str) -> bool {
+    let start = prefix.trim_start_matches('/').to_ascii_lowercase();
+    let segment = start.split('/').next().unwrap_or_default();
+    let is_database = segment.trim_start_matches("db").parse::<u8>().is_ok();
+    let is_similar = segment.starts_with("redis") || segment.contains(':') || is_database;
+    is_similar && !matches_redis_keys(prefix)
 }
 
 #[cfg(test)]
@@ -77,6 +100,27 @@ mod tests {
         for prefix in ["*", "redis/", "redis/0", "redis/15/"] {
             assert_eq!(warnings_for(&[("redis-sessions", prefix)]).unwrap(), "");
         }
+    }
+
+    #[test]
+    fn a_prefix_in_another_notation_gets_a_warning() {
+        let port = ("redis-port", "6379");
+        for (flag, prefix, cause) in [
+            ("evict", "cache:", "matches no key"),
+            ("evict", "1/", "matches no key"),
+            ("evict", "db1", "matches no key"),
+            ("evict", "/redis/1/", "matches no key"),
+            ("evict", "Redis/1/", "matches no key"),
+            ("redis-global", "redis/0/a:;redis/0/b:", "by commas"),
+            ("redis-global", "redis/0/lock:[0-9]", "no wildcards"),
+        ] {
+            let line = warnings_for(&[port, (flag, prefix)]).unwrap();
+            assert!(line.contains(cause), "{prefix}: {line}");
+        }
+        for prefix in ["*", "redis", "cache/", "pages/en:", "redis/1/cache:"] {
+            assert_eq!(warnings_for(&[port, ("evict", prefix)]).unwrap(), "");
+        }
+        assert_eq!(warnings_for(&[("evict", "cache:")]).unwrap(), "");
     }
 
     #[test]

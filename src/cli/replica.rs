@@ -28,6 +28,9 @@ use crate::security::Security;
 const STOP_TIMEOUT: Duration = Duration::from_secs(8);
 
 #[derive(Debug, clap::Args)]
+#[command(
+    after_help = "A SIZE may have a unit, in any case: kb, mb, gb and tb, or Ki, MiB and the like, are powers of 1024; k, m, g and t are powers of 1000."
+)]
 pub(super) struct ReplicaArgs {
     #[command(flatten)]
     settings: SettingsArgs,
@@ -140,6 +143,9 @@ fn log_surprises(settings: &Settings, raw: &[RawSetting]) {
             warn!("--redis-local has no effect with --redis-site");
         }
     }
+    if let Some(warning) = siteless_warning(settings) {
+        warn!("{warning}");
+    }
     for warning in prefixes::warnings(settings, raw) {
         warn!("{warning}");
     }
@@ -149,6 +155,22 @@ fn log_surprises(settings: &Settings, raw: &[RawSetting]) {
             warn!("{} has no effect without --data-dir", raw.source);
         }
     }
+}
+
+/// Describes what a Redis port without a site refuses.
+fn siteless_warning(settings: &Settings) -> Option<String> {
+    let exception = if settings.redis_local.is_empty() {
+        ""
+    } else {
+        " outside --redis-local"
+    };
+    (settings.redis_port.is_some() && settings.redis_site.is_none()).then(|| {
+        format!(
+            "without --redis-site, the Redis port rejects scripts, WATCH, publishing, job queues, \
+             and SET NX, SETNX and similar decisions{exception}; most frameworks need some of \
+             these, so add --redis-site NAME, with one name for each region"
+        )
+    })
 }
 
 /// The reason why a replica ended without a graceful stop.
