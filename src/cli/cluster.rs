@@ -14,6 +14,7 @@ mod plan;
 mod process;
 mod readiness;
 mod secure;
+mod sites;
 mod walkthrough;
 
 use std::process::ExitCode;

@@ -9,7 +9,7 @@ use clap::builder::TypedValueParser;
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
 
 use super::variables::Variables;
-use crate::config::{RawSetting, SETTINGS, Setting, SettingKind, SettingSource};
+use crate::config::{RawSetting, SETTINGS, Setting, SettingKind, SettingSource, Unit};
 
 /// A clap value parser that accepts any string. It returns the string together with the flag's
 /// name.
@@ -57,16 +57,57 @@ impl Args for SettingsArgs {
 
 impl FromArgMatches for SettingsArgs {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
-        let raw = SETTINGS
-            .iter()
-            .filter_map(|setting| RawSetting::joined(matches.get_many(setting.flag)?));
-        Ok(Self(raw.collect()))
+        Ok(Self(given(SETTINGS.iter(), matches)))
     }
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
         *self = Self::from_arg_matches(matches)?;
         Ok(())
     }
+}
+
+/// The flags that `causet cluster` passes on to each replica. With its own, they include all that
+/// `causet import --dry-run` advises.
+#[derive(Debug, Clone)]
+pub(crate) struct PassedArgs(pub(crate) Vec<RawSetting>);
+
+impl PassedArgs {
+    fn settings() -> impl Iterator<Item = &'static Setting> {
+        SETTINGS.iter().filter(|it| {
+            it.flag.ends_with("-bytes") || matches!(it.flag, "sync" | "connections-max")
+        })
+    }
+}
+
+impl Args for PassedArgs {
+    fn augment_args(command: Command) -> Command {
+        let heading = "Passed on to each replica";
+        command.args(Self::settings().map(|it| argument(it).help_heading(heading)))
+    }
+
+    fn augment_args_for_update(command: Command) -> Command {
+        Self::augment_args(command)
+    }
+}
+
+impl FromArgMatches for PassedArgs {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        Ok(Self(given(Self::settings(), matches)))
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        *self = Self::from_arg_matches(matches)?;
+        Ok(())
+    }
+}
+
+/// Returns the values of those `settings` that have a flag in `matches`.
+fn given(
+    settings: impl Iterator<Item = &'static Setting>,
+    matches: &ArgMatches,
+) -> Vec<RawSetting> {
+    let raw = settings.filter_map(|setting| RawSetting::joined(matches.get_many(setting.flag)?));
+    raw.collect()
 }
 
 fn argument(setting: &'static Setting) -> Arg {
@@ -124,6 +165,7 @@ fn value_name(kind: &SettingKind) -> &'static str {
         SettingKind::Zone | SettingKind::RedisSite | SettingKind::ClusterName => "NAME",
         SettingKind::Sync => "always|interval|background|never",
         SettingKind::ShardCount => "SHARDS",
+        SettingKind::Number(number) if number.unit == Unit::Bytes => "SIZE",
         SettingKind::Number(_) | SettingKind::Obsolete(..) => "NUMBER",
     }
 }

@@ -6,8 +6,8 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-use super::secure;
-use crate::cli::settings::RawParser;
+use super::{secure, sites};
+use crate::cli::settings::{PassedArgs, RawParser};
 use crate::cli::variables::Variables;
 use crate::config::{LogFormat, RawSetting, SettingSource, Settings, SettingsError, Unit};
 use crate::core::home::Assignments;
@@ -48,7 +48,7 @@ const PORTS_TRIED: u16 = 300;
     after_help = "All variables of `causet replica` apply to every replica, except SOCKET_ADDRESS, VIEW and CAUSET_LISTEN. For TLS and tokens, use --secure instead of their variables."
 )]
 pub(crate) struct ClusterArgs {
-    #[arg(long, value_name = "NUMBER", value_parser = RawParser("nodes"), help = "Number of replicas, 1 to 12 [env: CAUSET_NODES] [default: as many as --data-dir has, else 3]")]
+    #[arg(long, value_name = "NUMBER", value_parser = RawParser("nodes"), help = "Number of replicas, 1 to 12 [env: CAUSET_NODES] [default: as many as --data-dir has, else 2 for each of several sites, else 3]")]
     nodes: Option<RawSetting>,
     #[arg(long, value_name = "NUMBER", value_parser = RawParser("shards"), help = "Number of shards; each needs at least two replicas [env: SHARD_COUNT] [default: not sharded]")]
     shards: Option<RawSetting>,
@@ -62,8 +62,8 @@ pub(crate) struct ClusterArgs {
     redis_port: Option<RawSetting>,
     #[arg(long, value_name = "PORT", value_parser = RawParser("redis-sentinel-port"), help = "Sentinel's port of the first replica, such as 26379; each further replica uses the next higher port [env: CAUSET_REDIS_SENTINEL_PORT] [default: off]")]
     redis_sentinel_port: Option<RawSetting>,
-    #[arg(long, value_name = "NAME", value_parser = RawParser("redis-site"), help = "Site of all replicas, whose Redis ports then behave like one Redis [env: CAUSET_REDIS_SITE] [default: none]")]
-    redis_site: Option<RawSetting>,
+    #[arg(long, value_name = "NAME,…", value_parser = RawParser("redis-site"), help = "Sites among which the replicas are divided, such as east,west; the Redis ports of a site behave like one Redis [env: CAUSET_REDIS_SITE] [default: none]")]
+    redis_site: Vec<RawSetting>,
     #[arg(long, value_name = "PREFIX", value_parser = RawParser("redis-global"), help = "Prefix of the keys, such as redis/0/global:, whose commands run at one node for all sites; may be repeated [env: CAUSET_REDIS_GLOBAL] [default: none]")]
     redis_global: Vec<RawSetting>,
     #[arg(long, value_name = "SITE=PREFIX", value_parser = RawParser("redis-home"), help = "Site and prefix of job queues, such as east=redis/2/; may be repeated [env: CAUSET_REDIS_HOME] [default: none]")]
@@ -81,12 +81,15 @@ pub(crate) struct ClusterArgs {
         help = "Use encrypted links, HTTPS and tokens; the credentials are created in --data-dir, else in a temporary directory"
     )]
     pub(super) secure: bool,
+    #[command(flatten)]
+    passed: PassedArgs,
 }
 
 impl ClusterArgs {
     /// Returns these arguments, with each missing flag taken from its environment variable.
     fn with_variables(&self, variables: &Variables) -> Self {
         let evict = RawSetting::joined(&self.evict);
+        let redis_site = RawSetting::joined(&self.redis_site);
         let redis_global = RawSetting::joined(&self.redis_global);
         let redis_home = RawSetting::joined(&self.redis_home);
         let redis_sessions = RawSetting::joined(&self.redis_sessions);
@@ -103,11 +106,11 @@ impl ClusterArgs {
                 "redis-sentinel-port",
                 "CAUSET_REDIS_SENTINEL_PORT",
             ),
-            redis_site: variables.flag_or(
-                self.redis_site.as_ref(),
+            redis_site: Vec::from_iter(variables.flag_or(
+                redis_site.as_ref(),
                 "redis-site",
                 "CAUSET_REDIS_SITE",
-            ),
+            )),
             redis_global: Vec::from_iter(variables.flag_or(
                 redis_global.as_ref(),
                 "redis-global",
@@ -139,6 +142,7 @@ impl ClusterArgs {
                 "CAUSET_LOG_FORMAT",
             ),
             secure: self.secure,
+            passed: self.passed.clone(),
         }
     }
 
@@ -149,16 +153,27 @@ impl ClusterArgs {
         (1..=NODES_MAX).rfind(|number| parent.join(format!("{DIRECTORY_PREFIX}{number}")).exists())
     }
 
+    /// Returns the names of the sites, once the variables have been applied.
+    fn sites(&self) -> Result<Vec<Zone>, SettingsError> {
+        self.redis_site.first().map_or(Ok(Vec::new()), sites::parse)
+    }
+
     /// Returns the ports of all replicas.
     fn ports(&self) -> Result<Range<u16>, SettingsError> {
         let nodes = self
             .nodes
             .as_ref()
             .map(|raw| raw.number(Unit::Count("replicas"), &(1..=NODES_MAX)));
+        let site_count = self.sites()?.len() as u64;
+        let default = (site_count * sites::NODES_PER_SITE).clamp(3, NODES_MAX);
         let nodes = nodes
             .transpose()?
             .or_else(|| self.previous_node_count())
-            .unwrap_or(3);
+            .unwrap_or(default);
+        if let Some(raw) = self.redis_site.first().filter(|_| site_count > nodes) {
+            let problem = format!("names {site_count} sites, but --nodes is {nodes}");
+            return Err(raw.invalid(&raw.text, problem, "a replica for each site"));
+        }
         let bases = 1..=u64::from(u16::MAX) - NODES_MAX;
         let base = self
             .base_port
@@ -203,8 +218,8 @@ pub(super) struct ClusterPlan {
     pub(super) redis_ports: Vec<u16>,
     /// The same for their sentinels' ports.
     pub(super) sentinel_ports: Vec<u16>,
-    /// The site of all replicas.
-    pub(super) redis_site: Option<Zone>,
+    /// The site of each replica; empty if they have none.
+    pub(super) redis_sites: Vec<Zone>,
     /// The replicas' `redis-global` setting.
     pub(super) redis_global: KeyPrefixes,
     /// The replicas' `redis-home` setting.
@@ -213,6 +228,8 @@ pub(super) struct ClusterPlan {
     pub(super) redis_local: KeyPrefixes,
     /// The replicas' `redis-sessions` setting.
     pub(super) redis_sessions: KeyPrefixes,
+    /// The further flags of all replicas.
+    pub(super) passed: Vec<RawSetting>,
     /// The replicas' log filter, or `None` for the default.
     pub(super) log: Option<String>,
     /// The form of the replicas' logs and of the merged log.
@@ -288,12 +305,13 @@ impl ClusterPlan {
             "a loopback socket address is always a valid address"
         );
         let mut plan = Self {
+            redis_sites: sites::assign(&args.sites()?, addresses.len()),
+            passed: args.passed.0.clone(),
             addresses,
             data_dir: None,
             evictable: KeyPrefixes::default(),
             redis_ports: Vec::new(),
             sentinel_ports: Vec::new(),
-            redis_site: None,
             redis_global: KeyPrefixes::default(),
             redis_home: Assignments::default(),
             redis_local: KeyPrefixes::default(),
@@ -311,7 +329,6 @@ impl ClusterPlan {
         }
         plan.log_format = settings.log_format;
         plan.evictable = settings.evict.clone();
-        plan.redis_site.clone_from(&settings.redis_site);
         plan.redis_global = settings.redis_global.clone();
         plan.redis_home = settings.redis_home.clone();
         plan.redis_sessions = settings.redis_sessions.clone();
@@ -351,7 +368,8 @@ impl ClusterPlan {
                 evictable: KeyPrefixes::default(),
                 redis_ports: Vec::new(),
                 sentinel_ports: Vec::new(),
-                redis_site: None,
+                redis_sites: Vec::new(),
+                passed: Vec::new(),
                 redis_global: KeyPrefixes::default(),
                 redis_home: Assignments::default(),
                 redis_local: KeyPrefixes::default(),
@@ -371,7 +389,7 @@ impl ClusterPlan {
     }
 
     /// Returns the unparsed settings of the first replica. The caller validates only these, because
-    /// the other replicas differ only in their address and data directory.
+    /// the other replicas differ only in their address, site and data directory.
     fn replica_settings(
         &self,
         args: &ClusterArgs,
@@ -388,7 +406,9 @@ impl ClusterPlan {
         raw.extend(args.data_dir.clone());
         raw.extend(args.evict.clone());
         raw.extend(args.redis_port.clone());
-        raw.extend(args.redis_site.clone());
+        let site = self.redis_sites.first();
+        raw.extend(site.map(|it| chosen("redis-site", &it.to_string())));
+        raw.extend(self.passed.clone());
         raw.extend(args.redis_sentinel_port.clone());
         raw.extend(args.redis_global.clone());
         raw.extend(args.redis_home.clone());

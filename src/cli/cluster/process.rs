@@ -147,7 +147,7 @@ fn command(plan: &ClusterPlan, address: Address) -> std::io::Result<Command> {
     command.env_remove("CAUSET_REDIS_SITE");
     command.env_remove("CAUSET_REDIS_GLOBAL");
     command.env_remove("CAUSET_REDIS_HOME");
-    if let Some(site) = &plan.redis_site {
+    if let Some(site) = index.and_then(|index| plan.redis_sites.get(index)) {
         command.args(["--redis-site", &site.to_string()]);
     }
     for prefix in plan.redis_global.names() {
@@ -171,6 +171,9 @@ fn command(plan: &ClusterPlan, address: Address) -> std::io::Result<Command> {
     }
     for prefix in plan.evictable.names() {
         command.args(["--evict", prefix]);
+    }
+    for raw in &plan.passed {
+        command.arg(format!("--{}", raw.flag)).arg(&raw.text);
     }
     if let Some(filter) = &plan.log {
         command.args(["--log", filter]);

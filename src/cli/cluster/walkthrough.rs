@@ -54,7 +54,10 @@ pub(super) fn text(plan: &ClusterPlan, status: &ClusterStatus, pids: &[u32]) -> 
 fn redis_commands(plan: &ClusterPlan) -> Option<String> {
     let first = plan.redis_ports.first()?;
     let last = plan.redis_ports.last()?;
-    let ports = and_list(&plan.redis_ports);
+    let introduction = describe_sites(plan).unwrap_or_else(|| {
+        let ports = and_list(&plan.redis_ports);
+        format!("Redis clients connect to port {ports}")
+    });
     let program = match plan.credentials {
         Some(_) => {
             r#"REDISCLI_AUTH=$(cat "$CAUSET_TOKEN_FILE") redis-cli --tls --cacert "$CAUSET_CA_FILE""#
@@ -63,12 +66,27 @@ fn redis_commands(plan: &ClusterPlan) -> Option<String> {
     };
     Some(format!(
         "
-Redis clients connect to port {ports}:
+{introduction}:
 
   {program} -p {first} SET lunch noodles EX 3600
   {program} -p {last} GET lunch
 "
     ))
+}
+
+/// Names the Redis ports of each site. Returns `None` without sites.
+fn describe_sites(plan: &ClusterPlan) -> Option<String> {
+    let first = plan.redis_sites.first()?;
+    let last = plan.redis_sites.last()?;
+    let nodes: Vec<_> = plan.redis_sites.iter().zip(&plan.redis_ports).collect();
+    let lines = nodes.chunk_by(|one, other| one.0 == other.0).map(|site| {
+        let name = site[0].0;
+        let ports = and_list(site.iter().map(|(_, port)| port));
+        format!("Redis clients of site {name} connect to port {ports}")
+    });
+    let mut lines: Vec<_> = lines.collect();
+    lines.extend((first != last).then(|| format!("Write at {first}, and read at {last}")));
+    Some(lines.join(".\n"))
 }
 
 /// Returns `text` as one word of a POSIX shell, quoted if necessary.

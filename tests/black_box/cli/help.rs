@@ -56,6 +56,7 @@ fn help_lists_the_commands_and_the_defaults_of_cluster() {
         }
     }
     let cluster = run(causet(&["cluster", "--help"])).stdout;
+    let cluster = cluster.split_whitespace().collect::<Vec<_>>().join(" ");
     for expected in [
         "--nodes",
         "[env: CAUSET_NODES",

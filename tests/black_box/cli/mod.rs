@@ -7,6 +7,7 @@ mod default_command;
 mod demo;
 mod dns;
 mod export;
+mod first_start;
 mod foreign_cluster;
 mod forget;
 mod gateways;

@@ -1,0 +1,60 @@
+//! Divides the replicas of a local cluster among the sites of `--redis-site`.
+
+use crate::config::{RawSetting, SettingsError, parse_site};
+use crate::core::id::Zone;
+
+/// Without `--nodes`, each of several sites gets this many replicas, so that it can lose one.
+pub(super) const NODES_PER_SITE: u64 = 2;
+
+/// Parses comma-separated names. A blank value has none.
+pub(super) fn parse(raw: &RawSetting) -> Result<Vec<Zone>, SettingsError> {
+    let mut sites = Vec::new();
+    for part in raw.text.split(',') {
+        match parse_site(&RawSetting::new(raw.flag, raw.source, part))? {
+            Some(site) if sites.contains(&site) => {
+                let expected = "each site once, such as east,west; --nodes sets their size";
+                return Err(raw.invalid(part, "is repeated", expected));
+            }
+            site => sites.extend(site),
+        }
+    }
+    Ok(sites)
+}
+
+/// Returns the site of each of `nodes` replicas, or nothing without sites.
+///
+/// A site has consecutive replicas. The first shard map alternates between the replicas, so it
+/// then gives each site every shard that the site is large enough for.
+pub(super) fn assign(sites: &[Zone], nodes: usize) -> Vec<Zone> {
+    (0..nodes)
+        .filter_map(|index| sites.get(index * sites.len() / nodes).cloned())
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::SettingSource;
+
+    fn sites_of(text: &str, nodes: usize) -> Result<String, String> {
+        let raw = RawSetting::new("redis-site", SettingSource::Flag("redis-site"), text);
+        let sites = parse(&raw).map_err(|error| error.to_string())?;
+        let names: Vec<_> = assign(&sites, nodes).iter().map(Zone::to_string).collect();
+        Ok(names.join(" "))
+    }
+
+    #[test]
+    fn each_site_gets_an_even_share_of_consecutive_replicas() {
+        for (text, nodes, expected) in [
+            ("", 3, ""),
+            ("a", 3, "a a a"),
+            ("b, A,", 4, "b b a a"),
+            ("a,b", 3, "a a b"),
+            ("a,b,c", 3, "a b c"),
+        ] {
+            assert_eq!(sites_of(text, nodes).unwrap(), expected);
+        }
+        assert!(sites_of("a,A", 2).unwrap_err().contains("is repeated"));
+        assert!(sites_of("a b", 2).unwrap_err().contains("not a site name"));
+    }
+}
