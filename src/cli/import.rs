@@ -75,7 +75,7 @@ Examples:
   causet import --shard s1 --merge backup.jsonl
   etcdctl get '' --prefix -w json | causet import --dry-run
   causet import redis://127.0.0.1:6379 --dry-run
-  causet import redis://127.0.0.1:6379 --delete
+  causet import redis://127.0.0.1:6379 --match 'shop:*' --delete
 
 A token needs the grant write on the keys. Entries outside its prefixes are listed and left out.
 --missing and --merge need read to compare existing keys.
@@ -94,12 +94,14 @@ pub(super) fn run(args: &ImportArgs, variables: &Variables) -> ExitCode {
     match name.filter(|it| SourceAddress::is_url(it)) {
         Some(_) if has_file_flags => fail(
             USAGE_ERROR,
-            &"--format, --shard, --prefix, --missing and --allow-incomplete apply only to files",
+            &"--format, --shard, --prefix, --missing and --allow-incomplete apply only to files; \
+              select the keys of a Redis with --match",
         ),
         Some(url) => args.redis.run(url, args.dry_run, &args.node, variables),
         None if args.redis != RedisArgs::default() => fail(
             USAGE_ERROR,
-            &"--delete, --overwrite, --into and --source-… need a URL such as redis://HOST:6379",
+            &"--match, --delete, --overwrite, --into and --source-… need a URL such as \
+              redis://HOST:6379",
         ),
         None => import_file(args, variables),
     }

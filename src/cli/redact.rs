@@ -9,6 +9,9 @@ const HIDDEN: &str = "***";
 /// A shorter run of hexadecimal digits after [`TOKEN_PREFIX`] is a name, such as that of a metric.
 const TOKEN_DIGITS_MIN: usize = 16;
 
+/// The parameters of URLs and connection strings that hold a password.
+const PASSWORD_LABELS: [&str; 3] = ["password=", "pass=", "auth="];
+
 /// Returns `text` without the digits of the tokens in it.
 pub(super) fn tokens(text: &str) -> String {
     let mut parts = text.split(TOKEN_PREFIX);
@@ -27,6 +30,17 @@ pub(super) fn tokens(text: &str) -> String {
 /// Returns an invalid argument in a form that is safe to quote: without tokens, secrets, and the
 /// user and password of a URL.
 pub(super) fn argument(text: &str) -> String {
+    let lower = text.to_ascii_lowercase();
+    let starts = PASSWORD_LABELS.map(|label| lower.find(label).map(|at| at + label.len()));
+    match starts.into_iter().flatten().min() {
+        // The password of a URL may itself contain a label.
+        Some(start) if text[start..].contains('@') => HIDDEN.to_owned(),
+        Some(start) => without_credentials(&text[..start]) + HIDDEN,
+        None => without_credentials(text),
+    }
+}
+
+fn without_credentials(text: &str) -> String {
     // The JSON of a version has `@` in the names of its writers.
     if let Some((user, host)) = text.rsplit_once('@').filter(|_| !text.starts_with('{')) {
         let scheme = user.find("://").map_or("", |at| &user[..at + "://".len()]);
@@ -52,6 +66,8 @@ mod tests {
             (format!("a:1/?t=causet_{hex}&x"), "a:1/?t=causet_***&x"),
             ("https://ann:p@ss@a:1".to_owned(), "https://***@a:1"),
             ("ann:pass@a:1".to_owned(), "***@a:1"),
+            ("redis://a?auth=p&db=1".to_owned(), "redis://a?auth=***"),
+            ("a:1,Password=p@ss".to_owned(), "***"),
         ] {
             assert_eq!(argument(&text), expected);
         }

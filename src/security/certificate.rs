@@ -12,6 +12,7 @@ mod authority;
 mod chain;
 mod key;
 mod pem;
+mod trust;
 
 use std::fmt;
 use std::sync::Arc;
@@ -21,6 +22,7 @@ use rustls::sign::{CertifiedKey, SigningKey, SingleCertAndKey};
 
 pub use self::authority::{Authority, IssueError, Issued};
 use self::chain::ChainEntry;
+pub(crate) use self::trust::{ServerCheck, client_config};
 use super::crypto;
 use super::file::{FileError, FileSource, TextFile};
 

@@ -4,8 +4,11 @@
 //! CAUSET_REDIS_KEYS=1000000 cargo test --test black_box moving::mixed_keys -- --nocapture
 //! ```
 
+mod certificates;
 mod dry_run;
 mod passes;
+mod patterns;
+mod replicas;
 mod sources;
 
 use std::collections::BTreeSet;
@@ -22,6 +25,8 @@ use crate::support::{Process, Replica, TIMEOUT, causet, ports};
 
 /// The tests' deadlines lie much further apart, so no delay of a copy can confuse them.
 const DEADLINE_TOLERANCE_MS: u64 = 400_000;
+
+const LAST_PASS: &[&str] = &["--delete", "--yes"];
 
 /// A Redis, and the node that replaces it.
 struct Move {

@@ -5,6 +5,7 @@
 
 use redis_client::pipe;
 
+use super::filter::KeyFilter;
 use super::source::Source;
 use super::source::keys::NameScan;
 use super::tally::{NAMED_MAX, Omission, Omissions};
@@ -17,16 +18,23 @@ const FIELDS_PER_HASH: usize = 20;
 const WITHOUT_FIELD_TTLS: Omission<'_> =
     Omission::Inexact("copied without the TTLs of single fields, which causet lacks");
 
-/// Adds the `count` such hashes of `database` to `omissions`.
+/// Adds those of the `count` such hashes of `database` to `omissions` that `filter` may select.
 pub(super) async fn report(
     source: &Source,
+    filter: &KeyFilter,
     database: u32,
     count: u64,
     omissions: &mut Omissions,
 ) -> Result<(), String> {
     let mut named = 0;
-    let mut scan = NameScan::of_type(source, RedisType::Hash, HASHES_AT_ONCE);
-    while named < count.min(NAMED_MAX as u64)
+    let mut scan = NameScan::new(source, filter).of_type(RedisType::Hash, HASHES_AT_ONCE);
+    // The count includes the hashes that the filter leaves out, so it cannot stand in for a search.
+    let sought = if filter.has_patterns() {
+        count
+    } else {
+        count.min(NAMED_MAX as u64)
+    };
+    while named < sought
         && let Some(hashes) = scan.next().await?
     {
         for name in with_deadlines(source, hashes).await? {
@@ -34,7 +42,7 @@ pub(super) async fn report(
             named += 1;
         }
     }
-    if named < count {
+    if named < count && !filter.has_patterns() {
         omissions.add(
             WITHOUT_FIELD_TTLS,
             count - named,

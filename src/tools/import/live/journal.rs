@@ -13,6 +13,7 @@ use serde_json::json;
 
 use super::cluster::{ClusterSession, WriteOutcome};
 use super::record::{CopyRecord, ENTRY_BYTES, NameHash};
+use super::source::replication::Lineage;
 use crate::tools::admin::{AttemptError, Patience};
 
 pub(super) const JOURNAL_ROOT: &str = "redis-import/";
@@ -27,14 +28,34 @@ struct StoredPage {
     format: u32,
     /// The address and the database that were copied.
     source: String,
+    /// The IDs of the source's [`Lineage`]. Release 0.5.0 neither writes nor reads them.
+    #[serde(default)]
+    servers: BTreeSet<String>,
     /// In base64.
     records: String,
 }
 
+/// The database that a pass reads.
+pub(super) struct Origin {
+    pub(super) address: String,
+    pub(super) database: u32,
+    pub(super) lineage: Lineage,
+}
+
+impl Origin {
+    /// True if `page` records a pass from this database, at this server or at one that replicates
+    /// with it.
+    fn has_filled(&self, page: &StoredPage) -> bool {
+        let Lineage { addresses, ids } = &self.lineage;
+        let address = page.source.strip_suffix(&format!("/{}", self.database));
+        address.is_some_and(|it| addresses.contains(it) || !ids.is_disjoint(&page.servers))
+    }
+}
+
 pub(super) struct Journal {
     prefix: String,
-    source: String,
-    /// The sources of earlier passes, other than `source`.
+    origin: Origin,
+    /// The sources of earlier passes, other than `origin`.
     other_sources: BTreeSet<String>,
     /// The records of the closed pages, without blank ones.
     closed: BTreeMap<NameHash, CopyRecord>,
@@ -47,11 +68,11 @@ impl Journal {
     pub(super) async fn load(
         cluster: &mut ClusterSession,
         database: u32,
-        source: String,
+        origin: Origin,
     ) -> Result<Self, String> {
         let mut journal = Self {
             prefix: format!("{JOURNAL_ROOT}{database}/"),
-            source,
+            origin,
             other_sources: BTreeSet::new(),
             closed: BTreeMap::new(),
             open: BTreeMap::new(),
@@ -81,13 +102,13 @@ impl Journal {
             .filter(|it| it.format == FORMAT)?;
         let (number, _) = key.strip_prefix(&self.prefix)?.split_once('-')?;
         self.open_number = number.parse().ok()?;
-        let bytes = STANDARD.decode(page.records).ok()?;
+        let bytes = STANDARD.decode(&page.records).ok()?;
         let records = bytes
             .chunks(ENTRY_BYTES)
             .map(|it| CopyRecord::decode(it, saved_ms));
         self.open = records.collect::<Option<_>>()?;
         self.close_page();
-        if page.source != self.source {
+        if !self.origin.has_filled(&page) {
             self.other_sources.insert(page.source);
         }
         Some(())
@@ -133,7 +154,8 @@ impl Journal {
         }
         let page = StoredPage {
             format: FORMAT,
-            source: self.source.clone(),
+            source: format!("{}/{}", self.origin.address, self.origin.database),
+            servers: self.origin.lineage.ids.clone(),
             records: STANDARD.encode(bytes),
         };
         let key = format!(

@@ -5,9 +5,9 @@
 //!
 //! | module | job |
 //! |---|---|
-//! | `source` | the server's URL; a connection; its keys in bounded groups |
+//! | `source` | the server's URL; a connection; its master; its keys in bounded groups |
 //! | `tally`, `field_deadlines` | the counts; the hashes that lose the TTLs of their fields |
-//! | `options` | the user's choices, and the databases that they select |
+//! | `options`, `filter` | the user's choices, and the databases and keys that they select |
 //! | `record`, `journal` | the owner of a key; the stored records |
 //! | `cluster`, `readiness` | a session with the cluster; its fitness |
 //! | `dry_run` | [`assess`] reports whether the server's users would work with causet |
@@ -16,6 +16,7 @@
 mod cluster;
 mod dry_run;
 mod field_deadlines;
+mod filter;
 mod journal;
 mod options;
 mod pass;
@@ -25,6 +26,7 @@ mod source;
 mod tally;
 
 pub(crate) use self::dry_run::assess;
+pub(crate) use self::filter::KeyFilter;
 pub(crate) use self::options::{CopyOptions, Deletion};
 pub(crate) use self::pass::copy;
-pub(crate) use self::source::address::{SourceAddress, SourceCredentials};
+pub(crate) use self::source::address::{SourceAddress, SourceCredentials, SourceTls};

@@ -1,7 +1,11 @@
 //! The user's choices for a copy, and the server and databases that they select.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::field_deadlines;
+use super::filter::KeyFilter;
 use super::source::address::SourceAddress;
+use super::source::keys::NameScan;
 use super::source::{ServerInfo, Source};
 use super::tally::{Omission, Omissions};
 use crate::core::store::DATABASES;
@@ -23,6 +27,8 @@ pub(crate) struct CopyOptions {
     pub(crate) address: SourceAddress,
     /// The cluster's database for the one that the address names. `None` keeps its number.
     pub(crate) into: Option<u32>,
+    /// The keys that the pass may copy and delete.
+    pub(crate) filter: KeyFilter,
     pub(crate) deletion: Deletion,
     /// True if the source also replaces what clients of causet have written.
     pub(crate) overwrites: bool,
@@ -32,7 +38,7 @@ pub(crate) struct CopyOptions {
 pub(super) struct DatabasePair {
     pub(super) from: u32,
     pub(super) to: u32,
-    /// The number of keys at the source.
+    /// The number of selected keys at the source.
     pub(super) keys: u64,
 }
 
@@ -59,6 +65,9 @@ impl CopyOptions {
         omissions: &mut Omissions,
     ) -> Result<Vec<DatabasePair>, String> {
         let mut sizes = info.databases();
+        if self.filter.has_patterns() {
+            self.count_matches(&mut sizes).await?;
+        }
         for number in (0..DATABASES.into()).chain(self.address.database) {
             sizes.entry(number).or_default();
         }
@@ -76,7 +85,7 @@ impl CopyOptions {
             }
             if to < DATABASES.into() {
                 pairs.push(DatabasePair { from, to, keys });
-            } else {
+            } else if keys > 0 {
                 let reason =
                     "causet has the databases 0 to 15; copy a higher one alone, with --into";
                 omissions.add(
@@ -89,9 +98,35 @@ impl CopyOptions {
         for &DatabasePair { from, .. } in &pairs {
             if let count @ 1.. = info.hashes_with_deadlines(from) {
                 let source = Source::connect(&self.address, from).await?;
-                field_deadlines::report(&source, from, count, omissions).await?;
+                field_deadlines::report(&source, &self.filter, from, count, omissions).await?;
             }
         }
         Ok(pairs)
+    }
+
+    /// Reduces `sizes` to the selected keys, and warns of each pattern that matches none.
+    async fn count_matches(&self, sizes: &mut BTreeMap<u32, u64>) -> Result<(), String> {
+        let patterns = self.filter.patterns();
+        let mut unmatched: BTreeSet<_> = (0..patterns.len()).collect();
+        let mut ticker = Ticker::start();
+        sizes.retain(|number, _| self.address.database.is_none_or(|it| it == *number));
+        for (number, size) in sizes {
+            *size = 0;
+            let source = Source::connect(&self.address, *number).await?;
+            let mut scan = NameScan::new(&source, &self.filter);
+            while let Some(names) = scan.next().await? {
+                *size += names.len() as u64;
+                unmatched.retain(|it| !names.iter().any(|name| patterns[*it].matches(name)));
+                ticker.tick(|| format!("{size} matching keys found in database {number}"));
+            }
+        }
+        for index in unmatched {
+            KeyCounter::overwrite(&format!(
+                "warning: --match {:?} matches no key; a pattern covers the whole name, \
+                 as in 'app:*'",
+                patterns[index].text
+            ));
+        }
+        Ok(())
     }
 }

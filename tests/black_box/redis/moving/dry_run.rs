@@ -2,7 +2,9 @@
 
 use super::{Move, assert_has, call_all, fill_mixed};
 use crate::redis::reference::RedisServer;
+use crate::support::files::path_in;
 use crate::support::process::run;
+use crate::support::redis::{self, Client};
 use crate::support::{causet, ports};
 
 #[test]
@@ -33,7 +35,7 @@ fn it_lists_refused_commands_flags_and_memory_without_a_cluster() {
             &[
                 "database 0: 1 key",
                 "--redis-site",
-                "--evict",
+                "--redis-sessions redis/0/",
                 "256 MiB for each node",
                 "not checked",
             ],
@@ -42,7 +44,7 @@ fn it_lists_refused_commands_flags_and_memory_without_a_cluster() {
     client.expect("HINCRBY h f 1", "1");
     assert_has(&check(0), &["HINCRBY"]);
     client.run_all(["LPUSH jobs a b", "RPOP jobs"]);
-    assert_has(&check(0), &["--redis-home NAME=redis/0/"]);
+    assert_has(&check(0), &["--redis-home east=redis/0/"]);
     client.run_all([
         "XGROUP CREATE log one $ MKSTREAM",
         "XGROUP CREATE log two $",
@@ -80,5 +82,100 @@ fn it_writes_nothing_and_finds_a_store_that_is_too_small() {
     assert_has(
         &run(it.command(&["--dry-run"])).expect_code(1).stdout,
         &["too small"],
+    );
+}
+
+/// Returns the report of a dry run without a cluster that finds no obstacle.
+fn report_on(url: &str) -> String {
+    let node = ports::unused_address();
+    let check = run(causet(&["import", url, "--dry-run", "--node", &node]));
+    check.expect_code(0).stdout
+}
+
+#[test]
+fn it_names_what_the_source_does_not_let_it_examine() {
+    let Some(server) = RedisServer::start(&[]) else {
+        return;
+    };
+    server.client().run_all([
+        "XADD log * f v",
+        "ACL SETUSER reader on >secret ~* +@read +info +select -xinfo",
+        "CONFIG RESETSTAT",
+    ]);
+    let report = report_on(&format!("redis://reader:secret@127.0.0.1:{}", server.port));
+    assert_has(
+        &report,
+        &[
+            "\nWarnings\n",
+            "not examined: keyspace events",
+            "not examined: the consumer groups",
+        ],
+    );
+    server.client().run_all(["DEL log", "CONFIG RESETSTAT"]);
+    let report = report_on(&server.url());
+    assert!(!report.contains("Warnings"), "{report}");
+}
+
+#[test]
+fn nodes_with_the_advised_flags_take_logins_in_a_full_store_and_hand_out_jobs() {
+    let Some(server) =
+        RedisServer::start(&["--maxmemory", "1gb", "--maxmemory-policy", "allkeys-lru"])
+    else {
+        return;
+    };
+    server.client().run_all([
+        "SET session:ann 1 NX EX 5000",
+        "SET page:1 text",
+        "SELECT 2",
+        "LPUSH jobs a b",
+        "RPOP jobs",
+    ]);
+    let report = report_on(&server.url());
+    assert_has(&report, &["evict nothing from database 2"]);
+    let (_, rest) = report.split_once("\nFlags\n").unwrap();
+    let words: Vec<_> = rest.lines().next().unwrap().split_whitespace().collect();
+    let cluster = redis::site_of(["a", "b"].map(|name| {
+        // Only the port and the place of the directory differ, and the store is small.
+        let mut node = redis::node(&[]).variables(&[
+            ("CAUSET_STORE_MAX_BYTES", "4mb"),
+            ("CAUSET_BODY_MAX_BYTES", "300k"),
+        ]);
+        for pair in words.chunks(2) {
+            node = match pair[0].strip_prefix("--").unwrap() {
+                "redis-port" => node,
+                "data-dir" => node.settings(&[("data-dir", &path_in(&server.dir, name))]),
+                flag => node.settings(&[(flag, pair[1])]),
+            };
+        }
+        node
+    }));
+    let home = &cluster[redis::await_home(&cluster)];
+    let report = home.cli(&["import", &server.url(), "--dry-run"]);
+    let report = report.expect_code(0).stdout;
+    assert!(!report.contains("the cluster "), "{report}");
+    home.cli(&["import", &server.url()]).expect_code(0);
+
+    let mut client = Client::of(home);
+    client.expect("GET session:ann", "1");
+    client.fill("page:", 300, 30_000);
+    client.expect("SET session:bob new NX EX 5000", "OK");
+    client.expect("SET session:bob saved EX 5000", "OK");
+    client.expect("GET session:bob", "saved");
+    client.select(2).expect("RPOP jobs", "b");
+}
+
+#[test]
+fn it_warns_of_a_running_cluster_that_lacks_the_advised_flags() {
+    let Some(server) =
+        RedisServer::start(&["--maxmemory", "1gb", "--maxmemory-policy", "allkeys-lru"])
+    else {
+        return;
+    };
+    server.client().expect("SET session:ann 1", "OK");
+    let node = redis::node(&[]).start();
+    let check = node.cli(&["import", &server.url(), "--dry-run"]);
+    assert_has(
+        &check.expect_code(0).stdout,
+        &["has no --redis-site", "but the cluster does not"],
     );
 }

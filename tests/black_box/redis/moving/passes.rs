@@ -2,13 +2,11 @@
 
 use std::net::TcpListener;
 
-use super::{Move, assert_has, fill_large, fill_mixed};
+use super::{LAST_PASS, Move, assert_has, fill_large, fill_mixed};
 use crate::redis::reference::RedisServer;
 use crate::support::process::run_with_input;
 use crate::support::redis::{Client, TwoSites, incompressible};
 use crate::support::{Process, Replica, Signal, TIMEOUT, tools, until};
-
-const LAST_PASS: &[&str] = &["--delete", "--yes"];
 
 #[test]
 fn a_further_pass_copies_changes_and_deletes_only_on_request() {

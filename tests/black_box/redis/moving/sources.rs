@@ -45,6 +45,35 @@ fn a_password_comes_from_the_url_or_the_environment_and_is_never_shown() {
 }
 
 #[test]
+fn a_url_from_an_applications_settings_is_understood_or_explained_without_its_password() {
+    let Some(mut it) = Move::start(&[], &[]) else {
+        return;
+    };
+    it.old.run_all([
+        "SET other 1",
+        "SELECT 2",
+        "SET wanted 1",
+        "CONFIG SET requirepass s3cret",
+    ]);
+    for (url, code, message) in [
+        ("redis://:s3cret@HOST?dbindex=2", 0, "1 key copied"),
+        ("\"redis://:s3cret@HOST/2\"", 0, "quotes around the URL"),
+        ("redis://HOST/2?password=s3cret", 0, "1 unchanged"),
+        ("redis://:s3cret@HOST/2?prefix=a", 0, "--match"),
+        ("redis+sentinel://:s3cret@HOST/main", 2, "their master"),
+        ("REDIS_URL=redis://:s3cret@HOST/2", 2, "text precedes"),
+        ("HOST,password=s3cret", 2, "redis[s]://"),
+    ] {
+        let url = url.replace("HOST", &format!("127.0.0.1:{}", it.server.port));
+        let messages = it.node.cli(&["import", &url]).expect_code(code).stderr;
+        assert_has(&messages, &[message]);
+        assert!(!messages.contains("s3cret"), "{messages}");
+    }
+    it.new.expect("DBSIZE", "0");
+    it.new.select(2).expect("KEYS *", "[wanted]");
+}
+
+#[test]
 fn tls_checks_the_server_and_presents_a_client_certificate() {
     let files = Credentials::new();
     let port = ports::take().to_string();

@@ -2,23 +2,23 @@
 
 use std::collections::BTreeMap;
 
+use super::advice::{Advice, raised_body_bytes};
 use super::survey::KeySurvey;
-use crate::config::Limits;
 use crate::prose::{and_list, format_bytes, format_duration, pluralize};
 use crate::redis::CommandSupport;
 use crate::tools::import::live::source::ServerInfo;
 
 const MIB: u64 = 1 << 20;
 
-/// The bytes that a write adds to its value: its key, its condition and the metadata.
-const WRITE_OVERHEAD_BYTES: usize = 16 << 10;
-
 /// The facts about the source, apart from its keys.
 pub(super) struct SourceFacts {
     pub(super) info: ServerInfo,
     /// The reply to `INFO commandstats`.
     pub(super) statistics: ServerInfo,
-    pub(super) has_keyspace_events: bool,
+    /// `None` if the server does not tell.
+    pub(super) has_keyspace_events: Option<bool>,
+    /// True if `--match` selects the keys.
+    pub(super) is_filtered: bool,
 }
 
 /// The fitness of a cluster for the copy.
@@ -28,6 +28,7 @@ pub(super) enum ClusterFacts {
     /// The room of all shards is `None` without the grant `monitor`.
     Fit {
         store_limit: Option<u64>,
+        lacks_site: bool,
         evictable_prefixes: Vec<String>,
     },
 }
@@ -45,9 +46,20 @@ impl Assessment {
         let commands = UsedCommands::of(&source.statistics);
         report.add_keys(keys);
         report.add_commands(source, &commands);
-        report.section("Flags", flags(&source.info, keys, &commands), false);
+        let advice = Advice::of(&source.info, keys, commands.has_queues);
+        let mut flags = advice.lines();
+        if commands.has_scripts {
+            flags.push("with tokens, the applications need the grant `script`".to_owned());
+        }
+        report.section("Flags", flags, false);
         report.section("Memory", vec![memory(keys)], false);
+        let mut warnings = unexamined(source, keys, &commands);
+        warnings.extend(departures(&cluster, &advice));
+        warnings.extend(advice.warnings);
         report.add_cluster(keys, cluster);
+        if !warnings.is_empty() {
+            report.section("Warnings", warnings, false);
+        }
         report
     }
 
@@ -70,8 +82,9 @@ impl Assessment {
 
     fn section(&mut self, title: &'static str, lines: Vec<String>, is_obstacle: bool) {
         self.lines.push(title.to_owned());
+        let indented = lines.into_iter().map(|it| format!("  {it}"));
         self.lines
-            .extend(lines.into_iter().map(|it| format!("  {it}")));
+            .extend(indented.map(|it| it.trim_end().to_owned()));
         self.lines.push(String::new());
         self.obstacles.extend(is_obstacle.then_some(title));
     }
@@ -110,14 +123,14 @@ impl Assessment {
             lines.push(format!("  {reason}"));
         }
         let mut is_obstacle = !commands.refused.is_empty();
-        if source.has_keyspace_events {
+        if source.has_keyspace_events == Some(true) {
             lines.push("notify-keyspace-events is set, but causet sends no such events".to_owned());
             is_obstacle = true;
         }
         if commands.served.is_empty() {
             lines.push("unknown, because the server does not report them".to_owned());
             is_obstacle = true;
-        } else if source.info.text("role") == "slave" {
+        } else if source.info.is_replica() {
             lines.push("incomplete, because this is a replica; check its master".to_owned());
             is_obstacle = true;
         }
@@ -134,16 +147,12 @@ impl Assessment {
             ClusterFacts::Fit {
                 store_limit: Some(limit),
                 evictable_prefixes,
+                ..
             } => {
-                let is_cache = |number| {
-                    evictable_prefixes
-                        .iter()
-                        .any(|it| format!("redis/{number}/").starts_with(it))
-                };
                 let lasting = keys
                     .databases
                     .iter()
-                    .filter(|(number, _)| !is_cache(**number));
+                    .filter(|(number, _)| !is_cache(&evictable_prefixes, **number));
                 let is_short = lasting.map(|(_, it)| it.store_bytes).sum::<u64>() > limit;
                 let state = if is_short { "too small" } else { "ready" };
                 (
@@ -191,71 +200,68 @@ impl UsedCommands {
     }
 }
 
-fn flags(info: &ServerInfo, keys: &KeySurvey, commands: &UsedCommands) -> Vec<String> {
-    let mut flags = vec![
-        "--redis-port 6379".to_owned(),
-        "--redis-site NAME, with one name for each region".to_owned(),
-        "--data-dir DIR --sync background, so that the keys outlast a restart of all nodes"
-            .to_owned(),
+/// Names what the source has not shown, and the report therefore cannot vouch for.
+fn unexamined(source: &SourceFacts, keys: &KeySurvey, commands: &UsedCommands) -> Vec<String> {
+    let gaps = [
+        (
+            source.has_keyspace_events.is_none(),
+            "keyspace events, which causet lacks, because the server refuses CONFIG; have an \
+             administrator check that `CONFIG GET notify-keyspace-events` is empty",
+        ),
+        (
+            keys.are_groups_hidden,
+            "the consumer groups of streams, which causet lacks, because the server refuses XINFO",
+        ),
+        (
+            source.is_filtered,
+            "which application has sent a command, because --match selects only keys",
+        ),
+        (
+            commands.has_scripts,
+            "the texts of scripts, because Redis counts only the commands that they have called",
+        ),
     ];
-    let policy = info.text("maxmemory_policy");
-    if info.number("maxmemory") > 0 && policy != "noeviction" {
-        flags.push(format!(
-            "--evict redis/N/ for each database N that holds only a cache, because Redis evicts ({policy})"
-        ));
-        flags.push("--redis-sessions redis/N/ in its place if N also holds sessions".to_owned());
-    }
-
-    flags.extend(queue_flags(keys, commands));
-    if let Some(bytes) = raised_body_bytes(keys) {
-        flags.push(format!("--body-max-bytes {bytes}, for the largest value"));
-    }
-    let clients = info.number("connected_clients");
-    if 2 * clients > Limits::default().connections_max as u64 {
-        flags.push(format!(
-            "--connections-max {}, for {clients} clients",
-            2 * clients
-        ));
-    }
-    if commands.has_scripts {
-        flags.push("with tokens, the grant `script` for the applications".to_owned());
-    }
-    flags
+    let gaps = gaps.into_iter().filter(|(applies, _)| *applies);
+    gaps.map(|(_, gap)| format!("not examined: {gap}"))
+        .collect()
 }
 
-/// Proposes homes if the source has run pops or written streams. A queue is often empty, and its
-/// database is then unknown.
-fn queue_flags(keys: &KeySurvey, commands: &UsedCommands) -> Vec<String> {
-    if !commands.has_queues {
+/// Names the ways in which a running cluster departs from the advice.
+fn departures(cluster: &ClusterFacts, advice: &Advice) -> Vec<String> {
+    // Without the grant `monitor`, the settings are as unknown as the room.
+    let ClusterFacts::Fit {
+        store_limit: Some(_),
+        lacks_site,
+        evictable_prefixes,
+    } = cluster
+    else {
         return Vec::new();
-    }
-    let found = keys.databases.iter().filter(|(_, it)| it.has_elements);
-    let mut prefixes: Vec<_> = found
-        .map(|(number, _)| format!("redis/{number}/"))
-        .collect();
-    let remark = if prefixes.is_empty() {
-        prefixes.push("redis/N/".to_owned());
-        "for each database N with job queues or streams"
-    } else {
-        "for the job queues and streams"
     };
-    let homes: Vec<_> = prefixes.iter().map(|it| format!("NAME={it}")).collect();
-    vec![
-        format!(
-            "--redis-home {}, {remark}; give each further region a database of its own",
-            homes.join(",")
-        ),
-        format!(
-            "--redis-global {} in its place if all regions must use the same database",
-            prefixes.join(",")
-        ),
-    ]
+    let mut lines = Vec::new();
+    if *lacks_site {
+        lines.push("the cluster has no --redis-site, so it refuses scripts and locks".to_owned());
+    }
+    for &number in &advice.evicting {
+        lines.extend((!is_cache(evictable_prefixes, number)).then(|| {
+            format!(
+                "Redis evicts from all of database {number}, but the cluster does not, so a full \
+                 store refuses writes and logins"
+            )
+        }));
+    }
+    for &number in &advice.queues {
+        lines.extend(is_cache(evictable_prefixes, number).then(|| {
+            format!(
+                "the cluster evicts from database {number}, so it refuses the pops of queues there"
+            )
+        }));
+    }
+    lines
 }
 
-/// Returns the limit on bodies that the largest value needs, unless the default suffices.
-fn raised_body_bytes(keys: &KeySurvey) -> Option<u64> {
-    let bytes = keys.largest_bytes + WRITE_OVERHEAD_BYTES;
-    (bytes > Limits::default().body_max_bytes).then(|| (bytes as u64).next_multiple_of(MIB))
+fn is_cache(evictable_prefixes: &[String], database: u32) -> bool {
+    let root = format!("redis/{database}/");
+    evictable_prefixes.iter().any(|it| root.starts_with(it))
 }
 
 /// The store gets half of a large node's memory, and a little under a third of 256 MiB.

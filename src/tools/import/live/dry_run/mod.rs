@@ -1,5 +1,7 @@
-//! The dry run of a copy: `survey` sums up the source's keys, and `assessment` makes the report.
+//! The dry run of a copy: `survey` sums up the source's keys, `advice` chooses the nodes' flags,
+//! and `assessment` makes the report.
 
+mod advice;
 mod assessment;
 mod survey;
 
@@ -10,6 +12,7 @@ use self::survey::KeySurvey;
 use super::options::CopyOptions;
 use super::readiness;
 use super::source::Source;
+use crate::core::store::DATABASES;
 use crate::prose::pluralize;
 use crate::terminal::progress::KeyCounter;
 use crate::tools::admin::Target;
@@ -23,12 +26,14 @@ pub(crate) async fn assess(target: &Target, options: &CopyOptions) -> Result<Ass
     let events = source
         .query::<(String, String)>(cmd("CONFIG").arg(&["GET", "notify-keyspace-events"]))
         .await;
-    let has_keyspace_events = events.is_ok_and(|(_, classes)| classes.contains(['K', 'E']));
+    let has_keyspace_events = events.ok().map(|(_, it)| it.contains(['K', 'E']));
     let mut keys = KeySurvey::default();
+    let only_database = options.into.or(options.address.database);
+    keys.only_database = only_database.filter(|it| *it < DATABASES.into());
     for pair in options.pairs(&info, &mut keys.omissions).await? {
         if pair.keys > 0 {
             let source = Source::connect(&options.address, pair.from).await?;
-            keys.add_database(&source, pair.to).await?;
+            keys.add_database(&source, &options.filter, pair.to).await?;
         }
     }
     let count = keys.databases.values().map(|it| it.keys).sum();
@@ -37,6 +42,7 @@ pub(crate) async fn assess(target: &Target, options: &CopyOptions) -> Result<Ass
         info,
         statistics,
         has_keyspace_events,
+        is_filtered: options.filter.has_patterns(),
     };
     Ok(Assessment::of(&facts, &keys, examine(target, &keys).await))
 }
@@ -60,8 +66,11 @@ async fn examine(target: &Target, keys: &KeySurvey) -> ClusterFacts {
             .min()?;
         Some(least.saturating_mul(responses.status.shard_count.into()))
     });
+    let gauges = target.client().gauges(&target.node).await;
+    let gauges = gauges.unwrap_or_default();
     ClusterFacts::Fit {
         store_limit,
-        evictable_prefixes: readiness::evictable_prefixes(target).await,
+        lacks_site: gauges.redis_site.is_none(),
+        evictable_prefixes: gauges.evictable_prefixes,
     }
 }

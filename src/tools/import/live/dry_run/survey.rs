@@ -2,12 +2,15 @@
 
 use std::collections::BTreeMap;
 
+use redis_client::cmd;
+
 use crate::config::Limits;
 use crate::core::request::RedisType;
 use crate::core::store::estimated_weight;
 use crate::core::write::Value;
 use crate::core::write::boxes::JsonForm;
 use crate::terminal::progress::KeyCounter;
+use crate::tools::import::live::filter::KeyFilter;
 use crate::tools::import::live::record::ENTRY_BYTES;
 use crate::tools::import::live::source::Source;
 use crate::tools::import::live::source::keys::{KeyScan, Page, Pages, Scanned, SourceKey};
@@ -16,6 +19,8 @@ use crate::tools::import::live::tally::{Omission, Omissions};
 #[derive(Debug, Default)]
 pub(super) struct DatabaseSize {
     pub(super) keys: u64,
+    /// The number of keys without a TTL.
+    pub(super) lasting_keys: u64,
     pub(super) store_bytes: u64,
     /// True if it has a list or a stream.
     pub(super) has_elements: bool,
@@ -25,6 +30,10 @@ pub(super) struct DatabaseSize {
 pub(super) struct KeySurvey {
     /// By the number that the database has at the cluster.
     pub(super) databases: BTreeMap<u32, DatabaseSize>,
+    /// That number, if the URL names one database.
+    pub(super) only_database: Option<u32>,
+    /// True if the server refuses to name the consumer groups of a stream.
+    pub(super) are_groups_hidden: bool,
     /// The size of the largest string, field or member as JSON.
     pub(super) largest_bytes: usize,
     pub(super) omissions: Omissions,
@@ -35,9 +44,10 @@ impl KeySurvey {
     pub(super) async fn add_database(
         &mut self,
         source: &Source,
+        filter: &KeyFilter,
         database: u32,
     ) -> Result<(), String> {
-        let mut scan = KeyScan::new(source, true);
+        let mut scan = KeyScan::new(source, filter, true);
         while let Some(scanned) = scan.next().await? {
             match scanned {
                 Scanned::Small(group) => {
@@ -47,6 +57,9 @@ impl KeySurvey {
                     }
                 }
                 Scanned::Large(key) => {
+                    if key.shape.kind == RedisType::Stream && !self.are_groups_hidden {
+                        self.are_groups_hidden = hides_groups(source, &key).await;
+                    }
                     let bytes = self.measure_large(source, &key).await?;
                     self.add_key(database, &key, bytes);
                 }
@@ -102,7 +115,15 @@ impl KeySurvey {
         let record_bytes = ENTRY_BYTES * 4 / 3;
         let size = self.databases.entry(database).or_default();
         size.keys += 1;
+        size.lasting_keys += u64::from(key.deadline_ms.is_none());
         size.has_elements |= key.shape.kind.element_kind().is_some();
         size.store_bytes += (weight + record_bytes) as u64;
     }
+}
+
+async fn hides_groups(source: &Source, stream: &SourceKey) -> bool {
+    let mut groups = cmd("XINFO");
+    groups.arg("GROUPS").arg(&stream.name);
+    let reply = source.query::<()>(&groups).await;
+    reply.is_err_and(|it| !it.contains("no such key"))
 }

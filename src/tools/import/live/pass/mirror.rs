@@ -15,6 +15,7 @@ use crate::terminal::ticker::Ticker;
 use crate::time::{SystemClock, WallClock};
 use crate::tools::admin::Patience;
 use crate::tools::import::live::cluster::ClusterSession;
+use crate::tools::import::live::filter::KeyFilter;
 use crate::tools::import::live::journal::Journal;
 use crate::tools::import::live::record::{CopyRecord, NameHash, Ownership};
 use crate::tools::import::live::source::Source;
@@ -35,6 +36,8 @@ pub(super) struct Pass {
     pub(super) tally: Tally,
     /// The cluster may delete the keys under these prefixes by itself.
     pub(super) evictable_prefixes: Vec<String>,
+    /// The keys that the pass may copy and delete.
+    pub(super) filter: KeyFilter,
     /// True if clients' writes are replaced too.
     pub(super) overwrites: bool,
 }
@@ -70,8 +73,12 @@ impl Mirror {
     }
 
     /// Finds the keys of earlier passes that the source still has, by their names alone.
-    pub(super) async fn compare_names(&mut self, source: &Source) -> Result<(), String> {
-        let mut scan = NameScan::new(source);
+    pub(super) async fn compare_names(
+        &mut self,
+        source: &Source,
+        filter: &KeyFilter,
+    ) -> Result<(), String> {
+        let mut scan = NameScan::new(source, filter);
         let mut ticker = Ticker::start();
         while !self.missing.is_empty()
             && let Some(names) = scan.next().await?
@@ -95,8 +102,9 @@ impl Mirror {
     pub(super) async fn copy(&mut self, pass: &mut Pass, source: &Source) -> Result<(), String> {
         let (sender, mut receiver) = mpsc::channel(1);
         let takes_elements = pass.cluster.destination().may_have_elements().await;
+        let filter = pass.filter.clone();
         let read = async move {
-            let mut scan = KeyScan::new(source, takes_elements);
+            let mut scan = KeyScan::new(source, &filter, takes_elements);
             while let Some(scanned) = scan.next().await?
                 && sender.send(scanned).await.is_ok()
             {}
@@ -146,7 +154,8 @@ impl Mirror {
         portable::key(self.database, name).expect("only the port's databases have a mirror")
     }
 
-    /// Counts the keys of earlier passes that only the cluster still has, and perhaps deletes them.
+    /// Counts the selected keys of earlier passes that only the cluster still has, and perhaps
+    /// deletes them.
     pub(super) async fn sweep(&mut self, pass: &mut Pass, deletes: bool) -> Result<u64, String> {
         self.absent.clone_from(&self.missing);
         let mut count = 0;
@@ -159,6 +168,7 @@ impl Mirror {
                 .await?;
             position = list.after;
             list.keys.retain(|it| self.absent.remove(&NameHash::of(it)));
+            list.keys.retain(|it| pass.filter.selects_copy(it));
             count += list.keys.len() as u64;
             if deletes {
                 due.extend(

@@ -13,10 +13,11 @@ mod writes;
 
 use self::mirror::{Mirror, Pass};
 use super::cluster::ClusterSession;
-use super::journal::Journal;
+use super::journal::{Journal, Origin};
 use super::options::{CopyOptions, DatabasePair, Deletion};
 use super::readiness;
-use super::source::Source;
+use super::source::replication::{Currency, Lineage};
+use super::source::{ServerInfo, Source};
 use super::tally::Tally;
 use crate::prose::{and_list, pluralize};
 use crate::terminal::confirm;
@@ -26,7 +27,7 @@ use crate::tools::import::destination::check_access;
 
 /// Runs one pass, and reports on standard error. Fails unless the cluster then has every key.
 pub(crate) async fn copy(target: &Target, options: &CopyOptions) -> Result<(), String> {
-    let (_, info) = options.connect().await?;
+    let (info, lineage, doubts) = examine_source(options).await?;
     check_access(target)
         .await
         .map_err(|error| with_hint(&error))?;
@@ -34,6 +35,7 @@ pub(crate) async fn copy(target: &Target, options: &CopyOptions) -> Result<(), S
         cluster: ClusterSession::new(readiness::destination(target, 0).await?),
         tally: Tally::default(),
         evictable_prefixes: readiness::evictable_prefixes(target).await,
+        filter: options.filter.clone(),
         overwrites: options.overwrites,
     };
     // This node must know of every logout at the others.
@@ -42,11 +44,15 @@ pub(crate) async fn copy(target: &Target, options: &CopyOptions) -> Result<(), S
         .map_err(|reason| format!("{reason}; nothing was copied"))?;
     let mut mirrors = Vec::new();
     for pair in options.pairs(&info, &mut pass.tally.omissions).await? {
-        let source = format!("{}/{}", options.address, pair.from);
-        let journal = Journal::load(&mut pass.cluster, pair.to, source).await?;
+        let origin = Origin {
+            address: options.address.to_string(),
+            database: pair.from,
+            lineage: lineage.clone(),
+        };
+        let journal = Journal::load(&mut pass.cluster, pair.to, origin).await?;
         mirrors.push((Mirror::new(pair.to, journal), pair));
     }
-    let result = run_pass(&mut pass, &mut mirrors, options).await;
+    let result = run_pass(&mut pass, &mut mirrors, options, doubts).await;
     pass.tally.print();
     result.map_err(|reason| {
         format!("{reason}; the pass is incomplete, so repeat it before you switch")
@@ -63,19 +69,47 @@ pub(crate) async fn copy(target: &Target, options: &CopyOptions) -> Result<(), S
     }
 }
 
+/// Returns the source's description and lineage, and the doubts that the user has to dismiss. A
+/// pass that deletes is the last one, so it needs a source with all writes so far.
+async fn examine_source(
+    options: &CopyOptions,
+) -> Result<(ServerInfo, Lineage, Vec<String>), String> {
+    let address = &options.address;
+    let (source, info) = options.connect().await?;
+    let mut lineage = Lineage::of(address, &info);
+    if options.deletion == Deletion::Never {
+        return Ok((info, lineage, Vec::new()));
+    }
+    let doubts = match lineage.await_master(address, &source, &info).await? {
+        Currency::Current => Vec::new(),
+        Currency::Unknown(doubt) if options.deletion == Deletion::AfterQuestion => vec![doubt],
+        Currency::Unknown(doubt) => {
+            return Err(format!(
+                "stopped, because {doubt}; name the master, or confirm at a terminal without --yes"
+            ));
+        }
+    };
+    // A replica may have gained keys while it caught up.
+    Ok((source.info("default").await?, lineage, doubts))
+}
+
 async fn run_pass(
     pass: &mut Pass,
     mirrors: &mut [(Mirror, DatabasePair)],
     options: &CopyOptions,
+    mut doubts: Vec<String>,
 ) -> Result<(), String> {
     let source_keys = mirrors.iter().map(|(_, pair)| pair.keys).sum();
     let keys = pluralize(source_keys, "key");
     KeyCounter::overwrite(&format!("reading {keys} from {}", options.address));
-    let mut doubts: Vec<_> = mirrors
-        .iter()
-        .filter_map(|(it, _)| it.doubt_about_address(pass))
-        .collect();
-    if source_keys == 0 {
+    doubts.extend(
+        mirrors
+            .iter()
+            .filter_map(|(it, _)| it.doubt_about_address(pass)),
+    );
+    if source_keys == 0 && options.filter.has_patterns() {
+        doubts.push("no key of the source matches".to_owned());
+    } else if source_keys == 0 {
         doubts.push("the source is empty".to_owned());
     }
     if options.deletion == Deletion::Never {
@@ -84,7 +118,7 @@ async fn run_pass(
         // Deleting first makes room for the copies, and finds a wrong source before any write.
         for (mirror, pair) in mirrors.iter_mut().filter(|(_, pair)| pair.keys > 0) {
             let source = Source::connect(&options.address, pair.from).await?;
-            mirror.compare_names(&source).await?;
+            mirror.compare_names(&source, &options.filter).await?;
         }
         delete_stale(pass, mirrors, options, doubts).await?;
         for (mirror, _) in &mut *mirrors {
@@ -125,7 +159,8 @@ async fn delete_stale(
             }
         }
     }
-    if options.overwrites {
+    // A record has only a hash of its key, so no pattern can select those of absent keys.
+    if options.overwrites && !options.filter.has_patterns() {
         for (mirror, _) in mirrors {
             mirror.forget_absent(&mut pass.cluster).await?;
         }

@@ -1,42 +1,52 @@
-//! The URL of a Redis server, and the credentials for it.
+//! The address of a Redis server, the credentials for it, and the opening of a connection.
 
 use std::fmt;
-use std::path::{Path, PathBuf};
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
 
+use redis_client::aio::MultiplexedConnection;
 use redis_client::{
-    Client, ClientTlsConfig, ConnectionAddr, IntoConnectionInfo, ProtocolVersion, TlsCertificates,
-    parse_redis_url,
+    AsyncConnectionConfig, Client, ClientTlsConfig, ConnectionAddr, ProtocolVersion, RedisResult,
+    TlsCertificates,
 };
+use rustls::ClientConfig;
+use rustls::pki_types::ServerName;
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+use tokio_rustls::TlsConnector;
 
-const SCHEMES: &[&str] = &[
-    "redis",
-    "rediss",
-    "valkey",
-    "valkeys",
-    "unix",
-    "redis+unix",
-    "tcp",
-    "tls",
-];
+use super::url::{self, SourceUrl};
+use crate::terminal::eprint_line;
 
-/// The message cannot quote the URL, which may hold a password.
-const MALFORMED: &str = "the URL is malformed; expected redis[s]://[USER:PASSWORD@]HOST[:PORT]\
-    [/DATABASE]; if the password has characters such as / # or ?, give it as REDISCLI_AUTH";
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+/// A string of 8 MiB takes half of this on the slowest supported link.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(70);
 
 /// The credentials that the URL does not hold.
-#[derive(Debug)]
 pub(crate) struct SourceCredentials {
-    /// A password in the URL takes precedence.
+    /// A password before the URL's host takes precedence.
     pub(crate) password: Option<String>,
-    /// `None` trusts the system's certificates.
-    pub(crate) ca_file: Option<PathBuf>,
-    /// The files of the client's certificate and of its key.
-    pub(crate) identity: Option<(PathBuf, PathBuf)>,
+    pub(crate) tls: SourceTls,
+}
+
+/// The certificates for a URL with TLS.
+pub(crate) enum SourceTls {
+    /// The system's certificates are trusted.
+    System {
+        /// The files of the client's certificate and of its key.
+        identity: Option<(PathBuf, PathBuf)>,
+    },
+    /// The user has chosen the checks.
+    Custom(Arc<ClientConfig>),
 }
 
 /// A Redis server. It is displayed without its credentials.
 pub(crate) struct SourceAddress {
-    pub(crate) client: Client,
+    client: Client,
+    /// Replaces the TLS of `client`, which cannot take other checks.
+    custom_tls: Option<Arc<ClientConfig>>,
     /// `None` stands for all databases.
     pub(crate) database: Option<u32>,
 }
@@ -44,47 +54,90 @@ pub(crate) struct SourceAddress {
 impl SourceAddress {
     /// True if the user has meant a server instead of a file, even if the URL is mistyped.
     pub(crate) fn is_url(text: &str) -> bool {
-        let start = text.trim().split([':', '/']).next().unwrap_or_default();
-        let has_scheme = SCHEMES.contains(&&*start.to_lowercase())
-            && (text.contains(':') || text.contains("//"));
-        let has_port = text
-            .rsplit_once(':')
-            .is_some_and(|it| it.1.parse::<u16>().is_ok());
-        (has_scheme || has_port) && !Path::new(text).exists()
+        url::is_url(text)
     }
 
-    /// Reads the files of `credentials`, and contacts no server.
-    pub(crate) fn parse(text: &str, credentials: &SourceCredentials) -> Result<Self, String> {
-        let url = parse_redis_url(text).filter(|it| it.fragment().is_none());
-        let url = url.ok_or(MALFORMED)?;
-        let path = url.path().trim_matches('/');
-        let number = match url
-            .query_pairs()
-            .find(|it| it.0 == "db" || it.0 == "database")
-        {
-            Some((_, number)) => Some(number),
-            None if path.is_empty() || url.scheme().ends_with("unix") => None,
-            None => Some(path.into()),
-        };
-        let database = number.map(|it| it.parse().or(Err(MALFORMED))).transpose()?;
-        let info = url.into_connection_info().or(Err(MALFORMED))?;
-        let mut settings = (info.redis_settings().clone())
+    /// Reads the files of `credentials`, and contacts no server. Warns of ignored parts of the URL.
+    pub(crate) fn parse(text: &str, credentials: SourceCredentials) -> Result<Self, String> {
+        let url = SourceUrl::parse(text)?;
+        for warning in &url.warnings {
+            eprint_line(&format!("warning: {warning}"));
+        }
+        let mut settings = (url.info.redis_settings().clone())
             .set_db(0)
             .set_protocol(ProtocolVersion::RESP2)
             .set_skip_set_lib_name();
-        if let (None, Some(password)) = (settings.password(), &credentials.password) {
+        if let (None, Some(user)) = (settings.username(), url.user) {
+            settings = settings.set_username(user);
+        }
+        if let (None, Some(password)) = (settings.password(), credentials.password.or(url.password))
+        {
             settings = settings.set_password(password);
         }
-        let info = info.set_redis_settings(settings);
-        let client = if matches!(info.addr(), ConnectionAddr::TcpTls { .. }) {
-            Client::build_with_tls(info, credentials.certificates()?)
-        } else if credentials.ca_file.is_some() || credentials.identity.is_some() {
-            return Err("certificates need a URL that starts with rediss://".to_owned());
-        } else {
-            Client::open(info)
+        let info = url.info.set_redis_settings(settings);
+        let uses_tls = matches!(info.addr(), ConnectionAddr::TcpTls { .. });
+        let (client, custom_tls) = match credentials.tls {
+            SourceTls::System { identity } if uses_tls => {
+                let certificates = system_certificates(identity.as_ref())?;
+                (Client::build_with_tls(info, certificates), None)
+            }
+            SourceTls::Custom(config) if uses_tls => (Client::open(info), Some(config)),
+            SourceTls::System { identity: None } => (Client::open(info), None),
+            _ => return Err("certificates need a URL that starts with rediss://".to_owned()),
         };
-        let client = client.map_err(|error| format!("cannot use the certificates: {error}"))?;
-        Ok(Self { client, database })
+        Ok(Self {
+            client: client.map_err(|error| format!("cannot use the certificates: {error}"))?,
+            custom_tls,
+            database: url.database,
+        })
+    }
+
+    /// Returns the address of another server, which is reached with the same credentials and TLS.
+    pub(super) fn of_peer(&self, peer_host: &str, peer_port: u16) -> Result<Self, String> {
+        let info = self.client.get_connection_info().clone();
+        let mut address = info.addr().clone();
+        if let ConnectionAddr::TcpTls { host, port, .. } = &mut address {
+            peer_host.clone_into(host);
+            *port = peer_port;
+        } else {
+            address = ConnectionAddr::Tcp(peer_host.to_owned(), peer_port);
+        }
+        Ok(Self {
+            client: Client::open(info.set_addr(address)).map_err(|error| error.to_string())?,
+            custom_tls: self.custom_tls.clone(),
+            database: self.database,
+        })
+    }
+
+    pub(super) fn has_custom_tls(&self) -> bool {
+        self.custom_tls.is_some()
+    }
+
+    pub(super) async fn open(&self) -> RedisResult<MultiplexedConnection> {
+        let config = AsyncConnectionConfig::new()
+            .set_connection_timeout(Some(CONNECT_TIMEOUT))
+            .set_response_timeout(Some(RESPONSE_TIMEOUT));
+        let info = self.client.get_connection_info();
+        let (Some(tls), ConnectionAddr::TcpTls { host, port, .. }) =
+            (&self.custom_tls, info.addr())
+        else {
+            let client = &self.client;
+            return Box::pin(client.get_multiplexed_async_connection_with_config(&config)).await;
+        };
+        let connecting = async {
+            let name = ServerName::try_from(host.clone()).map_err(io::Error::other)?;
+            let socket = TcpStream::connect((host.as_str(), *port)).await?;
+            socket.set_nodelay(true)?;
+            let stream = TlsConnector::from(tls.clone())
+                .connect(name, socket)
+                .await?;
+            MultiplexedConnection::new_with_config(info.redis_settings(), stream, config).await
+        };
+        let connected = timeout(CONNECT_TIMEOUT, Box::pin(connecting)).await;
+        let (connection, driver) = connected.map_err(io::Error::from)??;
+        // The task ends once the connection and its clones are dropped.
+        actix_rt::spawn(driver);
+        Ok(connection)
     }
 }
 
@@ -94,22 +147,19 @@ impl fmt::Display for SourceAddress {
     }
 }
 
-impl SourceCredentials {
-    fn certificates(&self) -> Result<TlsCertificates, String> {
-        let read = |path: &PathBuf| {
-            std::fs::read(path).map_err(|error| format!("cannot read {}: {error}", path.display()))
-        };
-        let client_tls = match &self.identity {
-            Some((certificate, key)) => Some(ClientTlsConfig {
-                client_cert: read(certificate)?,
-                client_key: read(key)?,
-            }),
-            None => None,
-        };
-        let root_cert = self.ca_file.as_ref().map(read).transpose()?;
-        Ok(TlsCertificates {
-            client_tls,
-            root_cert,
-        })
-    }
+fn system_certificates(identity: Option<&(PathBuf, PathBuf)>) -> Result<TlsCertificates, String> {
+    let read = |path: &PathBuf| {
+        std::fs::read(path).map_err(|error| format!("cannot read {}: {error}", path.display()))
+    };
+    let client_tls = match identity {
+        Some((certificate, key)) => Some(ClientTlsConfig {
+            client_cert: read(certificate)?,
+            client_key: read(key)?,
+        }),
+        None => None,
+    };
+    Ok(TlsCertificates {
+        client_tls,
+        root_cert: None,
+    })
 }

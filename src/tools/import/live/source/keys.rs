@@ -13,6 +13,7 @@ use crate::core::request::RedisType;
 use crate::core::write::element::StreamId;
 use crate::redis::portable;
 use crate::time::{SystemClock, WallClock};
+use crate::tools::import::live::filter::KeyFilter;
 
 /// The most keys of a group. Each may take two of the 1,000 writes of a batch.
 pub(crate) const GROUP_KEYS: usize = 500;
@@ -82,6 +83,7 @@ pub(crate) enum Scanned {
 /// A scan of the names in one database. It may return a name twice, but not within a step.
 pub(crate) struct NameScan<'a> {
     source: &'a Source,
+    filter: &'a KeyFilter,
     /// `None` once the server has returned all names.
     cursor: Option<u64>,
     /// `None` for all types.
@@ -91,20 +93,21 @@ pub(crate) struct NameScan<'a> {
 }
 
 impl<'a> NameScan<'a> {
-    pub(crate) fn new(source: &'a Source) -> Self {
+    pub(crate) fn new(source: &'a Source, filter: &'a KeyFilter) -> Self {
         Self {
             source,
+            filter,
             cursor: Some(0),
             kind: None,
             step_keys: 4 * GROUP_KEYS - 50,
         }
     }
 
-    pub(crate) fn of_type(source: &'a Source, kind: RedisType, step_keys: usize) -> Self {
+    pub(crate) fn of_type(self, kind: RedisType, step_keys: usize) -> Self {
         Self {
             kind: Some(kind),
             step_keys,
-            ..Self::new(source)
+            ..self
         }
     }
 
@@ -119,6 +122,7 @@ impl<'a> NameScan<'a> {
         }
         let (next, mut names): (u64, Vec<Vec<u8>>) = self.source.query(&scan).await?;
         self.cursor = Some(next).filter(|it| *it != 0);
+        names.retain(|it| self.filter.selects(it));
         names.sort_unstable();
         names.dedup();
         Ok(Some(names))
@@ -137,11 +141,11 @@ pub(crate) struct KeyScan<'a> {
 }
 
 impl<'a> KeyScan<'a> {
-    pub(crate) fn new(source: &'a Source, takes_elements: bool) -> Self {
+    pub(crate) fn new(source: &'a Source, filter: &'a KeyFilter, takes_elements: bool) -> Self {
         Self {
             takes_elements,
             source,
-            names: NameScan::new(source),
+            names: NameScan::new(source, filter),
             small: VecDeque::new(),
             ready: VecDeque::new(),
         }

@@ -2,14 +2,14 @@
 
 pub(super) mod address;
 pub(super) mod keys;
+pub(super) mod replication;
+mod url;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use redis_client::aio::{ConnectionLike, MultiplexedConnection};
-use redis_client::{
-    AsyncConnectionConfig, Cmd, ErrorKind, FromRedisValue, Pipeline, RedisError, Value, cmd,
-};
+use redis_client::{Cmd, ErrorKind, FromRedisValue, Pipeline, RedisError, Value, cmd};
 
 use self::address::SourceAddress;
 use crate::core::collect::CollectTree;
@@ -17,9 +17,6 @@ use crate::tools::admin::{AttemptError, Patience};
 
 /// A server that the previous command has started listens within this time.
 const START_TIME: Duration = Duration::from_secs(1);
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-/// A string of 8 MiB takes half of this on the slowest supported link.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(70);
 
 /// A connection to one database. It never reconnects, because a server that has restarted would
 /// misread the cursor of a scan.
@@ -30,20 +27,15 @@ pub(super) struct Source {
 
 impl Source {
     pub(super) async fn connect(address: &SourceAddress, database: u32) -> Result<Self, String> {
-        let config = AsyncConnectionConfig::new()
-            .set_connection_timeout(Some(CONNECT_TIMEOUT))
-            .set_response_timeout(Some(RESPONSE_TIMEOUT));
         let name = address.to_string();
-        let client = &address.client;
-        let attempt = async || {
-            let connecting = client.get_multiplexed_async_connection_with_config(&config);
-            match Box::pin(connecting).await {
-                Err(error) if error.is_connection_refusal() => Err(AttemptError::Transient(error)),
-                result => result.map_err(AttemptError::Fatal),
-            }
+        let attempt = async || match address.open().await {
+            Err(error) if error.is_connection_refusal() => Err(AttemptError::Transient(error)),
+            result => result.map_err(AttemptError::Fatal),
         };
         let connected = Patience::up_to(START_TIME).retry(attempt).await;
-        let connection = connected.map_err(|it| describe(&name, &it))?;
+        let connection = connected.map_err(|error| {
+            describe_certificate(address, &error).unwrap_or_else(|| describe(&name, &error))
+        })?;
         let source = Self { connection, name };
         if database != 0 {
             source.query::<()>(cmd("SELECT").arg(database)).await?;
@@ -71,13 +63,7 @@ impl Source {
 
     pub(super) async fn info(&self, section: &str) -> Result<ServerInfo, String> {
         let text: Vec<u8> = self.query(cmd("INFO").arg(section)).await?;
-        let text = String::from_utf8_lossy(&text);
-        let fields = text.lines().filter_map(|line| line.split_once(':'));
-        Ok(ServerInfo(
-            fields
-                .map(|(name, value)| (name.into(), value.into()))
-                .collect_map(),
-        ))
+        Ok(ServerInfo::parse(&String::from_utf8_lossy(&text)))
     }
 }
 
@@ -86,21 +72,50 @@ fn describe(name: &str, error: &RedisError) -> String {
     if text.contains("Parse error") {
         return format!("{name} does not speak the Redis protocol; check the port");
     }
-    let advice =
-        if error.kind() == ErrorKind::AuthenticationFailed || error.code() == Some("NOAUTH") {
-            "; if it has a password, give it as REDISCLI_AUTH, or as in redis://USER:PASSWORD@HOST"
-        } else if error.code() == Some("NOPERM") {
-            "; the user needs the permissions ~* +@read +info +select"
-        } else if text.contains("UnknownIssuer") {
-            "; name the server's CA with --source-ca-file"
-        } else if error.is_connection_refusal() {
-            ""
-        } else if error.is_io_error() {
-            "; check that it runs, and whether it needs redis://, rediss:// or --source-cert-file"
-        } else {
-            ""
-        };
+    let advice = if error.kind() == ErrorKind::AuthenticationFailed
+        || error.code() == Some("NOAUTH")
+    {
+        "; if it has a password, give it as REDISCLI_AUTH, or as in redis://USER:PASSWORD@HOST"
+    } else if error.code() == Some("NOPERM") {
+        "; the user needs the permissions ~* +@read +info +select"
+    } else if text.contains("received fatal alert") {
+        "; the server may demand a client certificate from its own CA, which --source-cert-file \
+             and --source-key-file name"
+    } else if error.is_connection_refusal() {
+        ""
+    } else if error.is_io_error() {
+        "; check that it runs, and whether it needs redis://, rediss:// or --source-cert-file"
+    } else {
+        ""
+    };
     format!("cannot read from Redis at {name}: {text}{advice}")
+}
+
+/// Explains why the server's certificate was refused. Returns `None` for any other error. The
+/// client library passes on only the text of rustls' error.
+fn describe_certificate(address: &SourceAddress, error: &RedisError) -> Option<String> {
+    let text = error.to_string();
+    let (_, cause) = text.split_once("invalid peer certificate: ")?;
+    let words = cause.to_ascii_lowercase().replace(' ', "");
+    let mentions = |parts: &[&str]| parts.iter().any(|it| words.contains(it));
+    let advice = if mentions(&["notvalidforname"]) {
+        "is for another host; use a name that it has, or give --source-skip-name-check beside \
+         --source-ca-file, which checks as redis-cli does"
+    } else if mentions(&["expired", "notvalidyet"]) {
+        "is not valid at this time; check this machine's clock, or skip all checks with \
+         --source-insecure"
+    } else if !address.has_custom_tls() {
+        "is not trusted by this system; give --source-ca-file the file that redis-cli takes as \
+         --cacert, which for a self-signed certificate is that certificate"
+    } else if mentions(&["unknownissuer", "badsignature"]) {
+        "is neither in --source-ca-file nor issued by a certificate there; name the right file, \
+         or skip all checks with --source-insecure"
+    } else {
+        "is unfit for a server; replace it, or skip all checks with --source-insecure"
+    };
+    Some(format!(
+        "cannot read from Redis at {address} ({cause}): its certificate {advice}"
+    ))
 }
 
 /// The replies to a pipeline that have not been taken yet.
@@ -115,9 +130,19 @@ impl Replies {
 }
 
 /// The fields of INFO.
+#[derive(Clone)]
 pub(super) struct ServerInfo(BTreeMap<String, String>);
 
 impl ServerInfo {
+    pub(super) fn parse(text: &str) -> Self {
+        let fields = text.lines().filter_map(|line| line.split_once(':'));
+        Self(
+            fields
+                .map(|(name, value)| (name.into(), value.into()))
+                .collect_map(),
+        )
+    }
+
     /// Returns an empty text for a missing field.
     pub(super) fn text(&self, name: &str) -> &str {
         self.0.get(name).map_or("", String::as_str)
@@ -128,14 +153,34 @@ impl ServerInfo {
         self.text(name).parse().unwrap_or(0)
     }
 
-    /// Returns a figure within a field, such as `keys` of `db0:keys=7,expires=0`.
+    /// Returns a part of a field, such as `keys` of `db0:keys=7,expires=0`.
+    fn part(&self, field: &str, name: &str) -> Option<&str> {
+        let parts = self.text(field).split(',');
+        let mut parts = parts.filter_map(|it| it.split_once('='));
+        parts.find(|it| it.0 == name).map(|it| it.1)
+    }
+
+    /// Returns 0 for a missing part.
     fn figure(&self, field: &str, name: &str) -> u64 {
-        let mut figures = self
-            .text(field)
-            .split(',')
-            .filter_map(|it| it.split_once('='));
-        let found = figures.find(|it| it.0 == name);
-        found.and_then(|it| it.1.parse().ok()).unwrap_or(0)
+        let part = self.part(field, name);
+        part.and_then(|it| it.parse().ok()).unwrap_or(0)
+    }
+
+    pub(super) fn is_replica(&self) -> bool {
+        matches!(self.text("role"), "slave" | "replica")
+    }
+
+    /// Returns the host and the port of a replica's master.
+    fn master(&self) -> Option<(&str, u16)> {
+        let port = self.text("master_port").parse().ok()?;
+        Some((self.text("master_host"), port))
+    }
+
+    /// Iterates over the hosts and ports of the replicas that have all of the server's keys.
+    fn replicas(&self) -> impl Iterator<Item = (&str, u16)> {
+        let fields = self.0.keys().filter(|it| it.starts_with("slave"));
+        let online = fields.filter(|it| self.part(it, "state") == Some("online"));
+        online.filter_map(|it| Some((self.part(it, "ip")?, self.part(it, "port")?.parse().ok()?)))
     }
 
     /// Fails unless the server is a Redis that has all the data.
