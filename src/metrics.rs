@@ -19,7 +19,7 @@ use prometheus::{
 };
 
 use self::detached::Detached;
-pub use self::process::{anonymous_memory, open_files, resident_memory};
+pub use self::process::{anonymous_memory, cpu_seconds, open_files, resident_memory};
 use self::process::{free_space, open_files_max, size_of_files};
 use crate::core::store::StoreSummary;
 use crate::core::watch::ResetReason;
@@ -135,6 +135,12 @@ families! {
     redis_commands: IntCounterVec("causet_redis_commands_total", &["command"]);
     /// Error replies of the Redis port, by code.
     redis_errors: IntCounterVec("causet_redis_errors_total", &["code"]);
+    /// Seconds for which this node's Redis clients have waited for a command, wherever it has run.
+    redis_command_seconds: HistogramVec("causet_redis_command_seconds", &["command"]);
+    /// Error replies to this node's Redis clients, by command and code.
+    redis_error_replies: IntCounterVec("causet_redis_error_replies_total", &["command", "code"]);
+    /// Entries that the slow log of the Redis port has gained.
+    redis_slow_commands: IntCounterVec("causet_redis_slow_commands_total", &[]);
     /// Unix time at which the Redis port last refused a command as unsupported, by name.
     redis_refused: IntGaugeVec("causet_redis_refused_timestamp_seconds", &["command"]);
     /// Requests of the Redis port that ran without writes on which they depend: missing or lost.

@@ -396,3 +396,28 @@ tests:
       - expr: *firing
         eval_time: 30m
         exp_samples: [{labels: '{alertname="CausetRedisGlobalKeysSplit",job="causet-ill"}', value: 1}]
+
+  - interval: 1m
+    input_series:
+      - {series: 'causet_redis_command_seconds_count{job="causet-well",instance="a",command="GET"}', values: 0+100x30}
+      - {series: 'causet_redis_errors_total{job="causet-well",instance="a",code="TRYAGAIN"}', values: 0+4x30}
+      - {series: 'causet_redis_errors_total{job="causet-well",instance="a",code="WRONGTYPE"}', values: 0+50x30}
+      - {series: 'causet_redis_command_seconds_count{job="causet-ill",instance="a",command="GET"}', values: 0+100x30}
+      - {series: 'causet_redis_errors_total{job="causet-ill",instance="a",code="TRYAGAIN"}', values: 0+10x30}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 30m
+        exp_samples: [{labels: '{alertname="CausetRedisCommandsFail",job="causet-ill"}', value: 1}]
+
+  - interval: 1m
+    input_series:
+      - {series: 'causet_redis_command_seconds_bucket{job="causet-well",instance="a",command="GET",le="0.1"}', values: 0+995x30}
+      - {series: 'causet_redis_command_seconds_bucket{job="causet-well",instance="a",command="GET",le="1.6"}', values: 0+1000x30}
+      - {series: 'causet_redis_command_seconds_bucket{job="causet-well",instance="a",command="GET",le="+Inf"}', values: 0+1000x30}
+      - {series: 'causet_redis_command_seconds_bucket{job="causet-ill",instance="a",command="GET",le="0.1"}', values: 0+900x30}
+      - {series: 'causet_redis_command_seconds_bucket{job="causet-ill",instance="a",command="GET",le="1.6"}', values: 0+1000x30}
+      - {series: 'causet_redis_command_seconds_bucket{job="causet-ill",instance="a",command="GET",le="+Inf"}', values: 0+1000x30}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 30m
+        exp_samples: [{labels: '{alertname="CausetRedisCommandsSlow",job="causet-ill"}', value: 1}]

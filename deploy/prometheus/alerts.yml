@@ -67,6 +67,27 @@ groups:
             {{ $labels.instance }} fails more than 5 % of the requests for keys. Run `causet
             status`, and look at the reasons in causet_requests_refused_total.
 
+      - alert: CausetRedisCommandsFail
+        expr: >-
+          sum by (job) (rate(causet_redis_errors_total{code=~"TRYAGAIN|INDOUBT|OOM"}[5m]))
+          / sum by (job) (rate(causet_redis_command_seconds_count[5m])) > 0.05
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: >-
+            {{ $labels.job }} fails more than 5 % of its Redis commands. Run `causet status`, and
+            look at the codes in causet_redis_error_replies_total.
+
+      - alert: CausetRedisCommandsSlow
+        expr: >-
+          histogram_quantile(0.99, sum by (job, instance, le) (rate(causet_redis_command_seconds_bucket[5m]))) > 0.5
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            More than 1 % of the Redis commands at {{ $labels.instance }} take over 500 ms. Run
+            SLOWLOG GET at that node.
+
       - alert: CausetClientsRefused
         expr: >-
           increase(causet_requests_refused_total{reason=~"store_full|overloaded"}[10m]) > 0

@@ -1,11 +1,13 @@
 // The console's entry point: the frame of the page, and the choice of a view.
 
 import { access, onAccess, setToken } from "./access.js";
+import { followRedis } from "./activity.js";
 import { causalityView } from "./causality-view.js";
 import { clusterView } from "./cluster-view.js";
 import { focus, h, mount, redraw } from "./dom.js";
 import { followRoute, keysView, keysViewLink } from "./keys-view.js";
 import { monitor, refreshStatus, runMonitor } from "./monitor.js";
+import { redisView } from "./redis-view.js";
 import { route } from "./route.js";
 import { signInView } from "./sign-in.js";
 import { onTabRank } from "./tabs.js";
@@ -16,6 +18,7 @@ import { badge, button, loading, notice, placeholder } from "./widgets.js";
 const VIEWS = [
   { id: "cluster", title: "Cluster", draw: () => withStatus(clusterView) },
   { id: "keys", title: "Keys", draw: keysView },
+  { id: "redis", title: "Redis", draw: redisView },
   { id: "usage", title: "Usage", draw: usageView },
   { id: "causality", title: "Causality", draw: () => withStatus(causalityView) },
 ];
@@ -96,6 +99,7 @@ function page() {
 function update() {
   followRoute();
   followUsage();
+  followRedis();
   redraw();
 }
 

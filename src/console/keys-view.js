@@ -5,8 +5,9 @@ import { describeCollection } from "./collections.js";
 import { focus, h, redraw } from "./dom.js";
 import { Draft, isAddressable } from "./draft.js";
 import { editor } from "./editor.js";
-import { count, plural } from "./format.js";
+import { age, count, plural } from "./format.js";
 import { Listing, POLL_MS, WATCHED_KEYS_MAX } from "./listing.js";
+import { DATABASES, databasePrefix, splitDatabase } from "./redis-keys.js";
 import { keysLink, replaceRoute, route } from "./route.js";
 import { tabRank } from "./tabs.js";
 import { kindOf, redisText } from "./values.js";
@@ -29,12 +30,19 @@ let conditions = [];
 let draft = null;
 /** The part of the route that `draft` was opened for. */
 let opened = "";
+/** The chosen database of the Redis port; empty for all keys. */
+let database = "";
+/** The typed prefix, within that database. */
 let prefixText = "";
 let typingTimer = 0;
 
 /** @param {string} key @param {boolean} isNew */
 function draftId(key, isNew) {
   return isNew ? "new" : key && `key ${key}`;
+}
+
+function typedPrefix() {
+  return databasePrefix(database) + prefixText;
 }
 
 function mayDiscard() {
@@ -70,7 +78,9 @@ export function followRoute() {
   if (isShown && target.prefix !== listing.prefix) {
     listing.stop();
     listing = new Listing(target.prefix);
-    prefixText = target.prefix;
+    if (target.prefix !== typedPrefix()) {
+      ({ database, name: prefixText } = splitDatabase(target.prefix));
+    }
   }
   const rank = isShown ? tabRank() : "hidden";
   const now = [listing, rank, access.session];
@@ -100,10 +110,29 @@ window.addEventListener("beforeunload", (event) => {
 function onPrefixInput(event) {
   prefixText = typed(event);
   clearTimeout(typingTimer);
-  typingTimer = window.setTimeout(() => {
-    if (route().view === "keys") replaceRoute(keysLink({ ...route(), prefix: prefixText }));
-  }, TYPING_PAUSE_MS);
+  typingTimer = window.setTimeout(listTypedPrefix, TYPING_PAUSE_MS);
   redraw();
+}
+
+function listTypedPrefix() {
+  if (route().view === "keys") replaceRoute(keysLink({ ...route(), prefix: typedPrefix() }));
+}
+
+function databaseField() {
+  const onchange = (/** @type {Event} */ event) => {
+    database = typed(event);
+    listTypedPrefix();
+  };
+  const choices = ["", ...Array.from({ length: DATABASES }, (_, number) => String(number))];
+  const options = choices.map((value) => h("option", { value, selected: value === database },
+    value ? `Redis database ${value}` : "All keys"));
+  const attributes = { id: "database", "aria-label": "Database", value: database, onchange };
+  return h("select", attributes, options);
+}
+
+/** @param {import("./redis-keys.js").KeyFacts} facts */
+function timeToLive({ deadline }) {
+  return deadline === null ? "none" : age((deadline - performance.now()) / 1000);
 }
 
 function liveness() {
@@ -124,13 +153,17 @@ function row({ key, text }, index) {
   const collection = text ? describeCollection(key, text) : null;
   const shown = collection?.size ?? boxed ?? text;
   const preview = shown?.slice(0, PREVIEW_CHARS).replace(/[\t\r\n]\s*/g, " ").trim();
-  const type = collection?.type ?? (boxed === null ? text && kindOf(text) : "Redis");
+  const facts = listing.facts.of(key);
+  const type = collection?.type ?? facts?.type.replace("zset", "sorted set") ??
+    (boxed === null ? text && kindOf(text) : "string");
+  const base = databasePrefix(database);
   return h("li", { key },
     h("a", { id: `row-${index}`, href, "aria-current": isOpen && "true" },
-      h("span.key", {}, literal(key)),
+      h("span.key", {}, literal(key.startsWith(base) ? key.slice(base.length) : key)),
       // A new `key` replaces the element, which replays the animation that marks a change.
       preview ? h("span.preview", { key: preview }, literal(preview)) : null,
-      type ? h("span.type", {}, type) : null));
+      type ? h("span.type", {}, type) : null,
+      facts && h("span.ttl", {}, timeToLive(facts))));
 }
 
 function footer() {
@@ -169,7 +202,8 @@ function page() {
   return [
     trouble,
     h("div.columns", { "aria-hidden": "true" },
-      h("span", {}, "Key"), h("span", {}, "Value"), h("span", {}, "Type")),
+      h("span", {}, "Key"), h("span", {}, "Value"), h("span", {}, "Type"),
+      items.some((it) => listing.facts.of(it.key)) && h("span", {}, "TTL")),
     h("ul", { id: "keys", "aria-label": "Keys" }, items.map(row)),
     footer(),
   ];
@@ -186,6 +220,7 @@ export function keysView() {
     h("header.toolbar", {},
       h("h1", {}, "Keys"),
       h("span", { id: "liveness", role: "status" }, liveness()),
+      databaseField(),
       h("label.search", {}, h("span", {}, "Prefix"), prefixField),
       h("a.button.primary", { id: "new-key", href: keysLink({ prefix, isNew: true }) }, "New key")),
     h("section.card.list", {}, page()),

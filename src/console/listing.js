@@ -7,6 +7,7 @@
 import { access, noteFailure } from "./access.js";
 import { Alarm, sleep } from "./alarm.js";
 import { redraw } from "./dom.js";
+import { PageFacts } from "./key-facts.js";
 
 /** @typedef {import("./causet.js").Item} Item */
 
@@ -20,6 +21,9 @@ const THROTTLE_MS = 250;
 const PREVIEW_CHARS_MAX = 256 * 1024;
 /** A list's pages can be empty, for example after many deletes. */
 const REQUESTS_PER_PAGE_MAX = 8;
+/** The records of `causet import` sort before the Redis keys. Only their own prefix shows them. */
+const RECORDS = "redis-import/";
+const LAST_RECORD = `${RECORDS}\u{10ffff}`;
 
 export class Listing {
   /**
@@ -43,6 +47,7 @@ export class Listing {
   mode = "connecting";
   isTooLargeToWatch = false;
   hasPreviews = true;
+  facts = new PageFacts();
   #alarm = new Alarm();
   #running = new AbortController();
 
@@ -88,6 +93,7 @@ export class Listing {
         isWatching = true;
         this.#watch(signal).finally(() => (isWatching = false));
       }
+      if (!failure && this.items) await this.facts.update(this.items, signal);
       const isSettled = failure ? failure.status === 403 : this.mode === "live";
       await sleep(THROTTLE_MS);
       await alarm.pause(isSettled ? Infinity : POLL_MS - THROTTLE_MS);
@@ -105,10 +111,13 @@ export class Listing {
       const [limit, values] = [PAGE_KEYS - items.length, this.hasPreviews];
       const page = await access.session.listPage({ prefix, after, limit, values, signal });
       if (trail !== this.trail) return;
-      items.push(...page.items);
-      chars += page.items.reduce((sum, item) => sum + (item.text?.length ?? 0), 0);
+      const isHidden = (/** @type {string | null} */ key) =>
+        key?.startsWith(RECORDS) && !prefix.startsWith("redis-");
+      const shown = page.items.filter((item) => !isHidden(item.key));
+      items.push(...shown);
+      chars += shown.reduce((sum, item) => sum + (item.text?.length ?? 0), 0);
       if (chars > PREVIEW_CHARS_MAX) this.hasPreviews = false;
-      after = page.after;
+      after = isHidden(page.after) ? LAST_RECORD : page.after;
       if (after === null || items.length >= PAGE_KEYS) break;
     }
     this.items = this.hasPreviews ? items : items.map(({ key }) => ({ key }));

@@ -64,6 +64,7 @@ fn rule(route: Route) -> Rule {
         Route::ReadLevel => Rule::Clients(Right::ReadLevel),
         Route::Metrics
         | Route::Status
+        | Route::Redis
         | Route::Digest
         | Route::ReadView
         | Route::ShardIds

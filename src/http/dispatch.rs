@@ -15,7 +15,8 @@ use actix_web::web::ServiceConfig;
 use super::error::ApiError;
 use super::handler_wrapper::{BodyKind, HandlerWrapper, RouteService};
 use super::handlers::{
-    batch, console, keys, level, list, losses, operator, peer, readiness, shard, usage, view, watch,
+    batch, console, keys, level, list, losses, operator, peer, readiness, redis, shard, usage,
+    view, watch,
 };
 use super::request::Request;
 use super::route::Route;
@@ -93,6 +94,7 @@ fn handler(route: Route) -> RouteService {
         Route::KeyCount => wrapper.around(shard::key_count),
         Route::AddMember => wrapper.around(shard::add_member),
         Route::Status => wrapper.around(operator::status),
+        Route::Redis => wrapper.around(redis::activity),
         Route::Console => wrapper.around(console::page),
         Route::ConsoleFile => wrapper.around(console::file),
         Route::OpenApi => wrapper.around(console::openapi),

@@ -11,6 +11,7 @@ pub(super) mod operator;
 mod patch;
 pub(super) mod peer;
 pub(super) mod readiness;
+pub(super) mod redis;
 pub(super) mod shard;
 pub(super) mod usage;
 pub(super) mod view;

@@ -43,8 +43,8 @@ pub use self::dispatch::configure;
 pub(crate) use self::dispatch::configure_lazily;
 pub use self::route::Route;
 pub use self::series::start_request_series;
-pub(crate) use self::state::ConnectionGauges;
 pub use self::state::SharedState;
+pub(crate) use self::state::{ConnectionGauges, RedisActivity};
 
 #[cfg(test)]
 mod tests {

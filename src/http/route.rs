@@ -68,6 +68,8 @@ pub enum Route {
     AddMember,
     /// Returns the state of all members, and the verdict on it.
     Status,
+    /// Returns the commands and clients of this node's Redis port.
+    Redis,
     /// Returns the console's page, if the request accepts HTML.
     Console,
     /// Returns a file of the console.
@@ -78,7 +80,7 @@ pub enum Route {
 
 impl Route {
     /// The routes that a node serves. They are tried in this order, so the frequent ones come first.
-    pub const ALL: [Self; 38] = [
+    pub const ALL: [Self; 39] = [
         Self::ReadKey,
         Self::WriteKey,
         Self::PatchKey,
@@ -114,6 +116,7 @@ impl Route {
         Self::KeyCount,
         Self::AddMember,
         Self::Status,
+        Self::Redis,
         Self::Console,
         Self::ConsoleFile,
         Self::OpenApi,
@@ -146,6 +149,7 @@ impl Route {
             Self::KeyCount => "/shard/key-count/{id}",
             Self::AddMember => "/shard/add-member/{id}",
             Self::Status => "/status",
+            Self::Redis => "/redis",
             Self::Console => "/",
             Self::ConsoleFile => "/console/{file}",
             Self::OpenApi => "/openapi.json",
@@ -181,6 +185,7 @@ impl Route {
             | Self::ShardMembers
             | Self::KeyCount
             | Self::Status
+            | Self::Redis
             | Self::Console
             | Self::ConsoleFile
             | Self::OpenApi => const { &[Method::GET, Method::HEAD] },

@@ -38,6 +38,7 @@ pub(super) const RESPONSES: &[(&str, &str, &str)] = &[
     ("/shard/key-count", "GET", "200 401 403 404 503"),
     ("/shard/add-member", "PUT", "200 400 401 403 404 503"),
     ("/status", "GET", "200 401 403 503"),
+    ("/redis", "GET", "200 401 403 503"),
     ("/", "GET", "200 403"),
     ("/console", "GET", "200 403 404"),
     ("/openapi.json", "GET", "200 403"),

@@ -28,6 +28,12 @@ pub(crate) trait ConnectionGauges: Debug + Send + Sync + 'static {
     fn report(&self, metrics: &Metrics);
 }
 
+/// The source of `GET /redis`.
+pub(crate) trait RedisActivity: Debug + Send + Sync + 'static {
+    /// Describes the port's commands and clients, without the keys that fail `may_see`.
+    fn report(&self, metrics: &Metrics, may_see: &dyn Fn(&str) -> bool) -> serde_json::Value;
+}
+
 /// Limits and counters that all HTTP workers of one node share. Clones refer to the same counters.
 #[derive(Debug, Clone)]
 pub struct SharedState {
@@ -44,6 +50,8 @@ pub struct SharedState {
     pub(super) events: ResponseBudget,
     /// `None` if requests arrive without a server.
     pub(super) connections: Option<Arc<dyn ConnectionGauges>>,
+    /// `None` without a Redis port.
+    pub(crate) redis: Option<Arc<dyn RedisActivity>>,
     /// `None` without a site.
     pub(crate) site: Option<SiteHandle>,
     pub(super) status_poll: SharedPoll,
@@ -69,6 +77,7 @@ impl SharedState {
             responses: ResponseBudget::with_limit(limits.bodies_max_bytes),
             events: ResponseBudget::with_limit(limits.bodies_max_bytes),
             connections: None,
+            redis: None,
             site: None,
             status_poll: SharedPoll::default(),
             usage_turns: Arc::new(Semaphore::new(USAGE_REQUESTS_MAX)),

@@ -20,6 +20,17 @@ fn status_bytes(label: &str) -> Option<u64> {
     Some(kib << 10)
 }
 
+/// Returns the process's CPU time in user mode and in the kernel, or `None` unless it is Linux.
+pub fn cpu_seconds() -> Option<(f64, f64)> {
+    // The kernel counts in hundredths of a second here, whatever its own tick is.
+    const TICKS_PER_SECOND: f64 = 100.0;
+    let stat = fs::read_to_string("/proc/self/stat").ok()?;
+    // The program's name comes first, in parentheses, and may contain blanks.
+    let mut fields = stat.rsplit_once(") ")?.1.split(' ').skip(11);
+    let mut next = || Some(fields.next()?.parse::<f64>().ok()? / TICKS_PER_SECOND);
+    Some((next()?, next()?))
+}
+
 pub(super) fn size_of_files(directory: &Path) -> Option<u64> {
     let entries = fs::read_dir(directory).ok()?.flatten();
     // A file may be deleted while the directory is being read.

@@ -9,6 +9,7 @@ mod bitmaps;
 pub(crate) mod blocking;
 pub(crate) mod call;
 mod client;
+mod connections;
 pub(crate) mod context;
 mod hashes;
 pub(crate) mod increments;

@@ -7,6 +7,7 @@
 //! Invariant: no reply is sent before its write is as durable as an HTTP response promises.
 
 mod blocked;
+mod meter;
 mod pipeline;
 mod session;
 pub(crate) mod socket;
@@ -66,14 +67,13 @@ pub(super) async fn serve(
         .with_label_values::<&str>(&[]);
     open.inc();
     let mut connection = Connection {
-        socket: Socket::new(&mut *stream),
-        session: Session::new(executor, address),
+        socket: Socket::new(&mut *stream, &executor.port.statistics),
+        session: Session::new(executor, address, arrival.is_at_sentinel),
         login_deadline: Instant::now() + arrival.login_time,
         request_deadline: None,
         stop: Stop::Awaited(closing),
         flushed_upto: Timestamp::ZERO,
     };
-    connection.session.context.client.is_at_sentinel = arrival.is_at_sentinel;
     let result = connection.run().await;
     drop((connection, arrival.delay));
     match result {
@@ -301,16 +301,15 @@ impl<S: ClientStream> Connection<'_, S> {
 
     async fn confirm(&mut self) -> io::Result<()> {
         let context = &mut self.session.context;
-        context
-            .store
-            .confirm(&mut context.caller)
-            .await
-            .map_err(io::Error::other)
+        let result = context.store.confirm(&mut context.caller).await;
+        self.session.end_answer();
+        result.map_err(io::Error::other)
     }
 
     /// Completes a WAIT. It ends early if the client goes, or the node stops.
     async fn await_replicas(&mut self, wait: ReplicaWait) -> io::Result<()> {
         self.confirm().await?;
+        self.session.show_as_blocked(true);
         let context = &self.session.context;
         let port = context.port;
         let _blocked = port.statistics.blocked.hold();
@@ -335,6 +334,7 @@ impl<S: ClientStream> Connection<'_, S> {
             _ = timeout(wait.limit, count.reach(wait.wanted)) => {}
             result = interruption => result?,
         }
+        self.session.show_as_blocked(false);
         let context = &mut self.session.context;
         context.out.integer(count.replicas());
         if count.has_lost_writes() {
@@ -416,6 +416,9 @@ impl<S: ClientStream> Connection<'_, S> {
         task: &mut task::Context<'_>,
         may_receive: bool,
     ) -> Poll<io::Result<()>> {
+        if self.session.listed().poll_killed(task) {
+            return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
+        }
         if self.stop.poll_signal(task)
             || self.socket.send(&mut self.session.context.out, task)?
             || may_receive

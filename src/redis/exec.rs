@@ -18,10 +18,11 @@ pub(crate) mod seating;
 pub(crate) mod transaction;
 pub(crate) mod turns;
 
+use std::cell::OnceCell;
 use std::sync::Arc;
 use std::time::Duration;
 
-use prometheus::IntCounter;
+use prometheus::{Histogram, IntCounter};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -63,6 +64,7 @@ pub(crate) fn start_series(metrics: &Metrics, port: u16) {
         .with_label_values::<&str>(&[])
         .set(port.into());
     metrics.redis_connections.with_label_values::<&str>(&[]);
+    metrics.redis_slow_commands.with_label_values::<&str>(&[]);
     command_counters(metrics, false);
     for code in CommandError::CODES {
         metrics.redis_errors.with_label_values(&[code]);
@@ -191,6 +193,8 @@ pub(crate) struct Executor {
     long_work: Mutex<()>,
     /// One for each row of the table.
     counters: Vec<Option<IntCounter>>,
+    /// Likewise. A histogram has many series, so only a command's first use creates it.
+    latencies: Vec<OnceCell<Histogram>>,
 }
 
 impl Executor {
@@ -205,6 +209,7 @@ impl Executor {
             signatures: served.map(|it| it.spec.signature).collect(),
             long_work: Mutex::new(()),
             counters: command_counters(store.handle().metrics(), has_site),
+            latencies: table::rows().map(|_| OnceCell::new()).collect(),
             global_store: store.with_history(port.global_metadata.clone()),
 
             port,
@@ -420,6 +425,15 @@ impl Executor {
         if let Some(counter) = &self.counters[command.row.number] {
             counter.inc();
         }
+    }
+
+    /// Records the time for which a client of this node has waited for a command.
+    pub(crate) fn observe(&self, row: Row, duration_us: u64) {
+        let latency = self.latencies[row.number].get_or_init(|| {
+            let all = &self.store.handle().metrics().redis_command_seconds;
+            all.with_label_values(&[row.spec.signature.name])
+        });
+        latency.observe(Duration::from_micros(duration_us).as_secs_f64());
     }
 }
 

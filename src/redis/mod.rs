@@ -11,6 +11,7 @@
 //! | module | job |
 //! |---|---|
 //! | `port`, `embedded` | assembles the port, for the server or for the simulator |
+//! | `activity` | the report for the console |
 //! | `connection` | one client's socket, timeouts and session |
 //! | `site` | takes a command to its home, and takes in those of peers |
 //! | `exec` | parsed commands, turns, transactions, and the one function that runs them |
@@ -20,6 +21,7 @@
 //! | `keyspace` | the stored form of keys and values |
 //! | `resp` | the protocol, its errors and its buffers |
 
+mod activity;
 mod commands;
 mod connection;
 mod embedded;
@@ -37,6 +39,7 @@ pub(crate) use self::connection::Arrival;
 pub(crate) use self::connection::socket::ClientStream;
 pub use self::embedded::EmbeddedPort;
 pub(crate) use self::exec::start_series;
+pub(crate) use self::keyspace::glob::Pattern;
 pub(crate) use self::keyspace::names::is_abbreviated;
 pub(crate) use self::keyspace::portable;
 pub(crate) use self::port::{Port, Worker};

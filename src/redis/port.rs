@@ -9,6 +9,7 @@ use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::task::spawn_local;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::activity::ActivityReport;
 use super::connection::socket::{self, ClientStream};
 use super::connection::{self, Arrival};
 use super::exec::Executor;
@@ -20,6 +21,7 @@ use super::site::waiters::hold::PopHold;
 use super::state::PortState;
 use super::state::shutdown::StopDelay;
 use super::state::statistics::Counted;
+use crate::metrics::Metrics;
 use crate::service::site::SitePort;
 use crate::service::{Router, SharedClient};
 
@@ -58,6 +60,15 @@ impl Port {
     pub(crate) fn count_connection(&self) -> Counted<'_> {
         self.state.statistics.accepted.increment();
         self.state.statistics.connected.hold()
+    }
+
+    /// Leaves out each key that fails `may_see`.
+    pub(crate) fn activity(
+        &self,
+        metrics: &Metrics,
+        may_see: &dyn Fn(&str) -> bool,
+    ) -> ActivityReport {
+        ActivityReport::new(&self.state, metrics, may_see)
     }
 
     pub(crate) fn delay_stop(&self) -> StopDelay {

@@ -6,4 +6,5 @@ mod inline;
 pub(crate) mod input;
 pub(crate) mod output;
 pub(crate) mod parser;
+pub(crate) mod replies;
 pub(crate) mod request;

@@ -1,6 +1,8 @@
 //! The state that a node's Redis connections share, and that which each one keeps between commands.
 
 pub(crate) mod client;
+pub(crate) mod clients;
+pub(crate) mod command_totals;
 mod delegated;
 pub(crate) mod home_link;
 pub(crate) mod key_home;
@@ -8,6 +10,7 @@ pub(crate) mod listings;
 pub(crate) mod pace;
 pub(crate) mod shutdown;
 pub(crate) mod site;
+pub(crate) mod slow_log;
 mod stand_ins;
 pub(crate) mod statistics;
 pub(crate) mod tickets;
@@ -19,9 +22,11 @@ use std::sync::atomic::AtomicU64;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use self::clients::ClientRegistry;
 use self::delegated::DelegatedHistories;
 use self::shutdown::Shutdown;
 use self::site::SiteState;
+use self::slow_log::SlowLog;
 use self::statistics::Statistics;
 use self::times::DistinctTimes;
 use super::keyspace::cursors::Cursors;
@@ -66,6 +71,10 @@ pub(crate) struct PortState {
     pub(crate) denial_log: LogLimiter,
     pub(crate) overdraft: Overdraft,
     pub(crate) statistics: Statistics,
+    pub(crate) clients: ClientRegistry,
+    pub(crate) slow_log: SlowLog,
+    /// Differs from that of each earlier process at this address.
+    pub(crate) run: u64,
     pub(crate) shutdown: Shutdown,
     cursors: Mutex<Cursors>,
     latest_client_id: AtomicU64,
@@ -100,6 +109,9 @@ impl PortState {
             denial_log: LogLimiter::new(uptime),
             overdraft: Overdraft::new(settings.limits.body_max_bytes / 2),
             statistics: Statistics::default(),
+            clients: ClientRegistry::default(),
+            slow_log: SlowLog::default(),
+            run,
             shutdown: Shutdown::default(),
             cursors: Mutex::new(Cursors::new(rand::random())),
             latest_client_id: AtomicU64::new(0),

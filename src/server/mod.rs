@@ -44,6 +44,7 @@ use self::connection::ClientSocket;
 use self::inline::InlineThread;
 use crate::config::Settings;
 use crate::http::{self, ConnectionState, SharedState, cors};
+use crate::metrics::Metrics;
 use crate::redis;
 use crate::security::tokens::TokenCache;
 use crate::service::Router;
@@ -116,7 +117,7 @@ pub fn serve(
     listeners: Listeners,
     settings: &Settings,
     acceptor: Acceptor,
-    shared: SharedState,
+    mut shared: SharedState,
     new_router: impl Fn() -> Option<Router> + Clone + Send + 'static,
 ) -> io::Result<(Server, Option<RedisServer>)> {
     let limits = *acceptor.limits();
@@ -137,6 +138,7 @@ pub fn serve(
         );
         Arc::new(redis::Port::new(state, inline.places()))
     });
+    shared.redis = redis.clone().map(|port| port as _);
     let parts = ServiceParts {
         redis: redis.clone(),
         new_router,
@@ -297,6 +299,12 @@ impl<R: Fn() -> Option<Router> + Clone + 'static> ServiceParts<R> {
                     .boxed_local(),
             }
         }))
+    }
+}
+
+impl http::RedisActivity for redis::Port {
+    fn report(&self, metrics: &Metrics, may_see: &dyn Fn(&str) -> bool) -> serde_json::Value {
+        serde_json::json!(self.activity(metrics, may_see))
     }
 }
 

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::call::{Call, Outcome, ReplicaWait};
+use super::connections;
 use super::context::Context;
 use super::server::REDIS_VERSION;
 use crate::core::home::Scope;
@@ -97,7 +98,7 @@ pub(crate) fn select(context: &mut Context, call: Call) -> CommandResult {
     Ok(())
 }
 
-pub(crate) fn client(context: &mut Context, call: Call) -> CommandResult {
+pub(crate) async fn client(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
     let subcommand = shown(call.argument(1)).to_string().to_ascii_uppercase();
     match (subcommand.as_str(), call.request.count()) {
         ("ID", 2) => context.out.integer(context.client.id),
@@ -109,6 +110,9 @@ pub(crate) fn client(context: &mut Context, call: Call) -> CommandResult {
             context.out.ok();
         }
         ("SETINFO", 4) => context.out.ok(),
+        ("INFO", _) => connections::info(context).await?,
+        ("LIST", _) => connections::list(context, call).await?,
+        ("KILL", _) => connections::kill(context, call).await?,
         // Clients probe for this as they connect. Redis 7 lacks it too, so no operator is warned.
         ("MAINT_NOTIFICATIONS", _) => {
             return Err(CommandError::invalid(
@@ -117,7 +121,7 @@ pub(crate) fn client(context: &mut Context, call: Call) -> CommandResult {
         }
         _ => {
             return Err(CommandError::unsupported(
-                "CLIENT has only SETNAME, GETNAME, SETINFO and ID",
+                "CLIENT has only SETNAME, GETNAME, SETINFO, ID, INFO, LIST and KILL",
             ));
         }
     }

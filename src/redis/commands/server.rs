@@ -1,7 +1,8 @@
-//! The commands with which clients learn about their server. None tells anything about keys.
+//! The commands with which clients learn about their server.
 
 pub(crate) mod info;
 pub(crate) mod sentinel;
+pub(crate) mod slow_log;
 
 use super::call::Call;
 use super::context::Context;
@@ -11,6 +12,7 @@ use crate::redis::keyspace::names::Database;
 use crate::redis::resp::error::{CommandError, CommandResult};
 use crate::redis::resp::output::{Aggregate, Output};
 use crate::redis::resp::request::is_word;
+use crate::redis::state::slow_log::SlowLog;
 use crate::redis::state::usage::Usage;
 use crate::time::SystemClock;
 
@@ -65,6 +67,11 @@ pub(crate) async fn config(context: &mut Context<'_>, call: Call<'_>) -> Command
         ("maxmemory-policy", eviction_policy(context)),
         ("notify-keyspace-events", ""),
         ("save", ""),
+        (
+            "slowlog-log-slower-than",
+            &(port.limits.redis_slow_ms * 1_000).to_string(),
+        ),
+        ("slowlog-max-len", &SlowLog::LENGTH_MAX.to_string()),
         ("timeout", "0"),
     ];
     let start = context.out.mark();

@@ -36,9 +36,11 @@ pub(crate) enum KeyPlaces {
 }
 
 /// The subcommands with an arity of their own. As in Redis, a violation aborts a transaction.
-const SUBCOMMANDS: [(&str, &str, i8); 9] = [
+const SUBCOMMANDS: [(&str, &str, i8); 13] = [
     ("CLIENT", "GETNAME", 2),
     ("CLIENT", "ID", 2),
+    ("CLIENT", "INFO", 2),
+    ("CLIENT", "KILL", -3),
     ("CLIENT", "SETINFO", 4),
     ("CLIENT", "SETNAME", 3),
     ("CONFIG", "GET", -3),
@@ -46,6 +48,8 @@ const SUBCOMMANDS: [(&str, &str, i8); 9] = [
     ("PUBSUB", "NUMPAT", 2),
     ("SCRIPT", "EXISTS", -3),
     ("SCRIPT", "LOAD", 3),
+    ("SLOWLOG", "LEN", 2),
+    ("SLOWLOG", "RESET", 2),
 ];
 
 #[derive(Debug, Clone, Copy)]

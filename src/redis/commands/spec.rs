@@ -101,6 +101,8 @@ impl Flags {
     pub(crate) const HANDS_OUT: Self = Self(1 << 24);
     /// Its second key only receives an element, and may have any home.
     pub(crate) const MOVES: Self = Self(1 << 25);
+    /// It concerns the clients of the node that runs it, so no transaction may take it to a home.
+    pub(crate) const OF_NODE: Self = Self(1 << 26);
 
     pub(crate) fn has(self, flag: Self) -> bool {
         self.0 & flag.0 != 0

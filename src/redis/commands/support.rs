@@ -51,7 +51,7 @@ mod tests {
             ("SETNX", Served),
             ("CLIENT", Served),
             ("CLIENT SETNAME", Served),
-            ("CLIENT LIST", Operational),
+            ("CLIENT PAUSE", Operational),
             ("CLIENT TRACKING", Refused(reasons::NOT_SERVED)),
             ("CONFIG RESETSTAT", Operational),
             ("SCRIPT LOAD", Script),

@@ -16,7 +16,7 @@ use super::ops::pops;
 use super::ops::queries::Shown::{Both, Content, ContentLength, Name, Presence};
 use super::ops::queries::{KeyFact, Query};
 use super::publishing::{self, survey};
-use super::server::{self, info, sentinel};
+use super::server::{self, info, sentinel, slow_log};
 use super::sets::{self, Combination};
 use super::sharing::{Sharing, SingleWrite};
 use super::signature::KeyPlaces::{
@@ -458,11 +458,12 @@ const CONNECTION: &[CommandSpec] = &[
         .with(Flags::IN_SCRIPTS)
         .with(Flags::WHILE_SUBSCRIBED),
     command("ECHO", 2, Keyless, Nothing, Immediate(client::echo)).with(Flags::IN_SCRIPTS),
-    command("CLIENT", -2, Keyless, Nothing, Immediate(client::client))
+    command("CLIENT", -2, Keyless, Nothing, awaited!(client::client))
         .with(Flags::AT_SENTINEL)
         .with(Flags::OPERATIONAL)
         .with_forms(&[
-            (Flags::SERVED, &["ID", "GETNAME", "SETNAME", "SETINFO"]),
+            (Flags::SERVED, &["ID", "GETNAME", "SETNAME", "SETINFO", "INFO", "LIST", "KILL"]),
+            (Flags::OF_NODE, &["INFO", "LIST", "KILL"]),
             (Flags::PROBE, &["CAPA", "INFO", "LIST", "NO-EVICT", "NO-TOUCH"]),
             (Flags::ESSENTIAL, &["TRACKING", "CACHING", "REPLY"]),
             (Flags::SILENCES, &["REPLY OFF", "REPLY SKIP"]),
@@ -487,6 +488,11 @@ const SERVER: &[CommandSpec] = &[
     command("CONFIG", -2, Keyless, Nothing, awaited!(server::config))
         .with(Flags::OPERATIONAL)
         .with_forms(&[(Flags::SERVED, &["GET"])]),
+    command("SLOWLOG", -2, Keyless, Nothing, Immediate(slow_log::slow_log))
+        .with(Flags::OF_NODE)
+        .with(Flags::PROBE)
+        .with(Flags::OPERATIONAL)
+        .with_forms(&[(Flags::SERVED, &["GET", "LEN", "RESET"])]),
     command("CLUSTER", -2, Keyless, Nothing, Immediate(server::cluster)),
     command("READONLY", 1, Keyless, Nothing, Immediate(server::cluster)),
     command("READWRITE", 1, Keyless, Nothing, Immediate(server::cluster)),
@@ -524,7 +530,6 @@ const SERVER: &[CommandSpec] = &[
     refused("SAVE", reasons::ADMINISTRATION).with(Flags::OPERATIONAL),
     refused("SHUTDOWN", reasons::ADMINISTRATION).with(Flags::OPERATIONAL),
     refused("SLAVEOF", reasons::REPLICATION).with(Flags::OPERATIONAL),
-    refused("SLOWLOG", reasons::ADMINISTRATION).with(Flags::PROBE).with(Flags::OPERATIONAL),
     refused("SWAPDB", reasons::ADMINISTRATION),
     refused("SYNC", reasons::REPLICATION).with(Flags::OPERATIONAL),
 ];

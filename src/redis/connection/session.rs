@@ -6,6 +6,7 @@
 use std::net::SocketAddr;
 
 use super::blocked::{BlockedCommand, BlockingCommand};
+use super::meter::{self, CommandMeter};
 use super::pipeline::Pipeline;
 use crate::redis::commands::call::Outcome;
 use crate::redis::commands::context::Context;
@@ -17,11 +18,14 @@ use crate::redis::exec::queue::{CommandQueue, LOOKAHEAD};
 use crate::redis::exec::transaction::Transaction;
 use crate::redis::exec::{Executor, report};
 use crate::redis::keyspace::names::Database;
+use crate::redis::pubsub::channels::Topic;
 use crate::redis::pubsub::mailbox::SubscriberMailbox;
 use crate::redis::resp::error::{CommandError, CommandResult, OVERFLOW};
 use crate::redis::resp::parser::{ParseError, RequestLimits};
+use crate::redis::resp::replies;
 use crate::redis::site::dispatch::dispatch;
 use crate::redis::state::client::ClientState;
+use crate::redis::state::clients::{ListedClient, Registration};
 
 /// A client without a token takes no memory from the budget.
 const LOGIN_LIMITS: RequestLimits = RequestLimits {
@@ -43,19 +47,30 @@ pub(super) struct Session<'a> {
     /// True if the pipeline has skipped a change of the connection's settings. The client may rely
     /// on that change, so the connection ends with the pipeline.
     has_stale_settings: bool,
+    meter: CommandMeter,
+    registration: Registration<'a>,
 }
 
 impl<'a> Session<'a> {
-    pub(super) fn new(executor: &'a Executor, address: SocketAddr) -> Self {
+    pub(super) fn new(executor: &'a Executor, address: SocketAddr, is_at_sentinel: bool) -> Self {
+        let port = &*executor.port;
+        let mut client = ClientState::new(port, address);
+        client.is_at_sentinel = is_at_sentinel;
+        let registration = port
+            .clients
+            .register(client.id, address, port.uptime.now_us());
+        registration.client.facts().is_at_sentinel = is_at_sentinel;
         Self {
-            context: executor.new_context(ClientState::new(&executor.port, address)),
+            context: executor.new_context(client),
             is_closing: false,
             pipeline: Pipeline::New,
-            queue: CommandQueue::new(&executor.port),
+            queue: CommandQueue::keeping_answered(port),
             blocked: None,
             executor,
             transaction: None,
             has_stale_settings: false,
+            meter: CommandMeter::default(),
+            registration,
         }
     }
 
@@ -116,7 +131,7 @@ impl<'a> Session<'a> {
 
     /// True if the session can answer a complete request.
     pub(super) fn has_request(&mut self) -> bool {
-        if self.is_closing || self.is_within_message() {
+        if self.is_closing || self.is_within_message() || self.listed().is_killed() {
             return false;
         }
         if self.needs_login() {
@@ -133,16 +148,35 @@ impl Session<'_> {
     /// Answers at least one of the [ready requests](Self::has_request).
     pub(super) async fn answer(&mut self, origin: Origin<'_>) -> Outcome {
         let mut outcome = Outcome::Replied;
+        let is_resumed = self.blocked.is_some();
+        let start = self.context.out.offset();
+        // The further attempts of a blocked command are not counted again.
+        let began_us = (!is_resumed).then(|| self.meter.begin(self.executor, &self.context));
         match self.queue.parse(self.database(), &mut self.context).await {
-            Ok(()) => match self.answer_parsed(origin).await {
-                Ok(answered) => outcome = answered,
-                Err(error) => self.fail_next(error),
-            },
+            Ok(()) => {
+                if let Some(began_us) = began_us {
+                    let mut facts = self.listed().facts();
+                    facts.command = self.queue.first().spec().signature.name;
+                    facts.active_us = began_us;
+                }
+                match self.answer_parsed(origin).await {
+                    Ok(answered) => outcome = answered,
+                    Err(error) => self.fail_next(error),
+                }
+            }
             Err(error) => self.refuse_unparsed(error),
         }
         if outcome != Outcome::Blocked {
             self.blocked = None;
         }
+        let answered = self.queue.take_answered();
+        if is_resumed {
+            drop(answered);
+        } else {
+            let replies = self.context.out.after(start);
+            self.meter.add(&self.context, answered, replies);
+        }
+        self.publish_facts();
         self.pipeline.advance();
         outcome
     }
@@ -177,8 +211,10 @@ impl Session<'_> {
             }
             (Some(Control::Exec), Some(transaction)) => {
                 command.check(context).await?;
+                let start = context.out.offset();
                 let answered =
                     dispatch(self.executor, context, queue, Some(transaction), origin).await?;
+                self.meter_transaction(start);
                 self.end_transaction();
                 return Ok(answered.outcome);
             }
@@ -200,6 +236,7 @@ impl Session<'_> {
                         CommandError::invalid(text),
                     ),
                 }
+                self.queue.keep_answered(command);
             }
         }
         Ok(Outcome::Replied)
@@ -234,6 +271,56 @@ impl Session<'_> {
     fn end_transaction(&mut self) {
         self.transaction = None;
         self.context.watches.clear();
+    }
+}
+
+/// Reporting.
+impl Session<'_> {
+    pub(super) fn listed(&self) -> &ListedClient {
+        &self.registration.client
+    }
+
+    /// Ends the time of the latest answer, whose writes the disk has confirmed.
+    pub(super) fn end_answer(&mut self) {
+        self.meter.end(self.executor, &self.context);
+    }
+
+    pub(super) fn show_as_blocked(&self, is_blocked: bool) {
+        self.listed().facts().is_blocked = is_blocked;
+    }
+
+    /// Counts the transaction's commands, unless the reply from `start` on shows that none has run.
+    fn meter_transaction(&mut self, start: u64) {
+        let reply = self.context.out.after(start);
+        // The first results of a long transaction have been sent already.
+        let results = replies::elements(reply).or(reply.is_empty().then_some(reply));
+        if let Some((transaction, results)) = self.transaction.take().zip(results) {
+            let commands = transaction.into_commands().into_iter();
+            self.meter.add(&self.context, commands, results);
+        }
+    }
+
+    fn publish_facts(&self) {
+        let Context {
+            client,
+            subscriber,
+            out,
+            ..
+        } = &self.context;
+        let count = |topic| subscriber.as_ref().map_or(0, |it| it.names(topic).len());
+        let mut facts = self.listed().facts();
+        if facts.name != client.name {
+            facts.name.clone_from(&client.name);
+        }
+        if facts.user != client.token_name() {
+            client.token_name().clone_into(&mut facts.user);
+        }
+        facts.database = client.database;
+        facts.channels = count(Topic::Channel);
+        facts.patterns = count(Topic::Pattern);
+        facts.queued = self.transaction.as_ref().map(|it| it.commands().len());
+        facts.is_blocked = self.blocked.is_some();
+        facts.is_resp3 = out.is_resp3;
     }
 }
 
@@ -305,6 +392,7 @@ impl Session<'_> {
     /// Gives the blocked command the reply of a timeout.
     pub(super) fn end_wait(&mut self) {
         self.blocked = None;
+        self.show_as_blocked(false);
         self.context.out.null_array();
     }
 }
@@ -314,7 +402,11 @@ impl Session<'_> {
     /// Fails the next request, which belongs to an overflowed pipeline.
     pub(super) async fn skip(&mut self) {
         if self.queue.has_doubts() {
-            return self.fail_next(CommandError::Unanswered);
+            self.fail_next(CommandError::Unanswered);
+            for command in self.queue.take_answered() {
+                meter::count_error(&self.context, Some(&command), "INDOUBT");
+            }
+            return;
         }
         let parsed = self.queue.parse(self.database(), &mut self.context).await;
         self.is_closing |= parsed.is_err_and(ParseError::ends_stream);
@@ -325,6 +417,7 @@ impl Session<'_> {
         self.has_stale_settings |= spec.is_some_and(|it| it.has(Flags::SETTING));
         self.spoil_transaction(spec);
         report::record(&self.context, None, &OVERFLOW);
+        meter::count_error(&self.context, None, OVERFLOW.code());
         self.context.out.owe_refusal();
     }
 
@@ -342,6 +435,7 @@ impl Session<'_> {
             self.is_closing |= is_lone_scan || command.has(Flags::SILENCES);
         }
         self.refuse(Some(&command), error);
+        self.queue.keep_answered(command);
     }
 
     fn refuse(&mut self, command: Option<&Command>, error: CommandError) {
@@ -383,7 +477,11 @@ impl Session<'_> {
                     );
                 }
             }
-            _ => self.refuse(None, error.into()),
+            _ => {
+                let error = CommandError::from(error);
+                meter::count_error(&self.context, None, error.code());
+                self.refuse(None, error);
+            }
         }
     }
 }

@@ -11,6 +11,7 @@ use tokio::time::timeout;
 
 use crate::redis::resp::input::{Input, READ_BYTES};
 use crate::redis::resp::output::Output;
+use crate::redis::state::statistics::Statistics;
 
 /// A client that is still sending has this long to read its last reply.
 pub(super) const LINGER: Duration = Duration::from_secs(1);
@@ -26,6 +27,7 @@ pub(crate) trait ClientStream: AsyncRead + AsyncWrite + Unpin {
 
 pub(super) struct Socket<'a, S> {
     pub(super) stream: &'a mut S,
+    statistics: &'a Statistics,
     pub(super) has_input_ended: bool,
     /// True while TLS may hold bytes that it has accepted.
     pub(super) is_unflushed: bool,
@@ -34,9 +36,10 @@ pub(super) struct Socket<'a, S> {
 }
 
 impl<'a, S: ClientStream> Socket<'a, S> {
-    pub(super) fn new(stream: &'a mut S) -> Self {
+    pub(super) fn new(stream: &'a mut S, statistics: &'a Statistics) -> Self {
         Self {
             stream,
+            statistics,
             has_input_ended: false,
             is_unflushed: false,
             is_reader_stalled: false,
@@ -53,7 +56,10 @@ impl<'a, S: ClientStream> Socket<'a, S> {
         while !out.unsent().is_empty() {
             match Pin::new(&mut self.stream).poll_write(task, out.unsent())? {
                 Poll::Ready(0) => return Err(io::ErrorKind::WriteZero.into()),
-                Poll::Ready(count) => out.advance(count),
+                Poll::Ready(count) => {
+                    self.statistics.sent_bytes.add(count);
+                    out.advance(count);
+                }
                 Poll::Pending => return Ok(has_progressed),
             }
             has_progressed = true;
@@ -77,6 +83,7 @@ impl<'a, S: ClientStream> Socket<'a, S> {
         let mut buffer = ReadBuf::uninit(&mut space);
         ready!(Pin::new(&mut self.stream).poll_read(task, &mut buffer))?;
         self.has_input_ended = buffer.filled().is_empty();
+        self.statistics.received_bytes.add(buffer.filled().len());
         input.receive(buffer.filled());
         Poll::Ready(Ok(()))
     }

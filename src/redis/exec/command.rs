@@ -22,7 +22,7 @@ use crate::redis::state::usage::Usage;
 #[derive(Debug)]
 pub(crate) struct Command {
     pub(crate) request: Request,
-    pub(super) row: Row,
+    pub(crate) row: Row,
     /// With the request's options.
     pub(crate) usage: Usage,
     /// The stored keys, in the order of the arguments.

@@ -30,6 +30,8 @@ pub(crate) struct CommandQueue<'a> {
     separated: usize,
     /// The number of next commands that a home may have run without an answer.
     in_doubt: usize,
+    /// The commands that have been answered and not yet taken; `None` if they are dropped.
+    answered: Option<Vec<Command>>,
 }
 
 impl<'a> CommandQueue<'a> {
@@ -39,6 +41,15 @@ impl<'a> CommandQueue<'a> {
             commands: VecDeque::new(),
             separated: 0,
             in_doubt: 0,
+            answered: None,
+        }
+    }
+
+    /// Returns a queue whose owner must [take the answered commands](Self::take_answered).
+    pub(crate) fn keeping_answered(port: &'a PortState) -> Self {
+        Self {
+            answered: Some(Vec::new()),
+            ..Self::new(port)
         }
     }
 
@@ -47,6 +58,9 @@ impl<'a> CommandQueue<'a> {
         let has_request = !self.commands.is_empty() || self.input.fill(limits, count);
         if !has_request {
             self.commands.shrink_to(KEPT_COMMANDS);
+            if let Some(answered) = &mut self.answered {
+                answered.shrink_to(KEPT_COMMANDS);
+            }
         }
         has_request
     }
@@ -119,8 +133,20 @@ impl<'a> CommandQueue<'a> {
     /// Removes so many answered commands.
     pub(crate) fn advance(&mut self, count: usize) {
         for _ in 0..count {
-            self.pop();
+            let command = self.pop();
+            self.keep_answered(command);
         }
+    }
+
+    /// Records that a command has been answered after its [removal](Self::pop).
+    pub(crate) fn keep_answered(&mut self, command: Command) {
+        if let Some(answered) = &mut self.answered {
+            answered.push(command);
+        }
+    }
+
+    pub(crate) fn take_answered(&mut self) -> impl ExactSizeIterator<Item = Command> {
+        self.answered.get_or_insert_default().drain(..)
     }
 
     /// Makes so many next commands go one by one.

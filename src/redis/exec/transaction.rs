@@ -81,7 +81,7 @@ impl<'a> Transaction<'a> {
             self.database = selected.unwrap_or(self.database);
         }
         if self.is_aborted {
-            queue.advance(1);
+            queue.pop();
             return Ok(());
         }
         if context.port.site.is_some()
@@ -89,6 +89,11 @@ impl<'a> Transaction<'a> {
         {
             return Err(CommandError::unsupported(
                 "a transaction runs at the site's home; log in or subscribe before MULTI",
+            ));
+        }
+        if context.port.site.is_some() && command.has(Flags::OF_NODE) {
+            return Err(CommandError::unsupported(
+                "a transaction runs at the site's home, which has other clients; send this without MULTI",
             ));
         }
         let route = self.route.join(command.route.unwrap_or(Route::LEAST));
@@ -142,6 +147,10 @@ impl<'a> Transaction<'a> {
 impl Transaction<'_> {
     pub(crate) fn commands(&self) -> &[Command] {
         &self.commands
+    }
+
+    pub(crate) fn into_commands(self) -> Vec<Command> {
+        self.commands
     }
 
     /// Returns `None` without a site, or if EXEC will run nothing.

@@ -36,12 +36,16 @@ impl Pattern {
         Self(vec![Element::AnyBytes])
     }
 
-    pub(crate) fn new(mut text: &[u8]) -> CommandResult<Self> {
+    pub(crate) fn new(text: &[u8]) -> CommandResult<Self> {
         if text.len() > PATTERN_MAX_BYTES {
             return Err(CommandError::unsupported(format!(
                 "the pattern exceeds {PATTERN_MAX_BYTES} bytes"
             )));
         }
+        Ok(Self::of_any_length(text))
+    }
+
+    pub(crate) fn of_any_length(mut text: &[u8]) -> Self {
         let mut elements = Vec::with_capacity(text.len());
         while let Some(byte) = text.split_off_first() {
             elements.push(match byte {
@@ -53,7 +57,11 @@ impl Pattern {
                 _ => Element::Byte(*byte),
             });
         }
-        Ok(Self(elements))
+        Self(elements)
+    }
+
+    pub(crate) fn ends_with_star(&self) -> bool {
+        self.0.last() == Some(&Element::AnyBytes)
     }
 
     /// Returns a bound on the memory of the pattern with this text.

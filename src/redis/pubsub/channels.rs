@@ -107,6 +107,12 @@ impl Channels {
         (subscriptions.all.len(), subscriptions.bytes)
     }
 
+    /// Returns the numbers of the channels and of the patterns that have subscribers.
+    pub(crate) fn topic_counts(&self) -> (usize, usize) {
+        let subscriptions = self.lock();
+        (subscriptions.channels.len(), subscriptions.patterns.len())
+    }
+
     pub(crate) fn latest_subscriber(&self) -> Option<SubscriberId> {
         self.lock().all.keys().next_back().copied()
     }

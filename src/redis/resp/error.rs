@@ -117,6 +117,17 @@ impl CommandError {
         "TRYAGAIN",
     ];
 
+    /// Returns one of [`Self::CODES`], or `OTHER`. A script can begin its errors with any text.
+    pub(crate) fn known_code(code: &[u8]) -> &'static str {
+        let known = Self::CODES.into_iter().find(|it| it.as_bytes() == code);
+        known.unwrap_or("OTHER")
+    }
+
+    /// True if a command with this code counts as rejected, and not as a call that has failed.
+    pub(crate) fn is_rejection(code: &str) -> bool {
+        matches!(code, "UNSUPPORTED" | "NOAUTH" | "NOPERM")
+    }
+
     pub(crate) fn invalid(text: impl Into<Cow<'static, str>>) -> Self {
         Self::Invalid(text.into())
     }

@@ -42,6 +42,8 @@ pub(crate) struct Output {
     encoding: Encoding,
     bytes: Vec<u8>,
     sent: usize,
+    /// The number of sent bytes that the buffer no longer has.
+    dropped: u64,
     /// The bytes of the stored values that the running command keeps in memory.
     pinned: usize,
     charge: Charge,
@@ -61,6 +63,7 @@ impl Output {
             encoding: Encoding::Resp,
             bytes: Vec::new(),
             sent: 0,
+            dropped: 0,
             pinned: 0,
             charge: budget.charge(),
             granted: CHARGE_BYTES,
@@ -111,6 +114,7 @@ impl Output {
         self.sent += count;
         if self.sent > self.bytes.len() / 2 {
             self.bytes.drain(..self.sent);
+            self.dropped += self.sent as u64;
             self.reply_start = self.reply_start.saturating_sub(self.sent);
             self.sent = 0;
             self.release();
@@ -181,6 +185,18 @@ impl Output {
     /// Returns the replies in RESP that follow `mark`.
     pub(crate) fn since(&self, mark: Mark) -> &[u8] {
         &self.bytes[mark.bytes..]
+    }
+
+    /// Returns the number of all bytes so far. Unlike a mark, it stays valid when bytes are sent.
+    pub(crate) fn offset(&self) -> u64 {
+        self.dropped + self.bytes.len() as u64
+    }
+
+    /// Returns the replies in RESP from `offset` on, or nothing if their start has been dropped.
+    pub(crate) fn after(&self, offset: u64) -> &[u8] {
+        let start = offset.checked_sub(self.dropped);
+        let replies = start.and_then(|it| self.bytes.get(usize::try_from(it).ok()?..));
+        replies.unwrap_or_default()
     }
 
     /// Takes back all that follows `mark`.

@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 
 use super::PortState;
 use super::usage::Usage;
+use crate::core::id::Key;
 use crate::core::wire::relay::{RelayedClient, decode_head, encode_head};
 use crate::redis::keyspace::names::Database;
 use crate::redis::resp::error::{CommandError, CommandResult};
@@ -130,6 +131,37 @@ impl ClientState {
             return Ok(());
         }
         Err(CommandError::NotGranted("the script grant".to_owned()))
+    }
+
+    pub(crate) fn may_monitor(&self) -> bool {
+        self.grants().is_none_or(Grants::may_monitor)
+    }
+
+    pub(crate) fn check_monitor_grant(&self) -> CommandResult {
+        if self.may_monitor() {
+            return Ok(());
+        }
+        Err(CommandError::NotGranted("the monitor grant".to_owned()))
+    }
+
+    pub(crate) fn check_admin_grant(&self) -> CommandResult {
+        if self.grants().is_none_or(Grants::may_administer) {
+            return Ok(());
+        }
+        Err(CommandError::NotGranted("the admin grant".to_owned()))
+    }
+
+    /// True if the client may learn that another one has used `key`.
+    pub(crate) fn may_see(&self, key: &Key) -> bool {
+        self.grants().is_none_or(|it| it.may_see(key.as_str()))
+    }
+
+    /// Returns the name of the client's token; empty without one.
+    pub(crate) fn token_name(&self) -> &str {
+        match &self.login {
+            Login::Token(token) => token.name(),
+            Login::Anonymous | Login::Relayed(_) => "",
+        }
     }
 
     pub(crate) fn needs_login(&self, port: &PortState) -> bool {

@@ -75,6 +75,11 @@ impl Grants {
         self.0.contains(&Grant::Admin)
     }
 
+    /// True if reports on other clients may name `key`, which can be a session's secret.
+    pub fn may_see(&self, key: &str) -> bool {
+        self.may_administer() || self.may_read(key)
+    }
+
     /// True if Redis scripts may be loaded and run.
     pub fn may_script(&self) -> bool {
         self.0.contains(&Grant::Script)

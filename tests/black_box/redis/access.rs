@@ -65,6 +65,8 @@ const WITHOUT_KEYS: &str = "HELLO 2; SELECT 0; PING; ECHO x; CLIENT ID; TIME; IN
                             CONFIG GET *; MULTI; EXEC; DISCARD; UNWATCH; CAUSET.TOKEN; CAUSET.AWAIT null 0; \
                             WAIT 0 0; CLUSTER INFO; READONLY; READWRITE; ASKING; ROLE; SENTINEL MASTERS";
 
+const FOR_OPERATORS: &str = "SLOWLOG GET; CLIENT LIST; CLIENT INFO; CLIENT KILL TYPE normal";
+
 fn secured(credentials: &Credentials) -> Replica {
     redis::node(&credentials.settings())
         .settings(&[("redis-local", "*")])
@@ -99,7 +101,13 @@ fn check_commands_before_auth(node: &Replica, credentials: &Credentials) {
         .iter()
         .chain(IN_A_SITE)
         .map(|(_, commands)| *commands)
-        .chain([WITHOUT_KEYS, FOR_SCRIPTS, FOR_CHANNELS, "PUBSUB NUMPAT"]);
+        .chain([
+            WITHOUT_KEYS,
+            FOR_OPERATORS,
+            FOR_SCRIPTS,
+            FOR_CHANNELS,
+            "PUBSUB NUMPAT",
+        ]);
     let commands = lists.flat_map(|it| it.split("; ")).collect::<Vec<_>>();
     for name in Client::of(node).call("COMMAND LIST").items() {
         let name = name.to_string().to_uppercase();

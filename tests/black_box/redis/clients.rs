@@ -217,7 +217,7 @@ fn info_has_the_figures_of_the_node() {
     let mut cache = Client::of(&node).select(1);
     client.run_all("SETEX a 900 x;SETEX a 900 y;GET a;GET a;GET b;MGET a b;HSET h f 1".split(';'));
     for (field, value) in [
-        ("total_commands_processed", "9"),
+        ("total_commands_processed", "8"),
         ("connected_clients", "2"),
         ("total_connections_received", "2"),
         ("keyspace_hits", "3"),
@@ -259,7 +259,7 @@ fn the_counts_of_keys_cover_all_shards_and_follow_a_reshard() {
 fn the_probes_of_clients_and_monitors_cause_no_warning() {
     let node = redis::node(&[]).start();
     let probes = "CLUSTER NODES;SENTINEL MASTERS;SUBSCRIBE __Booksleeve_MasterChanged;ROLE;\
-                  LATENCY LATEST;SLOWLOG LEN;CLIENT LIST;client no-touch on;MODULE LIST";
+                  LATENCY LATEST;LASTSAVE;CLIENT CAPA x;client no-touch on;MODULE LIST";
     let mut client = Client::of(&node);
     assert!(
         client

@@ -333,7 +333,7 @@ fn compare_to_the_end(mut pair: Pair, mut generator: Generator, names: &BTreeSet
         let start = pair.replies;
         let has_gap = names
             .difference(&pair.covered)
-            .any(|it| it != "reset" && it != "quit");
+            .any(|it| !["reset", "quit", "slowlog"].contains(&it.as_str()));
         pair.compare_rounds(&mut generator, |it| has_gap && it == start);
     }
 
@@ -342,6 +342,17 @@ fn compare_to_the_end(mut pair: Pair, mut generator: Generator, names: &BTreeSet
             let reference = pair.redis.call(&format!("COMMAND INFO {}", own[0]));
             let reference = reference.items()[0].items();
             assert_eq!((&own[..2], &own[3..6]), (&reference[..2], &reference[3..6]));
+        }
+    }
+    // In a site, a transaction cannot hold these, and the rounds would put them into one.
+    if names.contains("slowlog") {
+        for command in [
+            "SLOWLOG RESET",
+            "SLOWLOG GET 0",
+            "SLOWLOG GET -2",
+            "SLOWLOG LEN 1",
+        ] {
+            pair.compare(&[generator.fill(command)]);
         }
     }
     let reset = "SELECT 1; SET k v; CLIENT SETNAME n; MULTI; RESET; GET k; CLIENT GETNAME; QUIT";

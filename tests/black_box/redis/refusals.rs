@@ -51,14 +51,14 @@ fn the_status_names_a_script_that_a_limit_has_ended_after_a_write() {
 fn the_status_names_a_probe_only_if_it_has_spoiled_a_transaction() {
     let node = redis::node(&[]).start();
     Client::of(&node).expect_all(&[
-        ("SLOWLOG GET", "-UNSUPPORTED"),
+        ("LATENCY LATEST", "-UNSUPPORTED"),
         ("PUBSUB NUMSUB room", "-UNSUPPORTED"),
         ("MULTI", "OK"),
         ("OBJECT ENCODING k", "-UNSUPPORTED"),
         ("EXEC", "-EXECABORT"),
     ]);
     await_refused(&node, "OBJECT and PUBSUB");
-    Client::of(&node).pipeline(["MULTI", "CLIENT LIST", "EXEC"]);
+    Client::of(&node).pipeline(["MULTI", "CLIENT NO-EVICT ON", "EXEC"]);
     await_refused(&node, "CLIENT, OBJECT and PUBSUB");
 }
 

@@ -59,6 +59,7 @@ fn contract(route: Route) -> (&'static str, &'static str, Allowed) {
         Route::ConsoleFile => (GET, "/console/causet.js", Allowed::OverTls),
         Route::OpenApi => (GET, "/openapi.json", Allowed::OverTls),
         Route::Status => (GET, "/status", MONITOR),
+        Route::Redis => (GET, "/redis", MONITOR),
         Route::Peer(Call::Write) => ("POST", "/internal/v1/write", Allowed::Peers),
         Route::Peer(Call::Join) => ("POST", "/internal/v1/join", Allowed::Peers),
         Route::Peer(Call::Forward) => ("POST", "/internal/v1/forward", Allowed::Peers),

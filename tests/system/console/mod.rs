@@ -8,6 +8,7 @@ mod cluster;
 mod keys;
 mod partition;
 mod proxy;
+mod redis;
 mod usage;
 
 use crate::support::{Cluster, secured_mode};

@@ -3,20 +3,21 @@
 //! The keys are those of the whole cluster, and all other figures those of this node. A figure that
 //! the node does not know is left out.
 
+use std::collections::BTreeMap;
 use std::fmt::{Display, Write};
 use std::time::Duration;
 
-use prometheus::IntCounterVec;
-use prometheus::core::Collector;
 use tokio::time::timeout;
 
 use super::{REDIS_VERSION, eviction_policy};
-use crate::metrics::resident_memory;
+use crate::metrics::{cpu_seconds, resident_memory};
 use crate::redis::commands::call::Call;
 use crate::redis::commands::context::Context;
 use crate::redis::keyspace::names::Database;
 use crate::redis::resp::error::CommandResult;
 use crate::redis::resp::request::is_word;
+use crate::redis::state::command_totals::CommandTotals;
+use crate::time::SystemClock;
 
 /// INFO does without the keys after this time, so that a silent shard keeps no client from
 /// connecting.
@@ -24,13 +25,19 @@ const KEYSPACE_TIME_MS: u64 = 1_000;
 
 type Section = fn(&Context, &mut InfoText);
 
-const SECTIONS: [(&str, Section); 7] = [
+/// As in Redis, this section is not among the default ones.
+const COMMANDS: &str = "Commandstats";
+
+const SECTIONS: [(&str, Section); 10] = [
     ("Server", server),
     ("Clients", clients),
     ("Memory", memory),
     ("Persistence", persistence),
     ("Stats", stats),
     ("Replication", replication),
+    ("CPU", cpu),
+    (COMMANDS, command_stats),
+    ("Errorstats", error_stats),
     ("Cluster", |_, text| text.field("cluster_enabled", 0)),
 ];
 
@@ -54,6 +61,14 @@ impl InfoText {
         let _ = write!(self.0, "{name}:{value}\r\n");
     }
 
+    fn kibibytes(&mut self, name: &str, bytes: u64) {
+        let hundredths = bytes * 100 / 1_024;
+        self.field(
+            name,
+            format_args!("{}.{:02}", hundredths / 100, hundredths % 100),
+        );
+    }
+
     fn size(&mut self, name: &str, bytes: u64) {
         self.field(name, bytes);
         let mut units = [(30, 'G'), (20, 'M'), (10, 'K')].into_iter();
@@ -70,8 +85,9 @@ impl InfoText {
 
 pub(crate) async fn info(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
     let is_named = |name| call.request.arguments(1).any(|it| is_word(it, name));
-    let wants_all =
-        call.request.count() == 1 || ["all", "default", "everything"].into_iter().any(is_named);
+    let wants_all = is_named("all") || is_named("everything");
+    let wants_default = call.request.count() == 1 || is_named("default");
+    let is_wanted = |title| wants_all || is_named(title) || wants_default && title != COMMANDS;
     let mut text = InfoText::default();
     let is_sentinel = context.client.is_at_sentinel;
     let sections: &[_] = if is_sentinel {
@@ -80,12 +96,12 @@ pub(crate) async fn info(context: &mut Context<'_>, call: Call<'_>) -> CommandRe
         &SECTIONS
     };
     for &(title, section) in sections {
-        if wants_all || is_named(title) {
+        if is_wanted(title) {
             text.section(title);
             section(context, &mut text);
         }
     }
-    if !is_sentinel && (wants_all || is_named("Keyspace")) {
+    if !is_sentinel && is_wanted("Keyspace") {
         keyspace(context, &mut text).await;
     }
     context.out.verbatim(&text.0)
@@ -102,8 +118,11 @@ fn server(context: &Context, text: &mut InfoText) {
     text.field("redis_mode", mode(context));
     text.field("server_name", "causet");
     text.field("causet_version", env!("CARGO_PKG_VERSION"));
+    text.field("arch_bits", usize::BITS);
     text.field("process_id", std::process::id());
+    text.field("run_id", format_args!("{:040x}", context.port.run));
     text.field("tcp_port", port);
+    text.field("server_time_usec", SystemClock::now_us());
     text.field("uptime_in_seconds", uptime_s);
     text.field("uptime_in_days", uptime_s / 86_400);
 }
@@ -145,6 +164,9 @@ fn clients(context: &Context, text: &mut InfoText) {
     text.field("connected_clients", port.statistics.connected.get());
     text.field("maxclients", port.limits.connections_max);
     text.field("blocked_clients", port.statistics.blocked.get());
+    let subscribers = port.site.as_ref().map_or(0, |it| it.channels.size().0);
+    text.field("pubsub_clients", subscribers);
+    text.field("tracking_clients", 0);
 }
 
 fn memory(context: &Context, text: &mut InfoText) {
@@ -152,6 +174,10 @@ fn memory(context: &Context, text: &mut InfoText) {
     text.size("used_memory", metrics.store_bytes.get().unsigned_abs());
     if let Some(bytes) = resident_memory() {
         text.size("used_memory_rss", bytes);
+    }
+    if let Some(site) = &context.port.site {
+        text.size("used_memory_lua", site.scripting.pool.memory_used() as u64);
+        text.size("used_memory_scripts", site.scripting.cache().bytes() as u64);
     }
     text.size("maxmemory", context.port.limits.store_max_bytes);
     text.field("maxmemory_policy", eviction_policy(context));
@@ -168,19 +194,68 @@ fn stats(context: &Context, text: &mut InfoText) {
     let counts = &context.port.statistics;
     let metrics = context.store.handle().metrics();
     text.field("total_connections_received", counts.accepted.get());
-    text.field("total_commands_processed", total(&metrics.redis_commands));
+    text.field("total_commands_processed", counts.commands.get());
+    let rates = counts.rates(context.port.uptime.now_us());
+    text.field("instantaneous_ops_per_sec", rates.commands);
+    text.field("total_net_input_bytes", counts.received_bytes.get());
+    text.field("total_net_output_bytes", counts.sent_bytes.get());
+    text.kibibytes("instantaneous_input_kbps", rates.received_bytes);
+    text.kibibytes("instantaneous_output_kbps", rates.sent_bytes);
+    text.field("rejected_connections", metrics.connections_refused.get());
     text.field("evicted_keys", metrics.evictions.get());
     text.field("keyspace_hits", counts.hits.get());
     text.field("keyspace_misses", counts.misses.get());
-    text.field("total_error_replies", total(&metrics.redis_errors));
+    let site = context.port.site.as_ref();
+    let (channels, patterns) = site.map_or((0, 0), |it| it.channels.topic_counts());
+    text.field("pubsub_channels", channels);
+    text.field("pubsub_patterns", patterns);
+    let errors: u64 = errors_by_code(context).values().sum();
+    text.field("total_error_replies", errors);
 }
 
-fn total(counters: &IntCounterVec) -> f64 {
-    let families = counters.collect();
-    let series = families
-        .iter()
-        .flat_map(|family| family.get_metric().iter());
-    series.map(|it| it.get_counter().get_value()).sum()
+fn cpu(_: &Context, text: &mut InfoText) {
+    if let Some((user, system)) = cpu_seconds() {
+        text.field("used_cpu_sys", format_args!("{system:.6}"));
+        text.field("used_cpu_user", format_args!("{user:.6}"));
+    }
+}
+
+fn command_stats(context: &Context, text: &mut InfoText) {
+    for (name, totals) in CommandTotals::of_all(context.store.handle().metrics()) {
+        let microseconds = (totals.seconds * 1e6).round();
+        #[expect(
+            clippy::cast_precision_loss,
+            reason = "the mean needs only a few digits"
+        )]
+        let mean = microseconds / totals.calls.max(1) as f64;
+        text.field(
+            format_args!("cmdstat_{}", name.to_ascii_lowercase()),
+            format_args!(
+                "calls={},usec={microseconds},usec_per_call={mean:.2},rejected_calls={},failed_calls={}",
+                totals.calls,
+                totals.rejected(),
+                totals.failed()
+            ),
+        );
+    }
+}
+
+fn error_stats(context: &Context, text: &mut InfoText) {
+    for (code, count) in errors_by_code(context) {
+        text.field(
+            format_args!("errorstat_{code}"),
+            format_args!("count={count}"),
+        );
+    }
+}
+
+fn errors_by_code(context: &Context) -> BTreeMap<String, u64> {
+    let commands = CommandTotals::of_all(context.store.handle().metrics());
+    let mut sums = BTreeMap::new();
+    for (code, count) in commands.into_values().flat_map(|it| it.errors) {
+        *sums.entry(code).or_default() += count;
+    }
+    sums
 }
 
 /// No node is a replica in Redis' sense, to which a client could send only its reads.

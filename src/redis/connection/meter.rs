@@ -1,0 +1,148 @@
+//! Times and counts a client's commands at its own node, wherever they run (ADR 62).
+//!
+//! An *answer* is one command, or several that a run, a relay or an EXEC has answered together. Each
+//! of its commands gets the time of the whole answer, because the client has waited for that. The
+//! time ends when the next answer begins, or when the disk has confirmed the writes.
+
+use crate::redis::commands::context::Context;
+use crate::redis::commands::scripts;
+use crate::redis::commands::spec::{Flags, Handler};
+use crate::redis::commands::table::Row;
+use crate::redis::exec::Executor;
+use crate::redis::exec::command::Command;
+use crate::redis::resp::error::CommandError;
+use crate::redis::resp::input::FREE_WEIGHT;
+use crate::redis::resp::replies;
+use crate::redis::state::slow_log::{CommandOutline, SlowCommand};
+use crate::time::{SystemClock, WallClock};
+
+/// An idle connection keeps room for the rows of so many commands.
+const KEPT_ROWS: usize = 64;
+
+/// The label of a request that could not be parsed.
+const UNPARSED: &str = "oversized";
+
+#[derive(Debug, Default)]
+pub(super) struct CommandMeter {
+    /// The start of the open answer; `None` while there is none.
+    began_us: Option<u64>,
+    /// The open answer's commands, without the rejected ones.
+    rows: Vec<Row>,
+    /// The one that the slow log would name: the first script, or else the first command.
+    suspect: Option<Suspect>,
+}
+
+#[derive(Debug)]
+enum Suspect {
+    Whole(Command),
+    /// A large request must not outlive its share of the budget.
+    Outlined(CommandOutline),
+}
+
+impl CommandMeter {
+    /// Ends the open answer, and begins the next. Returns the time.
+    pub(super) fn begin(&mut self, executor: &Executor, context: &Context) -> u64 {
+        let now_us = context.port.uptime.now_us();
+        if let Some(began_us) = self.began_us.replace(now_us) {
+            self.record(executor, context, now_us - began_us);
+        }
+        context.port.statistics.pass_time(now_us);
+        now_us
+    }
+
+    /// Ends the open answer, if there is one.
+    pub(super) fn end(&mut self, executor: &Executor, context: &Context) {
+        if let Some(began_us) = self.began_us.take() {
+            self.record(executor, context, context.port.uptime.now_us() - began_us);
+        }
+    }
+
+    /// Adds `commands` to the open answer. Their `replies` may be missing.
+    pub(super) fn add(
+        &mut self,
+        context: &Context,
+        commands: impl ExactSizeIterator<Item = Command>,
+        mut replies: &[u8],
+    ) {
+        let count = commands.len();
+        for (index, command) in commands.enumerate() {
+            let code = replies::error_code(replies).map(CommandError::known_code);
+            if let Some(code) = code {
+                count_error(context, Some(&command), code);
+            }
+            if !code.is_some_and(CommandError::is_rejection) {
+                self.rows.push(command.row);
+                self.consider(command);
+            }
+            if index + 1 < count {
+                replies = replies::after_first(replies);
+            }
+        }
+    }
+
+    fn consider(&mut self, command: Command) {
+        let is_script = |it: &Command| matches!(it.spec().handler, Handler::Evaluate(_));
+        let keeps_suspect = match &self.suspect {
+            Some(Suspect::Whole(it)) => is_script(it) || !is_script(&command),
+            Some(Suspect::Outlined(it)) => it.script.is_some() || !is_script(&command),
+            None => command.spec().has(Flags::TIMES_OUT),
+        };
+        if keeps_suspect {
+            return;
+        }
+        self.suspect = Some(if command.request.weight() <= FREE_WEIGHT {
+            Suspect::Whole(command)
+        } else {
+            Suspect::Outlined(outline(&command))
+        });
+    }
+
+    fn record(&mut self, executor: &Executor, context: &Context, duration_us: u64) {
+        let port = context.port;
+        for row in &self.rows {
+            // Like a blocking command, this one waits because its client has asked for that.
+            let is_waiting = row.spec.has(Flags::TIMES_OUT);
+            executor.observe(*row, if is_waiting { 0 } else { duration_us });
+        }
+        port.statistics.commands.add(self.rows.len());
+        let suspect = self.suspect.take();
+        if let Some(suspect) = suspect.filter(|_| duration_us >= port.limits.redis_slow_ms * 1_000)
+        {
+            port.slow_log.add(SlowCommand {
+                unix_ms: SystemClock.now_ms(),
+                duration_us,
+                command: match suspect {
+                    Suspect::Whole(command) => outline(&command),
+                    Suspect::Outlined(outline) => outline,
+                },
+                companions: self.rows.len() - 1,
+                address: context.client.address,
+                client_name: context.client.name.clone(),
+            });
+            let slow = &context.store.handle().metrics().redis_slow_commands;
+            slow.with_label_values::<&str>(&[]).inc();
+        }
+        self.rows.clear();
+        self.rows.shrink_to(KEPT_ROWS);
+    }
+}
+
+/// Counts an error reply to this node's client. `command` is `None` if it was not parsed.
+pub(super) fn count_error(context: &Context, command: Option<&Command>, code: &str) {
+    let name = command.map_or(UNPARSED, |it| it.spec().signature.name);
+    let errors = &context.store.handle().metrics().redis_error_replies;
+    errors.with_label_values(&[name, code]).inc();
+}
+
+fn outline(command: &Command) -> CommandOutline {
+    let request = &command.request;
+    let script = match command.spec().handler {
+        Handler::Evaluate(usage) => {
+            let first = request.arguments(1).next();
+            first.map(|it| scripts::hash_of(it, usage))
+        }
+        _ => None,
+    };
+    let name = command.spec().signature.name;
+    CommandOutline::new(name, script, &command.keys, request.count() - 1)
+}

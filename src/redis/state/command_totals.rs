@@ -1,0 +1,68 @@
+//! Reads the totals of each command from the node's metrics, for INFO and the console.
+
+use std::collections::BTreeMap;
+
+use prometheus::core::Collector;
+use prometheus::proto::Metric;
+use serde::Serialize;
+
+use crate::metrics::Metrics;
+use crate::redis::resp::error::CommandError;
+
+/// The uses of one command by this node's clients, since the node's start.
+#[derive(Debug, Default, Serialize)]
+pub(crate) struct CommandTotals {
+    /// Includes the failed calls, but not the rejected ones.
+    pub(crate) calls: u64,
+    pub(crate) seconds: f64,
+    /// Each bound in seconds, with the number of calls that took at most that long.
+    pub(crate) buckets: Vec<(f64, u64)>,
+    /// The number of error replies, by code.
+    pub(crate) errors: BTreeMap<String, u64>,
+}
+
+impl CommandTotals {
+    /// Returns the totals of the commands that have been used, by name.
+    pub(crate) fn of_all(metrics: &Metrics) -> BTreeMap<String, Self> {
+        let mut all = BTreeMap::<String, Self>::new();
+        for family in metrics.redis_command_seconds.collect() {
+            for series in family.get_metric() {
+                let totals = all.entry(label(series, "command")).or_default();
+                let histogram = series.get_histogram();
+                totals.calls = histogram.get_sample_count();
+                totals.seconds = histogram.get_sample_sum();
+                let buckets = histogram.get_bucket().iter();
+                totals.buckets = buckets
+                    .map(|it| (it.upper_bound(), it.cumulative_count()))
+                    .collect();
+            }
+        }
+        for family in metrics.redis_error_replies.collect() {
+            for series in family.get_metric() {
+                let [name, code] = ["command", "code"].map(|it| label(series, it));
+                let counter = metrics
+                    .redis_error_replies
+                    .with_label_values(&[&name, &code]);
+                let totals = all.entry(name).or_default();
+                totals.errors.insert(code, counter.get());
+            }
+        }
+        all
+    }
+
+    /// Returns the number of calls that were refused before they could run.
+    pub(crate) fn rejected(&self) -> u64 {
+        let errors = self.errors.iter();
+        let rejections = errors.filter(|(code, _)| CommandError::is_rejection(code));
+        rejections.map(|(_, count)| count).sum()
+    }
+
+    pub(crate) fn failed(&self) -> u64 {
+        self.errors.values().sum::<u64>() - self.rejected()
+    }
+}
+
+fn label(series: &Metric, name: &str) -> String {
+    let found = series.get_label().iter().find(|it| it.name() == name);
+    found.map_or("", |it| it.value()).to_owned()
+}
