@@ -4,89 +4,25 @@
 //! The import compares the names itself, because SCAN takes only one pattern and cannot judge the
 //! keys that the source no longer has. One rule therefore bounds both copies and deletes.
 
-use std::ops::RangeInclusive;
-
-use crate::redis::{is_abbreviated, portable};
-
-#[derive(Debug, Clone, PartialEq, Eq)]
-enum Element {
-    AnyBytes,
-    /// One byte that is in a range, or in none if the class is negated.
-    Class {
-        ranges: Vec<RangeInclusive<u8>>,
-        is_negated: bool,
-    },
-}
+use crate::redis::{Pattern, is_abbreviated, portable};
 
 #[derive(Debug, Clone)]
 pub(super) struct NamePattern {
     pub(super) text: String,
-    elements: Vec<Element>,
+    pattern: Pattern,
 }
 
 impl NamePattern {
     fn new(text: &str) -> Self {
-        let class = |ranges, is_negated| Element::Class { ranges, is_negated };
-        let mut rest = text.as_bytes();
-        let mut elements = Vec::new();
-        while let Some(&byte) = rest.split_off_first() {
-            elements.push(match byte {
-                b'*' => Element::AnyBytes,
-                b'?' => class(Vec::new(), true),
-                b'[' => {
-                    let negated = rest.strip_prefix(b"^");
-                    rest = negated.unwrap_or(rest);
-                    class(take_ranges(&mut rest), negated.is_some())
-                }
-                b'\\' => {
-                    let literal = rest.split_off_first().copied().unwrap_or(byte);
-                    class(Vec::from([literal..=literal]), false)
-                }
-                _ => class(Vec::from([byte..=byte]), false),
-            });
-        }
-        let text = text.to_owned();
-        Self { text, elements }
-    }
-
-    /// A match returns only to the latest `*`, so it takes at most the product of both lengths.
-    pub(super) fn matches(&self, mut name: &[u8]) -> bool {
-        let mut elements = &self.elements[..];
-        let mut after_star = None;
-        loop {
-            (elements, name) = match (elements, name) {
-                ([], []) | ([Element::AnyBytes], _) => return true,
-                ([Element::AnyBytes, later @ ..], _) => *after_star.insert((later, name)),
-                ([Element::Class { ranges, is_negated }, later @ ..], [byte, rest @ ..])
-                    if ranges.iter().any(|it| it.contains(byte)) != *is_negated =>
-                {
-                    (later, rest)
-                }
-                _ => match after_star {
-                    Some((later, [_, rest @ ..])) => *after_star.insert((later, rest)),
-                    _ => return false,
-                },
-            };
+        Self {
+            text: text.to_owned(),
+            pattern: Pattern::of_any_length(text.as_bytes()),
         }
     }
-}
 
-/// Reads a class up to its `]`, or to the end of the pattern.
-fn take_ranges(text: &mut &[u8]) -> Vec<RangeInclusive<u8>> {
-    let mut ranges = Vec::new();
-    loop {
-        let (one, other, length) = match **text {
-            [] => return ranges,
-            [b']', ..] => {
-                *text = &text[1..];
-                return ranges;
-            }
-            [b'\\', byte, ..] => (byte, byte, 2),
-            [one, b'-', other, ..] => (one, other, 3),
-            [byte, ..] => (byte, byte, 1),
-        };
-        ranges.push(one.min(other)..=one.max(other));
-        *text = &text[length..];
+    pub(super) fn matches(&self, name: &[u8]) -> bool {
+        let comparison = self.pattern.compare_within(name, usize::MAX);
+        comparison.is_ok_and(|it| it.is_match)
     }
 }
 
@@ -121,10 +57,8 @@ impl KeyFilter {
         let Some((_, name)) = portable::split_key(shortened.map_or(key, |it| it.0)) else {
             return false;
         };
-        self.0.iter().any(|it| {
-            let is_open = it.elements.last() == Some(&Element::AnyBytes);
-            (shortened.is_none() || is_open) && it.matches(&name)
-        })
+        let mut patterns = self.0.iter();
+        patterns.any(|it| (shortened.is_none() || it.pattern.ends_with_star()) && it.matches(&name))
     }
 }
 
