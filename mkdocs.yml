@@ -33,6 +33,7 @@ nav:
   - docs/glossary.md
   - Use it as Redis:
       - docs/guides/redis.md
+      - docs/guides/redis-production.md
       - docs/guides/queues.md
       - docs/guides/move-from-redis.md
       - examples/regions/README.md
