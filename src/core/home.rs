@@ -1084,7 +1084,7 @@ mod tests {
 
     #[test]
     fn a_paused_node_is_cut_off_until_it_has_caught_up_although_its_links_seem_up() {
-        let mut node = Node::home();
+        let mut node = Node::second();
         node.now += 5_000;
         assert!(node.homes.is_cut_off(node.now));
         assert!(node.homes.detect_pause(node.now));
