@@ -165,6 +165,24 @@ fn nodes_with_the_advised_flags_take_logins_in_a_full_store_and_hand_out_jobs() 
 }
 
 #[test]
+fn an_empty_queue_is_found_by_its_worker_or_named_as_possible() {
+    let Some(server) = RedisServer::start(&[]) else {
+        return;
+    };
+    server.client().select(1).run_all(["LPUSH log a"]);
+    let mut worker = server.client().select(5);
+    worker.run_all(["SADD queues default", "LPUSH default a", "BRPOP default 1"]);
+    server.client().select(6).run_all(["SADD queues other"]);
+    assert_has(
+        &report_on(&server.url()),
+        &[
+            "east=redis/1/,east=redis/5/",
+            "if there is one under redis/6/",
+        ],
+    );
+}
+
+#[test]
 fn it_warns_of_a_running_cluster_that_lacks_the_advised_flags() {
     let Some(server) =
         RedisServer::start(&["--maxmemory", "1gb", "--maxmemory-policy", "allkeys-lru"])

@@ -78,6 +78,7 @@ impl Advice {
         let found = keys.databases.iter().filter(|(_, it)| it.has_elements);
         self.queues = found.map(|(number, _)| *number).collect();
         self.queues.extend(keys.only_database);
+        self.queues.extend(&keys.with_workers);
         let homes = if self.queues.is_empty() {
             self.warnings.push(format!(
                 "the applications use job queues, but all are empty, so the flags give every \
@@ -86,10 +87,18 @@ impl Advice {
             ));
             format!("{SITE}=redis/")
         } else {
+            let others = keys.databases.keys().filter(|it| !self.queues.contains(it));
+            let others = prefixes(&others.copied().collect(), "");
+            if !others.is_empty() {
+                self.warnings.push(format!(
+                    "an empty queue without a connected worker cannot be found; if there is one \
+                     under {others}, add its prefix to --redis-home, or its pops will be refused"
+                ));
+            }
             prefixes(&self.queues, &format!("{SITE}="))
         };
-        let reason = "job queues and streams need one home; add any database whose queues are \
-            empty now, and give each further region a database of its own";
+        let reason = "job queues and streams need one home; give each further region a database \
+            of its own";
         self.add("redis-home", &homes, reason);
     }
 
@@ -198,10 +207,10 @@ mod tests {
     #[test]
     fn no_job_is_evicted_and_no_key_that_redis_would_keep() {
         for (policy, has_queues, evicted, warnings) in [
-            ("noeviction", true, "", 0),
+            ("noeviction", true, "", 1),
             ("allkeys-lru", false, "redis/0/ redis/1/ redis/2/", 0),
-            ("allkeys-lfu", true, "redis/0/ redis/1/", 1),
-            ("volatile-lru", true, "redis/0/", 2),
+            ("allkeys-lfu", true, "redis/0/ redis/1/", 2),
+            ("volatile-lru", true, "redis/0/", 3),
             ("", false, "", 1),
         ] {
             let (advice, settings) = follow(policy, &survey(), has_queues);

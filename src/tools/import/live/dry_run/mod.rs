@@ -30,6 +30,9 @@ pub(crate) async fn assess(target: &Target, options: &CopyOptions) -> Result<Ass
     let mut keys = KeySurvey::default();
     let only_database = options.into.or(options.address.database);
     keys.only_database = only_database.filter(|it| *it < DATABASES.into());
+    if only_database.is_none() {
+        keys.with_workers = survey::databases_of_workers(&source).await;
+    }
     for pair in options.pairs(&info, &mut keys.omissions).await? {
         if pair.keys > 0 {
             let source = Source::connect(&options.address, pair.from).await?;

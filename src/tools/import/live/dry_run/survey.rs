@@ -1,14 +1,15 @@
 //! Reads all keys of the source for a dry run, and sums up what they would take in a store.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use redis_client::cmd;
 
 use crate::config::Limits;
 use crate::core::request::RedisType;
-use crate::core::store::estimated_weight;
+use crate::core::store::{DATABASES, estimated_weight};
 use crate::core::write::Value;
 use crate::core::write::boxes::JsonForm;
+use crate::redis::CommandSupport;
 use crate::terminal::progress::KeyCounter;
 use crate::tools::import::live::filter::KeyFilter;
 use crate::tools::import::live::record::ENTRY_BYTES;
@@ -32,6 +33,8 @@ pub(super) struct KeySurvey {
     pub(super) databases: BTreeMap<u32, DatabaseSize>,
     /// That number, if the URL names one database.
     pub(super) only_database: Option<u32>,
+    /// The databases in which a connected client has last taken or awaited a job.
+    pub(super) with_workers: BTreeSet<u32>,
     /// True if the server refuses to name the consumer groups of a stream.
     pub(super) are_groups_hidden: bool,
     /// The size of the largest string, field or member as JSON.
@@ -119,6 +122,20 @@ impl KeySurvey {
         size.has_elements |= key.shape.kind.element_kind().is_some();
         size.store_bytes += (weight + record_bytes) as u64;
     }
+}
+
+/// An idle queue has no key, but its workers show its database. Returns none if the server refuses
+/// to list its clients.
+pub(super) async fn databases_of_workers(source: &Source) -> BTreeSet<u32> {
+    let clients = source.query::<String>(cmd("CLIENT").arg("LIST")).await;
+    let database_of_worker = |line: &str| {
+        let field = |name| line.split(' ').find_map(|it| it.strip_prefix(name));
+        let support = CommandSupport::of(&field("cmd=")?.to_ascii_uppercase());
+        let database = field("db=")?.parse().ok()?;
+        (support == CommandSupport::Queue && database < u32::from(DATABASES)).then_some(database)
+    };
+    let clients = clients.unwrap_or_default();
+    clients.lines().filter_map(database_of_worker).collect()
 }
 
 async fn hides_groups(source: &Source, stream: &SourceKey) -> bool {
