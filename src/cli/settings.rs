@@ -74,7 +74,8 @@ pub(crate) struct PassedArgs(pub(crate) Vec<RawSetting>);
 impl PassedArgs {
     fn settings() -> impl Iterator<Item = &'static Setting> {
         SETTINGS.iter().filter(|it| {
-            it.flag.ends_with("-bytes") || matches!(it.flag, "sync" | "connections-max")
+            it.flag.ends_with("-bytes")
+                || matches!(it.flag, "sync" | "connections-max" | "redis-slow-ms")
         })
     }
 }
