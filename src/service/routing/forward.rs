@@ -142,7 +142,8 @@ impl Forwarder {
             .await
     }
 
-    /// Like [`Forwarder::to_any_owner`], among the nearest owners and those that may stand in.
+    /// Like [`Forwarder::to_any_owner`], among the nearest owners and those that may stand in. The
+    /// others count only if none of those serves, as in the moment of a planned stop.
     pub(in crate::service) async fn to_near_owner(
         &self,
         operation: &ForwardedOperation,
@@ -151,8 +152,13 @@ impl Forwarder {
         let topology = self.handle.topology();
         let shard = operation.shard(&topology.map);
         let far = shard.map(|it| topology.possibly_far(it, self.policy.stand_ins_within));
-        self.to_any_owner_except(operation, deadline, far.unwrap_or_default())
-            .await
+        let far = far.unwrap_or_default();
+        match self.to_any_owner_except(operation, deadline, far).await {
+            Err(ServiceError::NoOwnerAvailable) => {
+                Box::pin(self.to_any_owner(operation, deadline)).await
+            }
+            result => result,
+        }
     }
 
     /// Forwards an operation to the owner that any request tries first, and returns its refusal.

@@ -3,7 +3,9 @@
 use tokio::time::{Instant, sleep};
 
 use super::*;
+use crate::core::wire::forward::ForwardedOperation;
 use crate::service::ServiceError;
+use crate::service::routing::forward::Deadline;
 use crate::service::tests::inbound::receive;
 
 #[actix_rt::test]
@@ -25,6 +27,25 @@ async fn a_conditional_write_goes_to_the_first_owner_however_far_it_is() {
     node.peers_will([Ok(executed(KeyOutcome::Created))]);
     node.router.kvs(conditional_put()).await.unwrap();
     assert_eq!(node.take_receivers(), [2]);
+}
+
+#[actix_rt::test]
+async fn a_far_owner_counts_as_near_only_once_no_near_one_serves() {
+    let node = Fixture::new();
+    node.actors().set_round_trips(&[(2, 250), (4, 80), (6, 1)]);
+    let read = ForwardedOperation::Kvs(get(REMOTE));
+    let ask = || {
+        let deadline = Deadline::after(Wait::NEVER);
+        node.router.forwarder.to_near_owner(&read, deadline)
+    };
+    node.peers_will([Ok(unmet())]);
+    assert_eq!(ask().await, Ok(unmet()));
+    assert_eq!(node.take_receivers(), [6]);
+
+    let [stopping, served] = [ForwardResponse::NotServing, executed(KeyOutcome::Absent)];
+    node.peers_will([stopping.clone(), stopping, served.clone()].map(Ok));
+    assert_eq!(ask().await, Ok(served));
+    assert_eq!(node.take_receivers(), [6, 6, 4]);
 }
 
 #[actix_rt::test]
