@@ -95,9 +95,9 @@ pub(crate) struct Gauges {
     pub(crate) redis_port: Option<u64>,
     pub(crate) redis_site: Option<String>,
     /// Sorted.
-    pub(super) redis_global_prefixes: Vec<String>,
+    pub(crate) redis_global_prefixes: Vec<String>,
     /// Each as `SITE=PREFIX`.
-    pub(super) redis_assignments: Vec<String>,
+    pub(crate) redis_assignments: Vec<String>,
     pub(super) redis_session_prefixes: Vec<String>,
     /// The node that this one takes for its site's home. `None` also while it seeks one.
     pub(super) redis_home: Option<Address>,

@@ -197,3 +197,22 @@ fn it_warns_of_a_running_cluster_that_lacks_the_advised_flags() {
         &["has no --redis-site", "but the cluster does not"],
     );
 }
+
+#[test]
+fn it_warns_if_a_running_cluster_would_refuse_the_pops_or_evict_the_sessions() {
+    let Some(server) = RedisServer::start(&[]) else {
+        return;
+    };
+    server
+        .client()
+        .run_all(["RPUSH jobs a b", "SELECT 1", "SETEX session 900 ann"]);
+    assert_has(&report_on(&server.url()), &["has counted no pop"]);
+    server.client().expect("LPOP jobs", "a");
+    let settings = [("evict", "redis/1/"), ("redis-home", "east=redis/2/")];
+    let cluster = redis::site(1, &settings);
+    let check = cluster[0].cli(&["import", &server.url(), "--dry-run"]);
+    assert_has(
+        &check.expect_code(0).stdout,
+        &["do not cover database 0", "evicts from database 1, which"],
+    );
+}

@@ -45,6 +45,8 @@ impl Advice {
         advice.add("sync", "background", reason);
         if has_queues {
             advice.add_homes(keys);
+        } else {
+            advice.warn_of_lists(keys);
         }
         let policy = info.text("maxmemory_policy");
         if policy.is_empty() || info.text("maxmemory").is_empty() {
@@ -100,6 +102,18 @@ impl Advice {
         let reason = "job queues and streams need one home; give each further region a database \
             of its own";
         self.add("redis-home", &homes, reason);
+    }
+
+    /// Redis may have started since its workers last ran.
+    fn warn_of_lists(&mut self, keys: &KeySurvey) {
+        let found = keys.databases.iter().filter(|(_, it)| it.has_elements);
+        let homes = prefixes(&found.map(|it| *it.0).collect(), &format!("{SITE}="));
+        if !homes.is_empty() {
+            self.warnings.push(format!(
+                "Redis has lists or streams, but has counted no pop; if they are job queues, add \
+                 --redis-home {homes}"
+            ));
+        }
     }
 
     fn add_eviction(&mut self, keys: &KeySurvey, policy: &str, has_queues: bool) {
@@ -208,10 +222,10 @@ mod tests {
     fn no_job_is_evicted_and_no_key_that_redis_would_keep() {
         for (policy, has_queues, evicted, warnings) in [
             ("noeviction", true, "", 1),
-            ("allkeys-lru", false, "redis/0/ redis/1/ redis/2/", 0),
+            ("allkeys-lru", false, "redis/0/ redis/1/ redis/2/", 1),
             ("allkeys-lfu", true, "redis/0/ redis/1/", 2),
             ("volatile-lru", true, "redis/0/", 3),
-            ("", false, "", 1),
+            ("", false, "", 2),
         ] {
             let (advice, settings) = follow(policy, &survey(), has_queues);
             let sessions: Vec<_> = settings.redis_sessions.names().collect();

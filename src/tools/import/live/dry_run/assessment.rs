@@ -30,6 +30,8 @@ pub(super) enum ClusterFacts {
         store_limit: Option<u64>,
         lacks_site: bool,
         evictable_prefixes: Vec<String>,
+        /// The prefixes whose keys have one home for all sites.
+        queue_prefixes: Vec<String>,
     },
 }
 
@@ -54,7 +56,7 @@ impl Assessment {
         report.section("Flags", flags, false);
         report.section("Memory", vec![memory(keys)], false);
         let mut warnings = unexamined(source, keys, &commands);
-        warnings.extend(departures(&cluster, &advice));
+        warnings.extend(departures(&cluster, keys, &advice));
         warnings.extend(advice.warnings);
         report.add_cluster(keys, cluster);
         if !warnings.is_empty() {
@@ -152,7 +154,7 @@ impl Assessment {
                 let lasting = keys
                     .databases
                     .iter()
-                    .filter(|(number, _)| !is_cache(&evictable_prefixes, **number));
+                    .filter(|(number, _)| !covers(&evictable_prefixes, **number));
                 let is_short = lasting.map(|(_, it)| it.store_bytes).sum::<u64>() > limit;
                 let state = if is_short { "too small" } else { "ready" };
                 (
@@ -227,12 +229,13 @@ fn unexamined(source: &SourceFacts, keys: &KeySurvey, commands: &UsedCommands) -
 }
 
 /// Names the ways in which a running cluster departs from the advice.
-fn departures(cluster: &ClusterFacts, advice: &Advice) -> Vec<String> {
+fn departures(cluster: &ClusterFacts, keys: &KeySurvey, advice: &Advice) -> Vec<String> {
     // Without the grant `monitor`, the settings are as unknown as the room.
     let ClusterFacts::Fit {
         store_limit: Some(_),
         lacks_site,
         evictable_prefixes,
+        queue_prefixes,
     } = cluster
     else {
         return Vec::new();
@@ -242,26 +245,44 @@ fn departures(cluster: &ClusterFacts, advice: &Advice) -> Vec<String> {
         lines.push("the cluster has no --redis-site, so it refuses scripts and locks".to_owned());
     }
     for &number in &advice.evicting {
-        lines.extend((!is_cache(evictable_prefixes, number)).then(|| {
+        lines.extend((!covers(evictable_prefixes, number)).then(|| {
             format!(
                 "Redis evicts from all of database {number}, but the cluster does not, so a full \
                  store refuses writes and logins"
             )
         }));
     }
-    for &number in &advice.queues {
-        lines.extend(is_cache(evictable_prefixes, number).then(|| {
+    let lasting = keys
+        .databases
+        .keys()
+        .filter(|it| !advice.evicting.contains(it));
+    for &number in lasting.filter(|it| !advice.queues.contains(it)) {
+        lines.extend(covers(evictable_prefixes, number).then(|| {
             format!(
-                "the cluster evicts from database {number}, so it refuses the pops of queues there"
+                "the cluster evicts from database {number}, which the flags would not; if that \
+                 holds sessions, they can be evicted"
             )
         }));
+    }
+    for &number in &advice.queues {
+        if covers(evictable_prefixes, number) {
+            lines.push(format!(
+                "the cluster evicts from database {number}, so it refuses the pops of queues there"
+            ));
+        } else if !covers(queue_prefixes, number) {
+            lines.push(format!(
+                "the cluster's --redis-home and --redis-global do not cover database {number}, so \
+                 it refuses the pops of queues there, unless a narrower prefix covers them"
+            ));
+        }
     }
     lines
 }
 
-fn is_cache(evictable_prefixes: &[String], database: u32) -> bool {
+/// True if one of the `prefixes` has all keys of `database`.
+fn covers(prefixes: &[String], database: u32) -> bool {
     let root = format!("redis/{database}/");
-    evictable_prefixes.iter().any(|it| root.starts_with(it))
+    prefixes.iter().any(|it| root.starts_with(it))
 }
 
 /// The store gets half of a large node's memory, and a little under a third of 256 MiB.

@@ -71,7 +71,10 @@ async fn examine(target: &Target, keys: &KeySurvey) -> ClusterFacts {
     });
     let gauges = target.client().gauges(&target.node).await;
     let gauges = gauges.unwrap_or_default();
+    let assignments = gauges.redis_assignments.iter();
+    let assigned = assignments.filter_map(|it| Some(it.split_once('=')?.1.to_owned()));
     ClusterFacts::Fit {
+        queue_prefixes: assigned.chain(gauges.redis_global_prefixes).collect(),
         store_limit,
         lacks_site: gauges.redis_site.is_none(),
         evictable_prefixes: gauges.evictable_prefixes,
