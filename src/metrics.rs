@@ -137,6 +137,8 @@ families! {
     redis_errors: IntCounterVec("causet_redis_errors_total", &["code"]);
     /// Seconds for which this node's Redis clients have waited for a command, wherever it has run.
     redis_command_seconds: HistogramVec("causet_redis_command_seconds", &["command"]);
+    /// The same in microseconds, with the time of a pipeline divided among its commands.
+    redis_command_shares: IntCounterVec("causet_redis_command_microseconds_total", &["command"]);
     /// Error replies to this node's Redis clients, by command and code.
     redis_error_replies: IntCounterVec("causet_redis_error_replies_total", &["command", "code"]);
     /// Entries that the slow log of the Redis port has gained.

@@ -11,7 +11,7 @@ import { tabRank } from "./tabs.js";
  * @typedef {{calls: number, seconds: number, buckets: Array<[number, number]>,
  *   errors: Record<string, number>}} Totals
  * @typedef {{id: number, "time-ms": number, microseconds: number, command: string,
- *   script: string | null, keys: string[], "further-commands": number, client: string,
+ *   scripts: string[], keys: string[], "further-commands": number, client: string,
  *   "client-name": string}} SlowEntry
  * @typedef {{id: number, address: string, name: string, user: string, database: number,
  *   command: string, "age-ms": number, "idle-ms": number, subscriptions: number,

@@ -114,7 +114,7 @@ function slowLog(report) {
     cells: [
       new Date(it["time-ms"]).toTimeString().slice(0, 8),
       latency(it.microseconds / 1e6),
-      h("div.stack", {}, it.command, it.script && h("span.hint.literal", {}, it.script),
+      h("div.stack", {}, it.command, it.scripts.map((sha) => h("span.hint.literal", {}, sha)),
         it["further-commands"] > 0 &&
           h("span.hint", {}, `with ${plural(it["further-commands"], "other command")}`)),
       h("div.stack", {}, it.keys.map(keyLink)),

@@ -36,7 +36,7 @@ struct SlowEntry {
     time_ms: u64,
     microseconds: u64,
     command: &'static str,
-    script: Option<String>,
+    scripts: Vec<String>,
     keys: Vec<String>,
     further_commands: usize,
     client: String,
@@ -96,13 +96,19 @@ impl ActivityReport {
 
 impl SlowEntry {
     fn new(id: u64, entry: &SlowCommand, may_see: &dyn Fn(&str) -> bool) -> Self {
-        let keys = entry.command.keys.iter().filter(|it| may_see(it.as_str()));
+        let commands = entry.commands.iter();
+        let keys = commands
+            .clone()
+            .flat_map(|it| &it.keys)
+            .filter(|it| may_see(it.as_str()));
         Self {
             id,
             time_ms: entry.unix_ms,
             microseconds: entry.duration_us,
-            command: entry.command.name,
-            script: entry.command.script.map(hex::encode),
+            command: entry.commands.first().map_or("", |it| it.name),
+            scripts: commands
+                .filter_map(|it| it.script.map(hex::encode))
+                .collect(),
             keys: keys.map(|it| it.as_str().to_owned()).collect(),
             further_commands: entry.companions,
             client: entry.address.to_string(),

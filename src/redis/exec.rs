@@ -194,7 +194,7 @@ pub(crate) struct Executor {
     /// One for each row of the table.
     counters: Vec<Option<IntCounter>>,
     /// Likewise. A histogram has many series, so only a command's first use creates it.
-    latencies: Vec<OnceCell<Histogram>>,
+    latencies: Vec<OnceCell<(Histogram, IntCounter)>>,
 }
 
 impl Executor {
@@ -427,12 +427,18 @@ impl Executor {
         }
     }
 
-    /// Records the time for which a client of this node has waited for a command.
-    pub(crate) fn observe(&self, row: Row, duration_us: u64) {
-        let latency = self.latencies[row.number].get_or_init(|| {
-            let all = &self.store.handle().metrics().redis_command_seconds;
-            all.with_label_values(&[row.spec.signature.name])
+    /// Records the time for which a client of this node has waited for a command, and the
+    /// command's share of that time.
+    pub(crate) fn observe(&self, row: Row, duration_us: u64, share_us: u64) {
+        let (latency, shares) = self.latencies[row.number].get_or_init(|| {
+            let metrics = self.store.handle().metrics();
+            let name = [row.spec.signature.name];
+            (
+                metrics.redis_command_seconds.with_label_values(&name),
+                metrics.redis_command_shares.with_label_values(&name),
+            )
         });
+        shares.inc_by(share_us);
         latency.observe(Duration::from_micros(duration_us).as_secs_f64());
     }
 }

@@ -30,6 +30,7 @@ pub(crate) const SENTINELS: &str =
     "configure the client for a single server, or start the nodes with --redis-site";
 pub(crate) const DISKS: &str =
     "start the nodes with --sync always and --replicas to wait for disks";
+pub(crate) const LATENCY: &str = "see SLOWLOG, or the metric causet_redis_command_seconds";
 pub(crate) const ADMINISTRATION: &str = "use the causet command to administer the cluster";
 
 pub(crate) const NOT_SERVED: &str =

@@ -517,7 +517,7 @@ const SERVER: &[CommandSpec] = &[
     refused("DEBUG", reasons::ADMINISTRATION).with(Flags::OPERATIONAL),
     refused("FAILOVER", reasons::REPLICATION).with(Flags::OPERATIONAL),
     refused("LASTSAVE", reasons::ADMINISTRATION).with(Flags::PROBE).with(Flags::OPERATIONAL),
-    refused("LATENCY", reasons::ADMINISTRATION).with(Flags::PROBE).with(Flags::OPERATIONAL),
+    refused("LATENCY", reasons::LATENCY).with(Flags::PROBE).with(Flags::OPERATIONAL),
     refused("LOLWUT", reasons::NOT_SERVED).with(Flags::OPERATIONAL),
     refused("MODULE", reasons::ADMINISTRATION)
         .with(Flags::OPERATIONAL)

@@ -19,6 +19,9 @@ use crate::time::{SystemClock, WallClock};
 /// An idle connection keeps room for the rows of so many commands.
 const KEPT_ROWS: usize = 64;
 
+/// An entry of the slow log names at most so many scripts.
+const SUSPECTS_MAX: usize = 8;
+
 /// The label of a request that could not be parsed.
 const UNPARSED: &str = "oversized";
 
@@ -28,8 +31,9 @@ pub(super) struct CommandMeter {
     began_us: Option<u64>,
     /// The open answer's commands, without the rejected ones.
     rows: Vec<Row>,
-    /// The one that the slow log would name: the first script, or else the first command.
-    suspect: Option<Suspect>,
+    /// Those that the slow log would name: the first scripts, or else the first command.
+    suspects: Vec<Suspect>,
+    has_script: bool,
 }
 
 #[derive(Debug)]
@@ -81,47 +85,58 @@ impl CommandMeter {
     }
 
     fn consider(&mut self, command: Command) {
-        let is_script = |it: &Command| matches!(it.spec().handler, Handler::Evaluate(_));
-        let keeps_suspect = match &self.suspect {
-            Some(Suspect::Whole(it)) => is_script(it) || !is_script(&command),
-            Some(Suspect::Outlined(it)) => it.script.is_some() || !is_script(&command),
-            None => command.spec().has(Flags::TIMES_OUT),
+        let is_suspect = if matches!(command.spec().handler, Handler::Evaluate(_)) {
+            if !std::mem::replace(&mut self.has_script, true) {
+                self.suspects.clear();
+            }
+            self.suspects.len() < SUSPECTS_MAX
+        } else {
+            self.suspects.is_empty() && !command.spec().has(Flags::TIMES_OUT)
         };
-        if keeps_suspect {
+        if !is_suspect {
             return;
         }
-        self.suspect = Some(if command.request.weight() <= FREE_WEIGHT {
-            Suspect::Whole(command)
-        } else {
-            Suspect::Outlined(outline(&command))
-        });
+        // Most connections never need room for a second.
+        self.suspects.reserve_exact(1);
+        self.suspects
+            .push(if command.request.weight() <= FREE_WEIGHT {
+                Suspect::Whole(command)
+            } else {
+                Suspect::Outlined(outline(&command))
+            });
     }
 
     fn record(&mut self, executor: &Executor, context: &Context, duration_us: u64) {
         let port = context.port;
+        let share_us = duration_us / self.rows.len().max(1) as u64;
         for row in &self.rows {
             // Like a blocking command, this one waits because its client has asked for that.
-            let is_waiting = row.spec.has(Flags::TIMES_OUT);
-            executor.observe(*row, if is_waiting { 0 } else { duration_us });
+            if row.spec.has(Flags::TIMES_OUT) {
+                executor.observe(*row, 0, 0);
+            } else {
+                executor.observe(*row, duration_us, share_us);
+            }
         }
         port.statistics.commands.add(self.rows.len());
-        let suspect = self.suspect.take();
-        if let Some(suspect) = suspect.filter(|_| duration_us >= port.limits.redis_slow_ms * 1_000)
-        {
+        if duration_us >= port.limits.redis_slow_ms * 1_000 && !self.suspects.is_empty() {
+            let companions = self.rows.len() - self.suspects.len();
+            let outlines = self.suspects.drain(..).map(|suspect| match suspect {
+                Suspect::Whole(command) => outline(&command),
+                Suspect::Outlined(outline) => outline,
+            });
             port.slow_log.add(SlowCommand {
                 unix_ms: SystemClock.now_ms(),
                 duration_us,
-                command: match suspect {
-                    Suspect::Whole(command) => outline(&command),
-                    Suspect::Outlined(outline) => outline,
-                },
-                companions: self.rows.len() - 1,
+                commands: outlines.collect(),
+                companions,
                 address: context.client.address,
                 client_name: context.client.name.clone(),
             });
             let slow = &context.store.handle().metrics().redis_slow_commands;
             slow.with_label_values::<&str>(&[]).inc();
         }
+        self.suspects.clear();
+        self.has_script = false;
         self.rows.clear();
         self.rows.shrink_to(KEPT_ROWS);
     }

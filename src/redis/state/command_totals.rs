@@ -14,7 +14,10 @@ use crate::redis::resp::error::CommandError;
 pub(crate) struct CommandTotals {
     /// Includes the failed calls, but not the rejected ones.
     pub(crate) calls: u64,
+    /// The sum of the waits, of which those in a pipeline overlap.
     pub(crate) seconds: f64,
+    /// The same, with the time of a pipeline divided among its commands.
+    pub(crate) microseconds: u64,
     /// Each bound in seconds, with the number of calls that took at most that long.
     pub(crate) buckets: Vec<(f64, u64)>,
     /// The number of error replies, by code.
@@ -27,7 +30,10 @@ impl CommandTotals {
         let mut all = BTreeMap::<String, Self>::new();
         for family in metrics.redis_command_seconds.collect() {
             for series in family.get_metric() {
-                let totals = all.entry(label(series, "command")).or_default();
+                let name = label(series, "command");
+                let shares = metrics.redis_command_shares.with_label_values(&[&name]);
+                let totals = all.entry(name).or_default();
+                totals.microseconds = shares.get();
                 let histogram = series.get_histogram();
                 totals.calls = histogram.get_sample_count();
                 totals.seconds = histogram.get_sample_sum();

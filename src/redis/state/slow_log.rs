@@ -24,8 +24,9 @@ struct Entries {
 pub(crate) struct SlowCommand {
     pub(crate) unix_ms: u64,
     pub(crate) duration_us: u64,
-    pub(crate) command: CommandOutline,
-    /// The number of further commands that were answered together with it.
+    /// The scripts that were answered together, or else one command.
+    pub(crate) commands: Vec<CommandOutline>,
+    /// The number of further commands in the same answer.
     pub(crate) companions: usize,
     pub(crate) address: SocketAddr,
     pub(crate) client_name: Vec<u8>,
@@ -43,7 +44,7 @@ pub(crate) struct CommandOutline {
 }
 
 impl CommandOutline {
-    const KEYS_MAX: usize = 8;
+    const KEYS_MAX: usize = 4;
     const KEY_CHARS_MAX: usize = 128;
 
     pub(crate) fn new(

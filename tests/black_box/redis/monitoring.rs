@@ -40,6 +40,7 @@ fn a_relayed_script_is_in_the_slow_log_of_its_clients_node_without_its_values() 
     let (cluster, home, other) = site(LOG_ALL);
     let mut client = Client::of(&cluster[other]);
     let hash = client.call("SCRIPT LOAD return(ARGV[1])").to_string();
+    let other_hash = client.call("SCRIPT LOAD return(1)").to_string();
     client.run_all(["CLIENT SETNAME shop", "SLOWLOG RESET"]);
     for command in [
         "AUTH default secret",
@@ -51,6 +52,7 @@ fn a_relayed_script_is_in_the_slow_log_of_its_clients_node_without_its_values() 
     client.run_all([
         "MULTI",
         "GET a",
+        "EVAL return(1) 0",
         &format!("EVALSHA {hash} 0 secret"),
         "EXEC",
     ]);
@@ -65,7 +67,10 @@ fn a_relayed_script_is_in_the_slow_log_of_its_clients_node_without_its_values() 
             "[SET session ... (1 more arguments)]".to_owned(),
             format!("[EVAL {hash} cart ... (2 more arguments)]"),
             "[MULTI]".to_owned(),
-            format!("[EVALSHA {hash} ... (2 more arguments) ... (2 more commands)]"),
+            format!(
+                "[EVAL {other_hash} ... (1 more arguments) EVALSHA {hash} ... (2 more arguments) \
+                 ... (2 more commands)]"
+            ),
         ]
     );
     assert!(!cluster[other].fetch("/redis").text().contains("secret"));
@@ -127,6 +132,18 @@ fn commands_and_errors_count_at_the_clients_node_also_in_pipelines_and_transacti
         let stats = client.call("INFO stats").to_string();
         !stats.contains("ops_per_sec:0\r") && !stats.contains("output_kbps:0.00\r")
     });
+}
+
+#[test]
+fn the_commands_of_a_transaction_each_wait_for_all_but_share_its_time() {
+    let node = redis::node(&[]).start();
+    let mut client = Client::of(&node);
+    client.pipeline([&["MULTI"][..], &["GET k"; 99], &["EXEC"]].concat());
+    client.expect("PING", "PONG");
+    let totals = &node.fetch("/redis").json()["redis"]["commands"]["GET"];
+    let [waited, shared] = ["seconds", "microseconds"].map(|it| totals[it].as_f64().unwrap());
+    assert_eq!(totals["calls"], 99);
+    assert!(shared <= waited * 1e6 / 99.0, "{totals}");
 }
 
 #[test]

@@ -222,12 +222,12 @@ fn cpu(_: &Context, text: &mut InfoText) {
 
 fn command_stats(context: &Context, text: &mut InfoText) {
     for (name, totals) in CommandTotals::of_all(context.store.handle().metrics()) {
-        let microseconds = (totals.seconds * 1e6).round();
+        let microseconds = totals.microseconds;
         #[expect(
             clippy::cast_precision_loss,
             reason = "the mean needs only a few digits"
         )]
-        let mean = microseconds / totals.calls.max(1) as f64;
+        let mean = microseconds as f64 / totals.calls.max(1) as f64;
         text.field(
             format_args!("cmdstat_{}", name.to_ascii_lowercase()),
             format_args!(

@@ -13,6 +13,9 @@ use crate::redis::state::slow_log::SlowCommand;
 const COUNT_DEFAULT: usize = 10;
 
 pub(crate) fn slow_log(context: &mut Context, call: Call) -> CommandResult {
+    if call.request.continues_with("RESET") {
+        context.client.check_admin_grant()?;
+    }
     context.client.check_monitor_grant()?;
     let log = &context.port.slow_log;
     match (
@@ -21,7 +24,6 @@ pub(crate) fn slow_log(context: &mut Context, call: Call) -> CommandResult {
     ) {
         (b"LEN", _) => context.out.integer(log.length()),
         (b"RESET", _) => {
-            context.client.check_admin_grant()?;
             log.clear();
             context.out.ok();
         }
@@ -61,16 +63,17 @@ fn list(context: &mut Context, count: usize) -> CommandResult {
 
 /// Returns the arguments that `reader` may see, and the numbers of those that are left out.
 fn words(entry: &SlowCommand, reader: &ClientState) -> Vec<Vec<u8>> {
-    let command = &entry.command;
-    let mut words = vec![command.name.into()];
-    words.extend(command.script.map(|it| hex::encode(it).into_bytes()));
-    let keys = command.keys.iter().filter(|it| reader.may_see(it));
-    words.extend(keys.map(|it| key_name(it).into_owned()));
-    let hidden = (command.arguments + 1).saturating_sub(words.len());
-    for (count, noun) in [(hidden, "arguments"), (entry.companions, "commands")] {
-        if count > 0 {
-            words.push(format!("... ({count} more {noun})").into_bytes());
-        }
+    let more = |count: usize, noun| (count > 0).then(|| format!("... ({count} more {noun})"));
+    let mut words = Vec::new();
+    for command in &entry.commands {
+        words.push(command.name.into());
+        let start = words.len();
+        words.extend(command.script.map(|it| hex::encode(it).into_bytes()));
+        let keys = command.keys.iter().filter(|it| reader.may_see(it));
+        words.extend(keys.map(|it| key_name(it).into_owned()));
+        let hidden = command.arguments.saturating_sub(words.len() - start);
+        words.extend(more(hidden, "arguments").map(String::into_bytes));
     }
+    words.extend(more(entry.companions, "commands").map(String::into_bytes));
     words
 }
