@@ -10,7 +10,6 @@
 //! the `base` in place of the clock. Write IDs, and therefore digests, are not affected.
 
 use std::hint::black_box;
-use std::ops::Range;
 
 use super::contents::Contents;
 use super::keyspace::Keyspace;
@@ -59,11 +58,15 @@ impl PruningPass {
                 && deps.base() <= highest
                 && deps.all(|writer, upto| upto <= stable.get(&writer.member))
         };
+        let mut due = Vec::new();
         loop {
             let group = self.next_slot..self.next_slot + GROUP_SLOTS;
             self.next_slot = group.end;
-            preload_dependencies(keyspace.contents(), group.clone());
-            for slot in group {
+            let contents = keyspace.contents();
+            due.clear();
+            due.extend(group.filter(|slot| contents.slot(*slot).has_unpruned()));
+            preload_dependencies(contents, &due);
+            for &slot in &due {
                 keyspace.prune_versions(slot, is_stable);
                 keyspace.prune_cells(slot, gc_horizon, stable);
             }
@@ -77,10 +80,9 @@ impl PruningPass {
 
 /// Reads the dependencies in `slots`, one level of pointers at a time, so that the CPU overlaps
 /// the cache misses.
-fn preload_dependencies(contents: &Contents, slots: Range<Slot>) {
-    let tables = slots.map(|slot| &contents.slot(slot).versions);
-    let tables: Vec<_> = tables.filter(|it| it.unpruned_count() > 0).collect();
-    let lists: Vec<_> = tables.into_iter().map(VersionTable::unpruned).collect();
+fn preload_dependencies(contents: &Contents, slots: &[Slot]) {
+    let tables = slots.iter().map(|slot| &contents.slot(*slot).versions);
+    let lists: Vec<_> = tables.map(VersionTable::unpruned).collect();
     for deps in lists.into_iter().flatten() {
         black_box(deps.base());
     }

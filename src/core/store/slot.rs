@@ -28,6 +28,11 @@ impl SlotData {
         self.versions.is_empty() && self.cells.is_empty()
     }
 
+    /// False if pruning has nothing left to drop in this slot.
+    pub(super) fn has_unpruned(&self) -> bool {
+        self.versions.unpruned_count() > 0 || self.has_unpruned_cells
+    }
+
     /// True if the key has a version or cells.
     pub(super) fn contains(&self, key: &Key) -> bool {
         self.versions.contains(key) || self.cells.get(key).is_some()
