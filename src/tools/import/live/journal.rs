@@ -189,3 +189,34 @@ impl Journal {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stored_page_recognizes_its_source_at_another_address() {
+        let fixture = concat!(
+            env!("CARGO_MANIFEST_DIR"),
+            "/tests/fixtures/redis-import-1-servers/export.jsonl"
+        );
+        let export = std::fs::read_to_string(fixture).unwrap();
+        let line: serde_json::Value = serde_json::from_str(export.lines().nth(1).unwrap()).unwrap();
+        let page = StoredPage::deserialize(&line["value"]).unwrap();
+        let has_filled = |id: &str, database| {
+            let origin = Origin {
+                address: "moved:6379".to_owned(),
+                database,
+                lineage: Lineage {
+                    addresses: ["moved:6379".to_owned()].into(),
+                    ids: [id.to_owned()].into(),
+                },
+            };
+            origin.has_filled(&page)
+        };
+        let run_id = "17254e2adacd6bc462b512c1b73420be946c0f1b";
+        assert!(has_filled(run_id, 0));
+        assert!(!has_filled(run_id, 1));
+        assert!(!has_filled("another", 0));
+    }
+}

@@ -323,17 +323,24 @@ fn an_interrupted_copy_can_be_repeated() {
     it.assert_equal();
 }
 
-/// The fixture has only the records, so a client seems to have deleted the key `copied`.
 #[test]
 fn the_records_of_format_1_are_read() {
+    assert_records_are_read("redis-import-1");
+}
+
+#[test]
+fn the_records_that_name_their_servers_are_read() {
+    assert_records_are_read("redis-import-1-servers");
+}
+
+/// The fixture has only the records, so a client seems to have deleted the key `copied`.
+fn assert_records_are_read(fixture: &str) {
     let Some(mut it) = Move::start(&[], &[]) else {
         return;
     };
-    let fixture = concat!(
-        env!("CARGO_MANIFEST_DIR"),
-        "/tests/fixtures/redis-import-1/export.jsonl"
-    );
-    it.node.cli(&["import", fixture]).expect_code(0);
+    let root = env!("CARGO_MANIFEST_DIR");
+    let export = format!("{root}/tests/fixtures/{fixture}/export.jsonl");
+    it.node.cli(&["import", &export]).expect_code(0);
     it.old
         .run_all(["SET copied 1", "SET deleted 1", "SET expired 1"]);
     assert_has(
