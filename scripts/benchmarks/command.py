@@ -3,7 +3,7 @@
   costs       CPU time of GET and PUT: in memory, on disk, in shards and secured, beside Redis
   redis-port  CPU time for a command at the Redis port, beside Redis and Valkey
   sites       CPU time at a site's home and at a relaying node, beside a cluster without a site
-  deployed    CPU time, disk writes and capacity of a site on disk, beside Redis with its append-only file
+  deployed    CPU time, memory, disk writes and capacity of a site on disk, beside Redis and Valkey
   scripting   CPU time of a limiter's script and of a message to 100 subscribers, beside Redis and Valkey
   strings     memory, traffic and CPU time of sessions and pages at that port, beside Redis and Valkey
   collections CPU time at 10 to 50,000 parts, of queues, of sharded pipelines and of FLUSHDB, beside Redis
@@ -27,7 +27,7 @@ After an interruption, --render writes the finished sections, and --only adds th
 
 New results replace those of the same sections in target/benchmark/results.json. The script then rewrites
 the sections of docs/reference/performance.md that this file has, and leaves the others as they are. The
-chart and the headline in README.md need `strings`.
+chart and the headline in README.md need `deployed`.
 """
 
 # mypy: allow-untyped-calls

@@ -1,4 +1,7 @@
-"""Measures a site of three nodes with data directories, beside three Redis servers with append-only files."""
+"""Measures a site of three nodes with data directories, beside Redis and Valkey with append-only files.
+
+The README's headline comes from this section.
+"""
 
 # mypy: allow-untyped-calls
 
@@ -12,7 +15,7 @@ from pathlib import Path
 
 from local_cluster import Cluster
 
-from . import results, sites, subjects
+from . import results, sites, strings, subjects
 from .deployed_load import (
     CONNECTIONS,
     KEYS,
@@ -24,12 +27,14 @@ from .deployed_load import (
 from .footprint import SETTLE_SECONDS
 from .plan import Plan, turns
 from .processes import Servers, resident_bytes
-from .results import REDIS, Section
+from .results import REDIS, VALKEY, Section
 from .rows import ROUNDS, Figures, Load, has_programs, isolated, section_of
 from .scripting import LIMITER
 from .string_load import RANDOM, TTL_SECONDS, Commands, scaled
-from .strings import SESSION_230
+from .string_servers import with_cache
+from .strings import SESSION_230, Starter
 
+# The README calls causet ahead or behind by some rows, so their medians need more rounds.
 CPU_ROUNDS = 5
 WINDOWS = 3_000
 
@@ -53,11 +58,13 @@ CPU_ROWS: dict[str, Load] = {
     "CPU of an INCR of one hot key": INCREMENTS,
     "CPU of a limiter's script, with disks": ScriptCalls(LIMITER, f"1 limit:{RANDOM} 3600", 20_000),
     "CPU of that script on one hot key": ScriptCalls(LIMITER, "1 limit 3600", 15_000),
+    results.PAGE_CPU: strings.PAGE_READS,
 }
 DISK_ROWS: dict[str, Load] = {
     "Disk writes of an INCR": INCREMENTS,
     "Disk writes of an INCR, 1 connection": replace(INCREMENTS, requests=5_000, connections=1),
 }
+MEMORY_ROWS = [strings.SESSION_MEMORY, strings.PAGE_MEMORY]
 WINDOW_MEMORY = "Memory of a sliding window's member"
 CAPACITY_ROWS: dict[str, Load] = {
     "Reads of a session a second": replace(SAVES, verb="GET", requests=100_000),
@@ -75,6 +82,10 @@ class Deployment:
     name: str
     entry: Callable[[], Servers]
     measure: Callable[[Callable[[Servers], float]], float]
+
+
+def with_primary(name: str, servers: Servers) -> Deployment:
+    return Deployment(name, lambda: servers, lambda measure_round: measure_round(servers))
 
 
 def cpu_us(load: Load, scale: float, servers: Servers) -> float:
@@ -101,16 +112,18 @@ def rate(load: Load, scale: float, servers: Servers) -> float:
 
 
 def running_site(plan: Plan) -> contextlib.AbstractContextManager[sites.Subject]:
-    return sites.running(sites.HOME, Cluster(plan.causet, sync="interval"))
+    return sites.running(sites.HOME, with_cache(Cluster(plan.causet, sync="interval")))
+
+
+def peers(plan: Plan) -> dict[str, Starter]:
+    candidates = {REDIS: subjects.redis_on_disk(), VALKEY: subjects.valkey_on_disk()}
+    return {name: it.start for name, it in candidates.items() if plan.available(it)}
 
 
 @contextlib.contextmanager
 def beside_redis(plan: Plan) -> Iterator[list[Deployment]]:
     with contextlib.ExitStack() as stack:
-        deployments = []
-        if plan.available(peer := subjects.redis_on_disk()):
-            servers = stack.enter_context(peer.start())
-            deployments.append(Deployment(REDIS, lambda: servers, lambda measure_round: measure_round(servers)))
+        deployments = [with_primary(name, stack.enter_context(start())) for name, start in peers(plan).items()]
         site = stack.enter_context(running_site(plan))
         yield [*deployments, Deployment("causet", site.entry, site.undisturbed)]
 
@@ -128,6 +141,15 @@ def measure_costs(plan: Plan) -> Figures:
     with beside_redis(plan) as deployments:
         yield from take_turns(plan, deployments, CPU_ROWS, cpu_us, CPU_ROUNDS)
         yield from take_turns(plan, deployments, DISK_ROWS, disk_bytes, ROUNDS)
+
+
+def measure_memory(plan: Plan) -> Figures:
+    @contextlib.contextmanager
+    def at_home() -> Iterator[Servers]:
+        with running_site(plan) as site:
+            yield site.entry()
+
+    return strings.measure_memory(plan, peers(plan) | {"causet": at_home}, MEMORY_ROWS)
 
 
 def measure_windows(plan: Plan) -> Figures:
@@ -152,11 +174,15 @@ def measure_capacity(plan: Plan) -> Figures:
 
 
 def measure(plan: Plan) -> Section:
+    memory_titles = [it.title for it in MEMORY_ROWS]
+
     def figures() -> Figures:
         yield from isolated(plan, CPU_ROWS | DISK_ROWS, measure_costs(plan))
+        yield from isolated(plan, memory_titles, measure_memory(plan))
         yield from isolated(plan, [WINDOW_MEMORY], measure_windows(plan))
         yield from isolated(plan, CAPACITY_ROWS, measure_capacity(plan))
 
-    units = dict.fromkeys(CPU_ROWS, "µs") | dict.fromkeys([*DISK_ROWS, WINDOW_MEMORY], "bytes") | dict.fromkeys(CAPACITY_ROWS, "")
+    sizes = [*DISK_ROWS, *memory_titles, WINDOW_MEMORY]
+    units = dict.fromkeys(CPU_ROWS, "µs") | dict.fromkeys(sizes, "bytes") | dict.fromkeys(CAPACITY_ROWS, "")
     measurable = {title: unit for title, unit in units.items() if has_programs(plan, title)}
     return section_of(plan, measurable, figures() if measurable else iter(()))

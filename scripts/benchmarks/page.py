@@ -72,13 +72,13 @@ def section_text(section: Section, section_name: str = "") -> str:
     return blocks(table(["", *units], rows), paragraph(" ".join(notes)))
 
 
-def chart(strings: Section) -> charts.Chart:
-    run = figures.pooled(strings)
+def chart(deployed: Section) -> charts.Chart:
+    run = summaries.headline_run(deployed)
     panels = {
         heading: {name: figures.spread_of_rounds(run, name, column) for name in run}
         for column, (_, heading) in summaries.HEADLINE_ROWS.items()
     }
-    note = "Each store has three servers. Lines span the rounds. Each panel has its own scale."
+    note = "Each store has three servers with disks. Lines span the rounds. Each panel has its own scale."
     return charts.Chart(f"A session and a cached page, relative to {next(iter(run))} (less is better)", note, panels)
 
 
@@ -113,16 +113,17 @@ def render(results: Results, page: str, readme: str) -> dict[str, str]:
     for name, section in results.items():
         page = replace_block(page, name, section_text(section, name))
     # A section lacks the rows whose tools are not installed.
-    strings = results["strings"]["units"] if "strings" in results else {}
-    if SESSION_TRAFFIC in strings and results.keys() >= summaries.SIZING_SECTIONS:
+    strings, deployed = (results[it]["units"] if it in results else {} for it in ("strings", "deployed"))
+    has_headline = deployed.keys() >= summaries.HEADLINE_ROWS.keys()
+    if has_headline and SESSION_TRAFFIC in strings and results.keys() >= summaries.SIZING_SECTIONS:
         page = replace_block(page, "sizing", summaries.sizing(results))
     if results.keys() >= set(SECTIONS):
         page = replace_block(page, "noise", summaries.noise(results))
     files = {PAGE: replace_block(page, "setup", setup_text(results, find_block(page, "setup")[1]))}
-    if strings.keys() >= summaries.HEADLINE_ROWS.keys():
-        drawn = chart(results["strings"])
+    if has_headline:
+        drawn = chart(results["deployed"])
         files[CHART] = charts.draw(drawn)
-        files[README] = replace_block(readme, "headline", blocks(summaries.headline(results["strings"]), f"![{drawn.title}]({CHART})"))
+        files[README] = replace_block(readme, "headline", blocks(summaries.headline(results["deployed"]), f"![{drawn.title}]({CHART})"))
     return files
 
 

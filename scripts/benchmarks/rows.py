@@ -46,11 +46,11 @@ def has_programs(plan: Plan, title: str, *further: str) -> bool:
     return True
 
 
-def cpu_rounds(plan: Plan, started: Sequence[tuple[str, Servers]], title: str, load: Load, rounds: int = ROUNDS) -> Figures:
+def cpu_rounds(plan: Plan, started: Sequence[tuple[str, Servers]], title: str, load: Load) -> Figures:
     """The subjects take turns. A figure is the CPU time for one request, in microseconds."""
     for _, servers in started:
         load.prepare(servers, plan.scale)
-    for name, servers in turns(started, rounds):
+    for name, servers in turns(started, ROUNDS):
         before = servers.cpu_seconds()
         requests = load.run(servers, plan.scale)
         yield name, title, 1e6 * (servers.cpu_seconds() - before) / requests

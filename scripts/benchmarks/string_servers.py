@@ -96,6 +96,8 @@ def for_counting(program: Path) -> Cluster:
     for replica in cluster.replicas:
         # At callgrind's pace, the usual heartbeats would be a large and varying share of the count.
         replica.environment["CAUSET_HEARTBEAT_MS"] = "2000"
+        # Likewise, every command would enter the slow log.
+        replica.environment["CAUSET_REDIS_SLOW_MS"] = "20000"
     return cluster
 
 

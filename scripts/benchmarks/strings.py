@@ -6,6 +6,7 @@ A row has a name for `--strings`, such as `cpu-get-page`, and a title for its ta
 import contextlib
 import statistics
 import time
+from collections.abc import Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from functools import partial
@@ -30,9 +31,6 @@ from .rows import (
 from .string_load import Commands, HttpRequests, Shape, scaled, store
 from .string_servers import CausetServers, Subjects, beside_redis_and_valkey
 from .subjects import BUILDS
-
-# The README calls causet ahead or behind by these rows, so their medians must be steadier.
-HEADLINE_ROUNDS = 7
 
 
 @dataclass(frozen=True)
@@ -64,7 +62,6 @@ class Cpu:
     title: str
     load: Commands
     has_zones: bool = False
-    rounds: int = ROUNDS
 
 
 @dataclass(frozen=True)
@@ -75,6 +72,7 @@ class Instructions:
 
 
 Row = Memory | Capacity | Traffic | Cpu | Instructions
+Starter = Callable[[], contextlib.AbstractContextManager[Servers]]
 
 SESSION_230, SESSION_2K, SESSION_20K = (Shape(samples.session, size) for size in (230, 2_100, 20_000))
 RANDOM_20K = Shape(samples.noise, 20_000)
@@ -85,6 +83,11 @@ PAGE_100K, RANDOM_100K = (Shape(it, 100_000, is_cached=True) for it in (samples.
 singly = partial(Commands, requests=1_000, connections=1, keys=200)
 large = partial(Commands, connections=8, keys=200)
 
+# The section `deployed` repeats these with disks and a site.
+PAGE_READS = large("GET", PAGE_100K, 4_000)
+SESSION_MEMORY = Memory(results.SESSION_MEMORY, SESSION_230, 60_000, saves=2)
+PAGE_MEMORY = Memory(results.PAGE_MEMORY, PAGES, 3_000)
+
 
 def small_sets(is_cached: bool, has_ttl: bool) -> Commands:
     return Commands("SET", Shape(samples.session, 20, is_cached=is_cached, has_ttl=has_ttl), 500, connections=32, keys=100)
@@ -93,18 +96,18 @@ def small_sets(is_cached: bool, has_ttl: bool) -> Commands:
 BESIDE_REDIS: dict[str, Row] = {
     "memory-20k": Memory("Memory of a changed session of 20 KB", SESSION_20K, 6_000, saves=2),
     "memory-20k-random": Memory("Memory of a changed session of 20 KB, random bytes", RANDOM_20K, 6_000, saves=2),
-    "memory-230": Memory(results.SESSION_MEMORY, SESSION_230, 60_000, saves=2),
-    "memory-page": Memory(results.PAGE_MEMORY, PAGES, 3_000),
+    "memory-230": SESSION_MEMORY,
+    "memory-page": PAGE_MEMORY,
     "memory-pickled": Memory("Memory of a pickled page", PICKLED_PAGES, 3_000),
     "capacity": Capacity("Pickled pages in 256 MiB (more is better)", PICKLED_PAGES),
     "traffic-230": Traffic(results.SESSION_TRAFFIC, singly("SET", SESSION_230)),
     "traffic-20k": Traffic("Traffic of a changed save of 20 KB", singly("SET", SESSION_20K)),
     "traffic-20k-random": Traffic("Traffic of a changed save of 20 KB, random bytes", singly("SET", RANDOM_20K)),
     "traffic-expire": Traffic("Traffic of an EXPIRE of 20 KB, random bytes", singly("EXPIRE", RANDOM_20K)),
-    "cpu-save-230": Cpu(results.SESSION_CPU, Commands("SET", SESSION_230, 20_000), rounds=HEADLINE_ROUNDS),
+    "cpu-save-230": Cpu(results.SESSION_CPU, Commands("SET", SESSION_230, 20_000)),
     "cpu-save-2k": Cpu("CPU of a changed save of 2,100 bytes", Commands("SET", SESSION_2K, 8_000)),
     "cpu-save-20k": Cpu("CPU of a changed save of 20 KB", Commands("SET", SESSION_20K, 2_500)),
-    "cpu-get-page": Cpu(results.PAGE_CPU, large("GET", PAGE_100K, 4_000), rounds=HEADLINE_ROUNDS),
+    "cpu-get-page": Cpu(results.PAGE_CPU, PAGE_READS),
     "cpu-get-random": Cpu("CPU of a GET of 100 KB, random bytes", large("GET", RANDOM_100K, 3_000)),
     "cpu-set-zones": Cpu("CPU of a SET of 100 KB, random bytes, between zones", large("SET", RANDOM_100K, 600), has_zones=True),
     "instructions-get": Instructions("Instructions of a GET of 200 bytes", Commands("GET", Shape(samples.session, 200), 4_000, keys=100)),
@@ -122,7 +125,7 @@ BESIDE_A_BUILD: dict[str, Row] = {
 }
 
 
-def measure_memory(plan: Plan, subjects: Subjects, rows: list[Memory]) -> Figures:
+def measure_memory(plan: Plan, starters: Mapping[str, Starter], rows: list[Memory]) -> Figures:
     """Each row has its own servers. All keep running, so that they settle during one wait."""
 
     def resident(servers: Servers) -> float:
@@ -133,8 +136,8 @@ def measure_memory(plan: Plan, subjects: Subjects, rows: list[Memory]) -> Figure
         for row in rows:
             plan.report(row.title)
             keys = scaled(row.keys, plan.scale)
-            for name, subject in subjects.items():
-                servers = stack.enter_context(subject.plain())
+            for name, start in starters.items():
+                servers = stack.enter_context(start())
                 # The first keys load the program's pages, and fill its buffers and Redis' backlog.
                 for revision in range(row.saves):
                     store(servers, row.shape, range(keys, keys + keys // 50), revision)
@@ -172,7 +175,7 @@ def measure_traffic(plan: Plan, subjects: Subjects, row: Traffic) -> Figures:
 def measure_cpu(plan: Plan, subjects: Subjects, row: Cpu) -> Figures:
     with contextlib.ExitStack() as stack:
         started = [(name, stack.enter_context(it.in_zones() if row.has_zones else it.plain())) for name, it in subjects.items()]
-        yield from cpu_rounds(plan, started, row.title, row.load, row.rounds)
+        yield from cpu_rounds(plan, started, row.title, row.load)
 
 
 def measure_instructions(plan: Plan, subjects: Subjects, rows: list[Instructions]) -> Figures:
@@ -196,7 +199,8 @@ def measure_instructions(plan: Plan, subjects: Subjects, rows: list[Instructions
 
 def measure_rows(plan: Plan, subjects: Subjects, rows: list[Row]) -> Figures:
     if memory := [it for it in rows if isinstance(it, Memory)]:
-        yield from isolated(plan, [it.title for it in memory], measure_memory(plan, subjects, memory))
+        starters = {name: it.plain for name, it in subjects.items()}
+        yield from isolated(plan, [it.title for it in memory], measure_memory(plan, starters, memory))
     for row in rows:
         match row:
             case Capacity():

@@ -81,5 +81,10 @@ def valkey() -> Subject:
     return Subject(VALKEY, "redis", start, "The same as Redis, with `valkey-server`", (redis.VALKEY_SERVER, "redis-benchmark"))
 
 
+def valkey_on_disk() -> Subject:
+    start = partial(redis.redis_cluster, redis.ON_DISK, program=redis.VALKEY_SERVER)
+    return replace(valkey(), start=start)
+
+
 def etcd_gateway() -> Subject:
     return Subject("etcd, JSON gateway", "etcd", etcd.etcd_cluster, etcd.SETTINGS, ("etcd",))

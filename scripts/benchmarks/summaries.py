@@ -18,8 +18,8 @@ from .results import (
     Section,
 )
 
-SIZING_SECTIONS = {"strings", "small-keys", "large"}
-# The rows of `strings` that the README shows: their names in the headline and in the chart.
+SIZING_SECTIONS = {"deployed", "strings", "small-keys", "large"}
+# The rows of `deployed` that the README shows: their names in the headline and in the chart.
 HEADLINE_ROWS = {
     SESSION_CPU: ("CPU to save a session of 230 bytes", "Session: CPU of a save"),
     SESSION_MEMORY: ("Memory for that session", "Session: memory"),
@@ -40,8 +40,13 @@ def verdict(ratio: float) -> str:
     return "ahead" if ratio < 1 else "behind"
 
 
-def headline(strings: Section) -> str:
-    run = figures.pooled(strings)
+def headline_run(deployed: Section) -> Run:
+    """The subjects that have the headline's rows. The section's table of capacity has others."""
+    return {name: it for name, it in figures.pooled(deployed).items() if it.keys() >= HEADLINE_ROWS.keys()}
+
+
+def headline(deployed: Section) -> str:
+    run = headline_run(deployed)
     peers = [it for it in run if it != "causet"]
 
     def against(peer: str, column: str) -> str:
@@ -50,10 +55,13 @@ def headline(strings: Section) -> str:
         return f"× {ratio:.2f}, {verdict(ratio)}"
 
     rows = (
-        [name, f"{number(of_causet(strings, column))} {strings['units'][column]}", *(against(it, column) for it in peers)]
+        [name, f"{number(of_causet(deployed, column))} {deployed['units'][column]}", *(against(it, column) for it in peers)]
         for column, (name, _) in HEADLINE_ROWS.items()
     )
-    intro = "These are the costs of an application's work on three servers. CPU time is their sum, and memory is that of each."
+    intro = (
+        "These are the costs of an application's work on a site of three nodes with data directories, and on a primary and two"
+        " replicas with append-only files. CPU time is the sum of the three, and memory is that of each."
+    )
     return blocks(paragraph(intro), table(["", "causet", *(f"against {it}" for it in peers)], rows))
 
 
@@ -65,9 +73,9 @@ def sizing(results: Results) -> str:
         return f"{number(of_causet(results[section], column) * megabits)} Mbit/s for each remote owner"
 
     rows = [
-        ["A million sessions of 230 bytes", memory("strings", SESSION_MEMORY)],
+        ["A million sessions of 230 bytes", memory("deployed", SESSION_MEMORY)],
         ["A million counters", memory("small-keys", COUNTER_WITH_TTL)],
-        ["A million pages of 20 to 100 KB", memory("strings", PAGE_MEMORY)],
+        ["A million pages of 20 to 100 KB", memory("deployed", PAGE_MEMORY)],
         ["1,000 saves of such a session a second", traffic("strings", SESSION_TRAFFIC, 8 * 1_000 / 1e6)],
         ["100 pages of 100 KB a second", traffic("large", PAGE_TRAFFIC, 8 * 100 * 1_000 / 1e6)],
     ]

@@ -61,6 +61,13 @@ class PageTest(unittest.TestCase):
         self.assertIn("| Redis | × 0.50 | × 0.50 |", files[page.PAGE])
         self.assertIn("| × 0.33, ahead | × 2.00, behind |", files[page.README])
 
+    def test_the_headline_is_that_of_the_deployed_site(self) -> None:
+        deployed = invented(4)["deployed"]
+        deployed["runs"] = [deployed["runs"][0] | {"the home": {"capacity": [1]}}]
+        readme = page.render(invented(0.5) | {"deployed": deployed}, PAGE, README)[page.README]
+        self.assertIn("| causet | against Valkey | against Redis |\n", readme)
+        self.assertIn("| × 0.33, ahead | × 0.25, ahead |", readme)
+
     def test_a_small_difference_is_no_win(self) -> None:
         self.assertIn("× 0.95, about equal", page.render(invented(1.05), PAGE, README)[page.README])
 
