@@ -12,6 +12,7 @@ use bytes::Bytes;
 use tokio::task::spawn_local;
 use tokio::time::{sleep, timeout};
 
+use super::waiters::hold::PopHold;
 use super::{TICK, relay, site_of};
 use crate::budget::{Charge, ResponseBudget};
 use crate::core::clock::Clock;
@@ -77,14 +78,31 @@ impl Arrivals {
     }
 
     /// Closes the subscribers if a publisher has gone without a word.
-    pub(super) fn report_losses(&self) {
+    pub(super) fn report_losses(self: &Rc<Self>) {
         let site = site_of(&self.executor);
         let mut counts = self.counts.borrow_mut();
         if site
             .handle
             .read(|view, now| counts.detect_loss(|peer, name| view.homes.is_gone(peer, name), now))
         {
-            site.channels.close_after_gap(SubscriberId::MAX);
+            self.close_all_subscribers();
+        }
+    }
+
+    fn close_all_subscribers(self: &Rc<Self>) {
+        if let Some(latest) = site_of(&self.executor).channels.latest_subscriber() {
+            let arrivals = self.clone();
+            spawn_local(async move { arrivals.close_subscribers(latest).await });
+        }
+    }
+
+    /// Closes the subscribers up to `latest`. Some may be workers, so the site's pops are held.
+    async fn close_subscribers(&self, latest: SubscriberId) {
+        let site = site_of(&self.executor);
+        let hold = PopHold::begin(site, &self.executor.store).await;
+        site.channels.close_after_gap(latest);
+        if let Some(hold) = hold {
+            hold.end().await;
         }
     }
 
@@ -180,7 +198,7 @@ impl Arrivals {
             // A subscriber may read through any node of the site.
             relay::share_metadata(site, &mut context).await;
             if let Some(latest) = batch.missed_by {
-                site.channels.close_after_gap(latest);
+                self.close_subscribers(latest).await;
             }
             for message in batch.messages {
                 let count = site.channels.deliver(&message.channel, &message.payload);

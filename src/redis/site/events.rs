@@ -111,7 +111,7 @@ async fn hand_over(executor: Rc<Executor>, channel: Arc<RelayChannel>, id: Relay
     channel.respond(id, encode_head(&history, 0).into()).await;
 }
 
-async fn tick(executor: &Executor, threads: &RelayThreads, arrivals: &Arrivals) {
+async fn tick(executor: &Executor, threads: &RelayThreads, arrivals: &Rc<Arrivals>) {
     let site = site_of(executor);
     let metrics = executor.store.handle().metrics();
     gauges::start(site, metrics);

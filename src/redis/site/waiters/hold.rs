@@ -1,4 +1,4 @@
-//! Holds the blocking pops of a site while one of its nodes closes its connections (ADR 61).
+//! Holds the blocking pops of a site while one of its nodes closes connections (ADR 61).
 //!
 //! A worker with a subscription has several connections, possibly at several nodes. When any of
 //! them closes, it puts back the jobs that it has not acknowledged, even those that have begun.
@@ -17,7 +17,7 @@ use crate::service::SharedClient;
 /// Workers have this long to acknowledge their jobs before the first connection closes.
 const LEAD_TIME: Duration = Duration::from_millis(500);
 
-/// The hold ends after this time if the stopping node fails to shorten it.
+/// The hold ends after this time if the closing node fails to shorten it.
 const LONGEST_MS: u16 = 5_000;
 
 /// A worker that is reconnecting still runs the job of its last pop, which waits for 1 s.
@@ -44,7 +44,7 @@ impl<'a> PopHold<'a> {
         Some(hold)
     }
 
-    /// Lets the pops go on shortly, because the node's connections have closed.
+    /// Lets the pops go on shortly, because the connections have closed.
     pub(crate) async fn end(self) {
         self.announce(TRAIL_MS).await;
     }

@@ -5,7 +5,7 @@ use std::thread;
 use super::HOMES;
 use crate::redis::sites::{home_first, restart_home};
 use crate::support::redis::{self, Client};
-use crate::support::{Replica, TIMEOUT, until};
+use crate::support::{Cluster, Replica, TIMEOUT, timeouts, until};
 
 fn await_blocked(node: &Replica, count: usize) {
     let mut client = Client::of(node);
@@ -135,7 +135,33 @@ fn the_stop_of_a_node_with_a_subscriber_holds_the_blocking_pops_of_its_site_for_
     let [home, other] = home_first(&cluster);
     let mut subscriber = Client::of(&cluster[other]);
     subscriber.run_all(["PSUBSCRIBE control.*"]);
-    let mut worker = Client::of(&cluster[home]).select(2);
+    let worker = Client::of(&cluster[home]).select(2);
+    assert_pops_are_held(worker, subscriber, || {
+        cluster[other].stop();
+    });
+}
+
+#[test]
+fn a_crash_in_another_site_closes_subscribers_only_while_the_blocking_pops_are_held() {
+    timeouts::detect_silence();
+    let nodes = ["east", "west", "west"].map(|it| redis::site_node(it, HOMES));
+    let mut cluster = Cluster::spawn(nodes.into());
+    cluster.await_connected();
+    cluster.await_highest_level();
+    redis::await_home_among(&cluster, &[0], "site");
+    let publisher = redis::await_home_among(&cluster, &[1, 2], "site");
+    let mut subscriber = Client::of(&cluster[0]);
+    subscriber.run_all(["SUBSCRIBE control"]);
+    Client::of(&cluster[publisher]).run_all(["PUBLISH control last"]);
+    subscriber.expect_next("[message control last]");
+    let worker = Client::of(&cluster[0]).select(2);
+    assert_pops_are_held(worker, subscriber, || {
+        cluster[publisher].kill();
+    });
+}
+
+/// Checks that `event` closes the subscriber, and holds the worker's pops for a while.
+fn assert_pops_are_held(mut worker: Client, mut subscriber: Client, event: impl FnOnce()) {
     worker.run_all(["RPUSH jobs a"]);
     thread::scope(|scope| {
         scope.spawn(|| {
@@ -143,7 +169,7 @@ fn the_stop_of_a_node_with_a_subscriber_holds_the_blocking_pops_of_its_site_for_
                 worker.call("BLMOVE jobs jobs LEFT LEFT 0.01").to_string() == "nil"
             });
         });
-        cluster[other].stop();
+        event();
     });
     assert!(subscriber.gets_closed());
     worker.expect("BLPOP jobs 0", "[jobs a]");
