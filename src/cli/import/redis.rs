@@ -42,7 +42,7 @@ pub(super) struct RedisArgs {
     into: Option<u32>,
     /// The CA certificates for the source, or its self-signed certificate, in PEM [default: those
     /// of the system]
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, alias = "cacert", value_name = "FILE")]
     source_ca_file: Option<PathBuf>,
     /// Accept a certificate from --source-ca-file that is for another host, as redis-cli does
     #[arg(long, requires = "source_ca_file")]

@@ -96,6 +96,9 @@ fn describe(name: &str, error: &RedisError) -> String {
 fn describe_certificate(address: &SourceAddress, error: &RedisError) -> Option<String> {
     let text = error.to_string();
     let (_, cause) = text.split_once("invalid peer certificate: ")?;
+    // rustls has no text for the errors of its parser, and prints their wrappers too.
+    let unwrapped = cause.strip_prefix("Other(OtherError(");
+    let cause = unwrapped.map_or(cause, |it| it.trim_end_matches(')'));
     let words = cause.to_ascii_lowercase().replace(' ', "");
     let mentions = |parts: &[&str]| parts.iter().any(|it| words.contains(it));
     let advice = if mentions(&["notvalidforname"]) {

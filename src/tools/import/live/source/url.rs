@@ -48,7 +48,7 @@ pub(super) fn is_url(text: &str) -> bool {
     let has_scheme = SCHEMES.contains(&start) && (text.contains(':') || text.contains("//"));
     let has_port = lower
         .rsplit_once(':')
-        .is_some_and(|it| it.1.parse::<u16>().is_ok());
+        .is_some_and(|it| it.1.splitn(2, '/').all(|it| it.parse::<u16>().is_ok()));
     let has_password = lower.rsplit_once('@').is_some_and(|it| it.0.contains(':'))
         || ["password=", "pass=", "auth="]
             .iter()
@@ -260,6 +260,7 @@ mod tests {
             ("https://ann:s3cret@a/backup.jsonl", "by its path"),
             ("redis://:s3cret@a:1,b:2", "several servers"),
             ("ann:s3cret@a", "does not begin"),
+            ("a:6379/2", "does not begin"),
             ("a:6379,password=s3cret", "does not begin"),
             ("rediss://:s3cret@a#insecure", "--source-insecure"),
             ("redis://:s3cret@a/0/cache", "not a number"),
