@@ -96,8 +96,8 @@ fn full_stores(cluster: &ClusterSnapshot) -> Option<Finding> {
     };
     Some(Finding::new(
         format!("the store of {names} is full ({used} of {limit}{tombstones})"),
-        "delete keys, raise --store-max-bytes, or reshard to more shards; until then, PUTs get 507; \
-         causet usage shows what fills it",
+        "delete keys, raise --store-max-bytes, or reshard to more shards; until then, PUTs get 507 \
+         and Redis writes get OOM; causet usage shows what fills it",
     ))
 }
 
