@@ -115,6 +115,15 @@ pub(super) enum Placement {
     Answered(usize),
 }
 
+/// The result of passing the home of one scope.
+enum Passage {
+    /// This node is that home, or takes its place.
+    Here,
+    Answered(usize),
+    /// This node has ceased to be its site's home since it admitted the command.
+    Outdated,
+}
+
 /// The node that gets a message.
 #[derive(Clone, Copy)]
 enum Recipient<'a> {
@@ -158,6 +167,25 @@ impl<'r> RelayRequest<'r> {
         context: &mut Context<'_>,
     ) -> CommandResult<Placement> {
         let deadline = Instant::now() + SEARCH_TIME;
+        loop {
+            if let Some(placement) = self.pass_all(site, context, deadline).await? {
+                return Ok(placement);
+            }
+            if Instant::now() >= deadline {
+                return Err(CommandError::NoHome);
+            }
+            sleep(PAUSE_MIN).await;
+        }
+    }
+
+    /// Returns `None` if the search must begin again. That releases the permit of the site's former
+    /// home, which would hold up its handover.
+    async fn pass_all(
+        &self,
+        site: &SiteState,
+        context: &mut Context<'_>,
+        deadline: Instant,
+    ) -> CommandResult<Option<Placement>> {
         let mut admission = Admission::default();
         for &scope in scopes(self.relayed_in, self.first) {
             let leaves_site = scope != Scope::Site && self.relayed_in != Some(scope);
@@ -165,21 +193,25 @@ impl<'r> RelayRequest<'r> {
             if leaves_site {
                 history.follow(&context.port.metadata);
             }
-            if let Some(count) = self
+            match self
                 .pass(site, scope, &mut admission, context, deadline)
                 .await?
             {
-                if leaves_site {
-                    Box::pin(context.store.catch_up_with(history)).await;
+                Passage::Here => {}
+                Passage::Answered(count) => {
+                    if leaves_site {
+                        Box::pin(context.store.catch_up_with(history)).await;
+                    }
+                    return Ok(Some(Placement::Answered(count)));
                 }
-                return Ok(Placement::Answered(count));
+                Passage::Outdated => return Ok(None),
             }
             if admission.permits[scope as usize].is_none() {
                 let fallbacks = &context.store.handle().metrics().redis_fallbacks;
                 fallbacks.with_label_values::<&str>(&[]).inc();
             }
         }
-        Ok(Placement::Here(admission))
+        Ok(Some(Placement::Here(admission)))
     }
 
     /// Has an owner of the commands' keys run them, and returns the number of the answered ones.
@@ -210,8 +242,7 @@ impl<'r> RelayRequest<'r> {
         }
     }
 
-    /// Returns the number of answered commands, or `None` if this node is the home of `scope` or
-    /// takes its place.
+    /// Sends the commands to the home of `scope`, unless this node is that home or takes its place.
     async fn pass(
         &self,
         site: &SiteState,
@@ -219,7 +250,7 @@ impl<'r> RelayRequest<'r> {
         admission: &mut Admission,
         context: &mut Context<'_>,
         deadline: Instant,
-    ) -> CommandResult<Option<usize>> {
+    ) -> CommandResult<Passage> {
         let is_decision = self.first.is_decision_in(scope);
         let admit = |view: &SiteView, now| admit(site, view, scope, self.first, now);
         let may_pass_on = self
@@ -238,28 +269,27 @@ impl<'r> RelayRequest<'r> {
             match site.handle.read(admit) {
                 Ok(permit) => {
                     admission.permits[scope as usize] = Some(permit);
-                    return Ok(None);
+                    return Ok(Passage::Here);
                 }
                 Err(hop) if hop != NextHop::HereSoon && !may_pass_on => {
-                    return Ok(Some(0));
+                    return Ok(Passage::Answered(0));
                 }
                 Err(_) if context.port.shutdown.is_overdue() => return Err(error),
-                Err(NextHop::Fallback) if may_fall_back => return Ok(None),
-                // The permit of the site's former home would hold up its handover.
-                Err(NextHop::Fallback) if scope == Scope::Assigned => return Err(error),
+                Err(NextHop::Fallback) if may_fall_back => return Ok(Passage::Here),
+                Err(NextHop::Fallback) if scope == Scope::Assigned => return Ok(Passage::Outdated),
                 Err(_) if Instant::now() >= deadline => {
-                    return if may_fall_back { Ok(None) } else { Err(error) };
+                    return may_fall_back.then_some(Passage::Here).ok_or(error);
                 }
                 Err(NextHop::To(home)) => {
                     match self.send(site, scope, Recipient::Home(home), context).await {
-                        Attempt::Answered(count) => return Ok(Some(count)),
+                        Attempt::Answered(count) => return Ok(Passage::Answered(count)),
                         Attempt::Failed(RelayFailure::Unanswered) if self.all.writes => {
                             return Err(CommandError::Unanswered);
                         }
                         Attempt::Failed(_) => {}
                         Attempt::Refused(_) if may_fall_back => {
                             admission.refused_by = Some((scope, home));
-                            return Ok(None);
+                            return Ok(Passage::Here);
                         }
                         Attempt::Refused(refusal) if refusal.is_transient() => error = refusal,
                         Attempt::Refused(refusal) => return Err(refusal),
