@@ -85,6 +85,24 @@ fn each_job_is_handed_out_once_unless_a_fault_excuses_it() {
     );
 }
 
+/// The pop waits at a starting home, and another node of the site catches up first.
+#[test]
+fn a_waiting_pop_follows_its_home_to_the_successor() {
+    run_plans(HomesPlan::with_queues, [47_000_872]);
+}
+
+/// A move and a pop reach their home after the crash of their node, and take a job pushed since.
+#[test]
+fn the_job_of_a_pop_that_outlives_its_node_is_traced() {
+    assert_occur(
+        &run_plans(HomesPlan::with_queues, [47_000_267, 49_000_042]),
+        &[
+            "audit: jobs moved without an answer",
+            "audit: jobs in a reply that did not arrive",
+        ],
+    );
+}
+
 mod long {
     #[test]
     #[ignore = "second tier"]

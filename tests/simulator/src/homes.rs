@@ -140,6 +140,7 @@ impl HomesPlan {
         let mut deployment = Deployment::new(&self.layout, self.seed);
         if self.workload == Workload::Queues {
             queues::assign(&mut deployment);
+            deployment.network.collect_relayed_replies();
         }
         for settings in deployment
             .settings
@@ -210,7 +211,9 @@ impl HomesPlan {
         }
         let mut pools: Vec<_> = (0..self.layout.sites.len()).map(pool).collect();
         if self.workload == Workload::Queues {
-            return queues.audit(&mut pools).await;
+            return queues
+                .audit(&mut pools, &deployment.network.take_relayed_replies())
+                .await;
         }
         counts.audit(&mut pools).await
     }

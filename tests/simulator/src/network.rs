@@ -272,17 +272,33 @@ impl Network {
 
     /// Makes the network measure the heartbeats on all later connections.
     pub(super) fn measure_heartbeats(&self) {
-        self.0.borrow_mut().heartbeat_bytes = Some(BTreeMap::new());
+        self.0.borrow_mut().observations.heartbeat_bytes = Some(BTreeMap::new());
     }
 
     /// Returns the size of the last measured heartbeat that a node sent.
     pub(super) fn heartbeat_bytes(&self, from: Address) -> Option<usize> {
         self.0
             .borrow()
+            .observations
             .heartbeat_bytes
             .as_ref()?
             .get(&from)
             .copied()
+    }
+
+    /// Makes the network collect the replies to relayed commands on all later connections.
+    pub(super) fn collect_relayed_replies(&self) {
+        self.0.borrow_mut().observations.relayed_replies = Some(Vec::new());
+    }
+
+    /// Ends that collection, and returns its replies in RESP, whether or not they have arrived.
+    pub(super) fn take_relayed_replies(&self) -> Vec<String> {
+        self.0
+            .borrow_mut()
+            .observations
+            .relayed_replies
+            .take()
+            .unwrap_or_default()
     }
 
     /// True if `node` is the process that is now attached at `address`.

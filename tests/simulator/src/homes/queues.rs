@@ -1,9 +1,10 @@
 //! Producers and workers of the queues that are assigned to sites, judged by the guide's promise.
 //!
-//! A job may be lost only if a node crashed right after its push, or if a pop got no answer. It may
-//! be handed out again only if a node crashed right after its pop, or if both pops fall into one
-//! fault of their home. A cut is no such fault for the workers of the queue's own site, and a job
-//! that was drained from a lost site never comes out again.
+//! A job may be lost only if a node crashed right after its push, or if a pop got no answer. A move
+//! without an answer loses none: its job must be in the destination. A job may be handed out again
+//! only if a node crashed right after its pop, or if both pops fall into one fault of their home. A
+//! cut is no such fault for the workers of the queue's own site, and a job that was drained from a
+//! lost site never comes out again.
 
 use std::cell::RefCell;
 use std::ops::Range;
@@ -67,6 +68,7 @@ impl Queue {
 struct Call {
     queue: Queue,
     site: usize,
+    is_move: bool,
     time_ms: Range<u64>,
 }
 
@@ -81,12 +83,24 @@ impl Call {
     }
 }
 
+/// The evidence that a home has handed a job out, apart from the replies that clients got.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+enum Trace {
+    #[default]
+    Missing,
+    /// A home has sent the job to another node, in the reply to a pop.
+    Relayed,
+    /// The job is in the destination of the moves.
+    Moved,
+}
+
 #[derive(Debug, Default)]
 struct Job {
     /// `None` unless the push was acknowledged.
     push: Option<Call>,
     is_refused: bool,
     pops: Vec<Call>,
+    trace: Trace,
 }
 
 /// The queues of one run.
@@ -155,6 +169,7 @@ impl<'a> Queues<'a> {
         let call = Call {
             queue,
             site: pool.site,
+            is_move: template.contains("MOVE"),
             time_ms: sent_ms..self.judge.now_ms(),
         };
         (call, result)
@@ -197,8 +212,18 @@ impl<'a> Queues<'a> {
     }
 
     /// Empties all queues after the last fault, and judges each job.
-    pub(super) async fn audit(&self, pools: &mut [Pool<'_>]) -> Result<(), Violation> {
+    pub(super) async fn audit(
+        &self,
+        pools: &mut [Pool<'_>],
+        relayed_replies: &[String],
+    ) -> Result<(), Violation> {
         self.judge.enter("audit");
+        // The reply to each form of a pop ends with its job, and other numbers begin with a colon.
+        for reply in relayed_replies {
+            if let Some(Ok(number)) = reply.lines().last().map(str::parse::<usize>) {
+                self.jobs.borrow_mut()[number].trace = Trace::Relayed;
+            }
+        }
         sleep_ms(SPREAD_MS).await;
         for pool in pools {
             for is_busy in [false, true] {
@@ -208,6 +233,12 @@ impl<'a> Queues<'a> {
                 };
                 let failure = |it| self.judge.violation("failed pop", &format!("{it:?}"));
                 while self.pop(pool, queue, "LPOP $").await.map_err(failure)? {}
+                let (_, moved) = self.call(pool, queue, "LRANGE $:done 0 -1").await;
+                for number in moved.map_err(failure)?.split(['[', ' ', ']']) {
+                    if let Ok(number) = number.parse::<usize>() {
+                        self.jobs.borrow_mut()[number].trace = Trace::Moved;
+                    }
+                }
             }
         }
         let jobs = self.jobs.take();
@@ -224,7 +255,7 @@ impl<'a> Queues<'a> {
     }
 
     fn defect_of(&self, job: &Job, takers: &mut Vec<Call>) -> Option<&'static str> {
-        if job.is_refused && !job.pops.is_empty() {
+        if job.is_refused && (job.trace != Trace::Missing || !job.pops.is_empty()) {
             return Some("refused job ran");
         }
         if job
@@ -235,7 +266,7 @@ impl<'a> Queues<'a> {
             return Some("job doubled");
         }
         match (&job.push, job.pops.first()) {
-            (Some(push), None) if !self.excuses_loss(push, takers) => Some("job lost"),
+            (Some(push), None) if !self.excuses_loss(push, job.trace, takers) => Some("job lost"),
             (Some(push), Some(pop)) if self.has_waited_in_vain(push, pop) => {
                 Some("worker not woken")
             }
@@ -260,12 +291,23 @@ impl<'a> Queues<'a> {
         !faults.is_empty() || self.judge.had_crash(first.spreading_ms())
     }
 
-    /// Each of the unanswered `pops` excuses one job.
-    fn excuses_loss(&self, push: &Call, pops: &mut Vec<Call>) -> bool {
-        self.judge.count("excused losses");
-        let taker = pops
-            .iter()
-            .position(|it| it.queue == push.queue && it.time_ms.end >= push.time_ms.start);
+    /// Each of the unanswered `pops` accounts for one job. A pop that is in flight when its
+    /// client's node crashes can still take a later job, but only a trace of that job shows it.
+    fn excuses_loss(&self, push: &Call, trace: Trace, pops: &mut Vec<Call>) -> bool {
+        self.judge.count(match trace {
+            Trace::Missing => "excused losses",
+            Trace::Relayed => "jobs in a reply that did not arrive",
+            Trace::Moved => "jobs moved without an answer",
+        });
+        let taker = pops.iter().position(|it| {
+            let end_ms = match trace {
+                Trace::Missing => it.time_ms.end,
+                Trace::Relayed | Trace::Moved => it.spreading_ms().end,
+            };
+            it.queue == push.queue
+                && it.is_move == (trace == Trace::Moved)
+                && end_ms >= push.time_ms.start
+        });
         self.judge.had_crash(push.spreading_ms()) || taker.map(|it| pops.remove(it)).is_some()
     }
 

@@ -153,11 +153,9 @@ fn send(network: &mut NetworkState, socket: &mut Socket, flow: &mut Flow) {
     while !socket.unsent.is_empty() && flow.is_clear(network) {
         let count = flow.piece_len(network, socket.unsent.len());
         let piece = socket.unsent.split_to(count).freeze();
-        if let Some(sizes) = &mut network.heartbeat_bytes
-            && let Some(size) = socket.meter.measure(&piece)
-        {
-            sizes.insert(socket.address, size);
-        }
+        socket
+            .meter
+            .observe(socket.address, &piece, &mut network.observations);
         flow.send(network, Segment::Data(piece));
     }
     // The bytes above still leave an aborting socket, because a real host sends during the write.

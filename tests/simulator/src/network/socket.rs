@@ -13,7 +13,7 @@ use causet::core::id::Address;
 use causet::transport::LinkStream;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use super::meter::HeartbeatMeter;
+use super::meter::LinkMeter;
 
 /// A write waits while the peer has yet to read this many bytes.
 pub(super) const SEND_BUFFER_BYTES: usize = 256 * 1024;
@@ -47,7 +47,7 @@ pub(super) struct Socket {
     pub(super) received: VecDeque<Bytes>,
     /// True if the host must send a reset after the unsent bytes.
     pub(super) owes_reset: bool,
-    pub(super) meter: HeartbeatMeter,
+    pub(super) meter: LinkMeter,
     /// The number of written bytes that the peer has not read.
     outstanding: usize,
     reader: Option<Waker>,
@@ -63,7 +63,7 @@ impl Socket {
             unsent: BytesMut::new(),
             received: VecDeque::new(),
             owes_reset: false,
-            meter: HeartbeatMeter::new(has_dialled),
+            meter: LinkMeter::new(has_dialled),
             outstanding: 0,
             reader: None,
             writer: None,

@@ -15,6 +15,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 use xxhash_rust::xxh3::Xxh3;
 
+use super::meter::Observations;
 use super::route::{PACKET_BYTES, Route};
 use super::segment::{Schedule, Segment};
 use super::socket::{SharedSocketPair, Socket, SocketPair};
@@ -60,8 +61,7 @@ pub(super) struct NetworkState {
     pub(super) stats: NetworkStats,
     /// The number of processes started so far at each address.
     pub(super) generations: BTreeMap<Address, u64>,
-    /// The size of the last heartbeat that each node sent; `None` if heartbeats are not measured.
-    pub(super) heartbeat_bytes: Option<BTreeMap<Address, usize>>,
+    pub(super) observations: Observations,
     /// Notified whenever a node is detached.
     pub(super) node_stopped: Rc<Notify>,
 }
@@ -89,7 +89,7 @@ impl NetworkState {
             event_count: 0,
             stats: NetworkStats::default(),
             generations: BTreeMap::new(),
-            heartbeat_bytes: None,
+            observations: Observations::default(),
             node_stopped: Rc::default(),
         }
     }
