@@ -3,7 +3,8 @@
 //! A node that resumes from its data directory serves at once, without the writes that it missed.
 //! It has *caught up* with a peer once the peer has acknowledged its generation, their link is
 //! steady, and it has the writes that the peer had at that acknowledgement. The target is one fixed
-//! report, so a node under constant load reaches it too.
+//! report, so a node under constant load reaches it too. A long repair leaves the node behind by as
+//! long, so a new target follows for as long as the repairs get shorter.
 //!
 //! The node has caught up once that holds for every member, apart from those that have been silent
 //! for [`PATIENCE_MS`]. Silence does not excuse a member that is the only known source of data
@@ -27,6 +28,9 @@ use crate::core::wire::{ProgressReport, ServingStatus};
 /// next checkpoint. A new pod's network and name lookups can take seconds to work, so a refused
 /// connection does not prove that a member is down.
 const PATIENCE_MS: Millis = 10_000;
+
+/// A node that has reached its target within this time lacks only writes that are about to arrive.
+const SHORT_ROUND_MS: Millis = 1_000;
 
 /// Whether a node has caught up since its start.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -64,6 +68,10 @@ struct Goal {
     wall_ms: u64,
     /// The first report that includes the writes which the peer had then; `None` until it arrives.
     report: Option<Arc<ProgressReport>>,
+    /// When `report` was chosen.
+    chosen_at: Millis,
+    /// The time that the node has needed to reach the previous report, if there was one.
+    previous_round_ms: Option<Millis>,
 }
 
 impl CatchUp {
@@ -161,6 +169,9 @@ impl PeerProgress {
         let goal = self.goal.get_or_insert_with(|| Goal::new(reports, now));
         goal.choose_report(replica, reports, now);
         let is_usable = contact == Contact::Steady || goal.is_overdue(now);
+        if is_usable && goal.is_reached(replica) && goal.renew(now) {
+            goal.choose_report(replica, reports, now);
+        }
         self.is_caught_up = is_usable && goal.is_reached(replica);
     }
 }
@@ -172,6 +183,8 @@ impl Goal {
             acknowledged_at: now,
             wall_ms: reports.latest.report.wall_ms,
             report: None,
+            chosen_at: now,
+            previous_round_ms: None,
         }
     }
 
@@ -191,9 +204,20 @@ impl Goal {
         // A clock whose stable part is unknown could never be compared.
         let is_readable =
             !(report.range_states.iter()).any(|it| needs_resolving(&replica.slots, it));
-        if is_recent && is_readable {
-            self.report.get_or_insert_with(|| report.clone());
+        if is_recent && is_readable && self.report.is_none() {
+            self.report = Some(report.clone());
+            self.chosen_at = now;
         }
+    }
+
+    /// Drops a reached target, and returns true, if a later one would bring the node much closer.
+    fn renew(&mut self, now: Millis) -> bool {
+        let round_ms = now - self.chosen_at;
+        let previous_ms = self.previous_round_ms.replace(round_ms);
+        let is_closing_in = previous_ms.is_none_or(|it| round_ms + SHORT_ROUND_MS <= it);
+        self.report
+            .take_if(|_| round_ms > SHORT_ROUND_MS && is_closing_in)
+            .is_some()
     }
 
     fn is_reached(&self, replica: &Replica) -> bool {

@@ -99,6 +99,25 @@ fn later_writes_do_not_move_the_target() {
 }
 
 #[test]
+fn after_a_long_repair_the_target_moves_for_as_long_as_the_repairs_get_shorter() {
+    for rounds_ms in [[9_000, 3_000, 1_000], [9_000, 5_000, 4_500]] {
+        let mut one = Restarted::among(&[2]);
+        let mut peer = peer_with_a_write();
+        let mut now = 20;
+        one.hear(&mut peer, now);
+        for round_ms in rounds_ms {
+            assert_eq!(one.status(now), awaiting(&[2]));
+            assert_eq!(one.status(now + 1), awaiting(&[2]));
+            now += round_ms;
+            one.node.repair_from(&mut peer, now);
+            peer.put("later", now);
+            one.hear(&mut peer, now);
+        }
+        assert_eq!(one.status(now), CatchUpStatus::CaughtUp);
+    }
+}
+
+#[test]
 fn a_heartbeat_that_does_not_name_this_run_does_not_count() {
     let mut one = Restarted::among(&[2]);
     let mut peer = Node::new(replica(2, &[]));
