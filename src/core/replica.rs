@@ -557,9 +557,10 @@ impl Replica {
     }
 
     /// Returns how far a shared client can depend on the writers of the shards that are far behind,
-    /// without waiting for a repair.
-    pub fn backlog(&mut self, now: Millis) -> Backlog {
-        self.backlogs.report(&self.peers, &self.slots, now)
+    /// without waiting for a repair. The `outsiders` of its site stand in for no owner in it.
+    pub fn backlog(&mut self, outsiders: &BTreeSet<Member>, now: Millis) -> Backlog {
+        self.backlogs
+            .report(&self.peers, &self.slots, outsiders, now)
     }
 
     /// Advances the replica's progress as far as the peers' reports allow, and returns the work

@@ -3,6 +3,7 @@
 mod clients;
 mod groups;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use tokio::sync::watch;
@@ -175,6 +176,8 @@ pub struct ReadWaiver {
 /// Service → `Causality`: asks which writes a shared client would have to await a repair for.
 #[derive(Debug)]
 pub struct ReadBacklog {
+    /// The members outside this node's site, which stand in for no owner in it.
+    pub outsiders: BTreeSet<Member>,
     /// Receives the writes for which the shared client should not wait.
     pub reply: Reply<Backlog>,
 }

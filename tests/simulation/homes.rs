@@ -7,6 +7,7 @@ mod global;
 mod handover;
 mod links;
 mod queues;
+mod returns;
 mod seeds;
 
 use std::ops::Deref;

@@ -249,7 +249,8 @@ impl Handler<Mail<ReadBacklog>> for Causality {
 
     fn handle(&mut self, mail: Mail<ReadBacklog>, _: &mut Context<Self>) {
         let now = self.now();
-        let _ = mail.open().reply.send(self.replica.backlog(now));
+        let ReadBacklog { outsiders, reply } = mail.open();
+        let _ = reply.send(self.replica.backlog(&outsiders, now));
     }
 }
 

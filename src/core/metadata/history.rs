@@ -106,29 +106,40 @@ impl ClientHistory {
         self.backlog_valid_until = now + BACKLOG_VALID_MS;
     }
 
-    /// Returns the writer of the client's latest write in `shard`.
-    pub(crate) fn latest_writer(&self, shard: ShardRange) -> Option<Writer> {
+    /// Returns the writer that is most likely to have all the client's writes in `shard`: one that
+    /// [stands in](Self::is_stand_in), else a `fit` one, and of those the latest. An owner in a
+    /// repair can take a write in one slot while it lacks the earlier ones in another.
+    pub(crate) fn best_writer(&self, shard: ShardRange, fit: &[Address]) -> Option<Writer> {
         let in_shard = self
             .written
             .write_ids()
             .filter(|it| it.writer.range == shard);
-        in_shard.max().map(|it| it.writer)
+        let is_fit = |writer: Writer| fit.contains(&writer.member.address());
+        let best = in_shard.max_by_key(|it| (self.is_stand_in(&it.writer), is_fit(it.writer), *it));
+        best.map(|it| it.writer)
     }
 
-    /// Returns the caps of the backlog. In a shard whose nearest owners lack the client's latest
-    /// write, only that write's writer is awaited, so its node goes on serving the client. Of the
-    /// writes that a link withholds, only the client's own are awaited.
+    /// True if `writer` has taken a write of the client that the nearest owners lack in some slots.
+    fn is_stand_in(&self, writer: &Writer) -> bool {
+        let cap = self.backlog.caps.get(writer);
+        cap.is_some_and(|cap| self.written.get(writer) > *cap)
+    }
+
+    /// Returns the caps of the backlog, none of which hides one of the client's own writes.
+    ///
+    /// A [stand-in](Self::is_stand_in) goes on serving the client, and may lack the writes of the
+    /// nearest owners. Of the other writers in its shard, the client therefore awaits only its own
+    /// writes. The same holds for a writer whose link withholds writes.
     pub(crate) fn caps(&self) -> WriterCaps {
         let mut caps = self.backlog.caps.clone();
-        for (writer, cap) in &self.backlog.caps {
-            let in_shard = |it: &(Writer, Timestamp)| it.0.range == writer.range;
-            let latest = self.written.iter().filter(in_shard).max_by_key(|it| it.1);
-            if latest.is_some_and(|it| it.0 == *writer && it.1 > *cap) {
-                let entries = self.metadata.deps.clock.iter().filter(in_shard);
-                caps.extend(entries.map(|(other, _)| (other, Timestamp::ZERO)));
-                caps.remove(writer);
+        let mut stand_ins: Vec<Writer> = caps.keys().copied().collect();
+        stand_ins.retain(|it| self.is_stand_in(it));
+        for (writer, _) in self.metadata.deps.clock.iter() {
+            if stand_ins.iter().any(|it| it.range == writer.range) {
+                caps.insert(writer, self.written.get(&writer));
             }
         }
+        caps.retain(|writer, _| !stand_ins.contains(writer));
         for (writer, _) in self.metadata.deps.clock.iter() {
             if self.backlog.withholding.contains(&writer.member) && !self.awaits_withheld {
                 let had = self
@@ -153,7 +164,7 @@ mod tests {
     use crate::core::testing::writer;
 
     #[test]
-    fn the_client_stays_with_the_owner_that_has_its_latest_write() {
+    fn no_cap_hides_an_own_write_whichever_owner_has_taken_the_latest() {
         let [near, far] = [1, 2].map(writer);
         let mut history = ClientHistory::default();
         let backlog = WriterCaps::from([(far, Timestamp::from_ms(1))]);
@@ -173,7 +184,13 @@ mod tests {
             history.caps()
         };
         assert_eq!(caps_after(near, 5), backlog);
-        assert_eq!(caps_after(far, 6), [(near, Timestamp::ZERO)].into());
-        assert_eq!(caps_after(near, 7), backlog);
+        let near_upto = |ms| WriterCaps::from([(near, Timestamp::from_ms(ms))]);
+        assert_eq!(caps_after(far, 6), near_upto(5));
+        assert_eq!(caps_after(near, 7), near_upto(7));
+        let both = [near, far].map(|it| it.member.address());
+        assert_eq!(history.best_writer(near.range, &both), Some(far));
+        history.set_backlog(Backlog::default(), 0);
+        assert_eq!(history.best_writer(near.range, &both), Some(near));
+        assert_eq!(history.best_writer(near.range, &both[1..]), Some(far));
     }
 }

@@ -5,12 +5,13 @@
 //! that client, they must not wait for those writes, or ask for them across the busy link.
 //!
 //! An owner is *far behind* if it lacks a write that was known here [`LAG_MS`] before the owner's
-//! report. This node is also far behind if it lacks a write of a peer whose link is settling.
+//! report, or if its watermark trails a GC horizon by as much, as after it was forgotten. This node
+//! is also far behind if it lacks a write of a peer whose link is settling.
 //!
 //! A link *withholds* writes while it settles, and while it is broken to a distant peer that is up.
 //! This node cannot see the links of other shards' owners, and takes its own for theirs.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::held_slots::HeldSlots;
 use super::peers::Peers;
@@ -77,7 +78,13 @@ impl Backlogs {
             .retain(|peer, until| now < *until && peers.cluster().is_member(*peer));
     }
 
-    pub(super) fn report(&mut self, peers: &Peers, slots: &HeldSlots, now: Millis) -> Backlog {
+    pub(super) fn report(
+        &mut self,
+        peers: &Peers,
+        slots: &HeldSlots,
+        outsiders: &BTreeSet<Member>,
+        now: Millis,
+    ) -> Backlog {
         self.review_links(peers, now);
         let is_settling =
             |it: &&PeerReports| peers.link(it.latest.from.member).contact == Contact::Settling;
@@ -91,11 +98,12 @@ impl Backlogs {
             .shards()
             .filter_map(|it| ShardRange::new(it, map.shard_count()))
         {
-            let mut owners = nearest_owners(peers, slots, range, now);
+            let mut owners = nearest_owners(peers, slots, range, outsiders, now);
             let is_behind = |owner: &OwnerState| {
                 self.due_at(owner.known_at)
                     .is_some_and(|due| owner.lacks(due))
                     || owner.member == peers.own() && owner.lacks(&withheld)
+                    || owner.was_passed(peers, now)
             };
             if !owners.is_empty() && owners.iter().all(is_behind) {
                 self.behind_until.insert(range.shard(), now + LINGER_MS);
@@ -152,6 +160,17 @@ impl OwnerState<'_> {
         })
     }
 
+    /// True if another owner has long stopped waiting for this one.
+    fn was_passed(&self, peers: &Peers, now: Millis) -> bool {
+        peers.reachable(now).flat_map(states_of).any(|theirs| {
+            let horizon_ms = theirs.gc_horizon.highest().ms();
+            self.states.iter().any(|own| {
+                own.coverage.watermark.highest().ms() + LAG_MS < horizon_ms
+                    && own.slots.intersects(&theirs.slots)
+            })
+        })
+    }
+
     /// Returns `None` for the owner's own writers, and for those of other shards.
     fn last_of(&self, writer: Writer) -> Option<Timestamp> {
         let entries = self
@@ -162,11 +181,12 @@ impl OwnerState<'_> {
 }
 
 /// Returns the reachable owners that have copied `range` and are about as near as the nearest. This
-/// node comes first if it is one.
+/// node comes first if it is one. The `outsiders` of its site count only if there is no other.
 fn nearest_owners<'a>(
     peers: &'a Peers,
     slots: &'a HeldSlots,
     range: ShardRange,
+    outsiders: &BTreeSet<Member>,
     now: Millis,
 ) -> Vec<OwnerState<'a>> {
     let is_owner = |member| peers.cluster().active_map().is_owner(member, range.shard());
@@ -192,6 +212,9 @@ fn nearest_owners<'a>(
     let distance = |it: &OwnerState| Distance::of(peers.link(it.member).round_trip_ms);
     let nearest = owners.iter().map(distance).min().unwrap_or_default();
     owners.retain(|it| distance(it).is_about(nearest));
+    if owners.iter().any(|it| !outsiders.contains(&it.member)) {
+        owners.retain(|it| !outsiders.contains(&it.member));
+    }
     owners
 }
 
@@ -233,6 +256,15 @@ mod tests {
 
     /// Returns after how long node 1 stops waiting for a write of node 2 that it does not get.
     fn wait_ms(contact: Contact, round_trip_ms: u64, is_mutual: bool) -> Option<Millis> {
+        wait_ms_with(&BTreeSet::new(), contact, round_trip_ms, is_mutual)
+    }
+
+    fn wait_ms_with(
+        outsiders: &BTreeSet<Member>,
+        contact: Contact,
+        round_trip_ms: u64,
+        is_mutual: bool,
+    ) -> Option<Millis> {
         let mut nodes = [bootstrapped(2, &[1]), bootstrapped(1, &[2])];
         for node in &mut nodes[..=usize::from(is_mutual)] {
             node.write(
@@ -253,7 +285,7 @@ mod tests {
             let now = 1_000 + elapsed;
             node.receive_heartbeat(heartbeat(peer, now), now);
             node.tick(now, wall(now));
-            node.backlog(now).caps == [(writer(2), Timestamp::ZERO)].into()
+            node.backlog(outsiders, now).caps == [(writer(2), Timestamp::ZERO)].into()
         })
     }
 
@@ -267,5 +299,12 @@ mod tests {
     fn nothing_is_capped_while_a_near_owner_can_stand_in() {
         assert_eq!(wait_ms(Contact::Settling, 1, false), None);
         assert_eq!(wait_ms(Contact::Steady, 1, true), Some(LAG_MS));
+    }
+
+    #[test]
+    fn a_near_owner_of_another_site_counts_as_a_distant_one() {
+        let wait_ms = |contact| wait_ms_with(&[member(2)].into(), contact, 1, false);
+        assert_eq!(wait_ms(Contact::Steady), Some(LAG_MS));
+        assert_eq!(wait_ms(Contact::Settling), Some(0));
     }
 }

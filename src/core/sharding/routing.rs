@@ -153,7 +153,8 @@ impl Topology {
         self.map.is_owner(Member::new(self.own_address), shard)
     }
 
-    /// Returns the reachable owners of `shard` other than this node, in the order to try them.
+    /// Returns the reachable owners of `shard` other than this node, in the order to try them. Of
+    /// the nearest ones, those of this node's site come first.
     pub fn candidates(&self, shard: ShardId, choice: OwnerChoice) -> Vec<Address> {
         let mut candidates = self.members(shard).unwrap_or_default();
         let below = |nodes: &[Address]| nodes.partition_point(|node| *node < self.own_address);
@@ -161,11 +162,16 @@ impl Topology {
         candidates.retain(|node| *node != self.own_address && self.is_reachable(*node));
         let distances = candidates.iter().map(|node| self.distance_to(*node));
         if let (OwnerChoice::Nearest, Some(nearest)) = (choice, distances.min()) {
-            let is_near = |node: &Address| self.distance_to(*node).is_about(nearest);
             // Near owners stay in address order, so that noise does not change the choice.
-            candidates.sort_by_key(|node| (!is_near(node)).then(|| self.distance_to(*node)));
-            let near = candidates.partition_point(is_near);
-            candidates[..near].rotate_left(rank_among_senders % near);
+            let rank = |node: &Address| {
+                let distance = self.distance_to(*node);
+                let far = (!distance.is_about(nearest)).then_some(distance);
+                (far, self.is_outside_site(*node))
+            };
+            candidates.sort_by_key(rank);
+            let best = rank(&candidates[0]);
+            let equals = candidates.partition_point(|node| rank(node) == best);
+            candidates[..equals].rotate_left(rank_among_senders % equals);
         }
         candidates
     }
@@ -179,23 +185,30 @@ impl Topology {
         let far = owners.iter().filter(|owner| {
             let distance = self.distance_to(**owner);
             Some(distance) > radius && !distance.is_about(nearest.unwrap_or_default())
-                || self.is_in_other_site(**owner) && !self.is_in_other_site(owners[0])
+                || self.is_outside_site(**owner) && !self.is_outside_site(owners[0])
         });
         far.chain(&self.unreachable).copied().collect()
     }
 
     /// True if `node` may serve this node's shard while this node lacks a dependency.
     ///
-    /// With shards, a read in one can bring a dependency whose link to the other has just been cut.
-    /// A write at the other site would then get no response, however near that site is.
+    /// No node outside its site may, however near it is. This node would lack the writes made there
+    /// until the end of its repair, or of a cut.
     pub fn may_stand_in(&self, node: Address, radius: Option<Distance>) -> bool {
-        Some(self.distance_to(node)) <= radius
-            && !(self.map.is_sharded() && self.is_in_other_site(node))
+        Some(self.distance_to(node)) <= radius && !self.is_outside_site(node)
     }
 
-    fn is_in_other_site(&self, node: Address) -> bool {
-        let sites = self.sites.get(&self.own_address).zip(self.sites.get(&node));
-        sites.is_some_and(|(own, theirs)| own != theirs)
+    /// Returns the nodes in the view that are outside this node's site; none if it has no site.
+    pub fn outsiders(&self) -> BTreeSet<Member> {
+        let others = self.view.iter().filter(|it| self.is_outside_site(**it));
+        others.copied().map(Member::new).collect()
+    }
+
+    /// True if this node has a site, and `node` has not reported the same. Right after a start,
+    /// every peer seems near and has no site.
+    fn is_outside_site(&self, node: Address) -> bool {
+        let own = self.sites.get(&self.own_address);
+        own.is_some() && own != self.sites.get(&node)
     }
 
     /// Returns the distance to `node`. It counts as zero until the round trip has been measured.
@@ -212,6 +225,12 @@ impl Topology {
             .filter(|it| self.is_reachable(**it));
         let nearest = peers.map(|it| self.distance_to(*it)).min();
         self.distance_to(node).is_about(nearest.unwrap_or_default())
+    }
+
+    /// True if `node` is about as near as `other`, and in this node's site if `other` is.
+    pub fn is_as_near(&self, node: Address, other: Address) -> bool {
+        self.distance_to(node).is_about(self.distance_to(other))
+            && (!self.is_outside_site(node) || self.is_outside_site(other))
     }
 
     /// Returns the protocol version of the link to `node`, or `None` without a link.
@@ -361,6 +380,19 @@ mod tests {
             far(measured([0, 85, 80], &[2]), Distance::LOCAL),
             addresses(&[2])
         );
+    }
+
+    #[test]
+    fn a_node_with_a_site_prefers_the_near_owners_in_it_and_has_no_other_stand_ins() {
+        let mut topology = measured([0, 5, 0], &[]);
+        let in_site = |(node, site): (u16, &str)| (member(node).address(), site.parse().unwrap());
+        topology.sites = [(1, "west"), (2, "east"), (4, "west")].map(in_site).into();
+        assert_eq!(order_at(1, &topology), addresses(&[4, 2, 6]));
+        let may_stand_in = |it| topology.may_stand_in(member(it).address(), Some(Distance::ANY));
+        assert_eq!([2, 4, 6].map(may_stand_in), [false, true, false]);
+        let [east, west] = [2, 4].map(|it| member(it).address());
+        assert!(topology.is_as_near(west, east) && !topology.is_as_near(east, west));
+        assert_eq!(topology.outsiders(), [2, 3, 5, 6, 7].map(member).into());
     }
 
     #[test]

@@ -17,7 +17,7 @@ use super::relay::RelayRequest;
 use crate::core::compat;
 use crate::core::id::writer::ShardRange;
 use crate::core::id::{Address, Scope, ShardId};
-use crate::core::sharding::routing::{Distance, OwnerChoice};
+use crate::core::sharding::routing::{Distance, OwnerChoice, Topology};
 use crate::core::wire::DETOUR_VERSION;
 use crate::core::wire::relay::{Callback, Condition, decode_head, encode_head};
 use crate::redis::commands::context::Context;
@@ -32,7 +32,7 @@ use crate::redis::exec::{DiversionCause, Executor, script};
 use crate::redis::resp::error::CommandResult;
 use crate::redis::state::client::ClientState;
 use crate::service::SharedClient;
-use crate::service::site::CallbackRequest;
+use crate::service::site::{CallbackRequest, SiteHandle};
 
 /// An owner has one callback under way, apart from the few counts that it has given up.
 const CALLBACKS_MAX: usize = 8;
@@ -53,7 +53,7 @@ pub(super) fn owner_for(
     }
 }
 
-/// Prefers the owner that has taken the site's latest write, unless a fit one is nearer.
+/// Prefers the owner that has the site's writes, unless a fit one is nearer.
 fn owner_of_group(context: &Context, shard: ShardId) -> Option<Address> {
     let site = &context.port.site.as_ref()?.handle;
     let topology = context.store.handle().topology();
@@ -61,7 +61,8 @@ fn owner_of_group(context: &Context, shard: ShardId) -> Option<Address> {
         return None;
     }
     let range = ShardRange::new(shard, topology.map.shard_count())?;
-    let latest = context.store.history().latest_owner(range);
+    let fit = fit_owners(site, &topology, shard);
+    let best = context.store.history().best_owner(range, &fit);
     let slow = context.port.metadata.slow_owners.lock().clone();
     let mut owners = topology.candidates(shard, OwnerChoice::Nearest);
     site.read(|view, _| {
@@ -72,14 +73,9 @@ fn owner_of_group(context: &Context, shard: ShardId) -> Option<Address> {
         };
         owners.retain(|it| serves(*it));
         let nearest = *owners.iter().min_by_key(|it| slow.contains(it))?;
-        let is_as_good = |it: &Address| {
-            !view.homes.is_fit(nearest)
-                || topology
-                    .distance_to(*it)
-                    .is_about(topology.distance_to(nearest))
-        };
-        latest
-            .filter(|it| owners.contains(it) && !slow.contains(it) && is_as_good(it))
+        let is_as_good =
+            |it: &Address| !fit.contains(&nearest) || topology.is_as_near(*it, nearest);
+        best.filter(|it| owners.contains(it) && !slow.contains(it) && is_as_good(it))
             .or(Some(nearest))
     })
 }
@@ -98,10 +94,8 @@ fn distant_owner(context: &Context, commands: &[Command]) -> Option<Address> {
     }
     // That owner has all writes on which the commands depend.
     let range = ShardRange::new(shard, topology.map.shard_count())?;
-    let owner = context.store.history().latest_owner(range)?;
-    let mut fit = topology.candidates(shard, OwnerChoice::Nearest);
-    site.handle
-        .read(|view, _| fit.retain(|it| view.homes.is_fit(*it)));
+    let owner = context.store.history().best_owner(range, &[])?;
+    let fit = fit_owners(&site.handle, &topology, shard);
     let is_suitable = fit.contains(&owner)
         && fit
             .iter()
@@ -109,6 +103,12 @@ fn distant_owner(context: &Context, commands: &[Command]) -> Option<Address> {
         && topology.version_for(owner) >= Some(DETOUR_VERSION)
         && commands.iter().all(|it| !it.keys.is_empty());
     is_suitable.then_some(owner)
+}
+
+fn fit_owners(site: &SiteHandle, topology: &Topology, shard: ShardId) -> Vec<Address> {
+    let mut owners = topology.candidates(shard, OwnerChoice::Nearest);
+    site.read(|view, _| owners.retain(|it| view.homes.is_fit(*it)));
+    owners
 }
 
 /// Has `owner` run `commands`, or the transaction whose EXEC they are. Returns the number of the

@@ -182,7 +182,8 @@ impl NodeHandle {
     }
 
     pub(in crate::service) async fn backlog(&self) -> Result<Backlog, ServiceError> {
-        let message = |reply| ReadBacklog { reply };
+        let outsiders = self.topology().outsiders();
+        let message = |reply| ReadBacklog { outsiders, reply };
         self.ask(&self.parts.edges.read_backlog, message).await
     }
 

@@ -58,9 +58,9 @@ impl SharedMetadata {
         self.lock().outdate_backlog();
     }
 
-    /// Returns the node that has taken the callers' latest write in `shard`.
-    pub(crate) fn latest_owner(&self, shard: ShardRange) -> Option<Address> {
-        Some(self.lock().latest_writer(shard)?.member.address())
+    /// Returns the node that is most likely to have all the callers' writes in `shard`.
+    pub(crate) fn best_owner(&self, shard: ShardRange, fit: &[Address]) -> Option<Address> {
+        Some(self.lock().best_writer(shard, fit)?.member.address())
     }
 
     /// Adds the metadata with which a home has responded to `sent`, and the commands' writes.

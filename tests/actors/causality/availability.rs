@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use causet::core::id::writer::WriteId;
-use causet::core::metadata::waiver::Waiver;
+use causet::core::metadata::waiver::{Waiver, WriterCaps};
 use causet::core::write::Dependencies;
 use causet::messages::causality::{ReadBacklog, ReadWaiver};
 
-use super::fixtures::{id, write};
+use super::fixtures::{id, member, write};
 use super::harness::Harness;
 use crate::support::{in_virtual_time, pass};
 
@@ -21,6 +21,12 @@ fn deps(writes: &[WriteId]) -> Dependencies {
 async fn waiver(node: &Harness, writes: &[WriteId]) -> Waiver {
     let deps = Arc::new(deps(writes));
     node.actor.ask(|reply| ReadWaiver { deps, reply }).await
+}
+
+async fn backlog_caps(node: &Harness, outsiders: &[u8]) -> WriterCaps {
+    let outsiders = outsiders.iter().copied().map(member).collect();
+    let backlog = node.actor.ask(|reply| ReadBacklog { outsiders, reply });
+    backlog.await.caps
 }
 
 #[test]
@@ -48,7 +54,7 @@ fn only_writes_of_a_member_that_is_down_are_waived_down_to_what_an_owner_has() {
 fn a_writer_is_capped_once_every_owner_has_lacked_some_write_for_long() {
     in_virtual_time(async {
         let node = Harness::serving().await;
-        let caps = async || node.actor.ask(|reply| ReadBacklog { reply }).await.caps;
+        let caps = async || backlog_caps(&node, &[]).await;
         node.push(write(id(3, 1), &[])).await;
         assert!(caps().await.is_empty());
         let [near, far] = [id(2, 90_000), id(3, 90_000)];
@@ -58,5 +64,19 @@ fn a_writer_is_capped_once_every_owner_has_lacked_some_write_for_long() {
             node.hear(3, &[far]).await;
         }
         assert_eq!(caps().await[&far.writer], id(3, 1).timestamp);
+    });
+}
+
+#[test]
+fn a_node_that_the_others_have_passed_is_capped_at_once_unless_its_site_has_a_stand_in() {
+    in_virtual_time(async {
+        let node = Harness::serving().await;
+        let missed = id(2, 90_000);
+        pass(10_000).await;
+        let mut report = node.report(2, &[missed]);
+        report.range_states[0].gc_horizon = report.watermark.clone();
+        node.receive(&node.heartbeat(2, report)).await;
+        assert!(backlog_caps(&node, &[3]).await.is_empty());
+        assert!(backlog_caps(&node, &[2, 3]).await[&missed.writer] < missed.timestamp);
     });
 }
