@@ -226,10 +226,8 @@ async fn interrupted_repair(seed: u64) -> Vec<Interruption> {
 
 #[test]
 fn an_interrupted_repair_shows_whole_patches_and_ends_with_the_latest_value() {
-    let seeds = std::env::var("CAUSET_SEEDS").unwrap_or_else(|_| "0..30".to_owned());
-    let (first, end) = seeds.split_once("..").expect("CAUSET_SEEDS is FIRST..END");
     let mut counts = BTreeMap::<_, u32>::new();
-    for seed in first.parse().unwrap()..end.parse().unwrap() {
+    for seed in crate::seeds::chosen_or(0..30) {
         println!("seed {seed}");
         for interruption in run(interrupted_repair(seed)) {
             *counts.entry(interruption).or_default() += 1;

@@ -10,6 +10,14 @@ fn reshards_and_accidents(seed: u64) -> Plan {
     Plan::with_reshards(seed).with_accidents()
 }
 
+/// Returns the seeds that `CAUSET_SEEDS` names, or else `default`.
+pub(crate) fn chosen_or(default: std::ops::Range<u64>) -> std::ops::Range<u64> {
+    std::env::var("CAUSET_SEEDS").map_or(default, |seeds| {
+        let (first, end) = seeds.split_once("..").expect("CAUSET_SEEDS is FIRST..END");
+        first.parse().unwrap()..end.parse().unwrap()
+    })
+}
+
 /// Asserts that these events or kinds of faults have occurred. If a change of timing takes one
 /// away, the test needs another seed.
 #[track_caller]

@@ -20,6 +20,7 @@ const WEST: [usize; 2] = [2, 3];
 const MISSED_KEYS: usize = 200;
 const COUNTERS: usize = 50;
 const SETS: usize = 7;
+/// In virtual time, like all times here.
 const TRAFFIC_TIME: Duration = Duration::from_secs(25);
 
 /// An outage in the west, and the traffic after it.
@@ -274,15 +275,23 @@ fn a_site_with_shards_keeps_reading_the_writes_that_it_has_made_at_the_other() {
 /// The site reads an absent key in a repaired slot, and so depends on the east's GC horizon.
 #[test]
 fn a_forgotten_site_with_shards_refuses_no_plain_command() {
-    Outage::from_seed(15).check();
+    Outage {
+        seed: 15,
+        round_trip_ms: 2,
+        shards: Some(2),
+        is_forgotten: true,
+        unsent_keys: 40,
+        restarts_idle_node: true,
+        ..Outage::NEARBY
+    }
+    .check();
 }
 
 mod long {
     #[test]
     #[ignore = "second tier"]
     fn more_sites_read_their_writes_after_an_outage() {
-        let first = std::env::var("CAUSET_OUTAGE_SEED").map_or(0, |it| it.parse().unwrap());
-        for seed in first..first + 20 {
+        for seed in crate::seeds::chosen_or(0..20) {
             super::Outage::from_seed(seed).check();
         }
     }
