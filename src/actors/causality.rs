@@ -43,16 +43,17 @@ use crate::core::replica::persistence::SyncPolicy;
 use crate::core::replica::{
     Replica, ReplicaCheckpoint, ReplicaConfig, ReplicaEffect, ReplicaEvent, ReplicaOptions, Replies,
 };
-use crate::core::span::Spans;
+use crate::core::span::{HeartbeatRepeater, LongSpans, SpanLimits, Spans};
 use crate::core::store::KeyPrefixes;
 use crate::core::wire::{Level, PushResponse, RepairResponse};
 use crate::messages::causality::{
-    AwaitCopies, ClientChannel, DigestReport, DismissLosses, Drain, ExportSnapshot, GroupChanged,
-    OpenGroup, PersistTick, SpanHandle,
+    AwaitCopies, ClientChannel, ClientRequest, DigestReport, DismissLosses, Drain, ExportSnapshot,
+    GroupChanged, OpenGroup, PersistTick, SpanHandle,
 };
 use crate::messages::lifecycle::{DiskStateChanged, Halt};
 use crate::messages::mailbox::{Edge, Mail, Reply};
 use crate::messages::peers::{ExpeditePushes, FetchRepair, PushSpan, PushWrite, SendHeartbeat};
+use crate::messages::shared_value::SharedValue;
 use crate::messages::store::{
     AcknowledgePush, AdvanceFeeds, ApplyEvictions, ApplyLocalWrite, ApplyPage, ApplyWrites,
     CheckWrite, CollectGarbage, ComputeDigest, OpenFeed, Persist, ReadFragment, ReadKey, ReadPage,
@@ -68,6 +69,8 @@ use crate::time::{Uptime, WallClock};
 pub struct CausalityConfig {
     /// The configuration of the protocol state machine.
     pub replica: ReplicaConfig,
+    /// The bounds of the memory that a span holds.
+    pub spans: SpanLimits,
     /// The maximum number of requests that may wait for dependencies at once. The same number may
     /// also wait for peers to confirm this node's wall clock.
     pub parked_max: usize,
@@ -185,6 +188,8 @@ pub struct CausalityParts {
     pub evictable: KeyPrefixes,
     /// The edges to the other actors.
     pub edges: CausalityEdges,
+    /// The cell in which the actor publishes its long spans.
+    pub long_spans: SharedValue<LongSpans>,
     /// The node's metrics.
     pub metrics: Metrics,
     /// The monotonic clock, for deadlines and timeouts.
@@ -212,7 +217,8 @@ impl Replies for ReplyChannels {
 pub struct Causality {
     replica: Replica,
     gate: Gate<ClientChannel>,
-    spans: Spans<ReplyChannels, OpenGroup>,
+    spans: Spans<ReplyChannels, OpenGroup, ClientRequest>,
+    heartbeats: HeartbeatRepeater,
     /// `None` between spans.
     span_handle: Option<Arc<SpanHandle>>,
     has_span_timer: bool,
@@ -281,7 +287,8 @@ impl Causality {
         Self {
             replica,
             gate: Gate::new(gate, now),
-            spans: Spans::default(),
+            spans: Spans::new(parts.config.spans),
+            heartbeats: HeartbeatRepeater::new(parts.config.heartbeat_ms),
             span_handle: None,
             has_span_timer: false,
             sequels: Vec::new(),

@@ -173,6 +173,7 @@ impl Site {
         let is_peer = |it: &_| *it != topology.own_address && !topology.is_removed();
         let members = all.copied().filter(is_peer).collect();
         self.step(context, |site, now| {
+            site.handovers.is_in_long_span = health.is_in_long_span;
             site.homes.observe(health, members, now);
         });
         if let Some(connections) = self.unopened.take() {
@@ -269,7 +270,7 @@ impl StreamHandler<(Arc<RelayChannel>, ConnectionEvent)> for Site {
                 self.step(context, |site, now| {
                     site.handovers.add_request(channel, id, scope, now);
                 });
-                // The successor stops waiting at about that time, so the next tick could be late.
+                // A successor before 0.7.0 stops waiting at that time, so a tick could be late.
                 context.run_later(Duration::from_millis(HANDOVER_MS), |site, context| {
                     site.step(context, |_, _| {});
                 });

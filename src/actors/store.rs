@@ -16,6 +16,7 @@ mod watching;
 
 use std::collections::VecDeque;
 use std::rc::Rc;
+use std::vec;
 
 use actix::{Actor, ActorContext, ActorFutureExt, AsyncContext, Context, Handler, WrapFuture};
 use tokio::sync::oneshot;
@@ -30,6 +31,7 @@ use crate::core::store::{
     Store as VersionStore, StoreLimits, StoreSnapshot,
 };
 use crate::core::watch::{FeedLimits, Feeds};
+use crate::core::write::Write;
 use crate::disk::Disk;
 use crate::messages::causality::{
     DigestComputed, EvictKeys, Persisted, StoreLimitCrossed, StoreUsageChanged,
@@ -41,12 +43,17 @@ use crate::messages::peers::ShareReads;
 use crate::messages::store::{
     ApplyEvictions, ApplyWrites, ReadPart, ReadSnapshot, RecordSpans, ReleaseSlots, WriteChecked,
 };
+use crate::messages::turn;
 use crate::messages::write_tap::WriteTap;
 use crate::metrics::{Metrics, as_gauge};
 
 /// With more keys, tombstones and cells than this, the store indexes or frees them on a separate
 /// thread, so that the work does not block the actors.
 const INLINE_ENTRIES_MAX: u64 = 1_000;
+
+/// One step applies peers' writes up to this [weight](Write::weight), which is a few thousand small
+/// ones.
+const STEP_WEIGHT: usize = 1 << 20;
 
 /// The initial state and limits of a [`Store`], and its channels to the `Causality` actor.
 #[derive(Debug)]
@@ -163,6 +170,28 @@ impl Store {
         ctx.spawn(install);
     }
 
+    /// Applies peers' writes. The links run between the steps of a large span, but the store takes
+    /// no message, so no reader sees a part of it.
+    fn apply_in_steps(&mut self, writes: Vec<Write>, ctx: &mut Context<Self>) {
+        if step_length(&writes) == writes.len() {
+            self.versions.apply_pushed(writes);
+            self.finish_writes(ctx);
+        } else {
+            self.apply_next_step(writes.into_iter(), ctx);
+        }
+    }
+
+    fn apply_next_step(&mut self, mut rest: vec::IntoIter<Write>, ctx: &mut Context<Self>) {
+        let length = step_length(rest.as_slice());
+        self.versions
+            .apply_pushed(rest.by_ref().take(length).collect());
+        if rest.len() == 0 {
+            return self.finish_writes(ctx);
+        }
+        let others_served = turn::pause(0).into_actor(self);
+        ctx.wait(others_served.map(|(), store, ctx| store.apply_next_step(rest, ctx)));
+    }
+
     /// Ends a message that has applied writes for which no client waits.
     fn finish_writes(&mut self, ctx: &mut Context<Self>) {
         self.serve_feeds();
@@ -215,6 +244,17 @@ impl Store {
     }
 }
 
+/// Returns the number of the first writes that make one step.
+fn step_length(writes: &[Write]) -> usize {
+    let mut weight = 0;
+    let is_last = |write: &Write| {
+        weight += write.weight();
+        weight >= STEP_WEIGHT
+    };
+    let last = writes.iter().position(is_last);
+    last.map_or(writes.len(), |it| it + 1)
+}
+
 impl Actor for Store {
     type Context = Context<Self>;
 
@@ -229,8 +269,7 @@ impl Handler<Mail<ApplyWrites>> for Store {
 
     fn handle(&mut self, mail: Mail<ApplyWrites>, ctx: &mut Context<Self>) {
         let writes = self.open_mutation(mail).writes;
-        self.versions.apply_pushed(writes);
-        self.finish_writes(ctx);
+        self.apply_in_steps(writes, ctx);
     }
 }
 

@@ -1,4 +1,4 @@
-//! Everything that this release does only for nodes of protocols 7 to 11.
+//! Everything that this release does only for nodes of protocols 7 to 12.
 //!
 //! Protocol 7 has no patches, batches or snapshots, and forwards every request as a call. Such a
 //! node lists a shard with a [`ListRequest`], and answers one with a [`ListPage`]. Those two shapes
@@ -24,7 +24,8 @@ use crate::core::wire::forward::{
 };
 use crate::core::wire::link::Frame;
 use crate::core::wire::{
-    DETOUR_VERSION, LIVES_VERSION, PATCH_VERSION, PROTOCOL, SPAN_VERSION, STRINGS_VERSION,
+    DETOUR_VERSION, LIVES_VERSION, LONG_SPAN_VERSION, PATCH_VERSION, PROTOCOL, SPAN_VERSION,
+    STRINGS_VERSION,
 };
 use crate::core::write::Dependencies;
 
@@ -48,6 +49,11 @@ pub fn all_check_room(topology: &Topology) -> bool {
 /// True if all peers understand the [role](GroupRole) of a write.
 pub fn all_know_groups(topology: &Topology) -> bool {
     topology.versions.values().all(|it| *it >= SPAN_VERSION)
+}
+
+/// True if `peer` sends relayed commands again, without a deadline, that a long span has delayed.
+pub fn awaits_long_spans(peer: Address, topology: &Topology) -> bool {
+    topology.version_for(peer) >= Some(LONG_SPAN_VERSION)
 }
 
 /// True if a link in this protocol version carries forwarded requests.
@@ -157,6 +163,9 @@ pub fn operation_for<'a>(
 
 /// Returns the response to a request that came in this protocol version.
 pub fn response_in(version: u8, mut response: ForwardResponse) -> ForwardResponse {
+    if version < LONG_SPAN_VERSION {
+        response = response.without_long_span();
+    }
     match &mut response {
         ForwardResponse::Failed(error @ OwnerError::Evicting) if version < CACHE_VERSION => {
             *error = OwnerError::StoreFull;

@@ -138,7 +138,8 @@ impl<C: ReplyChannel> Gate<C> {
     ///
     /// # Errors
     /// The refusal that the group must wait out before it opens. A group for a span must find all
-    /// its dependencies met, because the span holds incoming writes back.
+    /// its dependencies met and no backlog, because the span holds back incoming writes and
+    /// checkpoints.
     pub fn open_group(
         &self,
         request: &GroupRequest,
@@ -147,6 +148,9 @@ impl<C: ReplyChannel> Gate<C> {
     ) -> Result<(TimePin, GroupRoom), ClientRefusal> {
         if request.wants_span {
             node.status_refusal().map_or(Ok(()), Err)?;
+            if node.room == 0 || request.may_write && node.replica.is_disk_behind() {
+                return Err(ClientRefusal::Overloaded);
+            }
             node.replica.admit(RequestScope::All, &request.metadata)?;
         }
         let mut room = self
@@ -285,9 +289,10 @@ impl<C: ReplyChannel> Gate<C> {
             Some(refusal)
         } else if is_write && node.replica.is_disk_hung() {
             Some(ClientRefusal::DiskHung)
-        } else if role != GroupRole::InSpan
-            && (node.room == 0 || is_write && node.replica.is_disk_behind())
-        {
+        } else if request.metadata.is_in_span {
+            // The group has passed the backlog at its opening, and has the timestamps of that time.
+            None
+        } else if node.room == 0 || is_write && node.replica.is_disk_behind() {
             Some(ClientRefusal::Overloaded)
         } else if is_write && !role.continues_group() && request.wait.is_some_and(has_expired) {
             Some(ClientRefusal::Paused)

@@ -8,7 +8,7 @@
 //! for a site that is out of reach. It takes those keys over from the nodes of the other sites.
 //!
 //! Invariant: a node runs decisions only after each linked peer has confirmed that it runs none, or
-//! has failed to do so for [`HANDOVER_MS`]. Two linked nodes thus never decide at once.
+//! has failed to do so for [`TAKEOVER_MS`]. Two linked nodes thus never decide at once.
 
 mod assignments;
 mod detour_search;
@@ -24,12 +24,17 @@ pub use crate::core::id::Scope;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::{Address, Zone};
 use crate::core::replica::ReplicaHealth;
+use crate::core::span::SPAN_MAX_US;
 use crate::core::wire::relay::{Condition, HomeRole, Seniority, SiteMember, SiteReport};
 
 /// The interval of [`Homes::tick`].
 pub const TICK_MS: Millis = 100;
-/// Decisions wait this long for a handover, and so do plain commands in a planned stop.
+/// A home waits this long for its running commands before it hands over, and for the end of a long
+/// span.
 pub const HANDOVER_MS: Millis = 4_000;
+/// Decisions wait this long for a linked peer's handover, and so do plain commands in a planned
+/// stop.
+pub const TAKEOVER_MS: Millis = HANDOVER_MS + SPAN_MAX_US / 1_000;
 /// Plain commands otherwise wait this long for a home that is not ready.
 const PATIENCE_MS: Millis = 1_000;
 /// After a start or a pause, a node waits this long for its peers before it chooses itself.
@@ -521,6 +526,21 @@ impl Homes {
             && self.has_site_peers()
     }
 
+    /// True if another member could take over this node's home in `scope`.
+    pub fn has_successors(&self, scope: Scope) -> bool {
+        match scope {
+            Scope::Site => self.has_site_peers(),
+            Scope::Global | Scope::Assigned => !self.members.is_empty(),
+        }
+    }
+
+    /// True while this node is about to be a home, and a linked peer has yet to hand over.
+    pub fn awaits_handover(&self, scope: Scope, now: Millis) -> bool {
+        self.role(scope) == HomeRole::Successor
+            && now < self.choices[scope as usize].began_at + TAKEOVER_MS
+            && self.awaited(scope, now).next().is_some()
+    }
+
     /// True if another member may serve this node's site.
     fn has_site_peers(&self) -> bool {
         self.members.iter().any(|member| {
@@ -690,7 +710,7 @@ impl Homes {
         let has_had_contact = reports.any(|it| self.shares(scope, it))
             || self.hears_all(scope, now)
             || now >= self.started_at.unwrap_or(now) + FIRST_CONTACT_MS;
-        let is_overdue = now >= self.choices[scope as usize].began_at + HANDOVER_MS;
+        let is_overdue = now >= self.choices[scope as usize].began_at + TAKEOVER_MS;
         has_had_contact
             && !self.awaits_other_sites(scope)
             && (is_overdue || self.awaited(scope, now).next().is_none())
@@ -796,6 +816,7 @@ mod tests {
             let mut node = Self {
                 homes: Homes::new(address(1), settings("east"), 500),
                 health: ReplicaHealth {
+                    is_in_long_span: false,
                     wall_ms: 1_000,
                     has_caught_up: true,
                     is_isolated: false,
@@ -1046,7 +1067,7 @@ mod tests {
         node.homes
             .observe(node.health, [address(3)].into(), node.now);
         link_west(&mut node, HomeRole::Home);
-        node.now += HANDOVER_MS;
+        node.now += TAKEOVER_MS;
         node.homes.tick(node.now);
         node.homes
             .observe(node.health, [address(3)].into(), node.now);

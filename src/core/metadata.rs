@@ -59,6 +59,9 @@ pub struct Metadata {
     pub as_of: Option<Timestamp>,
     /// The role of a write in its group. It travels only with `as_of`.
     pub role: GroupRole,
+    /// True for a request of a group in this node's open [span](crate::core::span). No form of the
+    /// metadata has it.
+    pub is_in_span: bool,
 }
 
 /// Returns the hash that `if-unchanged` uses to detect that a key has changed. It hashes `key` and
@@ -315,6 +318,7 @@ impl RawMetadata<'_> {
             read_token,
             as_of: None,
             role: GroupRole::Alone,
+            is_in_span: false,
         })
     }
 }
@@ -332,6 +336,7 @@ fn from_legacy(timestamp: Timestamp, is_empty: bool) -> Metadata {
         read_token: 0,
         as_of: None,
         role: GroupRole::Alone,
+        is_in_span: false,
     }
 }
 

@@ -103,6 +103,7 @@ use crate::core::metadata::{GroupRole, Metadata};
 use crate::core::sharding::map::MapId;
 use crate::core::sharding::placement::slot_of;
 use crate::core::sharding::slots::SlotSet;
+use crate::core::span::LONG_SPAN_US;
 use crate::core::store::{DeleteRetention, PresumedExpiry};
 use crate::core::wire::{
     ArrivingWrites, Digest, DigestScope, Heartbeat, Level, ProgressReport, WriteBatch,
@@ -236,6 +237,8 @@ pub struct Replica {
     disk: Option<PersistSchedule>,
     /// The number of keys, tombstones and cells that the store has last reported.
     store_entries: u64,
+    /// The latest wall time that a write of the open span uses; `None` between spans.
+    span_ceiling_ms: Option<u64>,
     memory_pressure: MemoryPressure,
     options: ReplicaOptions,
     /// The progress report from the latest durable checkpoint. Heartbeats carry this report. `None`
@@ -285,6 +288,7 @@ impl Replica {
             garbage: Garbage::default(),
             disk: None,
             store_entries: 0,
+            span_ceiling_ms: None,
             memory_pressure: MemoryPressure::None,
             options: ReplicaOptions::default(),
             persisted_report: None,
@@ -478,6 +482,23 @@ impl Replica {
         Some((Write { key, version }, previous))
     }
 
+    /// Limits the timestamps of writes to about the present, until [`Replica::end_span`]. After a
+    /// pause of the process, the span's writes then lose to those that other nodes have made.
+    pub fn begin_span(&mut self) {
+        self.span_ceiling_ms = Some(self.time.last_wall().ms + LONG_SPAN_US / 1_000);
+    }
+
+    /// Lets the timestamps of writes follow the wall time again.
+    pub fn end_span(&mut self) {
+        self.span_ceiling_ms = None;
+    }
+
+    /// Returns the wall time for the timestamp of a write whose request runs at `request_time`.
+    pub(in crate::core) fn timestamp_ms(&self, wall_ms: u64, request_time: Timestamp) -> u64 {
+        let ceiling_ms = self.span_ceiling_ms.unwrap_or(u64::MAX);
+        wall_ms.min(ceiling_ms.max(request_time.ms()))
+    }
+
     /// True while the process is too near its memory limit to take any value.
     pub(in crate::core) fn is_out_of_memory(&self) -> bool {
         self.memory_pressure >= MemoryPressure::RefuseValues
@@ -570,7 +591,8 @@ impl Replica {
     /// the watermarks, up to which this node waits for no write.
     fn tick(&mut self, now: Millis, wall: WallTime) -> Maintenance {
         self.time.update_voters(self.peers.cluster(), now);
-        let closable = self.time.closable(&self.peers, now, wall);
+        let mut closable = self.time.closable(&self.peers, now, wall);
+        closable.ms = closable.ms.min(self.arriving_spans_ms());
         self.watermarks
             .advance(&mut self.peers, &mut self.slots, closable);
         let latest = self.time.hlc().max(Timestamp::from_ms(wall.ms));
@@ -612,6 +634,15 @@ impl Replica {
             handoff_copies: self.slots.handoff().slots(),
             activate_map: member_progress::map_to_activate(&self.peers, &self.slots),
         }
+    }
+
+    /// Returns the least time of the buffered writes whose writers' further pushes are delayed. A
+    /// span whose start were closed would be dropped, and a repair would bring it slot by slot.
+    fn arriving_spans_ms(&self) -> u64 {
+        let arriving = self.peers.arriving().values();
+        let heads = arriving.filter_map(|it| self.buffer.first_of(it.first.writer));
+        let times = heads.map(|it| it.write.id().timestamp.ms().saturating_sub(1));
+        times.min().unwrap_or(u64::MAX)
     }
 
     fn stable_upto(&self) -> Timestamp {

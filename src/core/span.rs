@@ -5,20 +5,34 @@
 //! keeps back the node's pushes and the replica's events, and so its checkpoints, repair pages and
 //! exports, and the writes of its peers. Only the gate runs.
 //!
+//! A span is *long* once it is [`LONG_SPAN_US`] old. The writes of other clients then wait for its
+//! end, because the node could neither replicate nor persist them.
+//!
 //! Invariant: no checkpoint, page or export has a clock that stands inside a span.
+
+mod heartbeats;
+mod long_spans;
 
 use std::collections::VecDeque;
 use std::iter::Sum;
 use std::ops::Add;
 
+pub use self::heartbeats::HeartbeatRepeater;
+pub use self::long_spans::LongSpans;
 use crate::core::replica::{ReplicaEvent, Replies};
 use crate::core::write::{PushedWrite, Write};
 
-/// A span ends after this time, even if groups are still open. It delays a heartbeat by as much.
-pub const SPAN_MAX_US: u64 = 100_000;
+/// A span ends after this time, even if groups are still open.
+pub const SPAN_MAX_US: u64 = 5_000_000;
+
+/// From this age on, a span makes other clients' writes wait.
+pub const LONG_SPAN_US: u64 = 100_000;
 
 /// The interval of [`Spans::tick`].
 pub const TICK_US: u64 = 20_000;
+
+/// A write is refused after this wait, before its HTTP client tries another node.
+const WRITE_WAIT_MAX_US: u64 = 1_000_000;
 
 /// A longer gap between two ticks counts as this much, so a pause of the process ends no span.
 const GAP_MAX_US: u64 = 35_000;
@@ -26,7 +40,33 @@ const GAP_MAX_US: u64 = 35_000;
 /// Later groups wait for the next span. Under load, a span would otherwise never end.
 const JOIN_US: u64 = 1_000;
 
-/// An amount of writes. A part is a key's value, or one of its fields or members.
+/// A span may have this weight however small the queues are. Peers then get it by a repair.
+const WEIGHT_MIN: usize = 12 << 20;
+
+/// The bounds of the memory that a span holds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct SpanLimits {
+    /// A span ends once its writes have more [weight](Write::weight).
+    pub weight: usize,
+    /// Beyond this weight of incoming writes, pushes are refused. A repair brings them later.
+    pub input_weight: usize,
+    /// The most writes of other clients that wait. Further ones are refused at once.
+    pub waiting_writes: usize,
+}
+
+impl SpanLimits {
+    /// Returns the limits with which a span fits into an outbox and a causal buffer of these sizes,
+    /// beside a few other writes.
+    pub fn fitting(outbox_bytes: usize, buffer_bytes: usize, waiting_writes: usize) -> Self {
+        Self {
+            weight: (outbox_bytes.min(buffer_bytes) / 16 * 15).max(WEIGHT_MIN),
+            input_weight: buffer_bytes,
+            waiting_writes,
+        }
+    }
+}
+
+/// The writes that a group expects to make. A part is a value, a field or a member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct SpanSize {
     /// The number of parts.
@@ -36,25 +76,11 @@ pub struct SpanSize {
 }
 
 impl SpanSize {
-    /// A span ends once its groups have written more. All other writes may add as much again.
-    pub const MAX: Self = Self {
-        parts: 10_000,
-        bytes: 8 << 20,
-    };
-
-    /// Groups share a span only up to this expected size, so that none pushes another over a bound.
+    /// Groups share a span only up to this size, so that a small group waits for no large one.
     const SHARED_MAX: Self = Self {
         parts: 1_000,
         bytes: 1 << 20,
     };
-
-    fn of(write: &Write) -> Self {
-        let content = &write.version.content;
-        Self {
-            parts: content.cell_changes().map_or(1, |it| it.len()),
-            bytes: write.key.as_bytes().len() + content.bytes(),
-        }
-    }
 
     fn exceeds(self, limit: Self) -> bool {
         self.parts > limit.parts || self.bytes > limit.bytes
@@ -86,7 +112,7 @@ pub type SpanNumber = u64;
 pub struct EndedSpan<R: Replies> {
     /// All but the last are [continued](PushedWrite::is_continued).
     pub pushes: Vec<PushedWrite>,
-    /// In the order of their arrival.
+    /// In the order of their arrival, except that a tick comes last.
     pub events: Vec<ReplicaEvent<R>>,
 }
 
@@ -97,13 +123,13 @@ struct OpenSpan<R: Replies> {
     ticked_us: u64,
     /// The time up to the latest tick, without pauses.
     age_us: u64,
-    /// So many waiting groups may join late.
+    /// The number of waiting groups that may join late.
     late_places: usize,
     expected: SpanSize,
-    written_by_groups: SpanSize,
-    written: SpanSize,
+    /// The weight of `pushes`.
+    weight: usize,
     /// The weight of the pushed writes among `events`, or `None` once incoming writes pass.
-    input_bytes: Option<usize>,
+    input_weight: Option<usize>,
     pushes: Vec<PushedWrite>,
     events: Vec<ReplicaEvent<R>>,
 }
@@ -117,53 +143,50 @@ impl<R: Replies> OpenSpan<R> {
             age_us: 0,
             late_places: 0,
             expected: SpanSize::default(),
-            written_by_groups: SpanSize::default(),
-            written: SpanSize::default(),
-            input_bytes: Some(0),
+            weight: 0,
+            input_weight: Some(0),
             pushes: Vec::new(),
             events: Vec::new(),
         }
     }
 
     fn takes(&mut self, size: SpanSize, now_us: u64) -> bool {
-        let expected = self.expected + size;
         if self.late_places > 0 {
             self.late_places -= 1;
-            return self.age_us < SPAN_MAX_US / 2 && !(expected + expected).exceeds(SpanSize::MAX);
+            return true;
         }
-        now_us - self.began_us < JOIN_US && !expected.exceeds(SpanSize::SHARED_MAX)
-    }
-
-    fn is_over(&self) -> bool {
-        self.groups == 0
-            || self.age_us >= SPAN_MAX_US
-            || self.written_by_groups.exceeds(SpanSize::MAX)
-            || self.written.exceeds(SpanSize::MAX + SpanSize::MAX)
+        now_us - self.began_us < JOIN_US && !(self.expected + size).exceeds(SpanSize::SHARED_MAX)
     }
 }
 
-/// A node's open span, and the groups of type `G` that wait for the next.
+/// A node's open span, and the groups `G` and other clients' writes `W` that wait for its end.
 #[derive(Debug)]
-pub struct Spans<R: Replies, G> {
+pub struct Spans<R: Replies, G, W> {
+    limits: SpanLimits,
     open: Option<OpenSpan<R>>,
     /// That of the open span, or else of the next.
     number: SpanNumber,
     /// Each connection and each relayed message has at most one group.
     waiting: VecDeque<(SpanSize, G)>,
-}
-
-impl<R: Replies, G> Default for Spans<R, G> {
-    fn default() -> Self {
-        Self {
-            open: None,
-            number: 0,
-            waiting: VecDeque::new(),
-        }
-    }
+    /// Each write has the time at which it is refused.
+    waiting_writes: VecDeque<(u64, W)>,
+    long: LongSpans,
 }
 
 /// Groups.
-impl<R: Replies, G> Spans<R, G> {
+impl<R: Replies, G, W> Spans<R, G, W> {
+    /// Returns the state of a node without a span.
+    pub fn new(limits: SpanLimits) -> Self {
+        Self {
+            limits,
+            open: None,
+            number: 0,
+            waiting: VecDeque::new(),
+            waiting_writes: VecDeque::new(),
+            long: LongSpans::default(),
+        }
+    }
+
     /// Queues a group that expects to write `size`.
     pub fn enqueue(&mut self, size: SpanSize, group: G) {
         self.waiting.push_back((size, group));
@@ -192,9 +215,14 @@ impl<R: Replies, G> Spans<R, G> {
     }
 
     /// Lets the waiting groups join late, because a group of the span may be waiting for one.
-    pub fn admit_late(&mut self, number: SpanNumber) {
-        if let Some(span) = self.open.as_mut().filter(|_| number == self.number) {
-            span.late_places = self.waiting.len();
+    /// Returns the waiting writes, which must run for the same reason.
+    pub fn admit_late(&mut self, number: SpanNumber) -> Vec<W> {
+        match self.open.as_mut().filter(|_| number == self.number) {
+            Some(span) => {
+                span.late_places = self.waiting.len();
+                self.take_waiting_writes()
+            }
+            None => Vec::new(),
         }
     }
 
@@ -204,15 +232,29 @@ impl<R: Replies, G> Spans<R, G> {
             span.age_us += GAP_MAX_US.min(now_us - span.ticked_us);
             span.ticked_us = now_us;
         }
+        if self.is_long(now_us) {
+            self.long.begin(now_us);
+        }
     }
 
-    /// Ends the span if its groups have left, or if it has reached a bound.
-    pub fn take_ended(&mut self) -> Option<EndedSpan<R>> {
-        let mut span = self.open.take_if(|it| it.is_over())?;
+    /// True if the groups of the open span have left, or if it has reached a bound.
+    pub fn is_over(&self) -> bool {
+        self.open.as_ref().is_some_and(|it| {
+            it.groups == 0 || it.age_us >= SPAN_MAX_US || it.weight > self.limits.weight
+        })
+    }
+
+    /// Ends the open span, if there is one.
+    pub fn end(&mut self, now_us: u64) -> Option<EndedSpan<R>> {
+        let mut span = self.open.take()?;
         self.number += 1;
+        self.long.end(span.age_us, now_us);
         if let Some(last) = span.pushes.last_mut() {
             last.is_continued = false;
         }
+        // The tick judges the peers by their latest reports, which may have come after it.
+        span.events
+            .sort_by_key(|it| matches!(it, ReplicaEvent::Tick));
         // A checkpoint takes several events, each of which could wait for another long span.
         if span.age_us >= TICK_US / 4 {
             span.events.push(ReplicaEvent::SyncTick);
@@ -226,6 +268,23 @@ impl<R: Replies, G> Spans<R, G> {
     /// True while a span is open.
     pub fn is_open(&self) -> bool {
         self.open.is_some()
+    }
+
+    /// True if the open span is long. A pause of the process counts towards that.
+    pub fn is_long(&self, now_us: u64) -> bool {
+        let span = self.open.as_ref();
+        span.is_some_and(|it| now_us - it.began_us >= LONG_SPAN_US)
+    }
+
+    /// True while a group that is known to be long must not open. It may join a long span, whose
+    /// groups could be waiting for it.
+    pub fn is_cooling(&self, now_us: u64) -> bool {
+        self.long.cooldown_us(now_us) > 0 && !self.is_long(now_us)
+    }
+
+    /// Returns the record of the long spans, as of the latest tick.
+    pub fn long_spans(&self) -> LongSpans {
+        self.long
     }
 
     /// True if the open span has a write.
@@ -244,51 +303,79 @@ impl<R: Replies, G> Spans<R, G> {
     }
 }
 
+/// The writes of other clients.
+impl<R: Replies, G, W> Spans<R, G, W> {
+    /// Makes a write wait for the end of the [long](Self::is_long) span.
+    ///
+    /// # Errors
+    /// Returns the write if too many are waiting.
+    pub fn hold_write(&mut self, write: W, now_us: u64) -> Result<(), W> {
+        if self.waiting_writes.len() >= self.limits.waiting_writes {
+            return Err(write);
+        }
+        self.waiting_writes
+            .push_back((now_us + WRITE_WAIT_MAX_US, write));
+        Ok(())
+    }
+
+    /// Removes the next write that has waited for too long.
+    pub fn next_overdue_write(&mut self, now_us: u64) -> Option<W> {
+        let (due_us, _) = self.waiting_writes.front()?;
+        Some(
+            (*due_us <= now_us)
+                .then(|| self.waiting_writes.pop_front())??
+                .1,
+        )
+    }
+
+    /// Removes all waiting writes, in the order of their arrival.
+    pub fn take_waiting_writes(&mut self) -> Vec<W> {
+        let writes = std::mem::take(&mut self.waiting_writes);
+        writes.into_iter().map(|(_, write)| write).collect()
+    }
+}
+
 /// The work that a span keeps back.
-impl<R: Replies, G> Spans<R, G> {
+impl<R: Replies, G, W> Spans<R, G, W> {
     /// Returns a write of this node if it may leave now.
-    pub fn hold_push(&mut self, mut pushed: PushedWrite, is_of_group: bool) -> Option<PushedWrite> {
+    pub fn hold_push(&mut self, mut pushed: PushedWrite) -> Option<PushedWrite> {
         let Some(span) = &mut self.open else {
             return Some(pushed);
         };
-        let size = SpanSize::of(&pushed.write);
-        span.written = span.written + size;
-        if is_of_group {
-            span.written_by_groups = span.written_by_groups + size;
-        }
+        span.weight += pushed.write.weight();
         pushed.is_continued = true;
         span.pushes.push(pushed);
         None
     }
 
     /// Returns an event if the replica may have it now.
-    pub fn hold_event(&mut self, event: ReplicaEvent<R>) -> Option<ReplicaEvent<R>> {
+    pub fn hold_event(&mut self, mut event: ReplicaEvent<R>) -> Option<ReplicaEvent<R>> {
         let Some(span) = &mut self.open else {
             return Some(event);
         };
-        if moves_no_data(&event) || is_input(&event) && span.input_bytes.is_none() {
-            return Some(event);
+        if let ReplicaEvent::Pushed {
+            batch, has_room, ..
+        } = &mut event
+            && let Some(held) = &mut span.input_weight
+        {
+            *has_room &= *held <= self.limits.input_weight;
+            *held += batch.writes.iter().map(Write::weight).sum::<usize>();
         }
-        if let (ReplicaEvent::Pushed { batch, .. }, Some(bytes)) = (&event, &mut span.input_bytes) {
-            *bytes += batch.writes.iter().map(Write::weight).sum::<usize>();
+        if moves_no_data(&event) || is_input(&event) && span.input_weight.is_none() {
+            return Some(event);
         }
         span.events.push(event);
         None
     }
 
-    /// Lets incoming writes pass from now on if a group waits for a dependency, or if they take too
-    /// much memory. Returns those that were kept back.
-    pub fn release_input(&mut self, is_awaited: bool) -> Vec<ReplicaEvent<R>> {
+    /// Lets incoming writes pass from now on, because a group of the span waits for a dependency.
+    /// Returns those that were kept back.
+    pub fn release_input(&mut self) -> Vec<ReplicaEvent<R>> {
         let Some(span) = &mut self.open else {
             return Vec::new();
         };
-        match span
-            .input_bytes
-            .take_if(|it| is_awaited || *it > SpanSize::MAX.bytes)
-        {
-            Some(_) => span.events.extract_if(.., |it| is_input(it)).collect(),
-            None => Vec::new(),
-        }
+        span.input_weight = None;
+        span.events.extract_if(.., |it| is_input(it)).collect()
     }
 }
 
@@ -304,6 +391,10 @@ fn moves_no_data<R: Replies>(event: &ReplicaEvent<R>) -> bool {
         event,
         ReplicaEvent::GateNotified(_)
             | ReplicaEvent::LevelRaised
+            | ReplicaEvent::Pushed {
+                has_room: false,
+                ..
+            }
             | ReplicaEvent::PushAcknowledged(..)
             | ReplicaEvent::SummaryRequested(_)
             | ReplicaEvent::StoreCounted(_)

@@ -61,6 +61,9 @@ pub const DETOUR_VERSION: u8 = 12;
 /// The first protocol version with the marks of spans, and with the roles and callbacks of groups.
 pub const SPAN_VERSION: u8 = 12;
 
+/// The first protocol version whose nodes wait for each other's long spans.
+pub const LONG_SPAN_VERSION: u8 = 13;
+
 /// The reason why received bytes were rejected; nothing was applied.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum WireError {

@@ -346,7 +346,9 @@ fn client_refusal_status_and_text(refusal: &ClientRefusal) -> (StatusCode, &'sta
             (StatusCode::INSUFFICIENT_STORAGE, "Store is full")
         }
         ClientRefusal::DiskHung => (UNAVAILABLE, "Disk does not respond; try again later"),
-        ClientRefusal::Overloaded => (UNAVAILABLE, "Overloaded; try again later"),
+        ClientRefusal::Overloaded | ClientRefusal::LongSpan => {
+            (UNAVAILABLE, "Overloaded; try again later")
+        }
         ClientRefusal::ValuesTooLarge(_) => (StatusCode::PAYLOAD_TOO_LARGE, "Values are too large"),
         ClientRefusal::LevelBlocked(_) => (
             UNAVAILABLE,

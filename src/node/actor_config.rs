@@ -11,6 +11,7 @@ use crate::core::link::outbox::OutboxLimits;
 use crate::core::membership::view::MembershipConfig;
 use crate::core::replica::ReplicaConfig;
 use crate::core::replica::buffer::BufferLimits;
+use crate::core::span::SpanLimits;
 use crate::core::watch::FeedLimits;
 use crate::core::wire::Level;
 
@@ -94,6 +95,11 @@ pub(super) fn causality_config(settings: &Settings, may_found: bool) -> Causalit
                 bytes: replication.buffer_max_bytes,
             },
         },
+        spans: SpanLimits::fitting(
+            replication.outbox_max_bytes,
+            replication.buffer_max_bytes,
+            limits.mailbox_max,
+        ),
         parked_max: limits.parked_max,
         wait_max_ms: limits.wait_max_ms,
         wait_default_ms: limits.wait_default_ms,

@@ -273,13 +273,14 @@ impl<S: ClientStream> Connection<'_, S> {
         self.confirm().await
     }
 
-    /// Drops a command that waits out a pause of the process during which its client has gone. That
+    /// Drops a command whose client has gone during a pause of the process or a long span. That
     /// client may since have written through another node, and the command would undo that.
     /// A group that has written finishes all the same.
     async fn answer_unless_abandoned(&mut self) -> io::Result<Outcome> {
         let store = self.session.context.store;
         let refusals = store.pause_refusals();
         let must_finish = self.session.context.caller.must_finish.clone();
+        let was_delayed = self.session.context.was_delayed.clone();
         let socket = RefCell::new(&mut self.socket);
         // An EXEC goes on even if its replies cannot be sent.
         let send = |out: &mut Output, task: &mut task::Context<'_>| {
@@ -288,7 +289,7 @@ impl<S: ClientStream> Connection<'_, S> {
         let mut answer = pin!(self.session.answer(Origin::Client(&send)));
         poll_fn(|task| match answer.as_mut().poll(task) {
             Poll::Pending
-                if store.pause_refusals() != refusals
+                if (was_delayed.take() || store.pause_refusals() != refusals)
                     && !must_finish.get()
                     && socket.borrow().stream.has_hung_up() =>
             {

@@ -19,6 +19,7 @@ pub(crate) mod transaction;
 pub(crate) mod turns;
 
 use std::cell::OnceCell;
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -201,8 +202,8 @@ impl Executor {
     pub(crate) fn new(port: Arc<PortState>, turns: Arc<KeyTurns>, router: Router) -> Self {
         let mut store = SharedClient::new(router, port.metadata.clone());
         let has_site = port.site.is_some();
-        if has_site {
-            store.serve_site();
+        if let Some(site) = &port.site {
+            store.serve_site(site.handle.clone());
         }
         let served = table::rows().filter(|it| it.spec.refusal(has_site).is_none());
         Self {
@@ -237,6 +238,8 @@ impl Executor {
             subscriber: None,
             messages: None,
             home: None,
+            has_patient_sender: false,
+            was_delayed: Rc::default(),
         }
     }
 
@@ -256,7 +259,9 @@ impl Executor {
                 None => Run::at_start_of(queue.together(), context)
                     .map_or(Unit::Command(queue.first()), Unit::Run),
             };
+            context.caller.may_start_again = true;
             let result = self.execute_unit(context, unit, origin, diversion).await;
+            context.caller.may_start_again = false;
             context.caller.pin = None;
             match (unit, result) {
                 // One by one, the commands of a failed run get their own errors.

@@ -2,6 +2,7 @@
 
 mod cache;
 pub(crate) mod habits;
+pub(crate) mod kills;
 
 use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -10,6 +11,7 @@ use tokio::sync::Notify;
 
 use self::cache::{Moment, ScriptCache, ScriptChange};
 use self::habits::Habits;
+use self::kills::ScriptKills;
 use crate::config::SiteMemory;
 use crate::core::wire::relay::{Chunk, RelayFrame, ScriptUse, decode_head, encode_head};
 use crate::lua::{Script, ScriptPool};
@@ -18,6 +20,7 @@ use crate::service::site::RelayChannel;
 #[derive(Debug)]
 pub(crate) struct Scripting {
     pub(crate) pool: ScriptPool,
+    pub(crate) kills: ScriptKills,
     habits: Mutex<Habits>,
     cache: Mutex<ScriptCache>,
     changed: Notify,
@@ -27,6 +30,7 @@ impl Scripting {
     pub(crate) fn new(memory: SiteMemory) -> Self {
         Self {
             pool: ScriptPool::new(memory.lua),
+            kills: ScriptKills::default(),
             habits: Mutex::default(),
             cache: Mutex::new(ScriptCache::new(memory.sources)),
             changed: Notify::new(),

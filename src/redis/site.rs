@@ -12,6 +12,7 @@
 //! | `gauges` | the metrics of scripts and subscribers |
 
 mod arrivals;
+mod delays;
 mod delegation;
 pub(crate) mod dispatch;
 pub(crate) mod events;

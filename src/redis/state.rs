@@ -7,6 +7,7 @@ mod delegated;
 pub(crate) mod home_link;
 pub(crate) mod key_home;
 pub(crate) mod listings;
+pub(crate) mod long_groups;
 pub(crate) mod pace;
 pub(crate) mod shutdown;
 pub(crate) mod site;
@@ -24,6 +25,7 @@ use std::time::Duration;
 
 use self::clients::ClientRegistry;
 use self::delegated::DelegatedHistories;
+use self::long_groups::LongGroups;
 use self::shutdown::Shutdown;
 use self::site::SiteState;
 use self::slow_log::SlowLog;
@@ -66,6 +68,7 @@ pub(crate) struct PortState {
     /// Likewise, the history of the commands that this node has relayed to other sites.
     assigned_metadata: SharedMetadata,
     pub(crate) delegated: DelegatedHistories,
+    pub(crate) long_groups: LongGroups,
     pub(crate) times: DistinctTimes,
     pub(crate) uptime: Uptime,
     pub(crate) denial_log: LogLimiter,
@@ -104,6 +107,7 @@ impl PortState {
             global_metadata: SharedMetadata::for_global_keys(),
             assigned_metadata: SharedMetadata::default(),
             delegated: DelegatedHistories::default(),
+            long_groups: LongGroups::default(),
             times: DistinctTimes::default(),
             uptime,
             denial_log: LogLimiter::new(uptime),

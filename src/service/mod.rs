@@ -367,6 +367,7 @@ mod tests {
                 identity: EnvelopeIdentity::new(None, address(1)),
                 versions: wire::link::VersionRange::SUPPORTED,
                 topology,
+                long_spans: SharedValue::default(),
                 directory_id: None,
                 limits,
                 forward_timeout_ms: FORWARD_TIMEOUT_MS,

@@ -39,6 +39,7 @@ const HEALTHY: ReplicaHealth = ReplicaHealth {
     lag_ms: Some(0),
     disk_wait_ms: 0,
     is_disk_full: false,
+    is_in_long_span: false,
     last_written: causet::core::id::timestamp::Timestamp::ZERO,
 };
 

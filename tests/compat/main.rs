@@ -10,6 +10,7 @@ mod fixture;
 mod protocol_10;
 mod protocol_11;
 mod protocol_12;
+mod protocol_13;
 mod protocol_7;
 mod protocol_8;
 mod protocol_9;

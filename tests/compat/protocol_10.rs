@@ -52,6 +52,7 @@ const APPENDED: &[&str] = &[
     "ForwardedOperation::ShrinkCache",
     "ForwardResponse::Shrinking",
     "OwnerError::Evicting",
+    "OwnerError::LongSpan",
     "Examination::Databases",
     "Examined::Databases",
     "RepairQuery::PagedCells",

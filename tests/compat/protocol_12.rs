@@ -19,7 +19,7 @@ use causet::core::write::share::{Share, ShareAuthor};
 
 use crate::fixture::Fixtures;
 use crate::samples::{self, address};
-use crate::variants::every_variant;
+use crate::variants::{every_variant, every_variant_before};
 
 const FIXTURES: Fixtures = Fixtures { version: 12 };
 
@@ -99,18 +99,21 @@ fn the_frames_of_groups_keep_their_bytes() {
 
 #[test]
 fn the_callbacks_of_groups_keep_their_bytes() {
-    let callbacks = every_variant([
-        Callback::Claim {
-            script: [9; 20],
-            keys: vec![samples::key()],
-            may_restart: true,
-        },
-        Callback::CountSubscribers("news".into()),
-        Callback::Publish(
-            RelayedHistory::default(),
-            vec![("news".into(), "text".into())],
-        ),
-    ]);
+    let callbacks = every_variant_before(
+        [
+            Callback::Claim {
+                script: [9; 20],
+                keys: vec![samples::key()],
+                may_restart: true,
+            },
+            Callback::CountSubscribers("news".into()),
+            Callback::Publish(
+                RelayedHistory::default(),
+                vec![("news".into(), "text".into())],
+            ),
+        ],
+        &["CheckKill"],
+    );
     FIXTURES.assert_call("callbacks", &[callbacks.collect::<Vec<_>>()]);
 }
 

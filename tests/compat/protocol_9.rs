@@ -53,6 +53,7 @@ const APPENDED: &[&str] = &[
     "ForwardedOperation::ShrinkCache",
     "ForwardResponse::Shrinking",
     "OwnerError::Evicting",
+    "OwnerError::LongSpan",
 ];
 
 fn writes_with_options() -> Vec<ClientWrite> {

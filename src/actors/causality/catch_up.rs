@@ -22,6 +22,8 @@ impl Handler<Mail<ReadHealth>> for Causality {
 
     fn handle(&mut self, mail: Mail<ReadHealth>, _: &mut Context<Self>) {
         let ReadHealth { reply } = mail.open();
-        let _ = reply.send(self.replica.health(self.parts.wall.now_ms(), self.now()));
+        let is_in_long_span = self.spans.long_spans().is_open();
+        let wall_ms = self.parts.wall.now_ms();
+        let _ = reply.send(self.replica.health(is_in_long_span, wall_ms, self.now()));
     }
 }

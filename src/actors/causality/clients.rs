@@ -81,7 +81,7 @@ impl Causality {
         self.deadline_timer = Some((due, timer));
     }
 
-    fn perform(&mut self, effect: GateEffect<ClientChannel>, ctx: &mut Context<Self>) {
+    pub(super) fn perform(&mut self, effect: GateEffect<ClientChannel>, ctx: &mut Context<Self>) {
         if let Some(tap) = &self.parts.tap {
             write_tap::report(&**tap, &effect, self.replica.last_wall_time());
         }
@@ -147,7 +147,7 @@ impl Causality {
             reply: commit.reply,
             continues_span: self.spans.has_writes(),
         });
-        self.push(commit.pushed, commit.sent.as_of.is_some());
+        self.push(commit.pushed);
     }
 
     /// Sends this node's evictions to `Store`, and to the keys' other owners.
@@ -157,7 +157,7 @@ impl Causality {
         let writes = evictions.iter().map(|it| it.write.clone()).collect();
         edges.apply_evictions.tell(ApplyEvictions { writes });
         for pushed in evictions {
-            self.push(pushed, false);
+            self.push(pushed);
         }
     }
 }
@@ -175,7 +175,9 @@ fn label_of(refusal: &ClientRefusal) -> &'static str {
         ClientRefusal::StoreFull | ClientRefusal::Evicting => "store_full",
         ClientRefusal::DiskHung => "disk_hung",
         ClientRefusal::LevelBlocked(_) => "level",
-        ClientRefusal::Overloaded | ClientRefusal::ValuesTooLarge(_) => "overloaded",
+        ClientRefusal::Overloaded | ClientRefusal::LongSpan | ClientRefusal::ValuesTooLarge(_) => {
+            "overloaded"
+        }
     }
 }
 
@@ -183,11 +185,18 @@ impl Handler<Mail<ClientRequest>> for Causality {
     type Result = ();
 
     fn handle(&mut self, mail: Mail<ClientRequest>, ctx: &mut Context<Self>) {
-        let request = mail.open();
-        let is_of_group = request.metadata.as_of.is_some();
+        let Some(request) = self.hold_for_span(mail.open(), ctx) else {
+            return;
+        };
+        let is_in_span = request.metadata.is_in_span;
         let waiting = self.gate.waiting_requests();
         self.pass_to_gate(GateEvent::Request(request), ctx);
-        self.review_span(is_of_group && self.gate.waiting_requests() > waiting, ctx);
+        if is_in_span && self.gate.waiting_requests() > waiting {
+            for event in self.spans.release_input() {
+                self.pass_to_replica(event, ctx);
+            }
+        }
+        self.review_span(ctx);
         self.check_deadlines(ctx);
     }
 }
@@ -198,7 +207,7 @@ impl Handler<Mail<WriteChecked>> for Causality {
     fn handle(&mut self, mail: Mail<WriteChecked>, ctx: &mut Context<Self>) {
         let WriteChecked { check, verdict } = mail.open();
         self.pass_to_gate(GateEvent::Checked(check, verdict), ctx);
-        self.review_span(false, ctx);
+        self.review_span(ctx);
     }
 }
 

@@ -63,6 +63,7 @@ impl Causality {
             }
             ReplicaEffect::SendHeartbeat(heartbeat) => {
                 let heartbeat = *heartbeat;
+                self.heartbeats.record(heartbeat.clone(), self.now());
                 edges.send_heartbeat.tell(SendHeartbeat { heartbeat });
             }
             ReplicaEffect::FetchRepair(peer, request) => {

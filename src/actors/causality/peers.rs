@@ -54,7 +54,6 @@ impl Handler<Mail<DeliverBatch>> for Causality {
             reply,
         };
         self.pass_to_replica(event, ctx);
-        self.review_span(false, ctx);
     }
 }
 

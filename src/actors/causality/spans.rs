@@ -7,13 +7,16 @@ use std::time::Duration;
 use actix::{AsyncContext, Context, Handler};
 
 use super::{Causality, ReplyChannels};
-use crate::core::gate::NodeState;
+use crate::core::gate::{ClientOutcome, GateEffect, GateEvent, NodeState, Operation};
+use crate::core::request::ClientRefusal;
 use crate::core::span::{EndedSpan, SpanSize, TICK_US};
 use crate::core::wire::detached::SharedCompression;
 use crate::core::write::{PushedWrite, SpanBounds};
-use crate::messages::causality::{GroupChanged, OpenGroup, OpenedGroup, SpanHandle, SpanPlace};
+use crate::messages::causality::{
+    ClientRequest, GroupChanged, OpenGroup, OpenedGroup, SpanHandle, SpanPlace,
+};
 use crate::messages::mailbox::Mail;
-use crate::messages::peers::{ExpeditePushes, PushSpan, PushWrite};
+use crate::messages::peers::{ExpeditePushes, PushSpan, PushWrite, SendHeartbeat};
 use crate::messages::store::RecordSpans;
 use crate::metrics::as_gauge;
 
@@ -44,8 +47,8 @@ impl Causality {
     }
 
     /// Sends a write to the key's other owners, now or at the end of the span.
-    pub(super) fn push(&mut self, pushed: PushedWrite, is_of_group: bool) {
-        if let Some(pushed) = self.spans.hold_push(pushed, is_of_group) {
+    pub(super) fn push(&mut self, pushed: PushedWrite) {
+        if let Some(pushed) = self.spans.hold_push(pushed) {
             self.parts.edges.push_write.tell(self.addressed(pushed));
         }
     }
@@ -58,22 +61,18 @@ impl Causality {
         }
     }
 
-    /// Performs the work that the open span no longer keeps back. `awaits_input` is true if a
-    /// group's request has just been parked.
-    pub(super) fn review_span(&mut self, awaits_input: bool, ctx: &mut Context<Self>) {
-        if !self.spans.is_open() {
-            return;
-        }
-        for event in self.spans.release_input(awaits_input) {
-            self.pass_to_replica(event, ctx);
-        }
-        if let Some(span) = self.spans.take_ended() {
+    /// Ends the open span if it is over, and performs the work that it has kept back.
+    pub(super) fn review_span(&mut self, ctx: &mut Context<Self>) {
+        if self.spans.is_over()
+            && let Some(span) = self.spans.end(self.parts.uptime.now_us())
+        {
             self.release_span(span, ctx);
             self.open_waiting_groups(ctx);
         }
     }
 
     fn release_span(&mut self, span: EndedSpan<ReplyChannels>, ctx: &mut Context<Self>) {
+        self.replica.end_span();
         let edges = &self.parts.edges;
         let bounds = SpanBounds::of(&span.pushes);
         let pushes = span.pushes.into_iter().map(|it| self.addressed(it));
@@ -96,6 +95,50 @@ impl Causality {
         for Sequel(sequel) in std::mem::take(&mut self.sequels) {
             sequel(self, ctx);
         }
+        let writes = self.spans.take_waiting_writes();
+        self.admit_writes(writes, ctx);
+        self.publish_long_spans();
+    }
+
+    /// Returns a request unless it is a write that must wait for a long span.
+    pub(super) fn hold_for_span(
+        &mut self,
+        request: ClientRequest,
+        ctx: &mut Context<Self>,
+    ) -> Option<ClientRequest> {
+        if !self.spans.is_open()
+            || request.metadata.is_in_span
+            || !matches!(request.operation, Operation::Write(_))
+        {
+            return Some(request);
+        }
+        let now_us = self.parts.uptime.now_us();
+        if !self.spans.is_long(now_us) {
+            return Some(request);
+        }
+        if let Err(request) = self.spans.hold_write(request, now_us) {
+            self.refuse_write(request, ctx);
+        }
+        None
+    }
+
+    fn admit_writes(&mut self, writes: Vec<ClientRequest>, ctx: &mut Context<Self>) {
+        for request in writes {
+            self.pass_to_gate(GateEvent::Request(request), ctx);
+            self.check_deadlines(ctx);
+        }
+    }
+
+    fn refuse_write(&mut self, request: ClientRequest, ctx: &mut Context<Self>) {
+        let outcome = ClientOutcome::Refused(ClientRefusal::LongSpan);
+        self.perform(GateEffect::Respond(request.reply, outcome), ctx);
+    }
+
+    fn publish_long_spans(&self) {
+        let latest = self.spans.long_spans();
+        if *self.parts.long_spans.get() != latest {
+            self.parts.long_spans.set(latest);
+        }
     }
 
     fn open_waiting_groups(&mut self, ctx: &mut Context<Self>) {
@@ -111,6 +154,10 @@ impl Causality {
     }
 
     fn open_group(&mut self, group: OpenGroup, now_us: u64) {
+        if group.request.was_long && group.request.wants_span && self.spans.is_cooling(now_us) {
+            let _ = group.reply.send(Err(ClientRefusal::LongSpan));
+            return;
+        }
         let mut node = NodeState {
             room: self.mailbox_room(),
             now: self.now(),
@@ -123,6 +170,7 @@ impl Causality {
         let opened = result.map(|(pin, room)| OpenedGroup {
             pin,
             room,
+            has_all_writes: self.replica.has_all_reported_writes(self.now()),
             place: group
                 .request
                 .wants_span
@@ -135,6 +183,9 @@ impl Causality {
     /// Returns `None` if the node owns no shard.
     fn join_span(&mut self, size: SpanSize, now_us: u64) -> Option<SpanPlace> {
         let range = self.replica.writer()?.range;
+        if !self.spans.is_open() {
+            self.replica.begin_span();
+        }
         let number = self.spans.join(size, now_us);
         let edge = &self.parts.edges.group_changed;
         let handle = self
@@ -148,10 +199,28 @@ impl Causality {
         if self.spans.is_open() && !std::mem::replace(&mut self.has_span_timer, true) {
             ctx.run_later(Duration::from_micros(TICK_US), |causality, ctx| {
                 causality.has_span_timer = false;
-                causality.spans.tick(causality.parts.uptime.now_us());
-                causality.review_span(false, ctx);
+                causality.tick_span(ctx);
                 causality.keep_span_timer(ctx);
             });
+        }
+    }
+
+    /// Does the periodic work that cannot wait for the end of the span.
+    fn tick_span(&mut self, ctx: &mut Context<Self>) {
+        let now_us = self.parts.uptime.now_us();
+        self.spans.tick(now_us);
+        self.review_span(ctx);
+        if !self.spans.is_open() {
+            return;
+        }
+        self.publish_long_spans();
+        while let Some(request) = self.spans.next_overdue_write(now_us) {
+            self.refuse_write(request, ctx);
+        }
+        self.pass_to_gate(GateEvent::Tick, ctx);
+        if let Some(heartbeat) = self.heartbeats.repeat(self.parts.wall.now_ms(), self.now()) {
+            let edge = &self.parts.edges.send_heartbeat;
+            edge.tell(SendHeartbeat { heartbeat });
         }
     }
 }
@@ -178,10 +247,11 @@ impl Handler<Mail<GroupChanged>> for Causality {
         match mail.open() {
             GroupChanged::Left(span) => {
                 self.spans.leave(span);
-                self.review_span(false, ctx);
+                self.review_span(ctx);
             }
             GroupChanged::Blocked(span) => {
-                self.spans.admit_late(span);
+                let writes = self.spans.admit_late(span);
+                self.admit_writes(writes, ctx);
                 self.open_waiting_groups(ctx);
             }
         }

@@ -22,6 +22,8 @@ pub(super) struct Handovers {
     issued: [usize; Scope::ALL.len()],
     requests: Vec<HandoverRequest>,
     departure: Option<Departure>,
+    /// True while a long span is open. Its groups keep their home until they end.
+    pub(super) is_in_long_span: bool,
 }
 
 /// A successor's request for this node's history.
@@ -107,10 +109,10 @@ impl Handovers {
             let is_kept = scope == Scope::Assigned && self.permits[scope as usize].is_some();
             self.issued[scope as usize] == usize::from(is_kept)
         };
-        for request in self
-            .requests
-            .extract_if(.., |it| is_released(it.scope) || now >= it.deadline)
-        {
+        let is_due = |it: &mut HandoverRequest| {
+            is_released(it.scope) || now >= it.deadline && !self.is_in_long_span
+        };
+        for request in self.requests.extract_if(.., is_due) {
             port.tell(SiteEvent::HomeReleased(
                 request.channel,
                 request.id,

@@ -36,11 +36,16 @@ pub struct GateRequest<C> {
 
 /// The request to open a [group](crate::core::span).
 #[derive(Debug, Clone, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub struct GroupRequest {
     /// The writes that the group depends on.
     pub metadata: Metadata,
     /// False for a group that runs in steps.
     pub wants_span: bool,
+    /// True if its script or its client has last made a span long.
+    pub was_long: bool,
+    /// False for a group that only reads.
+    pub may_write: bool,
     /// True if it may write evictable keys.
     pub writes_cache: bool,
     /// The commands that wait for its keys. They run one by one, but can share a checkpoint.

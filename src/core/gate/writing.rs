@@ -162,12 +162,13 @@ impl<C: ReplyChannel> Writing<C> {
     pub(super) fn evict(&mut self, keys: Vec<Key>, context: &mut WriteContext<'_, '_, C>) {
         let replica = &mut *context.node.replica;
         let metadata = Metadata::default();
+        let wall_ms = replica.timestamp_ms(context.wall.ms, Timestamp::ZERO);
         let mut evictions = Vec::new();
         for key in keys {
             let tombstone = |id: WriteId| Content::Expired(id.timestamp);
             if replica.admit(RequestScope::Key(&key), &metadata).is_ok()
                 && let Some((write, previous_timestamp)) =
-                    replica.write_with(key, tombstone, &metadata, context.wall.ms)
+                    replica.write_with(key, tombstone, &metadata, wall_ms)
             {
                 self.checks.record(std::slice::from_ref(&write));
                 evictions.push(PushedWrite::alone(write, previous_timestamp));
@@ -345,7 +346,8 @@ impl<C: ReplyChannel> Writing<C> {
             ) => Content::Patch(plan.patch.changes(patch.as_deref(), id)),
         };
         let observed = with_causes.as_ref().unwrap_or(&metadata);
-        let written = replica.write_with(write.key, content_for, observed, wall.ms);
+        let wall_ms = replica.timestamp_ms(wall.ms, reply.now());
+        let written = replica.write_with(write.key, content_for, observed, wall_ms);
         if let Some(patch) = patch.as_ref().filter(|_| written.is_some()) {
             plan.patch.advance(patch);
         }

@@ -53,6 +53,7 @@ impl MetadataFields {
             as_of: time.and_then(|it| Timestamp::try_from(it % ROLE_UNIT).ok()),
             role: GroupRole::from_number(time.unwrap_or(0) / ROLE_UNIT)
                 .ok_or_else(|| serde::de::Error::custom("an unknown role in a group"))?,
+            is_in_span: false,
         })
     }
 }

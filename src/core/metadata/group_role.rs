@@ -14,7 +14,7 @@ pub enum GroupRole {
     Admitted = 2,
     /// A later write. It may use the reserve, and no pause of the process refuses it.
     InSteps = 3,
-    /// A later write within a span. It also passes a backlog, which the span may be holding.
+    /// A later write within a span. It also passes a lack of memory, which the span bounds.
     InSpan = 4,
 }
 

@@ -25,10 +25,18 @@ pub struct BufferLimits {
     pub bytes: usize,
 }
 
+/// The buffered writes of one writer.
+#[derive(Debug, Default)]
+struct WriterQueue {
+    writes: VecDeque<PushedWrite>,
+    /// The number of the last writes that belong to a span whose end has not arrived.
+    unfinished: usize,
+}
+
 /// Pushed writes that cannot be applied yet, in one FIFO queue per writer.
 #[derive(Debug)]
 pub struct CausalBuffer {
-    queues: BTreeMap<Writer, VecDeque<PushedWrite>>,
+    queues: BTreeMap<Writer, WriterQueue>,
     writes: usize,
     /// The number of buffered writes that end their spans.
     spans: usize,
@@ -58,7 +66,14 @@ impl CausalBuffer {
             self.spans += usize::from(!pushed.is_continued);
             self.bytes += weight;
             let writer = pushed.write.id().writer;
-            self.queues.entry(writer).or_default().push_back(pushed);
+            let queue = self.queues.entry(writer).or_default();
+            let last = queue.writes.back();
+            queue.unfinished = match last.filter(|it| it.is_continued_by(&pushed)) {
+                _ if !pushed.is_continued => 0,
+                Some(_) => queue.unfinished + 1,
+                None => 1,
+            };
+            queue.writes.push_back(pushed);
         }
         fits
     }
@@ -66,27 +81,46 @@ impl CausalBuffer {
     /// Passes the first span of each writer's queue to `try_apply`, as far as it has arrived, and
     /// removes it if the call returns true. Repeats until `try_apply` accepts no more, because
     /// applying one span may unblock another queue.
-    pub fn release(&mut self, mut try_apply: impl FnMut(&[PushedWrite]) -> bool) {
+    pub fn release(&mut self, try_apply: impl FnMut(&[PushedWrite]) -> bool) {
+        self.release_spans(true, try_apply);
+    }
+
+    /// Like [`CausalBuffer::release`], but skips the spans that are still arriving. A long one
+    /// would otherwise be examined again for each push.
+    pub fn release_finished(&mut self, try_apply: impl FnMut(&[PushedWrite]) -> bool) {
+        self.release_spans(false, try_apply);
+    }
+
+    fn release_spans(
+        &mut self,
+        with_unfinished: bool,
+        mut try_apply: impl FnMut(&[PushedWrite]) -> bool,
+    ) {
         let mut before = usize::MAX;
         while self.writes < before && self.writes > 0 {
             before = self.writes;
-            self.remove_spans_while(&mut try_apply);
+            self.remove_spans_while(with_unfinished, &mut try_apply);
         }
     }
 
-    fn remove_spans_while(&mut self, mut is_due: impl FnMut(&[PushedWrite]) -> bool) {
+    fn remove_spans_while(
+        &mut self,
+        with_unfinished: bool,
+        mut is_due: impl FnMut(&[PushedWrite]) -> bool,
+    ) {
         for queue in self.queues.values_mut() {
-            let spans = queue
-                .make_contiguous()
-                .chunk_by(PushedWrite::is_continued_by);
+            let skipped = if with_unfinished { 0 } else { queue.unfinished };
+            let examined = queue.writes.len() - skipped;
+            let spans =
+                queue.writes.make_contiguous()[..examined].chunk_by(PushedWrite::is_continued_by);
             let count: usize = spans.take_while(|it| is_due(it)).map(<[_]>::len).sum();
-            for pushed in queue.drain(..count) {
+            for pushed in queue.writes.drain(..count) {
                 self.writes -= 1;
                 self.spans -= usize::from(!pushed.is_continued);
                 self.bytes -= pushed.write.weight();
             }
         }
-        self.queues.retain(|_, queue| !queue.is_empty());
+        self.queues.retain(|_, queue| !queue.writes.is_empty());
     }
 
     /// Drops the spans that begin at or below `closed_timestamp` from the front of each queue. This
@@ -94,13 +128,15 @@ impl CausalBuffer {
     /// dropped writes.
     pub fn discard_upto(&mut self, closed_timestamp: Timestamp) -> usize {
         let before = self.writes;
-        self.remove_spans_while(|span| span[0].write.id().timestamp <= closed_timestamp);
+        self.remove_spans_while(true, |span| {
+            span[0].write.id().timestamp <= closed_timestamp
+        });
         before - self.writes
     }
 
     /// Returns the oldest buffered write of `writer`, if there is one.
     pub fn first_of(&self, writer: Writer) -> Option<&PushedWrite> {
-        self.queues.get(&writer)?.front()
+        self.queues.get(&writer)?.writes.front()
     }
 
     /// Returns the writers that have buffered writes.
@@ -110,7 +146,8 @@ impl CausalBuffer {
 
     /// Returns the buffered writes of `writer` in the order of their arrival.
     pub fn queue(&self, writer: Writer) -> impl Iterator<Item = &PushedWrite> {
-        self.queues.get(&writer).into_iter().flatten()
+        let queue = self.queues.get(&writer);
+        queue.into_iter().flat_map(|it| &it.writes)
     }
 
     /// Returns the number of buffered writes.

@@ -5,6 +5,7 @@ use crate::core::id::timestamp::Timestamp;
 
 /// The state of a replica at one moment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub struct ReplicaHealth {
     /// The node's own wall time.
     pub wall_ms: u64,
@@ -21,4 +22,6 @@ pub struct ReplicaHealth {
     pub is_disk_full: bool,
     /// The timestamp of the node's latest write; zero if its present identity has made none.
     pub last_written: Timestamp,
+    /// True while a long transaction or script holds back the node's writes.
+    pub is_in_long_span: bool,
 }

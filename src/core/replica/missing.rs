@@ -286,6 +286,18 @@ mod tests {
     }
 
     #[test]
+    fn the_start_of_a_span_that_is_still_arriving_holds_the_closed_timestamp_back() {
+        let mut replica = receiver();
+        let mut start = batch(0, vec![write_after(2, 40, &[])]);
+        start.continued = vec![true];
+        replica.deliver(start);
+        announce(&mut replica, 40);
+        replica.tick(20, wall(30_000));
+        let delivery = replica.deliver(batch(40, vec![write_after(2, 50, &[])]));
+        assert_eq!(delivery.ready.len(), 2);
+    }
+
+    #[test]
     fn a_write_that_a_nearer_peer_reports_first_is_awaited_while_it_may_be_in_flight() {
         let losses: [fn(&mut Replica); 4] = [
             |replica| report(replica, 2, 51, &[]),

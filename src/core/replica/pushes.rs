@@ -64,7 +64,7 @@ pub(super) fn deliver(
             delivery.dropped += span.len() - buffered;
         }
     }
-    buffer.release(|span| delivery.try_apply(span, slots));
+    buffer.release_finished(|span| delivery.try_apply(span, slots));
     delivery
 }
 

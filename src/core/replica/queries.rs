@@ -199,7 +199,7 @@ impl Replica {
     }
 
     /// Returns the facts that decide whether the node is fit to be a home.
-    pub fn health(&self, wall_ms: u64, now: Millis) -> ReplicaHealth {
+    pub fn health(&self, is_in_long_span: bool, wall_ms: u64, now: Millis) -> ReplicaHealth {
         let is_steady = |peer| self.link(peer).contact == Contact::Steady;
         ReplicaHealth {
             wall_ms,
@@ -210,7 +210,18 @@ impl Replica {
             disk_wait_ms: self.disk.as_ref().map_or(0, PersistSchedule::waited_ms),
             is_disk_full: self.disk.as_ref().is_some_and(PersistSchedule::is_full),
             last_written: self.writer.last_written(),
+            is_in_long_span,
         }
+    }
+
+    /// True if no member is down or away, and the replica has the writes that the other owners have
+    /// lately reported.
+    pub fn has_all_reported_writes(&self, now: Millis) -> bool {
+        let is_steady = |peer| self.link(peer).contact == Contact::Steady;
+        let heard_at = self.peers.heard_owners_at(now);
+        heard_at.is_some_and(|it| now - it <= 3 * self.options.heartbeat_ms)
+            && self.peers.others().all(is_steady)
+            && self.cluster().away_members().next().is_none()
     }
 
     /// True while the checkpoint in progress is overdue.

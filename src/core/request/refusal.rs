@@ -53,6 +53,9 @@ pub enum ClientRefusal {
     /// while the node checks its wall clock against its peers' clocks.
     #[error("overloaded")]
     Overloaded,
+    /// A transaction or a script holds the node's writes back. The request must wait for its end.
+    #[error("a long script or transaction is running")]
+    LongSpan,
     /// The values of the requested keys exceed this number of bytes.
     #[error("the values exceed {0} bytes")]
     ValuesTooLarge(usize),

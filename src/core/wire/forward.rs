@@ -341,6 +341,7 @@ impl ForwardResponse {
             ClientRefusal::StoreFull => OwnerError::StoreFull,
             ClientRefusal::Evicting => OwnerError::Evicting,
             ClientRefusal::Overloaded => OwnerError::Overloaded,
+            ClientRefusal::LongSpan => OwnerError::LongSpan(None),
             ClientRefusal::ValuesTooLarge(limit) => OwnerError::ValuesTooLarge(limit),
             ClientRefusal::LevelBlocked(members) => OwnerError::LevelBlocked(members),
             // Another owner may still execute the request.
@@ -371,6 +372,32 @@ impl ForwardResponse {
     /// True if the owner refused the request, but another owner or a later attempt may succeed.
     pub fn is_transient_refusal(&self) -> bool {
         matches!(self, Self::Failed(error) if error.is_transient())
+    }
+
+    /// Names the owner's long span as the reason for a missing dependency.
+    #[must_use]
+    pub fn during_long_span(self) -> Self {
+        match self {
+            Self::Failed(OwnerError::UnmetDependencies { missing, .. }) => {
+                Self::Failed(OwnerError::LongSpan(Some(missing)))
+            }
+            other => other,
+        }
+    }
+
+    /// Returns the response for a sender that does not wait for long spans, and tries another owner.
+    #[must_use]
+    pub fn without_long_span(self) -> Self {
+        match self {
+            Self::Failed(OwnerError::LongSpan(None)) => Self::Failed(OwnerError::Overloaded),
+            Self::Failed(OwnerError::LongSpan(Some(missing))) => {
+                Self::Failed(OwnerError::UnmetDependencies {
+                    missing,
+                    on_their_way: false,
+                })
+            }
+            other => other,
+        }
     }
 
     /// True if the owner refused the request only for lack of writes that are on their way to it.
@@ -411,6 +438,9 @@ pub enum OwnerError {
     LevelBlocked(Vec<Address>),
     /// The owner's store is full, and evictions are about to make room.
     Evicting,
+    /// A long span at the owner holds back the request's write, or the writes that it lacks. Only
+    /// from protocol 13 on.
+    LongSpan(Option<Dependencies>),
 }
 
 impl TryFrom<OwnerError> for ClientRefusal {
@@ -430,6 +460,7 @@ impl TryFrom<OwnerError> for ClientRefusal {
             OwnerError::ClockSkew { ahead_ms } => Self::ClockSkew { ahead_ms },
             OwnerError::StoreFull => Self::StoreFull,
             OwnerError::Evicting => Self::Evicting,
+            OwnerError::LongSpan(_) => Self::LongSpan,
             OwnerError::Overloaded => Self::Overloaded,
             OwnerError::ValuesTooLarge(limit) => Self::ValuesTooLarge(limit),
             OwnerError::LevelBlocked(members) => Self::LevelBlocked(members),
@@ -447,7 +478,7 @@ impl OwnerError {
             | Self::Evicting
             | Self::LevelBlocked(_)
             | Self::Overloaded => true,
-            Self::Invalid(_) | Self::ValuesTooLarge(_) => false,
+            Self::Invalid(_) | Self::ValuesTooLarge(_) | Self::LongSpan(_) => false,
         }
     }
 }

@@ -148,6 +148,10 @@ impl RelayFrame {
     }
 }
 
+/// The code of a [refusal](RelayResponse::refusal) after a wait for a long span. The sender repeats
+/// the commands at once if their client is still there. Only from protocol 13 on.
+pub const DELAYED: &str = "DELAYED";
+
 /// The number of a blocked command at its client's node.
 pub type TicketId = u64;
 
@@ -385,6 +389,9 @@ pub enum Callback {
     CountSubscribers(Bytes),
     /// Publishes payloads on channels, after the writes of a history. The response is `true`.
     Publish(RelayedHistory, Vec<(Bytes, Bytes)>),
+    /// Asks whether SCRIPT KILL has named the script. The response is a `bool`. A home before
+    /// protocol 13 declines it.
+    CheckKill,
 }
 
 /// Begins a message, with room for `body_bytes` more.

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::{Level, PROTOCOL, WireError};
 
 /// The latest version of the peer protocol that this release speaks.
-const LATEST: u8 = 12;
+const LATEST: u8 = 13;
 
 /// The protocol versions that a node can speak. A link uses the latest version of both nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

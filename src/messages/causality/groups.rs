@@ -29,6 +29,8 @@ pub struct OpenedGroup {
     pub pin: TimePin,
     /// The room of this node's store.
     pub room: GroupRoom,
+    /// True if all members are up, and the node has the writes that they have reported.
+    pub has_all_writes: bool,
     /// `None` if the group runs in steps.
     pub place: Option<SpanPlace>,
 }

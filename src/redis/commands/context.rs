@@ -1,6 +1,8 @@
 //! A running command's client, its reply, and its access to the store.
 
+use std::cell::Cell;
 use std::collections::{BTreeSet, VecDeque};
+use std::rc::Rc;
 
 use super::call::Call;
 use super::signature::Signature;
@@ -102,6 +104,10 @@ pub(crate) struct Context<'a> {
     pub(crate) messages: Option<Box<DeferredMessages<'a>>>,
     /// `None` unless a home has delegated the commands.
     pub(crate) home: Option<HomeLink>,
+    /// True if a peer has relayed the commands, and sends them again after a wait for a span.
+    pub(crate) has_patient_sender: bool,
+    /// Tells the connection that its command has waited, so that the client may have gone.
+    pub(crate) was_delayed: Rc<Cell<bool>>,
 }
 
 impl<'a> Context<'a> {
@@ -141,7 +147,25 @@ impl<'a> Context<'a> {
         self.caller
             .group
             .as_ref()
-            .is_some_and(|it| it.has_written() || it.has_sent)
+            .is_some_and(|it| it.has_had_effect())
+    }
+
+    /// True if the running group has all writes of `keys`: they are assigned to a site, whose home
+    /// makes them, and no node that has stood in for it is out of reach.
+    pub(crate) fn has_all_writes_of(&self, keys: &[Key]) -> bool {
+        let group = self.caller.group.as_ref();
+        group.is_some_and(|it| it.has_all_writes && it.span().is_some())
+            && self.port.site.as_ref().is_some_and(|site| {
+                let is_assigned = |key| matches!(site.home_of([key]), KeyHome::Assigned(_));
+                keys.iter().all(is_assigned)
+            })
+    }
+
+    /// Records the time that the client's latest group has taken.
+    pub(crate) fn record_group(&self, duration_ms: u64) {
+        let port = self.port;
+        port.long_groups
+            .record(&self.client, duration_ms, port.uptime.now());
     }
 
     /// Records that a reply or a message of the running group has left.

@@ -19,17 +19,25 @@ use crate::redis::resp::request::is_word;
 
 pub(crate) async fn del(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
     let mut progress = WriteProgress::default();
+    let is_complete = context.has_all_writes_of(call.keys);
     if call.keys.len() == 1 {
-        progress.record(context.try_write(removal(call, 0)).await?.outcome);
+        let write = plain_if_complete(removal(call, 0), is_complete);
+        progress.record(context.try_write(write).await?.outcome);
     } else {
         let mut seen = BTreeSet::new();
         let distinct = (0..call.keys.len()).filter(|it| seen.insert(&call.keys[*it]));
-        context
-            .write_all(distinct.map(|it| removal(call, it)), &mut progress)
-            .await?;
+        let writes = distinct.map(|it| plain_if_complete(removal(call, it), is_complete));
+        context.write_all(writes, &mut progress).await?;
     }
     context.out.integer(progress.count);
     Ok(())
+}
+
+/// A forced delete also ends the writes that have not arrived. If there are none, the DEL of an
+/// absent key need write nothing. Job libraries send millions of those.
+fn plain_if_complete(mut write: ClientWrite, is_complete: bool) -> ClientWrite {
+    write.options.force &= !is_complete;
+    write
 }
 
 /// Returns the write of a DEL for one of its keys.

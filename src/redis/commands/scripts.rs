@@ -40,9 +40,19 @@ pub(crate) async fn script(context: &mut Context<'_>, call: Call<'_>) -> Command
             scripting.flush();
             context.out.ok();
         }
+        (b"kill", 2) => {
+            context.client.check_admin_grant()?;
+            if !call.may_wait {
+                return Err(CommandError::unsupported("send SCRIPT KILL without MULTI"));
+            }
+            if !scripting.kills.kill().await {
+                return Err(CommandError::NotBusy);
+            }
+            context.out.ok();
+        }
         _ => {
             return Err(CommandError::unsupported(
-                "SCRIPT has only LOAD, EXISTS and FLUSH; a slow script ends by itself",
+                "SCRIPT has only LOAD, EXISTS, FLUSH and KILL",
             ));
         }
     }

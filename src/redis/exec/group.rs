@@ -18,7 +18,7 @@ use crate::redis::commands::call::Outcome;
 use crate::redis::commands::context::Context;
 use crate::redis::commands::publishing::deferral;
 use crate::redis::commands::spec::Flags;
-use crate::redis::resp::error::{CommandError, CommandResult};
+use crate::redis::resp::error::{CommandError, CommandResult, LONG_SPAN};
 use crate::redis::resp::output::Mark;
 use crate::redis::scripts::habits::Habit;
 use crate::service::{Group, GroupPlan, ServiceError, StepCause};
@@ -71,11 +71,18 @@ pub(super) async fn execute(
     origin: Origin<'_>,
     diversion: Diversion,
 ) -> CommandResult<Execution> {
+    let began_at = context.store.handle().uptime_ms();
     let spread_of =
         |context: &Context| Spread::of(unit.keys(context), &context.store.handle().topology());
     let mut spread = spread_of(context);
     if let Some(elsewhere) = divert(context, unit.commands(), spread, diversion) {
         return Ok(elsewhere);
+    }
+    let scripts = GroupScripts::of(unit.commands(), context);
+    let was_long =
+        scripts.habit(context).was_long || context.port.long_groups.was_long(&context.client);
+    if spread == Spread::Here && was_long && is_cooling(context) {
+        return Err(CommandError::Cooldown);
     }
     let turn = executor.join_turn(context, unit);
     executor.await_turn(&turn).await?;
@@ -87,7 +94,6 @@ pub(super) async fn execute(
         }
     }
     let _running = context.port.shutdown.count_group();
-    let scripts = GroupScripts::of(unit.commands(), context);
     let database = context.client.database;
     for _ in 0..STARTS_MAX {
         let run = GroupRun {
@@ -97,10 +103,19 @@ pub(super) async fn execute(
             diversion: Cell::new(unit.keys(context).next().is_none().then_some(diversion)),
             diverted: Cell::new(None),
         };
-        let plan = plan(unit.commands(), spread, &run, context);
+        let plan = GroupPlan {
+            was_long: was_long || run.habit.was_long,
+            began_at,
+            ..plan(unit.commands(), spread, &run, context)
+        };
         context.caller.group = Some(Box::new(Group::new(plan)));
-        let result = perform(executor, context, unit, origin, &run).await;
+        let start = context.out.mark();
+        let mut result = perform(executor, context, unit, origin, &run).await;
         drop(run.seat);
+        if result.is_ok() && may_have_lost_home(context) {
+            context.out.rewind(start);
+            result = Err(CommandError::AppliedAfterPause);
+        }
         finish(context, result.is_ok()).await;
         match (result, run.diverted.take()) {
             (Err(CommandError::Restart), diverted) => {
@@ -109,12 +124,40 @@ pub(super) async fn execute(
                     return Ok(elsewhere);
                 }
             }
+            (Err(error), _) if error == LONG_SPAN => {
+                context.client.database = database;
+                return Err(if plan.was_long && is_cooling(context) {
+                    CommandError::Cooldown
+                } else {
+                    error
+                });
+            }
             (result, _) => {
                 return result.map(|outcome| Execution::Done(Answered { count: 1, outcome }));
             }
         }
     }
     Err(CommandError::Restart)
+}
+
+fn is_cooling(context: &Context) -> bool {
+    !context.store.handle().cooldown().is_zero()
+}
+
+/// True if the group has written across a pause in which another node may have become the home.
+/// That node may have decided otherwise, as by granting the same lock.
+fn may_have_lost_home(context: &Context) -> bool {
+    let group = context.caller.group.as_ref();
+    let group = group.filter(|it| it.has_written() && !it.has_sent);
+    let scope = context.key_home.scope();
+    group
+        .zip(context.port.site.as_ref())
+        .is_some_and(|(group, site)| {
+            site.handle.read(|view, now| {
+                view.homes.has_paused_since(group.plan.began_at, now)
+                    && view.homes.has_successors(scope)
+            })
+        })
 }
 
 /// Returns the result for a group that belongs at another node. A delegated one goes back.
@@ -151,24 +194,19 @@ fn plan(commands: &[Command], spread: Spread, run: &GroupRun, context: &Context)
     };
     let mut size: SpanSize = commands.iter().map(size_of).sum();
     size.parts += habit.parts;
-    let written_keys = commands
-        .iter()
-        .filter(|it| it.writes_keys())
-        .map(|it| it.keys.len());
     GroupPlan {
         size,
         writes_cache: writers()
             .flat_map(|it| &it.keys)
             .any(|it| context.port.evictable.contains(it)),
         followers: run.turn.followers(),
-        joins_late: habit.is_always_long(),
+        may_write: commands.iter().any(|it| it.usage.writes()),
         steps: match spread {
-            Spread::Here => {
-                (written_keys.sum::<usize>() > SpanSize::MAX.parts).then_some(StepCause::Bounds)
-            }
+            Spread::Here => None,
             Spread::Elsewhere(_) => Some(StepCause::Owner),
             Spread::Scattered => Some(StepCause::Shards),
         },
+        ..GroupPlan::default()
     }
 }
 
@@ -208,7 +246,12 @@ pub(super) fn check_reply(context: &mut Context, start: Mark) -> CommandResult {
 async fn finish(context: &mut Context<'_>, has_replied: bool) {
     let must_publish = context.messages.is_some() && (has_replied || context.has_had_effect());
     let span = context.caller.span().filter(|_| must_publish).cloned();
-    if let Some(cause) = context.caller.group.take().and_then(|it| it.stepwise()) {
+    let group = context.caller.group.take();
+    if let Some(joined_at) = group.as_ref().and_then(|it| it.joined_at) {
+        let duration_ms = context.store.handle().uptime_ms() - joined_at;
+        context.record_group(duration_ms);
+    }
+    if let Some(cause) = group.and_then(|it| it.stepwise()) {
         context
             .store
             .handle()

@@ -57,7 +57,6 @@ pub(super) async fn judge(
     if bytes == 0 || (bytes as u64) < group.room.free && !doubts_others {
         return Ok(());
     }
-    group.leave_span();
     group.trial = Some(Trial::new(context.port.evictable.clone()));
     Box::pin(try_all(executor, context, writers())).await
 }
@@ -72,8 +71,8 @@ async fn stored_bytes(context: &mut Context<'_>, command: &Command) -> CommandRe
         .sum())
 }
 
-/// Runs the trial, and opens the group again. Errors other than a full store are left to the real
-/// run, whose commands see each other's writes.
+/// Runs the trial. Errors other than a full store are left to the real run, whose commands see each
+/// other's writes.
 async fn try_all(
     executor: &Executor,
     context: &mut Context<'_>,
@@ -89,7 +88,7 @@ async fn try_all(
         let result = executor.attempt(context, command, Within::Steps).await;
         context.out.rewind(start);
         match result.map_err(CommandError::into_cause) {
-            Err(error) if error.is_full_store() => return Err(error),
+            Err(error) if error.is_full_store() || error.is_restart() => return Err(error),
             // An owner that is out of reach would make each further command wait.
             Err(CommandError::Service(error)) if error != ServiceError::ActorStopped => break,
             _ => {}
@@ -102,7 +101,10 @@ async fn try_all(
         }
     }
     let trial = context.caller.group.as_mut().and_then(|it| it.trial.take());
-    context.store.open_group(&mut context.caller).await?;
+    // A script may have read already, so a trial keeps its span unless a refusal made it wait.
+    if context.caller.span().is_none() {
+        context.store.open_group(&mut context.caller).await?;
+    }
     let room = context.caller.group.as_ref().map(|it| it.room.with_reserve);
     (trial.map(|it| it.bytes) <= room).then_some(()).ok_or(FULL)
 }

@@ -7,14 +7,14 @@ use std::collections::BTreeSet;
 use std::pin::pin;
 use std::time::Duration;
 
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, timeout};
 
 use super::command::Command;
 use super::group::{self, GroupRun, Spread};
 use super::turns::{KeyHash, Turn};
 use super::{Executor, Within, report, room};
 use crate::core::id::Scope;
-use crate::core::span::SPAN_MAX_US;
+use crate::core::metadata::Metadata;
 use crate::core::wire::relay::{Callback, RelayedHistory, ScriptUse};
 use crate::lua::{Script, ScriptEvent, ScriptHash, ScriptRun, Seat};
 use crate::redis::commands::call::Outcome;
@@ -24,12 +24,16 @@ use crate::redis::commands::{reasons, scripts, table};
 use crate::redis::resp::error::{CommandError, CommandResult};
 use crate::redis::resp::request::{Request, is_word};
 use crate::redis::scripts::habits::Habit;
+use crate::redis::scripts::kills::RunningScript;
 use crate::redis::state::home_link::HomeLink;
 use crate::redis::state::key_home::KeyHome;
+use crate::redis::state::long_groups::LONG_GROUP_MS;
 
-/// A script that is always long leaves its span this long after its first write. It then holds up
-/// the other groups only briefly, and a short run is still whole.
-const LONG_SCRIPT_SPAN: Duration = Duration::from_millis(10);
+/// A script that keeps calling ends after this time.
+const RUN_TIME_MAX: Duration = Duration::from_secs(600);
+
+/// A delegated script asks its home for a SCRIPT KILL at this interval, once it can be killed.
+const KILL_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A script that waits for another command tells its span so at this interval.
 const BLOCKED_INTERVAL: Duration = Duration::from_millis(1);
@@ -59,7 +63,9 @@ pub(super) async fn evaluate(
         may_write: command.usage.writes() && !script.is_read_only(),
         known_claims: BTreeSet::new(),
         opened_at: None,
-        leaves_span_at: None,
+        is_long: false,
+        running: scripting.kills.register(),
+        kill_check_age: Duration::ZERO,
         parts: 0,
     };
     evaluation.follow_effects(context);
@@ -74,7 +80,8 @@ pub(super) async fn evaluate(
     context.out.end_script();
     context.out.is_resp3 = is_resp3;
     context.client.database = database;
-    if result != Err(CommandError::Restart) {
+    if !result.as_ref().is_err_and(CommandError::is_restart) {
+        evaluation.follow_duration(context)?;
         evaluation.update(
             scripting.habits().entry(script.hash()),
             take_has_added(context),
@@ -82,7 +89,10 @@ pub(super) async fn evaluate(
     }
     let replied = result.and_then(|reply| {
         scripting.record(&script, usage);
-        context.out.reserve(reply.len())?;
+        // The reply may be the only copy of what the script has removed.
+        if !context.has_had_effect() {
+            context.out.reserve(reply.len())?;
+        }
         context.out.append(&reply);
         Ok(Outcome::Replied)
     });
@@ -127,8 +137,10 @@ struct Evaluation<'a> {
     known_claims: BTreeSet<KeyHash>,
     /// `None` before the first call.
     opened_at: Option<Instant>,
-    /// `None` unless the script is always long, and has written.
-    leaves_span_at: Option<Instant>,
+    is_long: bool,
+    running: RunningScript,
+    /// The age at which a delegated script next asks its home for a kill.
+    kill_check_age: Duration,
     /// The arguments of all calls.
     parts: usize,
 }
@@ -141,7 +153,7 @@ impl Evaluation<'_> {
         context: &mut Context<'_>,
     ) -> CommandResult<Vec<u8>> {
         loop {
-            let request = match self.next_event(&mut run, context).await {
+            let request = match run.next().await {
                 ScriptEvent::Call {
                     arguments,
                     is_resp3,
@@ -151,6 +163,8 @@ impl Evaluation<'_> {
                 }
                 event => return scripts::result_of(event),
             };
+            self.follow_duration(context)?;
+            self.check_time(context).await?;
             self.parts += request.count();
             let command = Command::parse(request, context.client.database, context).await;
             let start = context.out.mark();
@@ -163,44 +177,52 @@ impl Evaluation<'_> {
         }
     }
 
-    async fn next_event(&self, run: &mut ScriptRun, context: &mut Context<'_>) -> ScriptEvent {
-        if let Some(deadline) = self.leaves_span_at
-            && let Some(group) = context
-                .caller
-                .group
-                .as_mut()
-                .filter(|it| it.span().is_some())
-        {
-            if Instant::now() < deadline
-                && let Ok(event) = Box::pin(timeout_at(deadline, run.next())).await
-            {
-                return event;
-            }
-            group.leave_span();
+    /// Fails if the script must end. Within its span, it would leave half of its writes.
+    async fn check_time(&mut self, context: &Context<'_>) -> CommandResult {
+        if context.caller.span().is_some() || !self.running.is_killable() {
+            return Ok(());
         }
-        run.next().await
+        if self.running.age() >= RUN_TIME_MAX {
+            return Err(CommandError::unsupported(format!(
+                "the script exceeded its time limit of {RUN_TIME_MAX:?}"
+            )));
+        }
+        if self.running.is_killed() || Box::pin(self.is_killed_at_home(context)).await {
+            return Err(CommandError::unsupported(
+                "SCRIPT KILL has ended the script",
+            ));
+        }
+        Ok(())
     }
 
-    fn follow_effects(&mut self, context: &Context) {
+    async fn is_killed_at_home(&mut self, context: &Context<'_>) -> bool {
+        let age = self.running.age();
+        let Some(home) = context.home.as_ref().filter(|_| age >= self.kill_check_age) else {
+            return false;
+        };
+        self.kill_check_age = age + KILL_CHECK_INTERVAL;
+        home.call(&Callback::CheckKill).await == Some(true)
+    }
+
+    /// Tells other runs of the script as soon as this one is long, because it may be endless.
+    fn follow_duration(&mut self, context: &Context) -> CommandResult {
+        let limit = Duration::from_millis(LONG_GROUP_MS);
+        if !self.is_long && self.opened_at.is_some_and(|it| it.elapsed() >= limit) {
+            self.is_long = true;
+            let mut habits = context.site()?.scripting.habits();
+            habits.entry(self.script.hash()).was_long = true;
+        }
+        Ok(())
+    }
+
+    fn follow_effects(&self, context: &Context) {
         if context.has_had_effect() {
             self.seat.protect();
-            if self.group.habit.is_always_long() {
-                self.leaves_span_at
-                    .get_or_insert_with(|| Instant::now() + LONG_SCRIPT_SPAN);
-            }
         }
     }
 
     fn update(&self, habit: &mut Habit, has_added: bool) {
-        let is_long = self
-            .opened_at
-            .is_some_and(|it| it.elapsed() > Duration::from_micros(SPAN_MAX_US));
-        if !is_long {
-            habit.long_runs = 0;
-        } else if habit.long_runs > 0 || !self.group.habit.is_always_long() {
-            // Runs outside a span overlap, and may be long only for that reason.
-            habit.long_runs = habit.long_runs.saturating_add(1);
-        }
+        habit.was_long = self.is_long;
         habit.adds |= has_added;
         habit.is_new &= self.is_refused_by_source;
         habit.parts = self.parts;
@@ -211,9 +233,9 @@ impl Evaluation<'_> {
         command.check(context).await?;
         let undeclared = self.group.turn.undeclared(&command.keys);
         if !undeclared.is_empty() {
-            Box::pin(self.claim_keys(context, command, undeclared)).await?;
+            let written = Box::pin(self.claim_keys(context, command, undeclared)).await?;
             if let Some(group) = &mut context.caller.group {
-                group.follow_other_clients();
+                group.depend_on(&written);
             }
         }
         // A script that searches for its keys is likely to use all shards.
@@ -264,12 +286,13 @@ impl Evaluation<'_> {
 
 /// Undeclared keys.
 impl Evaluation<'_> {
+    /// Returns the site's writes, which the script must see at those keys.
     async fn claim_keys(
         &mut self,
         context: &Context<'_>,
         command: &Command,
         undeclared: Vec<KeyHash>,
-    ) -> CommandResult {
+    ) -> CommandResult<Metadata> {
         match command.home().filter(|it| *it != context.key_home) {
             None | Some(KeyHome::Site) => {}
             Some(KeyHome::Global) if context.key_home == KeyHome::Site => {
@@ -324,9 +347,9 @@ impl Evaluation<'_> {
         context: &Context<'_>,
         command: &Command,
         undeclared: Vec<KeyHash>,
-    ) -> CommandResult {
+    ) -> CommandResult<Metadata> {
         if undeclared.iter().all(|it| self.known_claims.contains(it)) {
-            return Ok(());
+            return Ok(Metadata::default());
         }
         let may_restart = !context.has_had_effect();
         let callback = Callback::Claim {
@@ -334,30 +357,27 @@ impl Evaluation<'_> {
             keys: command.keys.clone(),
             may_restart,
         };
-        match home
-            .call::<Option<RelayedHistory>>(&callback)
-            .await
-            .flatten()
-        {
-            Some(history) => context.store.history().import(Scope::Site, &history),
-            None if may_restart => return Err(CommandError::NoUndeclaredTurn),
-            None => {}
-        }
+        let history = match home.call::<Option<RelayedHistory>>(&callback).await {
+            Some(Some(history)) => history,
+            _ if may_restart => return Err(CommandError::NoUndeclaredTurn),
+            _ => RelayedHistory::default(),
+        };
+        context.store.history().import(Scope::Site, &history);
         let room = KNOWN_CLAIMS_MAX - self.known_claims.len();
         self.known_claims.extend(undeclared.into_iter().take(room));
-        Ok(())
+        Ok(history.metadata)
     }
 }
 
 /// Claims keys for a script at its home. If another has the right to claim, the script's group must
-/// start again if it may, and otherwise waits in place.
+/// start again if it may, and otherwise waits in place. Returns the site's writes so far.
 pub(crate) async fn claim(
     context: &Context<'_>,
     turn: &Turn<'_>,
     script: ScriptHash,
     keys: &[KeyHash],
     may_restart: bool,
-) -> CommandResult {
+) -> CommandResult<Metadata> {
     context.site()?.scripting.habits().entry(script).claims = true;
     if !turn.try_take_right() {
         if may_restart {
@@ -371,7 +391,7 @@ pub(crate) async fn claim(
         }
     }
     turn.claim(keys).await;
-    Ok(())
+    Ok(context.store.history().written())
 }
 
 /// Returns the error that the script gets for a failed call, or fails if the script must end.

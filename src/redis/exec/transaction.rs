@@ -232,7 +232,7 @@ impl Transaction<'_> {
             {
                 let is_repeatable = outcome == Outcome::Replied && !context.has_had_effect();
                 if is_repeatable
-                    && (error == CommandError::Restart
+                    && (error.is_restart()
                         || origin.takes_back(&error, context.caller.decides.is_some()))
                 {
                     context.out.rewind(start);

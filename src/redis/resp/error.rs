@@ -58,6 +58,18 @@ pub(crate) enum CommandError {
     /// A script cannot go on, and its group has had no effect. The executor starts the group again.
     #[error("the script has had to give way to others too often")]
     Restart,
+    /// The home has waited out a long span, and has run nothing. The command starts again.
+    #[error("a long script or transaction has delayed the command")]
+    Delayed,
+    /// The group's script or client has last made a span long. It starts again after the cooldown.
+    #[error("the node is recovering from a long script or transaction")]
+    Cooldown,
+    #[error(
+        "the command was applied, but its node was paused, and another may have become the home"
+    )]
+    AppliedAfterPause,
+    #[error("No scripts in execution right now.")]
+    NotBusy,
     #[error("no home has taken the command; see `causet status`")]
     NoHome,
     #[error("the command may have been applied: its home did not answer")]
@@ -84,6 +96,9 @@ pub(crate) enum CommandError {
 
 pub(crate) type CommandResult<T = ()> = Result<T, CommandError>;
 
+/// The command has had no effect, and starts again after a long span or a pause of the process.
+pub(crate) const LONG_SPAN: CommandError =
+    CommandError::Service(ServiceError::Refused(ClientRefusal::LongSpan));
 pub(crate) const SYNTAX: CommandError = CommandError::Invalid(Cow::Borrowed("syntax error"));
 pub(crate) const NOT_AN_INTEGER: CommandError =
     CommandError::Invalid(Cow::Borrowed("value is not an integer or out of range"));
@@ -101,7 +116,7 @@ pub(crate) const INVALID_CURSOR: CommandError =
 
 impl CommandError {
     /// Every result of [`CommandError::code`].
-    pub(crate) const CODES: [&str; 13] = [
+    pub(crate) const CODES: [&str; 14] = [
         "ERR",
         "WRONGTYPE",
         "UNSUPPORTED",
@@ -110,6 +125,7 @@ impl CommandError {
         "NOPERM",
         "NOPROTO",
         "NOSCRIPT",
+        "NOTBUSY",
         "EXECABORT",
         "LOST",
         "OOM",
@@ -188,7 +204,10 @@ impl CommandError {
                 ClientRefusal::StoreFull | ClientRefusal::Evicting,
             )) => "OOM",
             Self::Service(error) if error.may_have_applied() => "INDOUBT",
-            Self::Partial(_) | Self::Unanswered | Self::ScriptOverdue => "INDOUBT",
+            Self::Partial(_) | Self::Unanswered | Self::ScriptOverdue | Self::AppliedAfterPause => {
+                "INDOUBT"
+            }
+            Self::NotBusy => "NOTBUSY",
             Self::NoScript => "NOSCRIPT",
             Self::AtHome(code, _) => code,
             Self::Service(_)
@@ -198,6 +217,8 @@ impl CommandError {
             | Self::NoTurn
             | Self::NoUndeclaredTurn
             | Self::Restart
+            | Self::Delayed
+            | Self::Cooldown
             | Self::NoHome
             | Self::NoThread(_)
             | Self::BehindFailure
@@ -227,6 +248,11 @@ impl CommandError {
         }
     }
 
+    /// True if the command's group has had no effect, and must start again from its beginning.
+    pub(crate) fn is_restart(&self) -> bool {
+        *self == Self::Restart || *self == LONG_SPAN
+    }
+
     pub(crate) fn is_full_store(&self) -> bool {
         self.code() == "OOM"
     }
@@ -239,7 +265,7 @@ impl CommandError {
     pub(crate) fn is_ordinary(&self) -> bool {
         matches!(
             self,
-            Self::Invalid(_) | Self::WrongType | Self::NoProtocol | Self::NoScript
+            Self::Invalid(_) | Self::WrongType | Self::NoProtocol | Self::NoScript | Self::NotBusy
         )
     }
 }

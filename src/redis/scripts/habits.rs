@@ -12,6 +12,7 @@ const UNKNOWN_PARTS: usize = 250;
 
 /// The behaviour of a script, or of all those in a transaction.
 #[derive(Debug, Clone, Copy, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub(crate) struct Habit {
     /// True until a run has ended.
     pub(crate) is_new: bool,
@@ -19,18 +20,10 @@ pub(crate) struct Habit {
     pub(crate) claims: bool,
     /// True if any run has tried to add data.
     pub(crate) adds: bool,
-    /// The number of the latest runs in a row that have outlasted a span.
-    pub(crate) long_runs: u32,
+    /// True if the latest run has made its span long.
+    pub(crate) was_long: bool,
     /// The arguments in all calls of the latest run.
     pub(crate) parts: usize,
-}
-
-impl Habit {
-    /// One long run may be an accident of the machine. So may several, which is why the script gets
-    /// a whole span again at growing intervals.
-    pub(crate) fn is_always_long(self) -> bool {
-        self.long_runs >= 2 && !(self.long_runs >= 8 && self.long_runs.is_power_of_two())
-    }
 }
 
 #[derive(Debug, Default)]
@@ -48,7 +41,7 @@ impl Habits {
                 is_new: all.is_new || one.is_new,
                 claims: all.claims || one.claims,
                 adds: all.adds || one.adds,
-                long_runs: all.long_runs.max(one.long_runs),
+                was_long: all.was_long || one.was_long,
                 parts: all.parts + one.parts,
             })
     }

@@ -19,7 +19,7 @@ use crate::core::id::writer::ShardRange;
 use crate::core::id::{Address, Scope, ShardId};
 use crate::core::sharding::routing::{Distance, OwnerChoice, Topology};
 use crate::core::wire::DETOUR_VERSION;
-use crate::core::wire::relay::{Callback, Condition, decode_head, encode_head};
+use crate::core::wire::relay::{Callback, Condition, RelayedHistory, decode_head, encode_head};
 use crate::redis::commands::context::Context;
 use crate::redis::commands::publishing::deferral;
 use crate::redis::commands::spec::Flags;
@@ -30,6 +30,7 @@ use crate::redis::exec::transaction::Transaction;
 use crate::redis::exec::turns::{Turn, TurnKind};
 use crate::redis::exec::{DiversionCause, Executor, script};
 use crate::redis::resp::error::CommandResult;
+use crate::redis::scripts::kills::RunningScript;
 use crate::redis::state::client::ClientState;
 use crate::service::SharedClient;
 use crate::service::site::{CallbackRequest, SiteHandle};
@@ -160,13 +161,18 @@ pub(super) async fn delegate(
     delegations.with_label_values::<&str>(&[]).inc();
     let request = RelayRequest::new(commands, transaction, route, None);
     let (callbacks, received) = mpsc::channel(CALLBACKS_MAX);
-    let serving = serve_callbacks(executor, context.store, &turn, received);
+    let began_at = context.port.uptime.now();
+    let running = context.site()?.scripting.kills.register();
+    let serving = serve_callbacks(executor, context.store, &turn, &running, received);
     let exchange = request.delegate(context.site()?, owner, &callbacks, context);
     let result = tokio::select! {
         biased;
         result = exchange => result,
         never = serving => match never {},
     };
+    if cause != DiversionCause::Queued {
+        context.record_group(context.port.uptime.now() - began_at);
+    }
     if result.as_ref().is_ok_and(|it| *it > 0) {
         scripts.record_delegation(context);
     }
@@ -185,13 +191,14 @@ async fn serve_callbacks(
     executor: &Executor,
     store: &SharedClient,
     turn: &Turn<'_>,
+    running: &RunningScript,
     mut received: mpsc::Receiver<CallbackRequest>,
 ) -> Infallible {
     while let Some((channel, id, message)) = received.recv().await {
         let mut context =
             executor.new_context(ClientState::new(&executor.port, ([0, 0, 0, 0], 0).into()));
         context.store = store;
-        match Box::pin(answer(&mut context, turn, &message.bytes)).await {
+        match Box::pin(answer(&mut context, turn, running, &message.bytes)).await {
             Some(response) => channel.respond(id, response.into()).await,
             None => channel.decline(id),
         }
@@ -199,7 +206,12 @@ async fn serve_callbacks(
     std::future::pending().await
 }
 
-async fn answer(context: &mut Context<'_>, turn: &Turn<'_>, callback: &[u8]) -> Option<Vec<u8>> {
+async fn answer(
+    context: &mut Context<'_>,
+    turn: &Turn<'_>,
+    running: &RunningScript,
+    callback: &[u8],
+) -> Option<Vec<u8>> {
     let history = context.store.history();
     Some(match decode_head(callback)?.0 {
         Callback::Claim {
@@ -209,8 +221,13 @@ async fn answer(context: &mut Context<'_>, turn: &Turn<'_>, callback: &[u8]) -> 
         } => {
             let claimed =
                 script::claim(context, turn, script, &turn.undeclared(&keys), may_restart).await;
-            encode_head(&claimed.ok().map(|()| history.export(None)), 0)
+            let written = claimed.ok().map(|metadata| RelayedHistory {
+                metadata,
+                ..RelayedHistory::default()
+            });
+            encode_head(&written, 0)
         }
+        Callback::CheckKill => encode_head(&running.is_killed(), 0),
         Callback::CountSubscribers(channel) => {
             encode_head(&deferral::count_once(context, &channel).await.ok()?, 0)
         }

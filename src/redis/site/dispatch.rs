@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use super::delegation;
 use super::relay::{self, Admission, Placement, RelayRequest};
+use super::{delays, delegation};
 use crate::core::id::Scope;
 use crate::core::request::ClientRefusal;
 use crate::redis::commands::call::Outcome;
@@ -34,8 +34,26 @@ pub(crate) async fn dispatch<'e>(
     transaction: Option<&Transaction<'_>>,
     origin: Origin<'_>,
 ) -> CommandResult<Answered> {
+    loop {
+        match attempt(executor, context, queue, transaction, origin).await {
+            Err(error) => Box::pin(delays::wait_out(context, error, origin)).await?,
+            answered => return answered,
+        }
+    }
+}
+
+async fn attempt<'e>(
+    executor: &'e Executor,
+    context: &mut Context<'e>,
+    queue: &mut CommandQueue<'_>,
+    transaction: Option<&Transaction<'_>>,
+    origin: Origin<'_>,
+) -> CommandResult<Answered> {
     let site = context.port.site.as_ref();
     let route = route_of(queue, transaction, context);
+    if !queue.has_doubts() {
+        delays::check(context, route, origin)?;
+    }
     let shutdown = &context.port.shutdown;
     let is_for_successor =
         shutdown.is_finishing_groups() && has_long_script(queue, transaction, context);
@@ -103,7 +121,7 @@ fn has_long_script(
     context: &Context,
 ) -> bool {
     let commands = transaction.map_or(std::slice::from_ref(queue.first()), Transaction::commands);
-    GroupScripts::of(commands, context).habit(context).long_runs > 0
+    GroupScripts::of(commands, context).habit(context).was_long
 }
 
 /// Runs the first commands of `queue` here, or has an owner of their keys run them.

@@ -13,10 +13,11 @@ use tokio::time::sleep;
 
 use super::dispatch::{dispatch, route_of};
 use crate::budget::Charge;
+use crate::core::compat;
 use crate::core::id::Scope;
 use crate::core::wire::relay::{
-    HomeRole, RelayFrame, RelayRequest as RequestHead, RelayResponse, WatchedKey, decode_head,
-    encode_head,
+    DELAYED, HomeRole, RelayFrame, RelayRequest as RequestHead, RelayResponse, WatchedKey,
+    decode_head, encode_head,
 };
 use crate::redis::commands::context::Context;
 use crate::redis::commands::spec::Control;
@@ -25,7 +26,7 @@ use crate::redis::exec::queue::{CommandQueue, LOOKAHEAD};
 use crate::redis::exec::transaction::Transaction;
 use crate::redis::exec::{Answered, Executor, report};
 use crate::redis::keyspace::names::Database;
-use crate::redis::resp::error::{CommandError, CommandResult};
+use crate::redis::resp::error::{CommandError, CommandResult, LONG_SPAN};
 use crate::redis::resp::input::READ_BYTES;
 use crate::redis::state::client::ClientState;
 use crate::redis::state::home_link::HomeLink;
@@ -103,6 +104,8 @@ async fn run(executor: &Executor, relayed: &RelayedCommands) -> Option<(Vec<u8>,
         channel: relayed.channel.clone(),
         delegation: relayed.id,
     });
+    run.context.has_patient_sender =
+        !relayed.is_delegated && compat::awaits_long_spans(sender, &store.handle().topology());
     run.context.out.is_resp3 = is_resp3;
     let end = match head.transaction {
         Some(watched) => run.answer_transaction(watched).await,
@@ -149,7 +152,9 @@ impl HostedRun<'_> {
     async fn answer_commands(&mut self) -> Result<(), EarlyEnd> {
         let mut timer = SendTimer::default();
         while self.parse_next(self.context.client.database).await? {
-            if self.answered > 0 && !self.queue.has_doubts() && (!self.has_room() || timer.is_due())
+            if self.answered > 0
+                && !self.queue.has_doubts()
+                && (!self.has_room() || timer.is_due() || self.meets_long_span())
             {
                 break;
             }
@@ -264,6 +269,11 @@ impl HostedRun<'_> {
         }
     }
 
+    /// True if the next command would wait, which the earlier replies must not.
+    fn meets_long_span(&self) -> bool {
+        self.queue.first().usage.writes() && self.context.store.handle().is_in_long_span()
+    }
+
     fn has_room(&mut self) -> bool {
         let out = &mut self.context.out;
         out.begin_reply() && out.unsent().len() < SEND_BYTES
@@ -287,7 +297,10 @@ impl HostedRun<'_> {
         let context = self.context;
         let response = RelayResponse {
             answered: self.answered,
-            refusal: refusal.map(|it| (it.code().to_owned(), it.to_string())),
+            refusal: refusal.map(|it| {
+                let code = if it == LONG_SPAN { DELAYED } else { it.code() };
+                (code.to_owned(), it.to_string())
+            }),
             metadata: context.store.metadata(),
             written: context.caller.written,
             watched: context.watches.to_vec(),

@@ -15,7 +15,7 @@ use crate::core::Millis;
 use crate::core::home::{NextHop, Scope};
 use crate::core::id::Address;
 use crate::core::wire::relay::{
-    RelayRequest as RequestHead, RelayResponse, RelayedHistory, decode_head, encode_head,
+    DELAYED, RelayRequest as RequestHead, RelayResponse, RelayedHistory, decode_head, encode_head,
 };
 use crate::redis::commands::context::Context;
 use crate::redis::exec::command::Command;
@@ -23,7 +23,7 @@ use crate::redis::exec::origin::Origin;
 use crate::redis::exec::route::Route;
 use crate::redis::exec::transaction::Transaction;
 use crate::redis::keyspace::names::Database;
-use crate::redis::resp::error::{CommandError, CommandResult};
+use crate::redis::resp::error::{CommandError, CommandResult, LONG_SPAN};
 use crate::redis::state::key_home::KeyHome;
 use crate::redis::state::site::SiteState;
 use crate::service::site::{CallbackRequest, HomePermit, RelayFailure, SiteView};
@@ -93,6 +93,11 @@ fn admit(
         Some(name) => view.admit_assigned(name, is_decision, now),
         None => view.admit(scope, is_decision, now),
     }
+}
+
+fn awaits_handover(site: &SiteState, scope: Scope) -> bool {
+    site.handle
+        .read(|view, now| view.homes.awaits_handover(scope, now))
 }
 
 /// Returns the scopes of the homes that a command has yet to pass.
@@ -277,6 +282,20 @@ impl<'r> RelayRequest<'r> {
                 Err(_) if context.port.shutdown.is_overdue() => return Err(error),
                 Err(NextHop::Fallback) if may_fall_back => return Ok(Passage::Here),
                 Err(NextHop::Fallback) if scope == Scope::Assigned => return Ok(Passage::Outdated),
+                // The former home may be finishing a long script.
+                Err(NextHop::HereSoon) if awaits_handover(site, scope) => {
+                    let is_over = |view: &SiteView, now| {
+                        admit(view, now).err() != Some(NextHop::HereSoon)
+                            || !view.homes.awaits_handover(scope, now)
+                    };
+                    Box::pin(site.handle.until(is_over)).await;
+                }
+                // The other site would wait for the writes that the span holds back.
+                Err(NextHop::To(_))
+                    if scope != Scope::Site && context.store.handle().is_in_long_span() =>
+                {
+                    return Err(LONG_SPAN);
+                }
                 Err(_) if Instant::now() >= deadline => {
                     return may_fall_back.then_some(Passage::Here).ok_or(error);
                 }
@@ -287,6 +306,9 @@ impl<'r> RelayRequest<'r> {
                             return Err(CommandError::Unanswered);
                         }
                         Attempt::Failed(_) => {}
+                        Attempt::Refused(refusal) if refusal == LONG_SPAN => {
+                            return Err(CommandError::Delayed);
+                        }
                         Attempt::Refused(_) if may_fall_back => {
                             admission.refused_by = Some((scope, home));
                             return Ok(Passage::Here);
@@ -407,6 +429,7 @@ impl<'r> RelayRequest<'r> {
         };
         if response.answered == 0 && !self.commands.is_empty() {
             return match response.refusal {
+                Some((code, _)) if code == DELAYED => Attempt::Refused(LONG_SPAN),
                 Some((code, text)) => Attempt::Refused(CommandError::of_home(&code, text)),
                 None => Attempt::Failed(RelayFailure::NotTaken),
             };

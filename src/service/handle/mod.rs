@@ -2,6 +2,7 @@
 
 mod identity;
 mod last_probe;
+mod long_spans;
 mod messages;
 mod running_exports;
 
@@ -24,6 +25,7 @@ use crate::core::id::timestamp::Timestamp;
 use crate::core::request::ClientRefusal;
 use crate::core::sharding::map::MapId;
 use crate::core::sharding::routing::{Distance, Topology};
+use crate::core::span::LongSpans;
 use crate::core::wire;
 use crate::core::wire::envelope::EnvelopeIdentity;
 use crate::core::wire::link::VersionRange;
@@ -98,6 +100,8 @@ pub(crate) struct HandleParts {
     pub(crate) versions: VersionRange,
     /// The shard map and the list of live nodes. The `View` actor keeps both up to date.
     pub(crate) topology: SharedTopology,
+    /// The node's long spans, as `Causality` publishes them.
+    pub(crate) long_spans: SharedValue<LongSpans>,
     /// The ID of the node's data directory. Two directories have the same ID only if one was copied
     /// from the other. `None` if the node keeps no data on disk.
     pub(crate) directory_id: Option<Arc<str>>,
@@ -159,7 +163,7 @@ impl NodeHandle {
         self.parts.topology.get()
     }
 
-    pub(super) fn uptime_ms(&self) -> u64 {
+    pub(crate) fn uptime_ms(&self) -> u64 {
         self.parts.uptime.now()
     }
 

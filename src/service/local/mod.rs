@@ -109,6 +109,7 @@ pub(super) async fn complete(
     let mut metadata = response.updated_metadata(request.metadata);
     metadata.as_of = None;
     metadata.role = GroupRole::Alone;
+    metadata.is_in_span = false;
     metadata.read_token = token_at(key, version.map(AsRef::as_ref), now);
     Ok(KvsResponse {
         outcome,

@@ -142,7 +142,8 @@ pub async fn handle_link_request(
         operation,
     };
     let timeout = Duration::from_millis(timeout_ms);
-    let response = tokio::time::timeout(timeout, handle_forward(handle, request)).await;
+    let work = handle_forward(handle, request);
+    let response = handle.timeout_outside_spans(timeout, work).await;
     response.unwrap_or(ForwardResponse::Abandoned)
 }
 
@@ -156,7 +157,14 @@ async fn handle_forward(handle: &NodeHandle, request: ForwardRequest) -> Forward
     let result = execute_for(handle, request.from, request.operation).await;
     match result {
         Ok(response) => response,
-        Err(error) => error_response(handle, error, request.map).await,
+        Err(error) => {
+            let response = error_response(handle, error, request.map).await;
+            if handle.is_in_long_span() {
+                response.during_long_span()
+            } else {
+                response
+            }
+        }
     }
 }
 

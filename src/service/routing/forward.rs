@@ -23,7 +23,10 @@ use crate::core::id::Address;
 use crate::core::request::ClientRefusal;
 use crate::core::sharding::map::ShardMap;
 use crate::core::sharding::routing::{Distance, OwnerChoice, Topology};
-use crate::core::wire::forward::{ForwardRequest, ForwardResponse, ForwardedOperation, Wait};
+use crate::core::span::SPAN_MAX_US;
+use crate::core::wire::forward::{
+    ForwardRequest, ForwardResponse, ForwardedOperation, OwnerError, Wait,
+};
 use crate::core::wire::link::LinkRequest;
 use crate::core::{compat, wire};
 use crate::service::error::ServiceError;
@@ -361,7 +364,12 @@ impl Forwarder {
         };
         let forwards = &self.handle.metrics().forwards;
         forwards.with_label_values(&[label]).inc();
-        attempt
+        match attempt {
+            Attempt::Responded(response) if !self.policy.awaits_long_spans => {
+                Attempt::Responded(response.without_long_span())
+            }
+            attempt => attempt,
+        }
     }
 
     /// Returns `None` if the operation has had no effect and must travel as a call.
@@ -393,7 +401,11 @@ impl Forwarder {
         topology: &Topology,
     ) -> (&'static str, Attempt) {
         let distance = topology.distance_to(owner);
-        let timeout_ms = self.handle.forward_timeout_ms(distance);
+        let mut timeout_ms = self.handle.forward_timeout_ms(distance);
+        if self.policy.awaits_long_spans && !operation.writes().is_empty() {
+            // A write at the start of a span reaches the owner's disk only at its end.
+            timeout_ms += SPAN_MAX_US / 1_000;
+        }
         let timeout = Duration::from_millis(timeout_ms.saturating_add(owner_wait_ms(&operation)));
         let unreachable = self.await_unreachable(owner, distance, operation.is_repeatable());
         let request = ForwardRequest {
@@ -464,6 +476,7 @@ pub(in crate::service) fn into_error(response: ForwardResponse) -> ServiceError 
 fn classify_response(response: ForwardResponse) -> (&'static str, Attempt) {
     let label = match &response {
         ForwardResponse::Abandoned => return ("unanswered", Attempt::Unknown),
+        ForwardResponse::Failed(OwnerError::LongSpan(_)) => "refused",
         ForwardResponse::Failed(_) if response.is_transient_refusal() => "refused",
         ForwardResponse::Kvs(_)
         | ForwardResponse::KeyCount(_)

@@ -20,6 +20,8 @@ pub(in crate::service) struct RoutingPolicy {
     /// True if a request is retried while no owner serves it, although all are up, as in a new
     /// cluster. A home's refusal would split its site.
     pub(in crate::service) awaits_starting_owners: bool,
+    /// True if a request waits for an owner's long span. The other owners lack its latest writes.
+    pub(super) awaits_long_spans: bool,
 }
 
 impl RoutingPolicy {
@@ -29,6 +31,7 @@ impl RoutingPolicy {
         conditions_at: OwnerChoice::First,
         stand_ins_within: None,
         sends_batches_on_links: false,
+        awaits_long_spans: false,
         awaits_starting_owners: false,
     };
 
@@ -38,6 +41,7 @@ impl RoutingPolicy {
         conditions_at: OwnerChoice::Nearest,
         stand_ins_within: Some(Distance::ANY),
         sends_batches_on_links: true,
+        awaits_long_spans: true,
         awaits_starting_owners: false,
     };
 

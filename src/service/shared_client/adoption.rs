@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 use super::SharedClient;
 use super::retries::{ATTEMPT_WAIT_MS, is_transient};
@@ -64,11 +64,13 @@ impl SharedClient {
     /// Adopts `news`, apart from the writes that are lost or that only members which are down have.
     /// Fails if the others take too long.
     pub(crate) async fn require(&self, news: Metadata) -> Result<(), ServiceError> {
-        let deadline = Instant::now() + ADOPTION_TIME;
+        let deadline = self.handle().time_outside_spans() + ADOPTION_TIME;
         loop {
             let available = self.available_part(news.clone()).await?;
             match self.adopt(available, ATTEMPT_WAIT_MS, news.timestamp).await {
-                Err(error) if is_transient(&error) && Instant::now() < deadline => {
+                Err(error)
+                    if is_transient(&error) && self.handle().time_outside_spans() < deadline =>
+                {
                     sleep(PAUSE).await;
                 }
                 Err(error) if is_transient(&error) => return Err(error),
@@ -82,7 +84,7 @@ impl SharedClient {
     }
 
     async fn await_and_adopt(&self, news: Metadata) {
-        let deadline = Instant::now() + ADOPTION_TIME;
+        let deadline = self.handle().time_outside_spans() + ADOPTION_TIME;
         let mut wait_ms = 0;
         loop {
             let attempt = async {
@@ -96,7 +98,7 @@ impl SharedClient {
             match attempt.await {
                 Ok(true) => return,
                 Err(error) if is_transient(&error) => {
-                    if Instant::now() >= deadline {
+                    if self.handle().time_outside_spans() >= deadline {
                         return self.record_unadopted(&error, news);
                     }
                     if Box::pin(self.still_lacks_unadopted(&error)).await {

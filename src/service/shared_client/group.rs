@@ -1,12 +1,13 @@
 //! The state of a running transaction, script or command of several writes (protocol §29).
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
 
+use crate::core::Millis;
 use crate::core::gate::GroupRoom;
 use crate::core::id::Key;
-use crate::core::metadata::GroupRole;
+use crate::core::metadata::{GroupRole, Metadata};
 use crate::core::request::{Change, ClientRefusal, ClientWrite, KeyOutcome};
 use crate::core::sharding::placement::slot_of;
 use crate::core::span::SpanSize;
@@ -45,10 +46,13 @@ pub(crate) type MustFinish = Rc<Cell<bool>>;
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct GroupPlan {
     pub(crate) size: SpanSize,
+    pub(crate) may_write: bool,
     pub(crate) writes_cache: bool,
     pub(crate) followers: usize,
-    /// True if the group joins a span only at its first write.
-    pub(crate) joins_late: bool,
+    /// True if its script or its client has last made a span long.
+    pub(crate) was_long: bool,
+    /// The uptime at which the group was admitted.
+    pub(crate) began_at: Millis,
     /// `None` if the group runs in a span.
     pub(crate) steps: Option<StepCause>,
 }
@@ -70,8 +74,12 @@ pub(crate) struct Group {
     /// While this is set, writes are only judged.
     pub(crate) trial: Option<Trial>,
     pub(super) place: Option<SpanPlace>,
-    /// The context with which the group has opened, until it writes or claims a key.
-    pub(super) opening: Option<RequestContext>,
+    /// The uptime at which the group has first joined a span, if it has.
+    pub(crate) joined_at: Option<Millis>,
+    /// True if the node had all members' reported writes at the latest opening.
+    pub(crate) has_all_writes: bool,
+    /// The context of the latest opening, with the group's responses since.
+    pub(super) context: RefCell<RequestContext>,
     writes: usize,
     /// Set once a write may have missed the span of the first.
     stepwise: Option<StepCause>,
@@ -94,6 +102,11 @@ impl Group {
         self.writes > 0
     }
 
+    /// True if the group cannot start again.
+    pub(crate) fn has_had_effect(&self) -> bool {
+        self.has_written() || self.has_sent
+    }
+
     /// Returns the reason why the writes so far do not share a span, unless they do.
     pub(crate) fn stepwise(&self) -> Option<StepCause> {
         self.stepwise
@@ -104,20 +117,28 @@ impl Group {
         self.place = None;
     }
 
-    /// Makes later reads depend on all that the node's clients have seen by then, as they must once
-    /// the group has waited for one of those.
-    pub(crate) fn follow_other_clients(&mut self) {
-        self.opening = None;
+    /// Returns the context for a request in the span. With the dependencies that other clients have
+    /// gained since the opening, the request would wait, and let incoming writes pass.
+    pub(super) fn span_context(&self) -> Option<RequestContext> {
+        let mut context = self.span().map(|_| self.context.borrow().clone())?;
+        context.metadata.is_in_span = true;
+        Some(context)
     }
 
-    /// Returns the context for a read. In a span, that is the opening's. With the dependencies that
-    /// other clients have gained since, the read would wait, and let incoming writes pass.
-    pub(super) fn context_for_read(&self, latest: RequestContext) -> RequestContext {
-        let Some(mut context) = self.span().and_then(|_| self.opening.clone()) else {
-            return latest;
-        };
-        context.metadata.as_of = latest.metadata.as_of;
-        context
+    /// Records the response to a request with the [span's context](Self::span_context).
+    pub(super) fn observe(&self, response: &Metadata) {
+        let metadata = &mut self.context.borrow_mut().metadata;
+        metadata.timestamp = metadata.timestamp.max(response.timestamp);
+        metadata.deps.clone_from(&response.deps);
+    }
+
+    /// Makes later requests in the span depend on these writes too.
+    pub(crate) fn depend_on(&mut self, writes: &Metadata) {
+        let own = &mut self.context.get_mut().metadata;
+        let mut entries = writes.deps.clock.iter();
+        if entries.any(|(writer, timestamp)| timestamp > own.deps.clock.get(&writer)) {
+            own.merge(writes);
+        }
     }
 
     /// Continues in steps if one of `keys` is outside the span's shard.
@@ -162,7 +183,6 @@ impl Group {
             self.stepwise = Some(self.plan.steps.unwrap_or(StepCause::Bounds));
         }
         self.writes += 1;
-        self.follow_other_clients();
     }
 }
 

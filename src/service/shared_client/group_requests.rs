@@ -35,16 +35,14 @@ const FULL_MS: Millis = 600_000;
 impl SharedClient {
     /// Opens the caller's group, or opens it again, and pins its time unless it has one.
     pub(crate) async fn open_group(&self, caller: &mut Caller) -> Result<(), ServiceError> {
-        let terms = caller.terms();
-        if let Some(group) = &mut caller.group {
-            let pin = self
-                .retry(terms, async |context| {
-                    self.try_open(&context, !group.plan.joins_late, group).await
-                })
-                .await?;
-            caller.pin.get_or_insert(pin);
-        }
-        Ok(())
+        self.retry(caller, async |context, caller| {
+            if let Some(group) = &mut caller.group {
+                let pin = self.try_open(&context, group).await?;
+                caller.pin.get_or_insert(pin);
+            }
+            Ok(())
+        })
+        .await
     }
 
     /// True if an owner has lately refused a write for lack of room.
@@ -56,15 +54,17 @@ impl SharedClient {
     async fn try_open(
         &self,
         context: &RequestContext,
-        may_join: bool,
         group: &mut Group,
     ) -> Result<TimePin, ServiceError> {
         let mut request = GroupRequest {
             metadata: Metadata {
                 as_of: None,
+                is_in_span: false,
                 ..without_waived(context)
             },
-            wants_span: may_join && group.plan.steps.is_none(),
+            wants_span: group.plan.steps.is_none(),
+            was_long: group.plan.was_long && group.joined_at.is_none(),
+            may_write: group.plan.may_write,
             writes_cache: group.plan.writes_cache,
             followers: group.plan.followers,
         };
@@ -72,6 +72,9 @@ impl SharedClient {
         group.leave_span();
         let mut result = self.handle().open_group(request.clone(), size).await;
         if request.wants_span && result.as_ref().is_err_and(is_lag) {
+            if self.handle().is_in_long_span() {
+                return Err(ClientRefusal::LongSpan.into());
+            }
             Box::pin(self.await_at_any_owner(request.metadata.clone())).await?;
             result = self.handle().open_group(request.clone(), size).await;
             if result.as_ref().is_err_and(is_lag) && self.has_lagged_for_long() {
@@ -90,10 +93,12 @@ impl SharedClient {
         })?;
         if opened.place.is_some() {
             self.shared.lock().lagging_since = None;
+            group.joined_at.get_or_insert(self.handle().uptime_ms());
         }
         group.room = opened.room;
         group.place = opened.place;
-        group.opening = Some(context.clone());
+        group.has_all_writes = opened.has_all_writes;
+        group.context.get_mut().clone_from(context);
         Ok(opened.pin)
     }
 
@@ -147,9 +152,8 @@ impl SharedClient {
         operation: &KvsOperation,
         caller: &mut Caller,
     ) -> Result<KvsResponse, ServiceError> {
-        self.retry(caller.terms(), async |mut context| {
+        self.retry(caller, async |mut context, caller| {
             let Some(write) = operation.as_write() else {
-                let context = caller.context_for_read(context);
                 return self
                     .kvs_at_any_owner(operation, context, ATTEMPT_WAIT_MS, caller)
                     .await;
@@ -217,14 +221,25 @@ impl SharedClient {
         let Some(group) = &mut caller.group else {
             return Ok(());
         };
+        // Another node may have become the home, and have changed what the group has read.
+        if caller.may_start_again && !group.has_had_effect() && self.has_paused_in(group) {
+            return Err(ClientRefusal::LongSpan.into());
+        }
         if group.lacks_span() {
-            Box::pin(self.try_open(context, true, group)).await?;
+            Box::pin(self.try_open(context, group)).await?;
         }
         group.follow_keys(writes.iter().map(|it| &it.key));
+        context.metadata.is_in_span = group.span().is_some();
         group.has_added |= writes.iter().any(|it| it.added_bytes() > Some(0));
         context.metadata.role = group.role();
         caller.must_finish.set(group.trial.is_none());
         Ok(())
+    }
+
+    fn has_paused_in(&self, group: &Group) -> bool {
+        self.site.as_ref().is_some_and(|site| {
+            site.read(|view, now| view.homes.has_paused_since(group.plan.began_at, now))
+        })
     }
 
     /// Records the result of a write. A trial gets an outcome after which its command goes on.
@@ -276,6 +291,7 @@ impl SharedClient {
         let (mut response, refusal) = caller.unconfirmed.execute_run(self.handle(), &run).await?;
         let waiver = context.waiver.unwrap_or_default();
         waiver.restore(&mut response.metadata);
+        caller.observe_in_span(&context.metadata, &response.metadata);
         self.observe(
             &context.metadata,
             &response.metadata,

@@ -9,6 +9,7 @@
 //! - A link that withholds writes holds up only requests for global keys, and those of its peer.
 //! - A refusal that ends by itself is retried for a limited time. The request then skips the writes
 //!   that are still missing, and further requests do not wait for those writers again.
+//! - A long span is waited out, however long it takes, and makes no request skip a write.
 //! - A site's decision skips the write of an earlier decision only by the first rule.
 //!
 //! Invariant: the metadata names only writes that an owner has reported, or their dependencies. It
@@ -21,6 +22,7 @@ mod replicas;
 mod retries;
 pub(super) mod shared_metadata;
 
+use std::borrow::Borrow;
 use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -39,6 +41,7 @@ use super::routing::forward::{Deadline, into_error};
 use super::routing::policy::RoutingPolicy;
 use super::routing::scatter;
 use super::routing::waiver::{Served, are_writers_up, waiver};
+use super::site::SiteHandle;
 use super::writes::batch::Batch;
 use super::writes::unconfirmed::Unconfirmed;
 use crate::core::clock::Clock;
@@ -72,14 +75,9 @@ pub(crate) struct Caller {
     /// `None` outside a group.
     pub(crate) group: Option<Box<Group>>,
     pub(crate) must_finish: MustFinish,
+    /// True while the running command could start again. Its first write resets this.
+    pub(crate) may_start_again: bool,
     unconfirmed: Unconfirmed,
-}
-
-/// The part of a [`Caller`] that applies to each attempt of its request.
-#[derive(Debug, Clone, Copy)]
-struct Terms {
-    as_of: Option<Timestamp>,
-    decides: Option<Scope>,
 }
 
 impl Caller {
@@ -96,18 +94,23 @@ impl Caller {
         self.group.as_ref().is_some_and(|it| it.trial.is_some())
     }
 
-    fn context_for_read(&self, latest: RequestContext) -> RequestContext {
-        match &self.group {
-            Some(group) => group.context_for_read(latest),
-            None => latest,
+    /// Returns the context of the caller's group, if that is in a span.
+    fn span_context(&self) -> Option<RequestContext> {
+        let mut context = self.group.as_ref()?.span_context()?;
+        context.metadata.as_of = self.as_of();
+        Some(context)
+    }
+
+    /// Adds a response to the dependencies of the caller's group, if `sent` were those.
+    fn observe_in_span(&self, sent: &Metadata, response: &Metadata) {
+        if let Some(group) = self.group.as_ref().filter(|_| sent.is_in_span) {
+            group.observe(response);
         }
     }
 
-    fn terms(&self) -> Terms {
-        Terms {
-            as_of: self.as_of(),
-            decides: self.decides,
-        }
+    /// True if a request fails with [`ClientRefusal::LongSpan`], and does not wait for that span.
+    fn yields_to_spans(&self) -> bool {
+        self.may_start_again && self.group.as_ref().is_none_or(|it| !it.has_had_effect())
     }
 }
 
@@ -116,6 +119,8 @@ impl Caller {
 pub(crate) struct SharedClient {
     router: Router,
     shared: SharedMetadata,
+    /// `None` without a site.
+    site: Option<Rc<SiteHandle>>,
     pause_refusals: Rc<Cell<u64>>,
     /// True once the node was seen at level 4, from which it never falls.
     known_level: Rc<Cell<Level>>,
@@ -128,6 +133,7 @@ impl SharedClient {
         Self {
             router,
             shared,
+            site: None,
             pause_refusals: Rc::default(),
             known_level: Rc::default(),
         }
@@ -146,7 +152,8 @@ impl SharedClient {
     }
 
     /// Adapts the routing to a node with a site.
-    pub(crate) fn serve_site(&mut self) {
+    pub(crate) fn serve_site(&mut self, site: SiteHandle) {
+        self.site = Some(Rc::new(site));
         self.router.forwarder.policy = self.router.forwarder.policy.in_site();
     }
 
@@ -238,6 +245,7 @@ impl SharedClient {
     }
 
     fn record_write(&self, id: WriteId, caller: &mut Caller) {
+        caller.may_start_again = false;
         caller.written.raise(id.writer, id.timestamp);
         let mut history = self.shared.lock();
         history.written.raise(id.writer, id.timestamp);
@@ -273,16 +281,20 @@ impl SharedClient {
                     );
                     return Ok(response);
                 }
+                Err(error @ ServiceError::Refused(ClientRefusal::LongSpan))
+                    if caller.yields_to_spans() =>
+                {
+                    return Err(error);
+                }
                 Err(error) if is_transient(&error) => wait_ms = 0,
                 Err(error) => return Err(error),
             }
         }
-        let terms = caller.terms();
-        let attempt = async |context| {
+        let attempt = async |context, caller: &mut &mut Caller| {
             self.kvs_at_any_owner(operation, context, wait_ms, caller)
                 .await
         };
-        Box::pin(self.retry(terms, attempt)).await
+        Box::pin(self.retry(caller, attempt)).await
     }
 
     fn is_local_without_waiver(&self, operation: &KvsOperation, metadata: &Metadata) -> bool {
@@ -321,6 +333,7 @@ impl SharedClient {
             None => Box::pin(self.route(request, caller)).await?,
         };
         waiver.restore(&mut response.metadata);
+        caller.observe_in_span(&context.metadata, &response.metadata);
         self.observe(
             &context.metadata,
             &response.metadata,
@@ -385,8 +398,9 @@ impl SharedClient {
 
     /// Returns the sizes of the Redis databases.
     pub(crate) async fn databases(&self, caller: &Caller) -> Result<DatabaseSizes, ServiceError> {
-        let attempt = async |context| examination::databases(&self.router, context).await;
-        self.retry(caller.terms(), attempt).await
+        let attempt =
+            async |context, _: &mut _| examination::databases(&self.router, context).await;
+        self.retry(caller, attempt).await
     }
 
     /// Like [`Router::snapshot`].
@@ -431,9 +445,9 @@ impl SharedClient {
         caller: &Caller,
         attempt: impl AsyncFn(&RequestContext) -> Result<Served<Snapshot>, ServiceError>,
     ) -> Result<Snapshot, ServiceError> {
-        self.retry(caller.terms(), async |context| {
-            let context = caller.context_for_read(context);
+        self.retry(caller, async |context, caller| {
             let Served { response, missing } = attempt(&context).await?;
+            caller.observe_in_span(&context.metadata, &response.metadata);
             self.observe(
                 &context.metadata,
                 &response.metadata,
@@ -451,9 +465,10 @@ impl SharedClient {
         query: &ListQuery,
         caller: &Caller,
     ) -> Result<KeyCount, ServiceError> {
-        self.retry(caller.terms(), async |context| {
+        self.retry(caller, async |context, caller| {
             let served = self.router.count(query, &context).await?;
             let count = served.response;
+            caller.observe_in_span(&context.metadata, &count.metadata);
             self.observe(
                 &context.metadata,
                 &count.metadata,
@@ -496,7 +511,7 @@ impl SharedClient {
         caller: &mut Caller,
         on_written: &mut impl FnMut(KeyOutcome),
     ) -> Result<(), ServiceError> {
-        self.retry(caller.terms(), async |context| {
+        self.retry(caller, async |context, caller| {
             let results = self.write_batch_in_group(batch, context, caller).await?;
             results.iter().flatten().for_each(|it| on_written(*it));
             let mut each = results.iter();
@@ -523,7 +538,7 @@ impl SharedClient {
             write_concern: self.router.write_concern(None, None),
         };
         let Ok(context) = self
-            .context(caller.terms(), &Retries::default(), &WriterCaps::new())
+            .context(caller, &Retries::default(), &WriterCaps::new())
             .await
         else {
             return Vec::new();
@@ -556,18 +571,22 @@ impl SharedClient {
     }
 
     /// Runs `attempt` with the present metadata and its waiver, and again after a transient refusal.
-    async fn retry<T>(
+    async fn retry<C: Borrow<Caller>, T>(
         &self,
-        terms: Terms,
-        mut attempt: impl AsyncFnMut(RequestContext) -> Result<T, ServiceError>,
+        mut caller: C,
+        mut attempt: impl AsyncFnMut(RequestContext, &mut C) -> Result<T, ServiceError>,
     ) -> Result<T, ServiceError> {
         let mut given_up = WriterCaps::new();
         until_served(async |retries| {
-            let result = match self.context(terms, retries, &given_up).await {
-                Ok(context) => attempt(context).await,
+            let context = match caller.borrow().span_context() {
+                Some(context) if retries.is_first() && given_up.is_empty() => Ok(context),
+                _ => self.context(caller.borrow(), retries, &given_up).await,
+            };
+            let result = match context {
+                Ok(context) => attempt(context, &mut caller).await,
                 Err(error) => Err(error),
             };
-            result.map_err(|error| self.record_failure(error, retries, &mut given_up))
+            result.map_err(|it| self.record_failure(it, caller.borrow(), retries, &mut given_up))
         })
         .await
     }
@@ -575,9 +594,15 @@ impl SharedClient {
     fn record_failure(
         &self,
         error: ServiceError,
+        caller: &Caller,
         retries: &Retries,
         given_up: &mut WriterCaps,
     ) -> AttemptFailure {
+        if self.is_held_by_span(&error, caller) {
+            return AttemptFailure::LongSpan {
+                is_final: caller.yields_to_spans(),
+            };
+        }
         match error {
             ServiceError::Refused(ClientRefusal::UnmetDependencies { missing, .. })
                 if self.give_up(&missing, retries, given_up) =>
@@ -599,6 +624,17 @@ impl SharedClient {
         }
     }
 
+    /// True if `error` lasts as long as another group's span, which keeps back incoming writes too.
+    fn is_held_by_span(&self, error: &ServiceError, caller: &Caller) -> bool {
+        match error {
+            ServiceError::Refused(ClientRefusal::LongSpan) => true,
+            ServiceError::Refused(ClientRefusal::UnmetDependencies { .. }) => {
+                caller.span().is_none() && self.handle().is_in_long_span()
+            }
+            _ => false,
+        }
+    }
+
     fn expects_owners(&self) -> bool {
         self.router.forwarder.policy.awaits_starting_owners
             && self.handle().topology().down_since.is_empty()
@@ -616,7 +652,7 @@ impl SharedClient {
     /// Returns the metadata and the waiver for the next attempt.
     async fn context(
         &self,
-        terms: Terms,
+        caller: &Caller,
         retries: &Retries,
         given_up: &WriterCaps,
     ) -> Result<RequestContext, ServiceError> {
@@ -626,9 +662,12 @@ impl SharedClient {
         }
         self.refresh_backlog().await?;
         let now = self.handle().uptime_ms();
-        let metadata = Metadata {
-            as_of: terms.as_of,
-            ..self.metadata()
+        let metadata = match caller.span_context() {
+            Some(context) => context.metadata,
+            None => Metadata {
+                as_of: caller.as_of(),
+                ..self.metadata()
+            },
         };
         // Only a refusal shows that the metadata's base needs a waiver.
         let mut waiver = if retries.is_first() && are_writers_up(&metadata, &topology) {
@@ -637,13 +676,13 @@ impl SharedClient {
             waiver(self.handle(), &metadata).await?
         };
         let mut history = self.shared.lock();
-        if terms.decides == Some(Scope::Site) {
+        if caller.decides == Some(Scope::Site) {
             history.forgo_decisions(&waiver.missing);
         }
-        let given_up = history.sparing_decisions(terms.decides, given_up.clone());
+        let given_up = history.sparing_decisions(caller.decides, given_up.clone());
         waiver.skip(&given_up, &metadata.deps);
         history.give_up(&waiver.missing, now);
-        let mut skipped = history.sparing_decisions(terms.decides, history.caps());
+        let mut skipped = history.sparing_decisions(caller.decides, history.caps());
         skipped.extend(given_up);
         waiver.skip(&skipped, &metadata.deps);
         Ok(RequestContext {

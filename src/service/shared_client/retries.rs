@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use crate::core::request::ClientRefusal::{
-    Evicting, Moved, Overloaded, Paused, Starting, UnmetDependencies,
+    Evicting, LongSpan, Moved, Overloaded, Paused, Starting, UnmetDependencies,
 };
 use crate::service::error::ServiceError;
 
@@ -37,6 +37,11 @@ pub(super) enum AttemptFailure {
     OwnersStarting,
     /// The next attempt skips writes that this one lacked, so it follows at once, however late.
     WritesGivenUp,
+    /// A span holds the request back, which uses up none of its time.
+    LongSpan {
+        /// True if the caller waits for that span by itself.
+        is_final: bool,
+    },
 }
 
 impl From<ServiceError> for AttemptFailure {
@@ -54,6 +59,12 @@ pub(super) async fn until_served<T, E: Into<AttemptFailure>>(
         let (patience, error) = match attempt(&retries).await.map_err(Into::into) {
             Ok(result) => return Ok(result),
             Err(AttemptFailure::WritesGivenUp) => continue,
+            Err(AttemptFailure::LongSpan { is_final: true }) => return Err(LongSpan.into()),
+            Err(AttemptFailure::LongSpan { is_final: false }) => {
+                retries = Retries::default();
+                sleep(PAUSE_MAX).await;
+                continue;
+            }
             Err(AttemptFailure::OwnersStarting) => {
                 (Some(RETRY_TIME), ServiceError::NoOwnerAvailable)
             }
@@ -102,7 +113,7 @@ pub(super) fn is_transient(error: &ServiceError) -> bool {
 
 fn patience(error: &ServiceError) -> Option<Duration> {
     match error {
-        ServiceError::Refused(Overloaded | Evicting) => Some(ROOM_TIME),
+        ServiceError::Refused(Overloaded | Evicting | LongSpan) => Some(ROOM_TIME),
         ServiceError::Refused(UnmetDependencies { .. } | Starting | Moved | Paused)
         | ServiceError::NoSnapshot => Some(RETRY_TIME),
         _ => None,

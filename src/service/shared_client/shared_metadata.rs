@@ -4,6 +4,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::core::clock::Clock;
+use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::ShardRange;
 use crate::core::id::{Address, Scope};
 use crate::core::metadata::Metadata;
@@ -37,6 +38,23 @@ impl SharedMetadata {
             metadata: history.metadata.clone(),
             decided: decides.map_or_else(Clock::default, |it| history.decided(it).clone()),
         }
+    }
+
+    /// Returns the part of the metadata that names the callers' own writes.
+    pub(crate) fn written(&self) -> Metadata {
+        let history = self.lock();
+        let mut written = Metadata::default();
+        for (writer, timestamp) in history.written.iter() {
+            // An entry that has left the metadata is stable or lost.
+            let timestamp = timestamp.min(history.metadata.deps.clock.get(&writer));
+            if timestamp > Timestamp::ZERO {
+                written.timestamp = written.timestamp.max(timestamp);
+                Arc::make_mut(&mut written.deps)
+                    .clock
+                    .raise(writer, timestamp);
+            }
+        }
+        written
     }
 
     /// Makes this node's callers depend on all that those of a peer do.

@@ -21,6 +21,7 @@ use causet::core::replica::persistence::SyncPolicy;
 use causet::core::replica::{ReplicaCheckpoint, ReplicaConfig};
 use causet::core::request::ClientRefusal;
 use causet::core::sharding::map::ShardMap;
+use causet::core::span::{LongSpans, SpanLimits};
 use causet::core::store::KeyPrefixes;
 use causet::core::wire::forward::Wait;
 use causet::core::wire::{
@@ -34,6 +35,7 @@ use causet::messages::causality::{
 use causet::messages::lifecycle::DiskStateChanged;
 use causet::messages::mailbox::Mail;
 use causet::messages::peers::{ExpeditePushes, FetchRepair, PushSpan, PushWrite, SendHeartbeat};
+use causet::messages::shared_value::SharedValue;
 use causet::messages::store::{
     AcknowledgePush, AdvanceFeeds, ApplyEvictions, ApplyLocalWrite, ApplyPage, ApplyWrites,
     CheckWrite, CollectGarbage, ComputeDigest, OpenFeed, Persist, ReadFragment, ReadKey, ReadPage,
@@ -84,6 +86,11 @@ pub(super) const CONFIG: CausalityConfig = CausalityConfig {
             writes: 2,
             bytes: 1 << 20,
         },
+    },
+    spans: SpanLimits {
+        weight: 1 << 20,
+        input_weight: 1_000,
+        waiting_writes: 2,
     },
     parked_max: 100,
     wait_max_ms: 20_000,
@@ -195,6 +202,7 @@ impl Setup {
         let uptime = Uptime::starting();
         let start_ms = AtomicU64::new(START_MS);
         let wall = Arc::new(RunningClock { uptime, start_ms });
+        let long_spans = SharedValue::default();
         let actor = Causality::new(CausalityParts {
             own: member(1),
             generation: self.cluster.generation(member(1)),
@@ -204,6 +212,7 @@ impl Setup {
             config: self.config,
             evictable: KeyPrefixes::new(["cache/"]),
             edges,
+            long_spans: long_spans.clone(),
             metrics: metrics.clone(),
             uptime,
             wall: wall.clone(),
@@ -220,6 +229,7 @@ impl Setup {
             view,
             persist_ticks,
             group_news,
+            long_spans,
             wall,
             metrics,
         };
@@ -271,6 +281,7 @@ pub(super) struct Harness {
     pub(super) persist_ticks: Received<PersistTick>,
     /// Likewise, the messages of the groups in its spans.
     pub(super) group_news: Received<GroupChanged>,
+    pub(super) long_spans: SharedValue<LongSpans>,
     pub(super) wall: Arc<RunningClock>,
     pub(super) metrics: Metrics,
 }

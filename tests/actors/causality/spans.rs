@@ -7,18 +7,20 @@ use causet::core::id::timestamp::Timestamp;
 use causet::core::metadata::Metadata;
 use causet::core::replica::persistence::SyncPolicy;
 use causet::core::request::ClientRefusal;
-use causet::core::span::SpanSize;
-use causet::core::wire::WriteBatch;
+use causet::core::span::{LONG_SPAN_US, SPAN_MAX_US, SpanSize};
+use causet::core::wire::{PushRefusal, PushResponse, WriteBatch};
 use causet::core::write::Write;
 use causet::messages::causality::{
     DeliverBatch, Drain, ExportSnapshot, GroupChanged, OpenGroup, OpenedGroup, PersistTick,
 };
 use tokio::sync::oneshot;
 
-use super::fixtures::{get, id, member, metadata, only, put, write};
-use super::harness::{Harness, ToBroadcaster, ToStore};
+use super::fixtures::{get, id, member, metadata, only, put, refusal, write};
+use super::harness::{CONFIG, Harness, ToBroadcaster, ToStore};
 use super::persistence::serving_with_disk;
 use crate::support::{answered, in_virtual_time, pass};
+
+const LONG_MS: u64 = LONG_SPAN_US / 1_000;
 
 impl Harness {
     fn ask_to_open(
@@ -69,6 +71,7 @@ fn has_ended(group: &OpenedGroup) -> bool {
 fn in_group(group: &OpenedGroup, metadata: Metadata) -> Metadata {
     Metadata {
         as_of: Some(group.pin.time()),
+        is_in_span: true,
         ..metadata
     }
 }
@@ -165,8 +168,8 @@ fn a_span_ends_after_its_time_in_which_a_pause_does_not_count() {
         let node = Harness::serving().await;
         let endless = node.open().await;
         node.put(&[]).await;
-        tokio::time::advance(Duration::from_secs(5)).await;
-        pass(10).await;
+        tokio::time::advance(Duration::from_secs(60)).await;
+        pass(SPAN_MAX_US / 1_000 - 100).await;
         assert!(!has_ended(&endless));
         pass(100).await;
         only(take!(node.broadcaster, ToBroadcaster::PushWrite));
@@ -181,13 +184,137 @@ fn a_span_ends_beyond_its_size() {
     in_virtual_time(async {
         let node = Harness::serving().await;
         let group = node.open().await;
-        for (count, is_beyond) in [(SpanSize::MAX.parts, false), (1, true)] {
+        let fitting = CONFIG.spans.weight / node.put(&[]).await.weight();
+        for (count, is_beyond) in [(fitting - 1, false), (1, true)] {
             let _responses: Vec<_> = (0..count)
                 .map(|_| node.request(put(), in_group(&group, metadata(&[])), None))
                 .collect();
             pass(1).await;
             assert_eq!(has_ended(&group), is_beyond);
         }
+    });
+}
+
+#[test]
+fn other_writes_wait_for_a_long_span_within_limits_on_their_number_and_their_time() {
+    in_virtual_time(async {
+        let node = Harness::serving().await;
+        let group = node.open().await;
+        pass(LONG_MS).await;
+        let mut overdue = node.submit(put(), &[]).await;
+        pass(900).await;
+        let _waiting = node.submit(put(), &[]).await;
+        assert_eq!(node.refused(put(), &[]).await, ClientRefusal::LongSpan);
+        assert!(answered(&mut overdue).is_none());
+        pass(150).await;
+        assert_eq!(refusal(overdue.await.unwrap()), ClientRefusal::LongSpan);
+        drop(node.submit(put(), &[]).await);
+        let _read = node.submit(get(), &[]).await;
+        only(take!(node.store, ToStore::ReadKey));
+        assert_eq!(node.applied(), []);
+        assert!(node.long_spans.get().is_open());
+
+        node.close(group).await;
+        assert_eq!(node.applied().len(), 1, "one client has waited");
+        assert!(!node.long_spans.get().is_open());
+    });
+}
+
+#[test]
+fn a_blocked_member_lets_writes_and_groups_into_a_long_span() {
+    in_virtual_time(async {
+        let node = Harness::serving().await;
+        let _blocked = node.open().await;
+        pass(10 * LONG_MS).await;
+        let _write = node.submit(put(), &[]).await;
+        let mut late = node.ask_to_open(metadata(&[]), 2_000);
+        node.send(GroupChanged::Blocked(0)).await;
+        assert!(answered(&mut late).is_some());
+        assert_eq!(node.applied().len(), 1);
+    });
+}
+
+#[test]
+fn a_long_span_repeats_the_heartbeat_from_before_it() {
+    in_virtual_time(async {
+        let node = Harness::serving().await;
+        pass(250).await;
+        let before = take!(node.broadcaster, ToBroadcaster::SendHeartbeat).pop();
+        let before = before.unwrap().heartbeat;
+        let group = node.open().await;
+        let _write = node.request(put(), in_group(&group, metadata(&[])), None);
+        pass(2_100).await;
+        let repeated = take!(node.broadcaster, ToBroadcaster::SendHeartbeat);
+        assert_eq!(repeated.len(), 8);
+        for sent in repeated {
+            assert_eq!(sent.heartbeat.report, before.report);
+            assert!(sent.heartbeat.raw_wall_ms > before.raw_wall_ms);
+        }
+        // The span is no pause of the process.
+        let _waiting = node.request(put(), metadata(&[]), Some(1));
+        node.close(group).await;
+        assert_eq!(node.applied().len(), 2);
+    });
+}
+
+#[test]
+fn a_write_of_a_span_after_a_pause_has_the_time_of_its_opening() {
+    in_virtual_time(async {
+        let node = Harness::serving().await;
+        let group = node.open().await;
+        let opened_ms = group.pin.time().ms();
+        tokio::time::advance(Duration::from_secs(3)).await;
+        let _write = node.request(put(), in_group(&group, metadata(&[])), Some(1));
+        pass(1).await;
+        let late = only(take!(node.store, ToStore::ApplyLocalWrite)).write;
+        assert_eq!(late.id().timestamp.ms(), opened_ms + LONG_MS);
+        node.close(group).await;
+        assert!(node.put(&[]).await.id().timestamp.ms() > opened_ms + 3_000);
+    });
+}
+
+#[test]
+fn a_group_that_was_long_opens_only_after_a_cooldown_as_long_as_the_last_span() {
+    in_virtual_time(async {
+        let node = Harness::serving().await;
+        let open_again = async || {
+            let request = GroupRequest {
+                wants_span: true,
+                was_long: true,
+                ..GroupRequest::default()
+            };
+            let size = SpanSize::default();
+            let message = |reply| OpenGroup {
+                request,
+                size,
+                reply,
+            };
+            node.actor.ask(message).await.map(drop)
+        };
+        let first = node.open().await;
+        pass(1_000).await;
+        node.close(first).await;
+        node.close(node.open().await).await;
+        pass(950).await;
+        assert_eq!(open_again().await, Err(ClientRefusal::LongSpan));
+        pass(100).await;
+        assert_eq!(open_again().await, Ok(()));
+    });
+}
+
+#[test]
+fn a_span_refuses_the_pushes_for_which_it_has_no_room_and_lets_none_pass() {
+    in_virtual_time(async {
+        let node = Harness::serving().await;
+        let group = node.open().await;
+        let held = CONFIG.spans.input_weight / write(id(2, 1), &[]).weight() + 1;
+        let writes = (1..).take(held).map(|it| write(id(2, it), &[]));
+        let _held = node.push_after(Timestamp::ZERO, writes.collect()).await;
+        let refused = node.push(write(id(3, 1), &[])).await.await;
+        assert_eq!(refused, Ok(PushResponse::Refused(PushRefusal::Overloaded)));
+        assert_eq!(node.applied(), []);
+        node.close(group).await;
+        assert_eq!(node.applied().len(), held);
     });
 }
 

@@ -209,3 +209,19 @@ fn halt_stops_the_actor_and_drops_the_requests_behind_it() {
         assert!(!store.actor.is_running());
     });
 }
+
+#[test]
+fn a_large_span_is_applied_in_steps_between_which_other_tasks_run_but_no_read() {
+    in_virtual_time(async {
+        let store = Fixture::new();
+        let writes = (1..=20_000).map(|ms| put(&format!("k{ms}"), ms));
+        store.apply(writes.chain([put("last", 20_001)]));
+        let other_task = async {
+            tokio::task::yield_now().await;
+            store.metrics.keys.get()
+        };
+        let (outcome, keys_meanwhile) = tokio::join!(store.read_at("last", 30_000), other_task);
+        assert!(matches!(outcome, Found(..)));
+        assert_eq!((keys_meanwhile, store.metrics.keys.get()), (0, 20_001));
+    });
+}

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 use std::{env, io, thread};
 
 use super::rolling_upgrade::replace_program;
-use crate::redis::differential;
+use crate::redis::{differential, sites};
 use crate::support::directories::format_of;
 use crate::support::files::{path_in, temp_dir};
 use crate::support::process::causet_at;
@@ -416,4 +416,21 @@ fn transactions_and_scripts_run_through_an_upgrade_and_a_downgrade() {
     }
     cluster.await_convergence(TIMEOUT);
     limiters::assert_ttls(&mut Client::of(&cluster[0]));
+}
+
+#[test]
+#[ignore = "needs the path of an earlier release in CAUSET_TEST_EARLIER_BINARY"]
+fn a_mixed_site_converges_after_a_script_of_200_000_writes_and_keeps_its_links() {
+    slots::HEAVY.take_slot();
+    timeouts::use_defaults();
+    // Releases before 0.6.0 lack this flag, and end such a script.
+    let Some(earlier) = earlier_release("--redis-home") else {
+        return;
+    };
+    let node = || redis::site_node("east", &[]);
+    let mut cluster = redis::site_of([node(), node().program(&earlier), node()]);
+    for home in [0, 1] {
+        sites::move_home_to(&mut cluster, home);
+        sites::long_scripts::converge_after_a_script(&cluster, 200_000);
+    }
 }

@@ -29,7 +29,7 @@ mod rules;
 mod shared_databases;
 mod shares;
 mod site_status;
-mod sites;
+pub(crate) mod sites;
 mod story;
 mod strings;
 mod tags;

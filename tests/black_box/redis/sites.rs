@@ -7,6 +7,7 @@ mod decisions;
 mod faults;
 mod groups;
 mod held_script;
+pub(crate) mod long_scripts;
 mod publishing;
 mod relay;
 mod room;
@@ -62,7 +63,7 @@ pub(super) fn restart_home(cluster: &mut Cluster) {
 }
 
 /// Restarts other nodes until `node` is the home.
-pub(super) fn move_home_to(cluster: &mut Cluster, node: usize) {
+pub(crate) fn move_home_to(cluster: &mut Cluster, node: usize) {
     for _ in 1..cluster.iter().len() {
         if await_home(cluster) != node {
             restart_home(cluster);

@@ -55,6 +55,7 @@ const APPENDED: &[&str] = &[
     "ForwardedOperation::ShrinkCache",
     "ForwardResponse::Shrinking",
     "OwnerError::Evicting",
+    "OwnerError::LongSpan",
     "FrozenOutcome::DeletedAbsent",
     "FrozenOutcome::PatchedExpiring",
     "FrozenReceipt::DeletedAbsent",

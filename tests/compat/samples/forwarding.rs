@@ -184,7 +184,10 @@ fn owner_errors() -> impl Iterator<Item = OwnerError> {
         OwnerError::StoreFull,
         OwnerError::Overloaded,
     ]);
-    every_variant_before(errors, &["ValuesTooLarge", "LevelBlocked", "Evicting"])
+    every_variant_before(
+        errors,
+        &["ValuesTooLarge", "LevelBlocked", "Evicting", "LongSpan"],
+    )
 }
 
 pub(crate) fn responses() -> Vec<ForwardResponse> {

@@ -71,7 +71,7 @@ fn client_refusals() -> impl IntoIterator<Item = ClientRefusal> {
     every![ClientRefusal:
         UnmetDependencies { missing: Dependencies::default(), on_their_way: false },
         Starting, Removed, Stopping, Paused, Moved, ClockSkew { ahead_ms: 1 }, StoreFull, Evicting,
-        DiskHung, ValuesTooLarge(1), LevelBlocked(Vec::new()), Overloaded,
+        DiskHung, ValuesTooLarge(1), LevelBlocked(Vec::new()), Overloaded, LongSpan,
     ]
 }
 

@@ -3,7 +3,7 @@
 use std::thread;
 use std::time::Duration;
 
-use super::held_script::{HeldScript, foreign_names, release};
+use super::held_script::{HeldScript, ScriptInSpan, foreign_names, release};
 use super::{clients, counted, home_first, two_sites};
 use crate::support::files::{path_in, temp_dir};
 use crate::support::redis::{self, Client, await_home};
@@ -165,20 +165,15 @@ fn a_long_script_lets_replication_go_on_and_publishes_at_its_end() {
 }
 
 #[test]
-fn a_script_that_is_always_long_leaves_its_span_early() {
+fn a_script_that_is_always_long_stays_whole_in_each_run() {
     let cluster = redis::site(1, &[]);
-    let mut client = Client::of(&cluster[0]);
-    for (count, ms) in (1..).zip([200, 200, 20]) {
-        let latch = format!("latch{count}");
-        let script = HeldScript::start(&cluster[0], &latch, "", "redis.call('SET', KEYS[1], 2)");
-        sleep(Duration::from_millis(ms));
-        if count < 3 {
-            // This waits for the next span.
-            client.run_all(["MULTI", "GET a", "GET b", "EXEC"]);
-        }
-        script.finish(&cluster[0]);
-        assert_eq!(stepwise(&cluster), count);
+    let write = "redis.call('INCR', KEYS[1])";
+    for count in 1..=3 {
+        let script = ScriptInSpan::start(&cluster[0], "1 n", write, &format!("return {write}"));
+        sleep(Duration::from_millis(200));
+        assert_eq!(script.finish(&cluster[0]).number(), Some(2 * count));
     }
+    assert_eq!(stepwise(&cluster), 0);
 }
 
 #[test]

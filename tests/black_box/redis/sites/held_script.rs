@@ -1,9 +1,10 @@
-//! A script that stops halfway until the test lets it go on. The test sees and releases it by HTTP,
-//! which takes no turns.
+//! Scripts that stop halfway until the test lets them go on.
 
 use crate::support::redis::{self, Client, Reply};
 use crate::support::{Metadata, Replica, TIMEOUT, until};
 
+/// The test sees and releases this script by HTTP, which takes no turns. That write waits until the
+/// script has outlasted its span.
 pub(super) struct HeldScript {
     client: Client,
     latch: String,
@@ -31,6 +32,35 @@ impl HeldScript {
     pub(super) fn finish(mut self, node: &Replica) -> Reply {
         release(node, &self.latch);
         self.client.receive().unwrap()
+    }
+}
+
+/// This script waits for a subscriber, so the test can release it within its span.
+pub(super) struct ScriptInSpan(Client);
+
+impl ScriptInSpan {
+    /// Sends a script with these keys and their number, and waits until it has run `before`.
+    pub(super) fn start(home: &Replica, keys: &str, before: &str, after: &str) -> Self {
+        let source =
+            format!("{before} repeat until redis.call('PUBSUB', 'NUMSUB', 'go')[2] > 0 {after}");
+        let polls = || super::counted(home, &["commands_total", "\"PUBSUB\""]);
+        let earlier = polls();
+        let mut client = Client::of(home);
+        let arguments: Vec<_> = ["EVAL", &source]
+            .into_iter()
+            .chain(keys.split(' '))
+            .collect();
+        client.send(redis::encode(&arguments)).unwrap();
+        until(TIMEOUT, "the script has begun", || polls() > earlier);
+        Self(client)
+    }
+
+    pub(super) fn finish(mut self, node: &Replica) -> Reply {
+        let mut subscriber = Client::of(node);
+        subscriber.run_all(["SUBSCRIBE go"]);
+        let reply = self.0.receive().unwrap();
+        subscriber.run_all(["UNSUBSCRIBE go"]);
+        reply
     }
 }
 

@@ -1,0 +1,86 @@
+//! Makes a command wait for a long span, or for the cooldown after one (protocol §29).
+//!
+//! Invariant: a command that waits here has had no effect, and holds neither its keys nor a permit
+//! of its home. It therefore delays no script and no handover, and no deadline runs for it.
+
+use std::time::Duration;
+
+use tokio::task::yield_now;
+use tokio::time::sleep;
+
+use crate::core::id::Scope;
+use crate::core::wire::relay::HomeRole;
+use crate::redis::commands::context::Context;
+use crate::redis::exec::origin::Origin;
+use crate::redis::exec::route::Route;
+use crate::redis::resp::error::{CommandError, CommandResult, LONG_SPAN};
+
+/// The pause before the next attempt, if the span is at another node.
+const PAUSE: Duration = Duration::from_millis(20);
+
+/// Fails if the next command would write during this home's long span.
+///
+/// A delegated command holds its keys at its home. It waits in the gate instead, where a script
+/// that claims one of those lets it in.
+pub(super) fn check(context: &Context, route: Option<Route>, origin: Origin) -> CommandResult {
+    let must_wait = route.is_some_and(|it| it.writes)
+        && !matches!(origin, Origin::Home)
+        && context.store.handle().is_in_long_span()
+        && context.port.site.as_ref().is_some_and(|site| {
+            site.handle
+                .read(|view, _| view.homes.role(Scope::Site) != HomeRole::Sender)
+        });
+    if must_wait { Err(LONG_SPAN) } else { Ok(()) }
+}
+
+/// Waits until the command that has failed with `error` may start again, or returns its error.
+pub(super) async fn wait_out(
+    context: &Context<'_>,
+    error: CommandError,
+    origin: Origin<'_>,
+) -> CommandResult {
+    let node = context.store.handle();
+    let is_delegated = matches!(origin, Origin::Home);
+    match error {
+        CommandError::Cooldown if is_delegated => sleep(node.cooldown()).await,
+        CommandError::Cooldown => await_cooldown(context).await,
+        _ if error == LONG_SPAN => {
+            if node.is_in_long_span() && !is_delegated {
+                node.await_span_end().await;
+            } else {
+                sleep(PAUSE).await;
+            }
+            // Only the sender can tell whether its client is still there.
+            if context.has_patient_sender {
+                return Err(error);
+            }
+        }
+        CommandError::Delayed => {}
+        CommandError::NoTurn | CommandError::NoUndeclaredTurn if has_met_long_group(context) => {}
+        _ => return Err(error),
+    }
+    check_client(context).await;
+    Ok(())
+}
+
+/// Lets the connection drop its command if the client has hung up during a wait.
+async fn check_client(context: &Context<'_>) {
+    context.was_delayed.set(true);
+    yield_now().await;
+}
+
+async fn await_cooldown(context: &Context<'_>) {
+    let node = context.store.handle();
+    let _place = context.port.long_groups.queue.lock().await;
+    while node.is_in_long_span() || !node.cooldown().is_zero() {
+        node.await_span_end().await;
+        sleep(node.cooldown()).await;
+    }
+}
+
+/// True if a long group has used up some of the time for which the command has awaited its turn.
+fn has_met_long_group(context: &Context) -> bool {
+    let port = context.port;
+    let arrival = (port.uptime.now()).saturating_sub(port.limits.client_timeout_ms);
+    port.long_groups.has_one_ended_after(arrival)
+}

@@ -1,0 +1,61 @@
+//! Any thread's view of the node's long spans, and the waits that do not count them.
+
+use std::pin::pin;
+use std::time::Duration;
+
+use tokio::time::timeout;
+
+use super::NodeHandle;
+use crate::core::span::LongSpans;
+use crate::messages::shared_value::SharedValue;
+
+impl NodeHandle {
+    pub(crate) fn long_spans(&self) -> &SharedValue<LongSpans> {
+        &self.parts.long_spans
+    }
+
+    /// True while a transaction or a script makes the node's other writes wait.
+    pub(crate) fn is_in_long_span(&self) -> bool {
+        self.long_spans().get().is_open()
+    }
+
+    /// Waits until the present long span has ended, if there is one.
+    pub(crate) async fn await_span_end(&self) {
+        let present = *self.long_spans().get();
+        self.long_spans()
+            .wait_for(|it| !it.is_open() || *it != present)
+            .await;
+    }
+
+    /// Returns the rest of the time in which no group opens that is known to be long.
+    pub(crate) fn cooldown(&self) -> Duration {
+        let spans = self.long_spans().get();
+        Duration::from_micros(spans.cooldown_us(self.parts.uptime.now_us()))
+    }
+
+    /// Returns the reading of a clock that stands still during long spans.
+    pub(in crate::service) fn time_outside_spans(&self) -> Duration {
+        let spans = self.long_spans().get();
+        Duration::from_micros(spans.time_outside_us(self.parts.uptime.now_us()))
+    }
+
+    /// Returns `None` if `work` takes longer than `limit`, by the clock outside spans.
+    pub(in crate::service) async fn timeout_outside_spans<T>(
+        &self,
+        limit: Duration,
+        work: impl Future<Output = T>,
+    ) -> Option<T> {
+        let deadline = self.time_outside_spans() + limit;
+        let mut work = pin!(work);
+        let mut rest = limit;
+        loop {
+            if let Ok(result) = timeout(rest, &mut work).await {
+                return Some(result);
+            }
+            rest = deadline.saturating_sub(self.time_outside_spans());
+            if rest.is_zero() {
+                return None;
+            }
+        }
+    }
+}
