@@ -1,6 +1,8 @@
 //! The `Site` actor of node 1. The tests play its port, `Causality`, and its one peer, node 2.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
+use std::rc::Rc;
 
 use actix::Actor;
 use bytes::Bytes;
@@ -59,6 +61,8 @@ struct Rig {
     uptime: Uptime,
     links: mpsc::UnboundedSender<RelayOpened>,
     events: mpsc::UnboundedReceiver<SiteEvent>,
+    /// The answer of `Causality`.
+    health: Rc<Cell<ReplicaHealth>>,
 }
 
 /// The peer's end of a connection.
@@ -75,11 +79,13 @@ impl Rig {
 
     fn start_as(member: SiteMember) -> Self {
         let (read_health, asked) = probe::<ReadHealth>();
+        let health = Rc::new(Cell::new(HEALTHY));
+        let reported = health.clone();
         actix_rt::spawn(async move {
             loop {
                 pass(1).await;
                 for request in asked.take() {
-                    let _ = request.reply.send(HEALTHY);
+                    let _ = request.reply.send(reported.get());
                 }
             }
         });
@@ -123,6 +129,7 @@ impl Rig {
             uptime,
             links,
             events,
+            health,
         }
     }
 
@@ -338,6 +345,24 @@ fn an_endless_command_holds_a_handover_for_a_limited_time() {
         pass(HANDOVER_MS - 5).await;
         assert!(!rig.has_released());
         pass(10).await;
+        assert!(rig.has_released());
+    });
+}
+
+#[test]
+fn a_long_span_holds_a_handover_until_its_end() {
+    in_virtual_time(async {
+        let (mut rig, peer) = Rig::home().await;
+        let _running = rig.admit(true).unwrap();
+        rig.health.set(ReplicaHealth {
+            is_in_long_span: true,
+            ..HEALTHY
+        });
+        peer.take_over().await;
+        pass(HANDOVER_MS + 900).await;
+        assert!(!rig.has_released());
+        rig.health.set(HEALTHY);
+        pass(200).await;
         assert!(rig.has_released());
     });
 }

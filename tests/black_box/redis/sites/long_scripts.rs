@@ -18,6 +18,15 @@ fn link_breaks(cluster: &Cluster) -> f64 {
     cluster.iter().map(breaks).sum()
 }
 
+/// Connects to a node, and waits until it makes decisions.
+fn successor(node: &Replica) -> Client {
+    let mut client = Client::of(node);
+    until(TIMEOUT, "the node takes over", || {
+        client.call("SETNX probe 1").code().is_none()
+    });
+    client
+}
+
 fn add_jobs(client: &mut Client, count: usize) {
     let members = |chunk: usize| {
         let numbers = (chunk * 1_000..count).take(1_000);
@@ -47,8 +56,7 @@ fn a_crash_of_the_home_in_the_middle_of_a_long_move_loses_no_job() {
     );
     sleep(LONG);
     cluster[home].kill();
-    await_home_among(&cluster, &[other], "site");
-    Client::of(&cluster[other]).expect_all(&[("ZCARD due", "12000"), ("SCARD ready", "0")]);
+    successor(&cluster[other]).expect_all(&[("ZCARD due", "12000"), ("SCARD ready", "0")]);
 }
 
 #[test]
@@ -95,8 +103,7 @@ fn count_across_a_freeze(first_call: &str) -> (String, String) {
         "return redis.call('SET', KEYS[1], n + 1)",
     );
     cluster[home].freeze();
-    await_home_among(&cluster, &[other], "site");
-    let mut client = Client::of(&cluster[other]);
+    let mut client = successor(&cluster[other]);
     client.run_all((1..=100).map(|it| format!("SET n {it}")));
     sleep(LONG);
     cluster[home].thaw();
@@ -190,7 +197,7 @@ fn script_kill_ends_an_endless_writer_and_spares_a_script_that_ends_within_its_s
     let honest = ScriptInSpan::start(home, "0", "", "return 'whole'");
     operator.send("SCRIPT KILL\r\n").unwrap();
     assert_eq!(honest.finish(home).to_string(), "whole");
-    operator.expect_next("-NOTBUSY");
+    assert_eq!(operator.receive().unwrap().code(), Some("NOTBUSY"));
 
     endless
         .send(redis::encode(&["EVAL", ENDLESS_WRITER, "1", "n"]))
