@@ -276,6 +276,13 @@ impl<R: Replies, G, W> Spans<R, G, W> {
         span.is_some_and(|it| now_us - it.began_us >= LONG_SPAN_US)
     }
 
+    /// True if the open span is long without any pause or stall of the process, so that its groups
+    /// are the cause.
+    pub fn has_long_groups(&self) -> bool {
+        let span = self.open.as_ref();
+        span.is_some_and(|it| it.age_us >= LONG_SPAN_US)
+    }
+
     /// True while a group that is known to be long must not open. It may join a long span, whose
     /// groups could be waiting for it.
     pub fn is_cooling(&self, now_us: u64) -> bool {

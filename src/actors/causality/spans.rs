@@ -213,6 +213,11 @@ impl Causality {
         if !self.spans.is_open() {
             return;
         }
+        if let Some(handle) = &self.span_handle
+            && self.spans.has_long_groups()
+        {
+            handle.mark_long();
+        }
         self.publish_long_spans();
         while let Some(request) = self.spans.next_overdue_write(now_us) {
             self.refuse_write(request, ctx);

@@ -1,6 +1,7 @@
 //! The messages with which a group enters and leaves a [span](crate::core::span).
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use tokio::sync::Semaphore;
 
@@ -52,6 +53,7 @@ pub struct SpanHandle {
     pub range: ShardRange,
     /// Has no permits, and closes when the span ends.
     end: Semaphore,
+    has_long_groups: AtomicBool,
     actor: Edge<GroupChanged>,
 }
 
@@ -61,12 +63,22 @@ impl SpanHandle {
             number,
             range,
             end: Semaphore::new(0),
+            has_long_groups: AtomicBool::new(false),
             actor,
         }
     }
 
     pub(crate) fn end(&self) {
         self.end.close();
+    }
+
+    pub(crate) fn mark_long(&self) {
+        self.has_long_groups.store(true, Ordering::Relaxed);
+    }
+
+    /// See [`Spans::has_long_groups`](crate::core::span::Spans::has_long_groups).
+    pub fn has_long_groups(&self) -> bool {
+        self.has_long_groups.load(Ordering::Relaxed)
     }
 
     /// True once the span's pushes have left.

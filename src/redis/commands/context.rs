@@ -161,13 +161,6 @@ impl<'a> Context<'a> {
             })
     }
 
-    /// Records the time that the client's latest group has taken.
-    pub(crate) fn record_group(&self, duration_ms: u64) {
-        let port = self.port;
-        port.long_groups
-            .record(&self.client, duration_ms, port.uptime.now());
-    }
-
     /// Records that a reply or a message of the running group has left.
     pub(crate) fn note_effect(&mut self) {
         if let Some(group) = &mut self.caller.group {

@@ -247,9 +247,13 @@ async fn finish(context: &mut Context<'_>, has_replied: bool) {
     let must_publish = context.messages.is_some() && (has_replied || context.has_had_effect());
     let span = context.caller.span().filter(|_| must_publish).cloned();
     let group = context.caller.group.take();
-    if let Some(joined_at) = group.as_ref().and_then(|it| it.joined_at) {
-        let duration_ms = context.store.handle().uptime_ms() - joined_at;
-        context.record_group(duration_ms);
+    if let Some(group) = group.as_ref().filter(|it| it.is_long() || has_replied) {
+        let port = context.port;
+        port.long_groups
+            .record_client(&context.client, group.is_long());
+        if group.is_long() {
+            port.long_groups.record_end(port.uptime.now());
+        }
     }
     if let Some(cause) = group.and_then(|it| it.stepwise()) {
         context

@@ -15,6 +15,7 @@ use super::turns::{KeyHash, Turn};
 use super::{Executor, Within, report, room};
 use crate::core::id::Scope;
 use crate::core::metadata::Metadata;
+use crate::core::span::LONG_SPAN_US;
 use crate::core::wire::relay::{Callback, RelayedHistory, ScriptUse};
 use crate::lua::{Script, ScriptEvent, ScriptHash, ScriptRun, Seat};
 use crate::redis::commands::call::Outcome;
@@ -27,7 +28,6 @@ use crate::redis::scripts::habits::Habit;
 use crate::redis::scripts::kills::RunningScript;
 use crate::redis::state::home_link::HomeLink;
 use crate::redis::state::key_home::KeyHome;
-use crate::redis::state::long_groups::LONG_GROUP_MS;
 
 /// A script that keeps calling ends after this time.
 const RUN_TIME_MAX: Duration = Duration::from_secs(600);
@@ -206,8 +206,8 @@ impl Evaluation<'_> {
 
     /// Tells other runs of the script as soon as this one is long, because it may be endless.
     fn follow_duration(&mut self, context: &Context) -> CommandResult {
-        let limit = Duration::from_millis(LONG_GROUP_MS);
-        if !self.is_long && self.opened_at.is_some_and(|it| it.elapsed() >= limit) {
+        let group = context.caller.group.as_ref();
+        if !self.is_long && group.is_some_and(|it| it.is_long()) {
             self.is_long = true;
             let mut habits = context.site()?.scripting.habits();
             habits.entry(self.script.hash()).was_long = true;
@@ -223,6 +223,9 @@ impl Evaluation<'_> {
 
     fn update(&self, habit: &mut Habit, has_added: bool) {
         habit.was_long = self.is_long;
+        habit.was_slow = self
+            .opened_at
+            .is_some_and(|it| it.elapsed() > Duration::from_micros(LONG_SPAN_US));
         habit.adds |= has_added;
         habit.is_new &= self.is_refused_by_source;
         habit.parts = self.parts;

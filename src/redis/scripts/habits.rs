@@ -22,6 +22,8 @@ pub(crate) struct Habit {
     pub(crate) adds: bool,
     /// True if the latest run has made its span long.
     pub(crate) was_long: bool,
+    /// True if the latest run has taken that long, even outside a span.
+    pub(crate) was_slow: bool,
     /// The arguments in all calls of the latest run.
     pub(crate) parts: usize,
 }
@@ -42,6 +44,7 @@ impl Habits {
                 claims: all.claims || one.claims,
                 adds: all.adds || one.adds,
                 was_long: all.was_long || one.was_long,
+                was_slow: all.was_slow || one.was_slow,
                 parts: all.parts + one.parts,
             })
     }

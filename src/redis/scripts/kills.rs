@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use crate::core::span::SPAN_MAX_US;
+use crate::core::span::{LONG_SPAN_US, SPAN_MAX_US};
 
 const KILLABLE_AGE: Duration = Duration::from_micros(SPAN_MAX_US);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -59,6 +59,11 @@ pub(crate) struct RunningScript {
 impl RunningScript {
     pub(crate) fn age(&self) -> Duration {
         self.began_at.elapsed()
+    }
+
+    /// True once the script has run for as long as a span takes to become long.
+    pub(crate) fn is_slow(&self) -> bool {
+        self.age() >= Duration::from_micros(LONG_SPAN_US)
     }
 
     pub(crate) fn is_killable(&self) -> bool {

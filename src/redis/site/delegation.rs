@@ -161,7 +161,6 @@ pub(super) async fn delegate(
     delegations.with_label_values::<&str>(&[]).inc();
     let request = RelayRequest::new(commands, transaction, route, None);
     let (callbacks, received) = mpsc::channel(CALLBACKS_MAX);
-    let began_at = context.port.uptime.now();
     let running = context.site()?.scripting.kills.register();
     let serving = serve_callbacks(executor, context.store, &turn, &running, received);
     let exchange = request.delegate(context.site()?, owner, &callbacks, context);
@@ -170,8 +169,9 @@ pub(super) async fn delegate(
         result = exchange => result,
         never = serving => match never {},
     };
-    if cause != DiversionCause::Queued {
-        context.record_group(context.port.uptime.now() - began_at);
+    if cause != DiversionCause::Queued && running.is_slow() {
+        let port = context.port;
+        port.long_groups.record_end(port.uptime.now());
     }
     if result.as_ref().is_ok_and(|it| *it > 0) {
         scripts.record_delegation(context);

@@ -121,7 +121,7 @@ fn has_long_script(
     context: &Context,
 ) -> bool {
     let commands = transaction.map_or(std::slice::from_ref(queue.first()), Transaction::commands);
-    GroupScripts::of(commands, context).habit(context).was_long
+    GroupScripts::of(commands, context).habit(context).was_slow
 }
 
 /// Runs the first commands of `queue` here, or has an owner of their keys run them.

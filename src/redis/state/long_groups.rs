@@ -8,13 +8,9 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use super::client::ClientState;
 use crate::core::Millis;
-use crate::core::span::LONG_SPAN_US;
 
 /// Beyond this number, a client is forgotten, and its next group does not wait.
 const CLIENTS_MAX: usize = 1_024;
-
-/// A group that takes this long makes other writes wait.
-pub(crate) const LONG_GROUP_MS: Millis = LONG_SPAN_US / 1_000;
 
 #[derive(Debug, Default)]
 pub(crate) struct LongGroups {
@@ -27,10 +23,10 @@ pub(crate) struct LongGroups {
 }
 
 impl LongGroups {
-    /// Records that a client's group has run for `duration_ms`, here or at an owner of its keys.
-    pub(crate) fn record(&self, client: &ClientState, duration_ms: Millis, now: Millis) {
+    /// Records whether a client's latest group has made its span long.
+    pub(crate) fn record_client(&self, client: &ClientState, was_long: bool) {
         let mut clients = self.clients();
-        if duration_ms < LONG_GROUP_MS {
+        if !was_long {
             clients.remove(&(client.address, client.id));
             return;
         }
@@ -38,6 +34,10 @@ impl LongGroups {
             clients.pop_first();
         }
         clients.insert((client.address, client.id));
+    }
+
+    /// Records the end of a long group, here or at an owner of its keys.
+    pub(crate) fn record_end(&self, now: Millis) {
         self.ended_at.store(now, Ordering::Relaxed);
     }
 

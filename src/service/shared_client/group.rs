@@ -74,8 +74,8 @@ pub(crate) struct Group {
     /// While this is set, writes are only judged.
     pub(crate) trial: Option<Trial>,
     pub(super) place: Option<SpanPlace>,
-    /// The uptime at which the group has first joined a span, if it has.
-    pub(crate) joined_at: Option<Millis>,
+    /// True if the group has joined a span that other groups had made long.
+    pub(super) has_joined_late: bool,
     /// True if the node had all members' reported writes at the latest opening.
     pub(crate) has_all_writes: bool,
     /// The context of the latest opening, with the group's responses since.
@@ -100,6 +100,12 @@ impl Group {
 
     pub(crate) fn has_written(&self) -> bool {
         self.writes > 0
+    }
+
+    /// True if the group has made its span long.
+    pub(crate) fn is_long(&self) -> bool {
+        let place = self.place.as_ref().filter(|_| !self.has_joined_late);
+        place.is_some_and(|it| it.span().has_long_groups())
     }
 
     /// True if the group cannot start again.

@@ -63,7 +63,7 @@ impl SharedClient {
                 ..without_waived(context)
             },
             wants_span: group.plan.steps.is_none(),
-            was_long: group.plan.was_long && group.joined_at.is_none(),
+            was_long: group.plan.was_long,
             may_write: group.plan.may_write,
             writes_cache: group.plan.writes_cache,
             followers: group.plan.followers,
@@ -91,9 +91,9 @@ impl SharedClient {
                 it
             }
         })?;
-        if opened.place.is_some() {
+        if let Some(place) = &opened.place {
             self.shared.lock().lagging_since = None;
-            group.joined_at.get_or_insert(self.handle().uptime_ms());
+            group.has_joined_late = place.span().has_long_groups();
         }
         group.room = opened.room;
         group.place = opened.place;

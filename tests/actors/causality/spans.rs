@@ -213,6 +213,7 @@ fn other_writes_wait_for_a_long_span_within_limits_on_their_number_and_their_tim
         only(take!(node.store, ToStore::ReadKey));
         assert_eq!(node.applied(), []);
         assert!(node.long_spans.get().is_open());
+        assert!(group.place.as_ref().unwrap().span().has_long_groups());
 
         node.close(group).await;
         assert_eq!(node.applied().len(), 1, "one client has waited");
