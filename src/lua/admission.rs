@@ -199,6 +199,10 @@ impl Ticket {
         self.seat.class
     }
 
+    pub(super) fn has_written(&self) -> bool {
+        self.seat.must_finish.load(Ordering::Relaxed)
+    }
+
     /// Counts the run as heavy. Returns false if it must start again, because too many are.
     pub(super) fn try_become_heavy(&mut self) -> bool {
         self.heavy = Arc::clone(&self.seat.admission.heavy_runs)
@@ -209,7 +213,7 @@ impl Ticket {
         }
         self.classify(CostClass::Heavy);
         lock(&self.seat.place).take_if(|_| self.heavy.is_some());
-        self.heavy.is_some() || self.seat.must_finish.load(Ordering::Relaxed)
+        self.heavy.is_some() || self.has_written()
     }
 
     /// Sets the class for the script's later runs.

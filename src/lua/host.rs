@@ -114,9 +114,6 @@ impl Host {
         arguments: Vec<Vec<u8>>,
         is_resp3: bool,
     ) -> Result<CallReply> {
-        if let Some(meter) = self.meter.borrow_mut().as_mut() {
-            meter.count_call();
-        }
         self.check(lua)?;
         let (reply, caller) = self
             .caller
@@ -129,6 +126,9 @@ impl Host {
             })
             .ok_or_else(|| self.abort(Limit::Abandoned))?;
         self.caller.replace(Some(caller));
+        if let Some(meter) = self.meter.borrow_mut().as_mut() {
+            meter.count_call();
+        }
         Ok(reply)
     }
 }

@@ -1,4 +1,7 @@
 //! The limits of a run, and the meter that enforces those on time.
+//!
+//! The time limits count from the start of a run. Once it has written, they count from its last
+//! call, so that a busy machine cannot leave its work half done.
 
 use std::time::Duration;
 
@@ -20,6 +23,8 @@ const LIGHT_CPU_MAX: Duration = Duration::from_millis(10);
 /// machine, a script that mostly makes calls would otherwise wait for a core after each.
 const FULL_PRIORITY_CPU: Duration = Duration::from_millis(100);
 const FULL_PRIORITY_CPU_PER_CALL: Duration = Duration::from_micros(100);
+/// A run that has written makes others wait, so it keeps its priority for this long after a call.
+const FULL_PRIORITY_CPU_AFTER_WRITE: Duration = Duration::from_secs(1);
 /// A run beyond both of these is heavy too: a loop of slow calls holds a thread with little CPU.
 const LIGHT_CALLS_MAX: u32 = 100;
 const LIGHT_ELAPSED_MAX: Duration = Duration::from_millis(250);
@@ -43,6 +48,12 @@ pub(super) enum Limit {
     Abandoned,
 }
 
+#[derive(Debug, Clone, Copy, Default)]
+struct Times {
+    elapsed: Duration,
+    cpu: Duration,
+}
+
 /// Measures one run on its own thread, by the system's clocks.
 #[derive(Debug)]
 pub(super) struct TimeMeter {
@@ -53,6 +64,10 @@ pub(super) struct TimeMeter {
     /// The CPU time of the thread at the first check. Most runs end before that.
     cpu_at_start: Option<Duration>,
     calls: u32,
+    /// The times from which the limits count.
+    origin: Times,
+    /// True if a call has been answered since the last check, and the run has written.
+    has_progressed: bool,
     is_heavy: bool,
     has_low_priority: bool,
 }
@@ -65,13 +80,17 @@ impl TimeMeter {
             elapsed: Duration::ZERO,
             cpu_at_start: None,
             calls: 0,
+            origin: Times::default(),
+            has_progressed: false,
             is_heavy: false,
             has_low_priority: false,
         }
     }
 
+    /// Counts a call that has been answered.
     pub(super) fn count_call(&mut self) {
-        self.calls += 1;
+        self.calls = self.calls.saturating_add(1);
+        self.has_progressed = self.ticket.has_written();
     }
 
     /// True if the run has lowered its thread's priority.
@@ -94,20 +113,39 @@ impl TimeMeter {
         self.elapsed += gap.min(GAP_MAX);
         let cpu = read(ClockId::ThreadCPUTime);
         let cpu = cpu.saturating_sub(*self.cpu_at_start.get_or_insert(cpu));
+        self.judge(cpu)
+    }
+
+    /// Applies the limits to a run that has used `cpu` in all.
+    fn judge(&mut self, cpu: Duration) -> Result<(), Limit> {
         if cpu > LIGHT_CPU_MAX || self.calls > LIGHT_CALLS_MAX && self.elapsed > LIGHT_ELAPSED_MAX {
             self.become_heavy()?;
         }
-        if cpu > FULL_PRIORITY_CPU + self.calls * FULL_PRIORITY_CPU_PER_CALL
-            && !std::mem::replace(&mut self.has_low_priority, true)
-        {
+        if std::mem::take(&mut self.has_progressed) {
+            self.origin = Times {
+                elapsed: self.elapsed,
+                cpu,
+            };
+        }
+        let cpu = cpu.saturating_sub(self.origin.cpu);
+        let elapsed = self.elapsed.saturating_sub(self.origin.elapsed);
+        if cpu > self.full_priority_cpu() && !std::mem::replace(&mut self.has_low_priority, true) {
             lower_priority(self.ticket.class());
         }
         if cpu > CPU_MAX {
             Err(Limit::Cpu)
-        } else if self.elapsed > ELAPSED_MAX {
+        } else if elapsed > ELAPSED_MAX {
             Err(Limit::Elapsed)
         } else {
             Ok(())
+        }
+    }
+
+    fn full_priority_cpu(&self) -> Duration {
+        if self.ticket.has_written() {
+            FULL_PRIORITY_CPU_AFTER_WRITE
+        } else {
+            FULL_PRIORITY_CPU + self.calls * FULL_PRIORITY_CPU_PER_CALL
         }
     }
 
@@ -133,5 +171,49 @@ fn lower_priority(class: CostClass) {
         && let Err(error) = rustix::process::nice(steps)
     {
         log::debug!("cannot lower the priority of a slow script: {error}");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::super::admission::{Admission, Precedence, Seat};
+    use super::*;
+
+    async fn seated_meter() -> (Seat, TimeMeter) {
+        let admission = Arc::new(Admission::new());
+        let seat = admission.admit(&[], Precedence::None).await.unwrap();
+        let meter = TimeMeter::start(seat.ticket([0; 20]));
+        (seat, meter)
+    }
+
+    #[tokio::test]
+    async fn after_a_write_the_limits_count_from_the_last_call() {
+        let (seat, mut meter) = seated_meter().await;
+        seat.protect();
+        for round in 1..=10 {
+            meter.count_call();
+            meter.elapsed += ELAPSED_MAX;
+            meter.judge(round * CPU_MAX).unwrap();
+        }
+        assert!(!meter.has_low_priority());
+        meter.elapsed += ELAPSED_MAX;
+        meter.judge(11 * CPU_MAX).unwrap();
+        assert!(matches!(meter.judge(12 * CPU_MAX), Err(Limit::Cpu)));
+        meter.elapsed += GAP_MAX;
+        assert!(matches!(meter.judge(11 * CPU_MAX), Err(Limit::Elapsed)));
+    }
+
+    #[tokio::test]
+    async fn before_a_write_the_limits_count_from_the_start() {
+        let (_seat, mut meter) = seated_meter().await;
+        meter.count_call();
+        meter.elapsed = ELAPSED_MAX;
+        meter.judge(CPU_MAX).unwrap();
+        meter.count_call();
+        assert!(matches!(meter.judge(2 * CPU_MAX), Err(Limit::Cpu)));
+        meter.elapsed += GAP_MAX;
+        assert!(matches!(meter.judge(CPU_MAX), Err(Limit::Elapsed)));
     }
 }
