@@ -4,7 +4,7 @@
 //! they use no thread and no CPU, and can still be refused without having run.
 
 use std::collections::HashMap;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
@@ -58,6 +58,8 @@ pub(crate) enum Precedence {
 #[derive(Debug)]
 pub(super) struct Admission {
     threads: Arc<Semaphore>,
+    /// The threads that no script may use, because their memory is lent.
+    blocked: AtomicUsize,
     heavy_runs: Arc<Semaphore>,
     unknown_queue: Arc<Semaphore>,
     heavy_queue: Arc<Semaphore>,
@@ -72,6 +74,7 @@ impl Admission {
         let places = |count| Arc::new(Semaphore::new(count));
         Self {
             threads: places(THREADS_MAX),
+            blocked: AtomicUsize::new(0),
             heavy_runs: places(HEAVY_RUNS_MAX),
             unknown_queue: places(4),
             heavy_queue: places(3),
@@ -82,7 +85,27 @@ impl Admission {
     }
 
     pub(super) fn running(&self) -> usize {
-        THREADS_MAX - self.threads.available_permits()
+        let taken = THREADS_MAX - self.threads.available_permits();
+        taken.saturating_sub(self.blocked.load(Ordering::Relaxed))
+    }
+
+    /// Keeps scripts from `count` free seats, if `kept_free` others are free too.
+    pub(super) fn block_seats(
+        self: &Arc<Self>,
+        count: usize,
+        kept_free: usize,
+    ) -> Option<BlockedSeats> {
+        if self.threads.available_permits() < count + kept_free {
+            return None;
+        }
+        let permits = Arc::clone(&self.threads)
+            .try_acquire_many_owned(count.try_into().ok()?)
+            .ok()?;
+        self.blocked.fetch_add(count, Ordering::Relaxed);
+        Some(BlockedSeats {
+            admission: Arc::clone(self),
+            permits,
+        })
     }
 
     /// Waits for a seat for scripts that run one after the other.
@@ -155,6 +178,21 @@ async fn acquire(
     }
     let permit = tokio::time::timeout(limit, Arc::clone(places).acquire_owned()).await;
     permit.ok().and_then(Result::ok).ok_or(PoolRefusal::Busy)
+}
+
+/// Seats that stay empty until this is dropped.
+#[derive(Debug)]
+pub(super) struct BlockedSeats {
+    admission: Arc<Admission>,
+    permits: OwnedSemaphorePermit,
+}
+
+impl Drop for BlockedSeats {
+    fn drop(&mut self) {
+        self.admission
+            .blocked
+            .fetch_sub(self.permits.num_permits(), Ordering::Relaxed);
+    }
 }
 
 /// The right to a thread, for one script or for those of a transaction.

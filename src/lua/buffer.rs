@@ -5,6 +5,7 @@ use std::ops::Range;
 use mlua::{Lua, Result};
 
 use super::host::Host;
+use super::memory::Need;
 
 /// Counts bytes until it is dropped.
 pub(super) struct Charge<'a> {
@@ -23,10 +24,8 @@ impl<'a> Charge<'a> {
     }
 
     pub(super) fn add(&mut self, bytes: usize) -> Result<()> {
-        self.host
-            .memory
-            .hold(self.lua, bytes)
-            .map_err(|limit| self.host.abort(limit))?;
+        self.host.provide(self.lua, Need::Room(bytes))?;
+        self.host.memory.hold(self.lua, bytes);
         self.bytes += bytes;
         Ok(())
     }
@@ -61,12 +60,24 @@ impl<'a> Buffer<'a> {
         self.tick()?;
         let spare = self.bytes.capacity() - self.bytes.len();
         if bytes.len() > spare {
-            let additional = bytes.len() + self.bytes.len() / 4 + 64;
+            let additional = bytes.len() + self.growth(bytes.len());
             self.charge.add(additional - spare)?;
             self.bytes.reserve_exact(additional);
         }
         self.bytes.extend_from_slice(bytes);
         Ok(())
+    }
+
+    /// Returns the capacity to add beyond `needed` bytes. Near the limit it shrinks, so that unused
+    /// capacity ends no script.
+    fn growth(&self, needed: usize) -> usize {
+        let Charge { host, lua, .. } = self.charge;
+        let usual = self.bytes.len() / 4 + 64;
+        if host.memory.try_provide(lua, Need::Room(needed + usual)) {
+            return usual;
+        }
+        let spare = host.memory.spare(lua).saturating_sub(needed);
+        (spare / 2).max(self.bytes.len() / 256).min(usual)
     }
 
     pub(super) fn new_charge(&self) -> Charge<'a> {

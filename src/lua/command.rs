@@ -4,6 +4,7 @@ use mlua::{Error, Lua, Result, Table, Value};
 
 use super::buffer::Charge;
 use super::host::Host;
+use super::memory::Need;
 use super::number;
 use super::reply::{CallReply, ItemKind, ReplyItem};
 
@@ -20,6 +21,7 @@ pub(super) fn call(
             "ERR Please specify at least one argument for this redis lib call",
         ));
     }
+    host.provide(lua, Need::Cover)?;
     let mut charge = Charge::new(host, lua);
     charge.add(count * (size_of::<Vec<u8>>() + number::TEXT_MAX_BYTES))?;
     let mut arguments = Vec::with_capacity(count);

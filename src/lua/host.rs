@@ -6,7 +6,7 @@ use mlua::{Error, Lua, Result, Table, Value};
 
 use super::ScriptEvent;
 use super::limits::{Limit, TimeMeter};
-use super::memory::Allowance;
+use super::memory::{Allowance, Need};
 use super::reply::CallReply;
 use super::run::Caller;
 
@@ -36,6 +36,9 @@ impl Host {
     }
 
     pub(super) fn begin(&self, meter: TimeMeter, caller: Caller) {
+        if meter.has_written() {
+            self.memory.record_write();
+        }
         self.meter.replace(Some(meter));
         self.caller.replace(Some(caller));
     }
@@ -92,8 +95,12 @@ impl Host {
     /// Announces an allocation in the state.
     pub(super) fn make_room(&self, lua: &Lua, bytes: usize) -> Result<()> {
         self.spend(lua, 1 + bytes / 16)?;
+        self.provide(lua, Need::Room(bytes))
+    }
+
+    pub(super) fn provide(&self, lua: &Lua, need: Need) -> Result<()> {
         self.memory
-            .make_room(lua, bytes)
+            .provide(lua, need)
             .map_err(|limit| self.abort(limit))
     }
 
@@ -128,6 +135,9 @@ impl Host {
         self.caller.replace(Some(caller));
         if let Some(meter) = self.meter.borrow_mut().as_mut() {
             meter.count_call();
+            if meter.has_written() {
+                self.memory.record_write();
+            }
         }
         Ok(reply)
     }

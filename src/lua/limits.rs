@@ -40,7 +40,7 @@ pub(super) enum Limit {
     Cpu,
     #[error("too many slow scripts are running")]
     HeavyRuns,
-    #[error("the script exceeded its memory limit")]
+    #[error("the script exceeded its memory limit, which --bodies-max-bytes raises")]
     Memory,
     #[error("the script exceeded its nesting limit")]
     Nesting,
@@ -91,6 +91,10 @@ impl TimeMeter {
     pub(super) fn count_call(&mut self) {
         self.calls = self.calls.saturating_add(1);
         self.has_progressed = self.ticket.has_written();
+    }
+
+    pub(super) fn has_written(&self) -> bool {
+        self.ticket.has_written()
     }
 
     /// True if the run has lowered its thread's priority.

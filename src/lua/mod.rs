@@ -50,9 +50,11 @@ mod tests {
     use std::sync::Arc;
     use std::time::Duration;
 
+    use futures::future::join_all;
+
     use super::{
         CallReply, Invocation, ItemKind, PoolRefusal, Precedence, ReplyItem, Script, ScriptEvent,
-        ScriptPool, ScriptRun,
+        ScriptPool, ScriptRun, Seat,
     };
 
     const MEMORY_BYTES: usize = 16 << 20;
@@ -255,6 +257,102 @@ mod tests {
         );
         drop(greedy);
         until_idle(&pool).await;
+    }
+
+    fn string_reply(bytes: usize) -> CallReply {
+        CallReply {
+            items: vec![ReplyItem::new(ItemKind::String, bytes)],
+            texts: vec![b'x'; bytes],
+        }
+    }
+
+    /// Answers each `read` with 100 kB, and takes each `write` for one. Returns any other event.
+    async fn serve(run: &mut ScriptRun, seat: &Seat) -> ScriptEvent {
+        loop {
+            match run.next().await {
+                ScriptEvent::Call { arguments, .. } if arguments[0] == b"read" => {
+                    run.reply(string_reply(100_000));
+                }
+                ScriptEvent::Call { arguments, .. } if arguments[0] == b"write" => {
+                    seat.protect();
+                    run.reply(string_reply(0));
+                }
+                event => return event,
+            }
+        }
+    }
+
+    async fn start_seated(pool: &ScriptPool, source: &str) -> (ScriptRun, Seat) {
+        let seat = pool.admit(&[], Precedence::None).await.unwrap();
+        (pool.start(invocation(source), &seat).unwrap(), seat)
+    }
+
+    #[tokio::test]
+    async fn whatever_a_script_could_read_before_its_write_it_can_return_or_write_back() {
+        for ending in ["return all", "redis.call('write', unpack(all))"] {
+            let pool = ScriptPool::new(MEMORY_BYTES);
+            let mut most_reads = 0;
+            for reads in [1, 4, 20, 40, 60, 63, 64, 65, 66, 67, 68, 69, 70] {
+                let source = format!(
+                    "local all = {{}} for at = 1, {reads} do all[at] = redis.call('read') end
+                    redis.call('write') redis.call('wait') {ending}"
+                );
+                let (mut run, seat) = start_seated(&pool, &source).await;
+                if let ScriptEvent::Aborted(text) = serve(&mut run, &seat).await {
+                    assert!(text.contains("--bodies-max-bytes"), "{text}");
+                    break;
+                }
+                // Another script takes all the memory that it can get, and keeps it.
+                let greedy = "redis.call('write') local all = {}
+                    while true do all[#all + 1] = ('x'):rep(1e5) redis.call('wait') end";
+                let (mut rival, rival_seat) = start_seated(&pool, greedy).await;
+                for _ in 0..(125 - 2 * reads).clamp(0, 120) {
+                    serve(&mut rival, &rival_seat).await;
+                    rival.reply(string_reply(0));
+                }
+                run.reply(string_reply(0));
+                let event = serve(&mut run, &seat).await;
+                assert!(matches!(event, ScriptEvent::Done(_)), "{reads}: {event:?}");
+                most_reads = reads;
+                drop((run, seat, rival, rival_seat));
+                until_idle(&pool).await;
+            }
+            assert!((64..70).contains(&most_reads), "{most_reads}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_write_doubles_the_allowance() {
+        let pool = ScriptPool::new(MEMORY_BYTES);
+        let fill = "local all = {} for at = 1, 120 do all[at] = ('x'):rep(1e5) end return #all";
+        assert!(matches!(
+            outcome(&pool, fill).await,
+            ScriptEvent::Aborted(_)
+        ));
+        let (mut run, seat) = start_seated(&pool, &format!("redis.call('write') {fill}")).await;
+        assert_eq!(serve(&mut run, &seat).await, done(":120\r\n"));
+    }
+
+    #[tokio::test]
+    async fn greedy_writers_stay_within_the_budget_together() {
+        let pool = ScriptPool::new(MEMORY_BYTES);
+        let greedy = "redis.call('write') local all = {}
+            while true do all[#all + 1] = ('x'):rep(5e4) redis.call('wait') end";
+        for count in [2, 8, 16] {
+            let mut runs = Vec::new();
+            for _ in 0..count {
+                runs.push(start_seated(&pool, greedy).await);
+            }
+            let pool = &pool;
+            join_all(runs.into_iter().map(|(mut run, seat)| async move {
+                while let ScriptEvent::Call { .. } = serve(&mut run, &seat).await {
+                    assert!(pool.memory_used() <= MEMORY_BYTES);
+                    run.reply(string_reply(0));
+                }
+            }))
+            .await;
+            until_idle(pool).await;
+        }
     }
 
     #[tokio::test]

@@ -4,10 +4,10 @@ use std::rc::Rc;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::sync::{Arc, Mutex, Weak};
 
-use super::admission::{Admission, Precedence, Seat, Ticket};
+use super::admission::{Admission, BlockedSeats, Precedence, Seat, Ticket};
 use super::host::Host;
 use super::limits::{Limit, TimeMeter};
-use super::memory::{Allowance, MemoryBudget};
+use super::memory::{Allowance, FreeSeats, MemoryBudget};
 use super::run::Caller;
 use super::sandbox::Sandbox;
 use super::script::ScriptHash;
@@ -37,10 +37,16 @@ struct Job {
 impl ScriptPool {
     /// Creates a pool without threads. `memory_bytes` should be at least 16 MiB.
     pub(crate) fn new(memory_bytes: usize) -> Self {
+        let admission = Arc::new(Admission::new());
+        let idle = Arc::default();
+        let seats = IdleSeats {
+            admission: Arc::clone(&admission),
+            idle: Arc::downgrade(&idle),
+        };
         Self {
-            admission: Arc::new(Admission::new()),
-            budget: Arc::new(MemoryBudget::new(memory_bytes)),
-            idle: Arc::default(),
+            admission,
+            budget: Arc::new(MemoryBudget::new(memory_bytes, seats)),
+            idle,
         }
     }
 
@@ -93,6 +99,23 @@ impl ScriptPool {
             .spawn(move || serve(&jobs, memory, &idle))
             .map_err(|_| PoolRefusal::NoThread)?;
         Ok(inbox)
+    }
+}
+
+#[derive(Debug)]
+struct IdleSeats {
+    admission: Arc<Admission>,
+    idle: Weak<IdleThreads>,
+}
+
+impl FreeSeats for IdleSeats {
+    fn vacate(&self, count: usize, kept_free: usize) -> Option<BlockedSeats> {
+        let seats = self.admission.block_seats(count, kept_free)?;
+        let idle = self.idle.upgrade()?;
+        let mut idle = lock(&idle);
+        let surplus = count.min(idle.len());
+        idle.drain(..surplus);
+        Some(seats)
     }
 }
 

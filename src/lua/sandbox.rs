@@ -8,6 +8,7 @@ use mlua::{Error, Function, HookTriggers, Lua, LuaOptions, Result, StdLib, Table
 
 use super::buffer::{Buffer, Charge};
 use super::host::{Host, NESTING_MAX};
+use super::memory::Need;
 use super::resp::ReplyEncoder;
 use super::{Invocation, Script, ScriptEvent, ScriptHash, concatenation, natives, remainder};
 
@@ -131,7 +132,9 @@ impl Sandbox {
         charge.add(source.len())?;
         let room = 12 * source.len();
         // Earlier scripts must not make this one depend on a reserve that others have drained.
-        if self.compiled.len() >= COMPILED_MAX || !self.host.memory.try_make_room(&self.lua, room) {
+        if self.compiled.len() >= COMPILED_MAX
+            || !self.host.memory.try_provide(&self.lua, Need::Room(room))
+        {
             self.compiled.clear();
         }
         self.host.make_room(&self.lua, room)?;

@@ -11,6 +11,7 @@ pub(crate) mod long_scripts;
 mod publishing;
 mod relay;
 mod room;
+mod script_limits;
 mod scripts;
 mod sentinel;
 
