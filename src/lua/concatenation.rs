@@ -7,7 +7,7 @@
 
 use std::ops::Range;
 
-use super::tokens::Tokens;
+use super::tokens::{self, Insertions, Tokens};
 
 /// The sandbox declares `__text`.
 const BEFORE: &[u8] = b" __text(";
@@ -27,9 +27,6 @@ struct Operand {
     may_be_float: bool,
     is_concatenated: bool,
 }
-
-/// Texts to insert, with their positions in the source.
-type Insertions = Vec<(usize, &'static [u8])>;
 
 impl Operand {
     fn extend(&mut self, token: Range<usize>, is_complete: bool) {
@@ -52,17 +49,8 @@ impl Operand {
 /// Returns `source` with a conversion around each operand of `..`, on the same lines. Returns
 /// `None` if none needs one, or if the brackets are invalid.
 pub(super) fn with_converted_operands(source: &[u8]) -> Option<Vec<u8>> {
-    let mut insertions = insertions(source).filter(|it| !it.is_empty())?;
-    insertions.sort_by_key(|(position, _)| *position);
-    let mut output = Vec::with_capacity(source.len());
-    let mut copied = 0;
-    for (position, text) in insertions {
-        output.extend(&source[copied..position]);
-        output.extend(text);
-        copied = position;
-    }
-    output.extend(&source[copied..]);
-    Some(output)
+    let insertions = insertions(source).filter(|it| !it.is_empty())?;
+    Some(tokens::insert(source, insertions))
 }
 
 fn insertions(source: &[u8]) -> Option<Insertions> {

@@ -15,6 +15,7 @@ mod admission;
 mod buffer;
 mod command;
 mod concatenation;
+mod escapes;
 mod foresight;
 mod host;
 mod json;
@@ -31,6 +32,7 @@ mod run;
 mod sandbox;
 mod script;
 mod tokens;
+mod varargs;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 

@@ -72,7 +72,6 @@ local exposed = {
   _VERSION = "Lua 5.1",
   assert = assert,
   error = error,
-  ipairs = ipairs,
   rawequal = rawequal,
   select = select,
   type = type,
@@ -108,6 +107,18 @@ end
 function exposed.pairs(target)
   if type(target) ~= "table" then support.bad_argument(target, 1, "pairs", "table") end
   return contents[target] and exposed.next or next, target, nil
+end
+
+local function next_raw_item(list, index)
+  local value = rawget(list, index + 1)
+  if value ~= nil then return index + 1, value end
+end
+
+-- Lua 5.1 ignores __index here.
+function exposed.ipairs(list)
+  if type(list) ~= "table" then support.bad_argument(list, 1, "ipairs", "table") end
+  if getmetatable(list) == nil then return ipairs(list) end
+  return next_raw_item, list, 0
 end
 
 -- Metatables -------------------------------------------------------------------------------------
@@ -218,6 +229,9 @@ function exposed.__text(value)
   return value
 end
 
+-- Builds the table `arg` of a function with `...`.
+exposed.__pack = table.pack
+
 local FLOORED_DIVISOR = {
   __metatable = false,
   __mod = function(dividend, divisor) return dividend - dividend / divisor[1] // 1 * divisor[1] end,
@@ -280,6 +294,10 @@ end
 
 function exposed.collectgarbage(option)
   return option == "count" and collectgarbage("count") or 0
+end
+
+function exposed.gcinfo()
+  return math.floor(collectgarbage("count"))
 end
 
 exposed.unpack = exposed.table.unpack

@@ -10,7 +10,10 @@ use super::buffer::{Buffer, Charge};
 use super::host::{Host, NESTING_MAX};
 use super::memory::Need;
 use super::resp::ReplyEncoder;
-use super::{Invocation, Script, ScriptEvent, ScriptHash, concatenation, natives, remainder};
+use super::{
+    Invocation, Script, ScriptEvent, ScriptHash, concatenation, escapes, natives, remainder,
+    varargs,
+};
 
 const INSTRUCTIONS_PER_CHECK: u32 = 200;
 /// A longer script is heavy from the start, because the hook does not see the compiler.
@@ -109,9 +112,17 @@ impl Sandbox {
             Ok(body) => body,
             Err(reason) => return Ok(Err(reason)),
         };
-        let divided = remainder::with_converted_divisors(body);
-        let converted =
-            concatenation::with_converted_operands(divided.as_deref().unwrap_or(body)).or(divided);
+        let conversions = [
+            escapes::without_idle_backslashes,
+            varargs::with_implicit_arg,
+            remainder::with_converted_divisors,
+            concatenation::with_converted_operands,
+        ];
+        let converted = conversions
+            .iter()
+            .fold(None, |text: Option<Vec<u8>>, convert| {
+                convert(text.as_deref().unwrap_or(body)).or(text)
+            });
         let outcome = match converted.map(|it| self.load(&it)).transpose()? {
             Some(Ok(function)) => Ok(function),
             // An error must quote the user's own text.

@@ -2,6 +2,22 @@
 
 use std::ops::Range;
 
+/// Texts to insert, with their positions in the source. Those at one position keep their order.
+pub(super) type Insertions = Vec<(usize, &'static [u8])>;
+
+pub(super) fn insert(source: &[u8], mut insertions: Insertions) -> Vec<u8> {
+    insertions.sort_by_key(|(position, _)| *position);
+    let mut output = Vec::with_capacity(source.len());
+    let mut copied = 0;
+    for (position, text) in insertions {
+        output.extend(&source[copied..position]);
+        output.extend(text);
+        copied = position;
+    }
+    output.extend(&source[copied..]);
+    output
+}
+
 /// Iterates over words, numerals, strings, runs of dots, `::` and single other characters, and
 /// skips comments. The sign of an exponent splits its numeral.
 pub(super) struct Tokens<'a> {

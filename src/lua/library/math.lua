@@ -31,6 +31,15 @@ library.exp = math.exp
 function library.ldexp(mantissa, exponent) return mantissa * 2 ^ exponent end
 function library.pow(base, exponent) return base ^ exponent end
 
+function library.frexp(number)
+  number = number + 0.0
+  if number == 0 or number - number ~= 0 then return whole(number), 0 end
+  local exponent = 0
+  while math.abs(number) >= 1 do number, exponent = number / 2, exponent + 1 end
+  while math.abs(number) < 0.5 do number, exponent = number * 2, exponent - 1 end
+  return number, exponent
+end
+
 function library.modf(number)
   local integral, fraction = math.modf(number)
   return whole(integral), whole(fraction)

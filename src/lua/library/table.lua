@@ -21,6 +21,11 @@ function library.getn(list)
   return length(list, "getn")
 end
 
+function library.setn(list)
+  length(list, "setn")
+  support.fail("'setn' is obsolete")
+end
+
 function library.insert(list, ...)
   local last, count = length(list, "insert"), select("#", ...)
   if count == 1 then

@@ -12,6 +12,27 @@ use crate::support::{Cluster, slots};
 const SCRIPTS: &str = include_str!("scripts.txt");
 /// Further ones, for the kinds of result that are wrong at a home of 0.5.0.
 const CORRECTED_SCRIPTS: &str = include_str!("corrected_scripts.txt");
+/// Idioms of Lua 5.1 that fail at a home of 0.6.0 or earlier.
+const IDIOMS: &[&str] = &[
+    "local function f(...) return {#arg, arg.n, arg[1], arg[2]} end return {f(), f('a', 'b')}",
+    "local function f(a, ...) return {a, arg.n, arg[3]} end return f(1, nil, nil, 4)",
+    "local function f(...) return {type(arg), ...} end return f(1)",
+    "local arg = 5 local function f(...) local a = ... return type(arg) end return {f(1), arg}",
+    "local t = {} function t:f(...) return unpack(arg) end return {t:f(1, 2)}",
+    "local function f(...) return function() return arg[1] end end return f(7)()",
+    "local function f(...) return (function(...) return ... end)(arg.n) end return f(7, 8)",
+    "local function f(arg, ...) return arg end return f(1, 2)",
+    "local function f(...) for i, v in ipairs(arg) do arg[i] = v % 2 .. '' end return arg end \
+     return f(1, 2)",
+    "local function f(\n...\n)\nerror(arg[1])\nend\nf('x')",
+    "local function f() return arg end return f()",
+    r"return {'a\-b\.c', '\x41\z \u{41}', '\\-\65', [[\-]]}",
+    "local t = setmetatable({1}, {__index = {1, 2}}) local n = 0 \
+     for _ in ipairs(t) do n = n + 1 end return n",
+    "return {pcall(function() table.setn({}, 1) end)}",
+    "local m, e = math.frexp(-12) return {tostring(m), e, math.frexp(0)}",
+    "return type(gcinfo())",
+];
 const MANUAL: &str = include_str!("../../../../docs/reference/redis.md");
 
 /// Hides two differences that the manual lists: integers beyond 53 bits, and the sign of a zero.
@@ -51,7 +72,9 @@ pub(super) fn compare_at(cluster: &Cluster, protocol: u64) {
     let is_upgrade = std::env::var_os("CAUSET_TEST_EARLIER_BINARY").is_some();
     let has_corrections = !(is_upgrade && info.contains("causet_version:0.5."));
     let corrected = CORRECTED_SCRIPTS.lines().filter(|_| has_corrections);
-    for source in SCRIPTS.lines().chain(corrected) {
+    let has_idioms = has_corrections && !(is_upgrade && info.contains("causet_version:0.6."));
+    let idioms = IDIOMS.iter().copied().filter(|_| has_idioms);
+    for source in SCRIPTS.lines().chain(corrected).chain(idioms) {
         pair.compare(&[
             command(["EVAL", source, "2", "k1", "k2", "10", "text"]),
             command(["FLUSHALL"]),
