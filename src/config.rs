@@ -30,6 +30,7 @@ use crate::core::replica::persistence::SyncPolicy;
 use crate::core::sharding::map::{ShardMap, TooFewNodes};
 pub(crate) use crate::core::store::REDIS_KEY_ROOT;
 use crate::core::store::{JobPace, KeyPrefixes};
+use crate::core::write::patch::WHOLE_BYTES_MAX;
 
 /// The entry of `allowed-origins` that allows every origin.
 pub const ANY_ORIGIN: &str = "*";
@@ -405,6 +406,13 @@ impl Limits {
     /// requests.
     pub fn watchers(&self) -> usize {
         self.watchers_max.min(self.connections_max.div_ceil(2))
+    }
+
+    /// Returns the most bytes that one command of the Redis port reads from one key as a whole.
+    pub fn whole_read_max_bytes(&self) -> usize {
+        // An answer states its length in four bytes.
+        const CEILING: usize = 2 << 30;
+        self.bodies_max_bytes.clamp(WHOLE_BYTES_MAX, CEILING)
     }
 
     /// Returns the number of connections that the actors' thread serves itself (ADR 21). With more

@@ -53,6 +53,11 @@ pub struct AnswerPart<'a> {
     pub content: &'a [u8],
 }
 
+impl AnswerPart<'_> {
+    /// The bytes that a part counts towards a limit, apart from its label and its content.
+    pub const FRAMING_BYTES: usize = 4;
+}
+
 fn as_bytes<S: Serializer>(bytes: &[u8], serializer: S) -> Result<S::Ok, S::Error> {
     serializer.serialize_bytes(bytes)
 }

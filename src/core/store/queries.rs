@@ -11,6 +11,7 @@ use super::contents::Contents;
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::request::{KeyOutcome, KeyQuery, KeyResult};
+use crate::core::write::patch::WHOLE_BYTES_MAX;
 use crate::core::write::{Value, Version};
 
 /// The work for one part of an answer, in scanned entries.
@@ -27,7 +28,17 @@ pub struct LongQuery {
 impl LongQuery {
     /// Takes time in proportion to the answer.
     pub fn finish(self) -> KeyResult {
-        found(self.state, self.view.answer(&self.query))
+        self.finish_up_to(WHOLE_BYTES_MAX)
+    }
+
+    /// Like [`LongQuery::finish`], for an answer that is cut after `bytes_max` bytes. A page keeps
+    /// the usual limit, because its reader can ask for the next one.
+    pub fn finish_up_to(self, bytes_max: usize) -> KeyResult {
+        let answer = match *self.query {
+            KeyQuery::Page { .. } => self.view.answer(&self.query),
+            _ => self.view.answer_up_to(&self.query, bytes_max),
+        };
+        found(self.state, answer)
     }
 }
 

@@ -16,8 +16,8 @@ use crate::core::write::value::Value;
 /// response sends a key whole. At level 4, the collections of the Redis port are exempt.
 pub const KEY_BYTES_MAX: usize = 8 << 20;
 
-/// A larger collection of the Redis port is read only in parts. Concurrent patches can give other
-/// keys about this size.
+/// HTTP reads a larger collection of the Redis port only in parts, and no answer to a peer is
+/// larger. Concurrent patches can give other keys about this size.
 pub const WHOLE_BYTES_MAX: usize = 4 * KEY_BYTES_MAX;
 
 /// The most fields or members in one patch.

@@ -9,7 +9,7 @@ use super::blocking;
 use super::call::Call;
 use super::context::{Context, WriteProgress};
 use super::ops::queries::{Query, ReplyForm, Shown};
-use super::ops::{answers, edits, pops, queries};
+use super::ops::{answers, edits, pops};
 use crate::core::id::Key;
 use crate::core::request::RedisType::List;
 use crate::core::request::{
@@ -42,7 +42,6 @@ async fn ask(
 ) -> CommandResult<Option<Answer>> {
     let answer = answers::one(context, key, query).await?;
     answers::check_type(answer.as_ref(), List)?;
-    queries::check_whole(answer.as_ref())?;
     Ok(answer)
 }
 

@@ -10,3 +10,4 @@ pub(super) mod pops;
 pub(crate) mod queries;
 pub(crate) mod results;
 pub(super) mod string_edit;
+pub(super) mod whole_read;

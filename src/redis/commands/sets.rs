@@ -7,7 +7,8 @@ use std::sync::Arc;
 use super::call::Call;
 use super::context::Context;
 use super::ops::parts::NamedPart;
-use super::ops::queries::{ReplyForm, Shown, check_whole};
+use super::ops::queries::{ReplyForm, Shown};
+use super::ops::whole_read::WholeRead;
 use super::ops::{answers, edits, pops, results};
 use crate::budget::Reservation;
 use crate::core::id::Key;
@@ -131,7 +132,7 @@ async fn each_member(
         // A set that expired between two steps would count for only a part of the result.
         context.pin_time().await?;
     }
-    let answers = answers::each(context, keys, &page_of_members(None, limit)).await?;
+    let mut answers = answers::each(context, keys, &page_of_members(None, limit)).await?;
     for answer in &answers {
         answers::check_type(answer.as_ref(), RedisType::Set)?;
     }
@@ -140,10 +141,38 @@ async fn each_member(
         .flatten()
         .any(|it| it.head.extent != Extent::Complete);
     if may_probe && is_partial {
-        probe(context, keys, answers, combination, visit).await
-    } else {
-        merge(context, &answers, combination, visit).await
+        return probe(context, keys, answers, combination, visit).await;
     }
+    if is_partial {
+        Box::pin(read_remaining_pages(context, keys, &mut answers)).await?;
+    }
+    merge(context, &answers, combination, visit).await
+}
+
+/// Completes the sets that exceed one page. They share the limit of a whole read.
+async fn read_remaining_pages(
+    context: &mut Context<'_>,
+    keys: &[Key],
+    sets: &mut [Option<Answer>],
+) -> CommandResult {
+    context.pin_time().await?;
+    let query = Arc::new(page_of_members(None, usize::MAX));
+    let mut bytes_max = context.port.limits.whole_read_max_bytes();
+    for (key, set) in keys.iter().zip(&mut *sets) {
+        if let Some(first) = set.take_if(|it| it.head.extent == Extent::Cut) {
+            let read = WholeRead {
+                key,
+                token: None,
+                bytes_max,
+            };
+            let whole = read.finish(context, query.clone(), first).await?;
+            bytes_max = bytes_max.saturating_sub(whole.size());
+            *set = Some(whole);
+        }
+    }
+    context
+        .out
+        .pin(sets.iter().flatten().map(Answer::size).sum())
 }
 
 fn page_of_members(after: Option<Arc<str>>, limit: usize) -> KeyQuery {
@@ -220,11 +249,10 @@ async fn merge(
     combination: Combination,
     mut visit: impl FnMut(&mut Output, &str) -> CommandResult,
 ) -> CommandResult<usize> {
-    let mut sets = Vec::with_capacity(answers.len());
-    for answer in answers {
-        check_whole(answer.as_ref())?;
-        sets.push(answer.iter().flat_map(Answer::parts).flatten());
-    }
+    let mut sets: Vec<_> = answers
+        .iter()
+        .map(|it| it.iter().flat_map(Answer::parts).flatten())
+        .collect();
     let mut next_of = |index: usize| Some(Reverse((sets[index].next()?.label, index)));
     let mut heads: BinaryHeap<_> = (0..answers.len()).filter_map(&mut next_of).collect();
     let mut count = 0;

@@ -8,7 +8,7 @@ use super::blocking;
 use super::call::Call;
 use super::context::{Context, WriteProgress};
 use super::ops::queries::{KeyFact, Query, ReplyForm, Shown};
-use super::ops::{answers, edits, pops, queries, results};
+use super::ops::{answers, edits, pops, results};
 use super::sets::reserve_member;
 use crate::core::request::RedisType::SortedSet;
 use crate::core::request::{
@@ -179,7 +179,6 @@ pub(crate) async fn remove_range(
 pub(crate) async fn store_range(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
     let answer = answers::one(context, &call.keys[1], range(call, None, false)?.request).await?;
     answers::check_type(answer.as_ref(), SortedSet)?;
-    queries::check_whole(answer.as_ref())?;
     let room = context.port.bodies.reservation();
     let mut members = Vec::new();
     for part in answer.iter().flat_map(Answer::parts).flatten() {

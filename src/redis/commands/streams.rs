@@ -4,7 +4,7 @@ pub(super) mod reading;
 
 use super::call::Call;
 use super::context::{Context, WriteProgress};
-use super::ops::{answers, edits, pops, queries};
+use super::ops::{answers, edits, pops};
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::request::RedisType::Stream;
@@ -34,7 +34,6 @@ async fn ask(
 ) -> CommandResult<Option<Answer>> {
     let answer = answers::one(context, key, query).await?;
     answers::check_type(answer.as_ref(), Stream)?;
-    queries::check_whole(answer.as_ref())?;
     Ok(answer)
 }
 

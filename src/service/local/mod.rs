@@ -20,6 +20,7 @@ use crate::core::wire::forward::{
     KvsRequest, KvsResponse, ListPage, ListRequest, Part, PartRequest, StoredValue,
 };
 use crate::core::write::Version;
+use crate::core::write::patch::WHOLE_BYTES_MAX;
 
 /// A tally responds after this many steps of the store, long before its caller would time out.
 const USAGE_STEPS_MAX: usize = 100;
@@ -39,11 +40,20 @@ pub(super) async fn submit(
     handle: &NodeHandle,
     request: &KvsRequest,
 ) -> Result<ClientResponse, ServiceError> {
+    submit_up_to(handle, request, handle.limits().whole_read_max_bytes()).await
+}
+
+/// Like [`submit`]. The answer to a query is cut after `answer_bytes_max` bytes.
+async fn submit_up_to(
+    handle: &NodeHandle,
+    request: &KvsRequest,
+    answer_bytes_max: usize,
+) -> Result<ClientResponse, ServiceError> {
     let operation = actor_operation(request)?;
     let metadata = request.metadata.clone();
     let response = handle.execute(operation, metadata, request.wait).await?;
     if matches!(response.outcome, ClientOutcome::Unfinished(_)) {
-        return Box::pin(finish_query(response)).await;
+        return Box::pin(finish_query(response, answer_bytes_max)).await;
     }
     match (response.outcome, &request.operation) {
         (ClientOutcome::Refused(refusal), _) => Err(refusal.into()),
@@ -55,9 +65,14 @@ pub(super) async fn submit(
     }
 }
 
-async fn finish_query(mut response: ClientResponse) -> Result<ClientResponse, ServiceError> {
+async fn finish_query(
+    mut response: ClientResponse,
+    bytes_max: usize,
+) -> Result<ClientResponse, ServiceError> {
     if let ClientOutcome::Unfinished(query) = response.outcome {
-        response.outcome = conversion::off_thread(move || query.finish()).await?.into();
+        response.outcome = conversion::off_thread(move || query.finish_up_to(bytes_max))
+            .await?
+            .into();
     }
     Ok(response)
 }
@@ -241,7 +256,11 @@ pub(super) async fn respond(
 ) -> Result<ForwardResponse, ServiceError> {
     match operation {
         ForwardedOperation::Kvs(request) => {
-            execute(handle, request).await.map(ForwardResponse::Kvs)
+            // The sender's limits are unknown, but every release takes an answer of this size.
+            let response = submit_up_to(handle, &request, WHOLE_BYTES_MAX).await?;
+            complete(handle, request, response)
+                .await
+                .map(ForwardResponse::Kvs)
         }
         ForwardedOperation::List(request) => Box::pin(list(handle, request))
             .await

@@ -26,6 +26,7 @@ mod queues;
 mod reference;
 mod refusals;
 mod rules;
+mod script_kinds;
 mod shared_databases;
 mod shares;
 mod site_status;

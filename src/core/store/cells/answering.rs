@@ -14,13 +14,9 @@ use crate::core::request::{
     RedisType,
 };
 use crate::core::write::Value;
-use crate::core::write::patch::WHOLE_BYTES_MAX;
 
 /// A scan returns a collection with up to so many parts at once, as Redis does by default.
 const UNPAGED_PARTS_MAX: usize = 512;
-
-/// The bytes of a part's encoding, apart from its label and its content.
-const FRAMING_BYTES: usize = 4;
 
 /// A sample tries so many random places for each member, before it lists all members.
 const DRAWS_PER_MEMBER: usize = 64;
@@ -44,11 +40,11 @@ impl AnswerBudget {
         }
     }
 
-    /// Returns the budget of the largest answer that a peer takes.
-    pub(super) fn of_response() -> Self {
+    /// Returns the budget of one answer that is written outside the store's steps.
+    pub(super) fn of_response(bytes: usize) -> Self {
         Self {
             parts: usize::MAX,
-            bytes: WHOLE_BYTES_MAX,
+            bytes,
             spent: 0,
         }
     }
@@ -61,7 +57,10 @@ impl AnswerBudget {
 
     /// The last part may exceed the budget, so that no part is too large for an answer.
     fn write(&mut self, bytes: usize) -> Result<(), Extent> {
-        let left = self.bytes.checked_sub(FRAMING_BYTES).ok_or(Extent::Cut)?;
+        let left = self
+            .bytes
+            .checked_sub(AnswerPart::FRAMING_BYTES)
+            .ok_or(Extent::Cut)?;
         self.bytes = left.saturating_sub(bytes);
         Ok(())
     }
@@ -232,7 +231,7 @@ impl<'a> Answering<'a, '_> {
             return Ok(());
         }
         let count = if may_repeat { count } else { count.min(len) };
-        if count > self.budget.bytes / FRAMING_BYTES {
+        if count > self.budget.bytes / AnswerPart::FRAMING_BYTES {
             return Err(Extent::Cut);
         }
         self.budget.examine(count)?;

@@ -18,6 +18,7 @@ use crate::core::write::Value;
 use crate::core::write::boxes::is_box_name;
 use crate::core::write::cell::{NameRef, ValueType};
 use crate::core::write::element::ElementKind;
+use crate::core::write::patch::WHOLE_BYTES_MAX;
 
 /// A key that exists. An owned view is a snapshot, which shares its parts with the store.
 #[derive(Debug, Clone)]
@@ -139,8 +140,17 @@ impl<'a> KeyView<'a> {
 
     /// Returns the encoded [answer](crate::core::request::Answer). That may take long.
     pub fn answer(&self, query: &KeyQuery) -> Value {
+        self.answer_up_to(query, WHOLE_BYTES_MAX)
+    }
+
+    /// Like [`KeyView::answer`], for an answer that is cut after `bytes_max` bytes.
+    pub(in crate::core::store) fn answer_up_to(&self, query: &KeyQuery, bytes_max: usize) -> Value {
         let mut writer = AnswerWriter::new();
-        self.write_answer(query, &mut writer, &mut AnswerBudget::of_response());
+        self.write_answer(
+            query,
+            &mut writer,
+            &mut AnswerBudget::of_response(bytes_max),
+        );
         writer.finish()
     }
 

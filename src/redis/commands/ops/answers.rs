@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::level_3;
+use super::whole_read::WholeRead;
 use crate::core::batch::BATCH_MAX;
 use crate::core::id::Key;
 use crate::core::request::{Answer, AnswerHead, Extent, KeyQuery, RedisType};
@@ -13,25 +14,45 @@ use crate::core::write::Value;
 use crate::redis::commands::context::Context;
 use crate::redis::resp::error::{CommandError, CommandResult, DAMAGED};
 
-/// Returns `None` if the key is absent.
+/// Returns `None` if the key is absent. Only the answer to a query for a page can be cut.
 pub(crate) async fn one(
     context: &mut Context<'_>,
     key: &Key,
     query: KeyQuery,
 ) -> CommandResult<Option<Answer>> {
+    let query = Arc::new(query);
+    match piece(context, key, &query).await? {
+        (Some(first), token)
+            if first.head.extent == Extent::Cut && !matches!(*query, KeyQuery::Page { .. }) =>
+        {
+            let read = WholeRead {
+                key,
+                token,
+                bytes_max: context.port.limits.whole_read_max_bytes(),
+            };
+            Box::pin(read.finish(context, query, first)).await.map(Some)
+        }
+        (answer, _) => Ok(answer),
+    }
+}
+
+/// Returns the owner's answer, which may be cut, and from level 4 on the key's read token.
+pub(super) async fn piece(
+    context: &mut Context<'_>,
+    key: &Key,
+    query: &Arc<KeyQuery>,
+) -> CommandResult<(Option<Answer>, Option<u64>)> {
     let limit = context.port.limits.body_max_bytes;
     if query.weight() > limit {
         return Err(CommandError::too_large(limit));
     }
-    let buffer = if context.store.has_strings().await? {
-        context
-            .read_by(&KvsOperation::Query(key.clone(), query.into()))
-            .await?
-            .value
-    } else {
-        Box::pin(level_3::query(context, key, query)).await?
-    };
-    first_in(buffer.as_ref())
+    if !context.store.has_strings().await? {
+        let buffer = Box::pin(level_3::query(context, key, KeyQuery::clone(query))).await?;
+        return Ok((first_in(buffer.as_ref())?, None));
+    }
+    let operation = KvsOperation::Query(key.clone(), query.clone());
+    let state = context.read_by(&operation).await?;
+    Ok((first_in(state.value.as_ref())?, Some(state.token)))
 }
 
 fn first_in(buffer: Option<&Value>) -> CommandResult<Option<Answer>> {

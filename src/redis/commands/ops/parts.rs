@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use super::{answers, edits, queries};
+use super::{answers, edits};
 use crate::core::id::Key;
 use crate::core::request::{AnswerPart, Edit, KeyQuery, RedisType};
 use crate::redis::commands::context::Context;
@@ -41,7 +41,6 @@ impl<'a> NamedPart<'a> {
         };
         let answer = answers::one(context, self.key, query).await?;
         answers::check_type(answer.as_ref(), self.kind)?;
-        queries::check_whole(answer.as_ref())?;
         let part = answer.as_ref().and_then(|it| it.parts().next()?);
         part.map(parse).transpose()
     }

@@ -3,11 +3,10 @@
 
 use bytes::Bytes;
 
-use super::answers;
+use super::{answers, whole_read};
 use crate::core::id::Key;
 use crate::core::request::{Answer, AnswerHead, AnswerPart, Extent, KeyQuery, RedisType};
 use crate::core::write::Value;
-use crate::core::write::patch::WHOLE_BYTES_MAX;
 use crate::redis::commands::call::Call;
 use crate::redis::commands::context::Context;
 use crate::redis::keyspace::stored;
@@ -190,7 +189,9 @@ impl ReplyForm {
         if let Some(kind) = self.kind() {
             answers::check_type(answer, kind)?;
         }
-        check_whole(answer)?;
+        if answer.is_some_and(|it| it.head.extent == Extent::Cut) {
+            return Err(whole_read::too_large(context));
+        }
         let mut parts = answer.into_iter().flat_map(Answer::parts);
         match self {
             Self::Fact(fact) => fact.write(&mut context.out, answer.map(|it| it.head)),
@@ -261,16 +262,6 @@ fn write_time(out: &mut Output, ms: Option<u64>, unit_ms: u64) {
         Some(ms) => out.integer((ms + unit_ms / 2) / unit_ms),
         None => out.integer(-1),
     }
-}
-
-/// Fails if `answer` lacks parts for its size.
-pub(crate) fn check_whole(answer: Option<&Answer>) -> CommandResult {
-    if answer.is_some_and(|it| it.head.extent == Extent::Cut) {
-        return Err(CommandError::unsupported(format!(
-            "the reply for one key exceeds {WHOLE_BYTES_MAX} bytes; ask for less at a time, as a scan does"
-        )));
-    }
-    Ok(())
 }
 
 /// Writes all parts of a collection that exceeds one answer, and returns their number.

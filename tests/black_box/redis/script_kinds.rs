@@ -1,0 +1,127 @@
+//! Kinds of scripts that libraries run at Redis: those that read a whole backlog, try a newer
+//! command, compute with a cursor, or declare no key.
+
+use super::name_in;
+use crate::support::Cluster;
+use crate::support::redis::{self, Client, Reply, await_home};
+
+/// So many jobs exceed 32 MiB, but not 48 MiB.
+const JOBS: usize = 2_100;
+const JOB_BYTES: usize = 16_000;
+
+const QUEUES: (&str, &str) = ("redis-home", "east=redis/2/");
+
+fn job(number: usize) -> String {
+    format!("{number:05}{}", "j".repeat(JOB_BYTES))
+}
+
+/// Adds all jobs by a command in which `#` stands for a job's number, and `JOB` for the job.
+fn add_jobs(client: &mut Client, command: &str) {
+    let numbered = |it: usize| command.replace('#', &it.to_string());
+    client.run_all((0..JOBS).map(|it| numbered(it).replace("JOB", &job(it))));
+}
+
+/// Asserts that `reply` has exactly the jobs with these numbers.
+#[track_caller]
+fn assert_jobs(reply: &Reply, numbers: impl Iterator<Item = usize>) {
+    assert_eq!(reply.code(), None, "{reply}");
+    let found = reply.items().iter().map(Reply::bytes);
+    assert!(found.eq(numbers.map(|it| job(it).into_bytes())));
+}
+
+#[track_caller]
+fn assert_names_setting(reply: &Reply) {
+    assert_eq!(reply.code(), Some("UNSUPPORTED"));
+    assert!(reply.to_string().contains("--bodies-max-bytes"), "{reply}");
+}
+
+#[track_caller]
+fn assert_no_link_broke(cluster: &Cluster) {
+    for node in cluster.iter() {
+        assert!(node.metrics().sum(&["causet_link_breaks_total"]) < 1.0);
+    }
+}
+
+#[test]
+fn a_range_beyond_32_mib_is_read_and_removed_alone_in_a_transaction_and_in_a_script() {
+    let cluster = redis::site(2, &[QUEUES]);
+    let relaying = &cluster[1 - await_home(&cluster)];
+    let mut client = Client::of(relaying).select(2);
+    add_jobs(&mut client, "ZADD due # JOB");
+    assert_jobs(&client.call("ZRANGEBYSCORE due -inf +inf"), 0..JOBS);
+    let replies = client.pipeline(["MULTI", "ZREVRANGE due 0 -1", "EXEC"]);
+    assert_jobs(&replies[2].items()[0], (0..JOBS).rev());
+
+    let migrate = "local jobs = redis.call('ZRANGEBYSCORE', KEYS[1], '-inf', '+inf')
+        redis.call('ZREMRANGEBYRANK', KEYS[1], 0, #jobs - 1)
+        for i = 1, #jobs, 100 do
+            redis.call('RPUSH', KEYS[2], unpack(jobs, i, math.min(i + 99, #jobs)))
+        end
+        return #jobs";
+    let count = JOBS.to_string();
+    assert_eq!(client.eval(migrate, "2 due ready").to_string(), count);
+    client.expect("EXISTS due", "0");
+    assert_jobs(&client.call("LRANGE ready 0 -1"), 0..JOBS);
+    assert_jobs(&client.call(&format!("LPOP ready {count}")), 0..JOBS);
+    client.expect("EXISTS ready", "0");
+    assert_no_link_broke(&cluster);
+}
+
+#[test]
+fn sets_streams_and_fields_beyond_32_mib_are_read_stored_and_removed() {
+    let cluster = redis::site(1, &[QUEUES]);
+    let mut client = Client::of(&cluster[0]).select(2);
+    let count = JOBS.to_string();
+    add_jobs(&mut client, "SADD set JOB");
+    assert_jobs(&client.call("SUNION set absent"), 0..JOBS);
+    client.expect("SUNIONSTORE copy set absent", &count);
+    assert_eq!(client.call("SPOP copy 9999").items().len(), JOBS);
+
+    client.expect("ZUNIONSTORE ranked 1 set", &count);
+    client.expect("ZRANGESTORE copy ranked 0 -1", &count);
+    assert_eq!(client.call("ZPOPMIN copy 9999").items().len(), 2 * JOBS);
+    client.expect("ZREMRANGEBYSCORE ranked -inf +inf", &count);
+
+    add_jobs(&mut client, "XADD stream 1-# job JOB");
+    assert_eq!(client.call("XRANGE stream - +").items().len(), JOBS);
+    client.expect("XTRIM stream MAXLEN 0", &count);
+
+    client.expect(&format!("HSET hash f {}", job(0)), "1");
+    let fields = client.call(&format!("HMGET hash{}", " f".repeat(JOBS)));
+    assert_jobs(&fields, std::iter::repeat_n(0, JOBS));
+}
+
+#[test]
+fn a_read_beyond_the_limit_names_the_setting_and_removes_nothing() {
+    let small = [
+        ("bodies-max-bytes", "16777216"),
+        ("body-max-bytes", "2097152"),
+    ];
+    let cluster = redis::site(1, &[QUEUES, small[0], small[1]]);
+    let mut client = Client::of(&cluster[0]).select(2);
+    add_jobs(&mut client, "RPUSH ready JOB");
+    assert_names_setting(&client.call("LRANGE ready 0 -1"));
+    assert_names_setting(&client.call("RPOP ready 9999"));
+    assert_names_setting(&client.eval("return #redis.call('LRANGE', KEYS[1], 0, -1)", "1 ready"));
+    client.expect("LLEN ready", &JOBS.to_string());
+    client.expect("LTRIM ready 1 0", "OK");
+    client.expect("EXISTS ready", "0");
+}
+
+#[test]
+fn a_range_in_another_shard_follows_the_limit_of_the_node_that_reads_it() {
+    let nodes = ["50331648", "33554432", "33554432", "33554432"]
+        .map(|limit| redis::node(&[("shard-count", "2"), ("bodies-max-bytes", limit)]));
+    let cluster = Cluster::spawn(nodes.into());
+    cluster.await_connected();
+    cluster.await_highest_level();
+    let [mut large, mut small] = [0, 1].map(|it| Client::of(&cluster[it]).select(2));
+    for shard in ["s0", "s1"] {
+        let key = name_in(&cluster[0], shard, "due");
+        add_jobs(&mut large, &format!("ZADD {key} # JOB"));
+        let range = format!("ZREVRANGEBYSCORE {key} +inf -inf LIMIT 1 {}", JOBS - 2);
+        assert_jobs(&large.call(&range), (1..JOBS - 1).rev());
+        assert_names_setting(&small.call(&range));
+    }
+    assert_no_link_broke(&cluster);
+}
