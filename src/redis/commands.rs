@@ -18,6 +18,7 @@ mod lists;
 pub(crate) mod ops;
 pub(crate) mod publishing;
 pub(crate) mod reasons;
+pub(crate) mod script_rejections;
 pub(crate) mod scripts;
 mod server;
 mod sets;

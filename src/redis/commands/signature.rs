@@ -52,6 +52,12 @@ const SUBCOMMANDS: [(&str, &str, i8); 13] = [
     ("SLOWLOG", "RESET", 2),
 ];
 
+/// True if `count` arguments suit an [arity](Signature::arity).
+pub(super) fn has_arity(count: usize, arity: i8) -> bool {
+    let least = usize::from(arity.unsigned_abs());
+    count == least || arity < 0 && count > least
+}
+
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Signature {
     /// In capitals.
@@ -65,8 +71,7 @@ pub(crate) struct Signature {
 
 impl Signature {
     pub(crate) fn takes(&self, count: usize) -> bool {
-        let least = usize::from(self.arity.unsigned_abs());
-        count == least || self.arity < 0 && count > least
+        has_arity(count, self.arity)
     }
 
     pub(crate) fn check_arity(&self, request: &Request) -> CommandResult {
@@ -77,7 +82,7 @@ impl Signature {
             for (name, word, arity) in SUBCOMMANDS {
                 if name == self.name
                     && request.continues_with(word)
-                    && !(Self { arity, ..*self }).takes(request.count())
+                    && !has_arity(request.count(), arity)
                 {
                     return Err(CommandError::arity(&format!("{name}|{word}")));
                 }

@@ -8,9 +8,9 @@ use crate::redis::commands::blocking::Blocking;
 use crate::redis::commands::call::Call;
 use crate::redis::commands::context::Context;
 use crate::redis::commands::ops::edits;
-use crate::redis::commands::reasons;
 use crate::redis::commands::spec::{CommandSpec, Flags, Handler};
 use crate::redis::commands::table::{self, Row};
+use crate::redis::commands::{reasons, script_rejections};
 use crate::redis::keyspace::names::{self, Database};
 use crate::redis::resp::error::{CommandError, CommandResult, shown};
 use crate::redis::resp::input::FREE_WEIGHT;
@@ -221,6 +221,17 @@ impl Command {
         }
 
         Ok(())
+    }
+
+    /// Returns the error of Redis 7.0 for a script's call that has failed with `error`, if Redis
+    /// would not have begun that call.
+    pub(super) fn rejection_in_script(&self, error: &CommandError) -> Option<CommandError> {
+        match error {
+            CommandError::Invalid(_) | CommandError::Unsupported(_) => {
+                script_rejections::rejection(self.spec(), &self.request)
+            }
+            _ => None,
+        }
     }
 
     /// Returns the command's home, if it needs one.

@@ -399,10 +399,8 @@ pub(crate) async fn claim(
 
 /// Returns the error that the script gets for a failed call, or fails if the script must end.
 fn catchable(command: &Command, error: CommandError) -> CommandResult<CommandError> {
-    if command.has(Flags::UNKNOWN) {
-        Ok(CommandError::invalid(
-            "Unknown Redis command called from script",
-        ))
+    if let Some(rejection) = command.rejection_in_script(&error) {
+        Ok(rejection)
     } else if error.is_ordinary() || matches!(error, CommandError::NotGranted(_)) {
         Ok(error)
     } else {

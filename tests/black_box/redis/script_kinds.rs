@@ -2,6 +2,7 @@
 //! command, compute with a cursor, or declare no key.
 
 use super::name_in;
+use super::reference::RedisServer;
 use crate::support::Cluster;
 use crate::support::redis::{self, Client, Reply, await_home};
 
@@ -124,4 +125,103 @@ fn a_range_in_another_shard_follows_the_limit_of_the_node_that_reads_it() {
         assert_names_setting(&small.call(&range));
     }
     assert_no_link_broke(&cluster);
+}
+
+/// Writes, and then returns the error of the call in its arguments, or `ran`.
+const TRY_AFTER_WRITE: &str = "redis.call('SET', KEYS[1], 'v')
+    local reply = redis.pcall(unpack(ARGV))
+    return type(reply) == 'table' and reply.err or 'ran'";
+
+/// Commands, subcommands and options of later releases, of Valkey and of modules.
+const LATER_CALLS: &[&str] = &[
+    "HEXPIRE h 10 FIELDS 1 f",
+    "HPEXPIRE h 10 FIELDS 1 f",
+    "HEXPIREAT h 10 FIELDS 1 f",
+    "HGETDEL h FIELDS 1 f",
+    "HGETEX h FIELDS 1 f",
+    "HSETEX h FIELDS 1 f v",
+    "HTTL h FIELDS 1 f",
+    "WAITAOF 0 0 0",
+    "COMMANDLOG LEN slow",
+    "DELIFEQ k v",
+    "XACKDEL s g IDS 1 1-1",
+    "JSON.GET k",
+    "CLIENT SETINFO lib-name x",
+    "CLIENT NO-TOUCH on",
+    "SCRIPT SHOW 0",
+    "MEMORY LATER",
+    "OBJECT LATER k",
+    "XINFO LATER s",
+    "XGROUP LATER s",
+    "SET k v IFEQ v",
+    "ZRANK z m WITHSCORE",
+    "BITOP DIFF a b c",
+    "XTRIM s MAXLEN 1 ACKED",
+    "XADD s KEEPREF * f v",
+    "XREAD STREAMS s +",
+];
+
+#[test]
+fn a_call_that_redis_7_0_rejects_can_be_caught_before_and_after_a_write() {
+    let cluster = redis::site(1, &[QUEUES]);
+    let mut client = Client::of(&cluster[0]).select(2);
+    let before_write = TRY_AFTER_WRITE.replace("redis.call('SET', KEYS[1], 'v')", "");
+    let others = ["CONFIG SET save x", "FCALL f 0", "PFADD", "OBJECT ENCODING"];
+    for call in LATER_CALLS.iter().chain(&others) {
+        for source in [&before_write, TRY_AFTER_WRITE] {
+            let reply = client.eval(source, &format!("1 k {call}"));
+            assert!(reply.to_string().starts_with("ERR "), "{call}: {reply}");
+        }
+    }
+
+    client.expect("MULTI", "OK");
+    client.eval(TRY_AFTER_WRITE, "1 k HTTL h FIELDS 1 f");
+    client.expect("EXEC", "[ERR Unknown Redis command called from script]");
+
+    let served_by_redis = client.eval(TRY_AFTER_WRITE, "1 k PFADD h a");
+    assert_eq!(served_by_redis.code(), Some("INDOUBT"));
+    client.expect("HEXPIRE h 10 FIELDS 1 f", "-UNSUPPORTED");
+    client.expect("CONFIG SET save x", "-UNSUPPORTED");
+}
+
+/// Returns calls of a command from the reply of COMMAND, and of its subcommands, with up to eight
+/// arguments. It leaves out those that Redis would begin to run in a script.
+fn rejected_calls(command: &Reply) -> Vec<String> {
+    let facts = command.items();
+    let name = facts[0].to_string().replace('|', " ");
+    let arity = facts[1].number().unwrap();
+    let is_denied = facts[2].to_string().contains("noscript");
+    let subcommands = facts[9].items();
+    let words = name.split(' ').count();
+    let is_rejected = |count: &usize| {
+        let count = i64::try_from(*count).unwrap();
+        let has_arity = count == arity || arity < 0 && count >= -arity;
+        is_denied || !has_arity || !subcommands.is_empty() && count > 1
+    };
+    (words..=8)
+        .filter(is_rejected)
+        .map(|count| format!("{name}{}", " x".repeat(count - words)))
+        .chain(subcommands.iter().flat_map(rejected_calls))
+        .collect()
+}
+
+#[test]
+fn a_script_gets_the_error_of_redis_for_every_name_and_arity_that_redis_rejects() {
+    let Some(server) = RedisServer::start(&[]) else {
+        return;
+    };
+    let cluster = redis::site(1, &[]);
+    let mut ours = Client::of(&cluster[0]);
+    let mut theirs = server.client();
+    let commands = theirs.call("COMMAND");
+    for call in commands.items().iter().flat_map(rejected_calls) {
+        let arguments = format!("1 k {call}");
+        let [found, expected] =
+            [&mut ours, &mut theirs].map(|it| it.eval(TRY_AFTER_WRITE, &arguments).to_string());
+        if call.starts_with("cluster") {
+            assert!(found.starts_with("ERR "), "{call}: {found}");
+        } else {
+            assert_eq!(found, expected, "{call}");
+        }
+    }
 }

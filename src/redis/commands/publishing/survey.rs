@@ -34,6 +34,7 @@ pub(crate) async fn pubsub(context: &mut Context<'_>, call: Call<'_>) -> Command
             context.out.integer(patterns.len());
             Ok(())
         }
+        (b"HELP", 3..) if context.script.is_some() => Err(CommandError::arity("PUBSUB|HELP")),
         (b"HELP", _) => {
             context.out.begin(Aggregate::Array, HELP.len());
             for line in HELP {
