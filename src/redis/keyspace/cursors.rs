@@ -5,8 +5,12 @@
 //!
 //! A scan whose cursor is unknown starts again, since SCAN may return a key twice. Its cursors
 //! count those restarts, because a scan that alternates between nodes would never end.
+//!
+//! Lua prints 14 digits of a number, so a cursor has no more. Releases 0.5.0 and 0.6.0 count only
+//! in their own cursors, which have 16. A scan that one of them has restarted keeps that length.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 
 use crate::core::id::Key;
@@ -19,18 +23,23 @@ const CURSOR_BYTES: usize = 96;
 /// The low bits of a cursor count its restarts, up to this number.
 const RESTARTS_MAX: u64 = 15;
 
-/// The random cursors of release 0.4.0 are below this number, and have no count.
-const FIRST: u64 = 1 << 52;
+/// The cursors that this release makes. Nearly all of release 0.4.0 are outside, and have no count.
+const SHORT: Range<u64> = 1 << 45..100_000_000_000_000;
+
+/// The highest bit of the cursors of releases 0.5.0 and 0.6.0.
+const LONG: u64 = 1 << 52;
 
 /// Returns the cursor from which a scan advances that has lost `cursor`, unless it has restarted
 /// too often.
 pub(crate) fn restarted(cursor: u64) -> Option<u64> {
-    let restarts = if (FIRST..2 * FIRST).contains(&cursor) {
+    let is_long = (LONG..2 * LONG).contains(&cursor);
+    let restarts = if is_long || SHORT.contains(&cursor) {
         cursor & RESTARTS_MAX
     } else {
         0
     };
-    (restarts < RESTARTS_MAX).then_some(restarts + 1)
+    let length = if is_long && restarts > 0 { LONG } else { 0 };
+    (restarts < RESTARTS_MAX).then_some(length | (restarts + 1))
 }
 
 /// The place after which a scan goes on.
@@ -47,6 +56,7 @@ impl From<Key> for Position {
     }
 }
 
+/// The positions of one node's scans, by the short forms of their cursors.
 #[derive(Debug)]
 pub(crate) struct Cursors {
     unused: BTreeMap<u64, Position>,
@@ -56,30 +66,36 @@ pub(crate) struct Cursors {
 }
 
 impl Cursors {
-    /// `random` keeps the cursors of other nodes and runs invalid. All are exact as doubles.
+    /// `random` keeps the cursors of other nodes and runs invalid.
     pub(crate) fn new(random: u64) -> Self {
         Self {
             unused: BTreeMap::new(),
             used: BTreeMap::new(),
-            latest: FIRST + (random >> 13),
+            latest: SHORT.start + (random >> 19),
             bytes: 0,
         }
     }
 
     pub(crate) fn position(&self, cursor: u64) -> Option<Position> {
+        let short = cursor & !LONG;
         self.unused
-            .get(&cursor)
-            .or_else(|| self.used.get(&cursor))
+            .get(&short)
+            .or_else(|| self.used.get(&short))
             .cloned()
     }
 
     /// Records that a scan has gone from `cursor` to `position`, and returns its next cursor. Both
     /// ends of a scan have the cursor 0.
     pub(crate) fn advance(&mut self, cursor: u64, position: Option<Position>) -> u64 {
-        self.used.extend(self.unused.remove_entry(&cursor));
+        self.used
+            .extend(self.unused.remove_entry(&(cursor & !LONG)));
         let Some(position) = position else {
             return 0;
         };
+        if !SHORT.contains(&((self.latest | RESTARTS_MAX) + 1)) {
+            // The order of the cursors is their age, so the numbers start again with an empty table.
+            *self = Self::new(0);
+        }
         self.bytes += weight(&position);
         while self.bytes > BYTES_MAX
             && let Some((_, oldest)) = self.used.pop_first().or_else(|| self.unused.pop_first())
@@ -88,7 +104,7 @@ impl Cursors {
         }
         self.latest = (self.latest | RESTARTS_MAX) + 1 + (cursor & RESTARTS_MAX);
         self.unused.insert(self.latest, position);
-        self.latest
+        self.latest | (cursor & LONG)
     }
 }
 
@@ -122,5 +138,41 @@ mod tests {
         }
         assert_eq!(cursors.position(paused), None);
         assert!((cursors.used.len() + cursors.unused.len()) * CURSOR_BYTES <= BYTES_MAX);
+    }
+
+    fn some_position() -> Option<Position> {
+        Key::new("k").map(Position::from)
+    }
+
+    /// Returns the cursor with which a node of 0.6.0 answers one that it does not know.
+    fn restarted_at_0_6_0(cursor: u64) -> Option<u64> {
+        let restarts = if cursor >= LONG { cursor % 16 } else { 0 };
+        (restarts < 15).then_some(LONG + (77 << 40) + restarts + 1)
+    }
+
+    #[test]
+    fn cursors_have_14_digits_even_when_the_numbers_run_out() {
+        let mut cursors = Cursors::new(u64::MAX);
+        assert!(SHORT.contains(&cursors.latest));
+        cursors.latest = SHORT.end - 100;
+        let mut cursor = restarted(LONG + (77 << 40)).unwrap();
+        for _ in 0..20 {
+            cursor = cursors.advance(cursor, some_position());
+            assert_eq!(cursor.to_string().len(), 14);
+            assert_eq!(cursors.position(cursor), some_position());
+        }
+    }
+
+    #[test]
+    fn a_scan_that_alternates_with_a_node_of_0_6_0_ends() {
+        let mut cursors = Cursors::new(7);
+        let first = cursors.advance(0, some_position());
+        let round = |cursor, _| {
+            let lost = restarted(restarted_at_0_6_0(cursor)?)?;
+            let known = cursors.advance(lost, some_position());
+            assert_eq!(cursors.position(known), some_position());
+            Some(cursors.advance(known, some_position()))
+        };
+        assert_eq!((0..8).try_fold(first, round), None);
     }
 }

@@ -225,3 +225,44 @@ fn a_script_gets_the_error_of_redis_for_every_name_and_arity_that_redis_rejects(
         }
     }
 }
+
+#[test]
+fn a_cursor_survives_the_conversions_of_lua() {
+    let cluster = redis::site(1, &[]);
+    let mut client = Client::of(&cluster[0]);
+    for adding in ["SET k# v", "HSET h f# v", "SADD s m#", "ZADD z 1 m#"] {
+        client.run_all((0..600).map(|it| adding.replace('#', &it.to_string())));
+    }
+    let conversions = [
+        "tostring(tonumber(text))",
+        "(text + 0.0) .. ''",
+        "string.format('%d', text)",
+        "cjson.encode(tonumber(text))",
+        "cjson.decode(cjson.encode({tonumber(text)}))[1]",
+    ];
+    let scans = [
+        ("'SCAN'", 603),
+        ("'HSCAN', 'h'", 1_200),
+        ("'SSCAN', 's'", 600),
+        ("'ZSCAN', 'z'", 1_200),
+    ];
+    for conversion in conversions {
+        for (scan, items) in scans {
+            let source = format!(
+                "local text, count = '0', 0
+                repeat
+                    local page = redis.call({scan}, {conversion}, 'COUNT', 100)
+                    text = page[1]
+                    count = count + #page[2]
+                until text == '0'
+                return count"
+            );
+            let reply = client.eval(&source, "0");
+            assert_eq!(
+                reply.number(),
+                Some(items),
+                "{scan} by {conversion}: {reply}"
+            );
+        }
+    }
+}
