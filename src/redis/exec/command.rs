@@ -290,11 +290,10 @@ impl Command {
     }
 }
 
-/// A script without keys runs at the home of its database, if all of that is assigned to a site.
+/// A script without keys runs at the home of its database, if all of that is global or assigned.
 fn home_of(site: &SiteState, spec: &CommandSpec, keys: &[Key], database: Database) -> KeyHome {
     if keys.is_empty() && matches!(spec.handler, Handler::Evaluate(_)) {
-        let index = Key::new(&database.prefix(b"")).and_then(|it| site.assignments.index_of(&it));
-        return index.map_or(KeyHome::Site, KeyHome::Assigned);
+        return site.home_of(&Key::new(&database.prefix(b"")));
     }
     site.home_of(keys)
 }

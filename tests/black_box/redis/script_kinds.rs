@@ -4,7 +4,7 @@
 use super::name_in;
 use super::reference::RedisServer;
 use crate::support::Cluster;
-use crate::support::redis::{self, Client, Reply, await_home};
+use crate::support::redis::{self, Client, Reply, await_home, await_home_among};
 
 /// So many jobs exceed 32 MiB, but not 48 MiB.
 const JOBS: usize = 2_100;
@@ -263,6 +263,35 @@ fn a_cursor_survives_the_conversions_of_lua() {
                 Some(items),
                 "{scan} by {conversion}: {reply}"
             );
+        }
+    }
+}
+
+#[test]
+fn a_script_without_keys_runs_at_the_global_home_if_its_database_is_global() {
+    for prefix in ["redis/3/", "redis/"] {
+        let nodes = ["east", "west"].map(|it| redis::site_node(it, &[("redis-global", prefix)]));
+        let cluster = Cluster::spawn(nodes.into());
+        cluster.await_connected();
+        cluster.await_highest_level();
+        await_home_among(&cluster, &[0, 1], "global");
+        let count = "return(redis.call('INCR',ARGV[1]))";
+        let read = "return(redis.call('GET',ARGV[1]))";
+        for (before, node) in [0, 3].into_iter().zip(cluster.iter()) {
+            let mut client = Client::of(node).select(3);
+            let [count_hash, read_hash] =
+                [count, read].map(|it| client.call(&format!("SCRIPT LOAD {it}")));
+            let [first, second, third] = [1, 2, 3].map(|it| (before + it).to_string());
+            client.expect(&format!("EVAL {count} 0 n"), &first);
+            client.expect(&format!("EVALSHA {count_hash} 0 n"), &second);
+            client.expect(&format!("EVAL_RO {read} 0 n"), &second);
+            client.expect(&format!("EVALSHA_RO {read_hash} 0 n"), &second);
+            client.select(0).expect_all(&[
+                ("MULTI", "OK"),
+                ("SELECT 3", "QUEUED"),
+                (&format!("EVAL {count} 0 n"), "QUEUED"),
+                ("EXEC", &format!("[OK {third}]")),
+            ]);
         }
     }
 }
