@@ -11,11 +11,19 @@ use super::cluster::{A, ContainerCluster, await_check};
 use super::memory::Loader;
 use super::number_from;
 use crate::support::metrics::Metrics;
-use crate::support::redis::{Client, incompressible};
+use crate::support::redis::{Client, encode, incompressible};
 use crate::support::waiting::{now, pause};
 use crate::support::{Endpoint, TIMEOUT, bad_scripts, timeouts, until};
 
 const SLOW_SUBSCRIBERS: usize = 20;
+
+/// Only SCRIPT KILL ends these soon. Database 1 is a cache, so none of them fills the store.
+const ENDLESS_WRITERS: &[&str] = &[
+    "while true do redis.call('INCR', KEYS[1]) end",
+    "local text = string.rep('x', 100000) while true do redis.call('SET', KEYS[1], text) end",
+    "redis.call('SELECT', 1) for at = 1, 1e12 do redis.call('SET', at, string.rep(at, 20)) end",
+    "for at = 1, 1e12 do redis.call('SET', 'k' .. at, at) redis.call('DEL', 'k' .. at) end",
+];
 
 /// The clients of one node. Each method returns the number of its scripts, subscribers or pages.
 struct Clients {
@@ -42,6 +50,26 @@ impl Clients {
     fn run_bad_scripts(&self, sources: &[&str], key: &str, first: usize) -> usize {
         self.repeat(|client, round| {
             bad_scripts::expect_failure(client, sources[(first + round) % sources.len()], key);
+        })
+    }
+
+    /// Runs one writer after the other, and kills each once it has outlasted its span.
+    fn run_endless_writers(&self, first: usize) -> usize {
+        let mut operator = Client::open(&self.to, 8 * TIMEOUT).unwrap();
+        let key = format!("endless{first}");
+        self.repeat(|client, round| {
+            let source = ENDLESS_WRITERS[(first + round) % ENDLESS_WRITERS.len()];
+            client.send(encode(&["EVAL", source, "1", &key])).unwrap();
+            until(8 * TIMEOUT, "the writer ends", || {
+                operator.call("SCRIPT KILL");
+                client.has_input()
+            });
+            let reply = client.receive().unwrap();
+            assert!(
+                matches!(reply.code(), Some("INDOUBT" | "TRYAGAIN")),
+                "{source}: {reply}"
+            );
+            client.expect(&format!("SET {key} 0"), "OK");
         })
     }
 
@@ -90,7 +118,7 @@ fn a_small_container_serves_its_users_beside_bad_scripts_and_slow_subscribers() 
     let variables = [
         ("CAUSET_REDIS_PORT", "6379"),
         ("CAUSET_REDIS_SITE", "east"),
-        ("CAUSET_EVICT", "page"),
+        ("CAUSET_EVICT", "page,redis/1/"),
     ];
     let Some(cluster) = ContainerCluster::start_small(1, &variables, "scripts") else {
         return;
@@ -122,6 +150,9 @@ fn a_small_container_serves_its_users_beside_bad_scripts_and_slow_subscribers() 
                     );
                 });
             }
+        }
+        for first in [0, 2] {
+            scope.spawn(move || println!("{} endless writers", clients.run_endless_writers(first)));
         }
         for (depth, bytes) in [(1_000, 0), (10, 20_000)] {
             scope.spawn(move || {
