@@ -1,7 +1,8 @@
-//! Decides when a script gets a thread, from the cost of its previous run.
+//! Decides when a script gets a seat, from the cost of its previous run.
 //!
-//! Light scripts wait only for a thread. All others first wait in the queue of their class, where
-//! they use no thread and no CPU, and can still be refused without having run.
+//! A seat is the right to a Lua state, and to a thread if the run needs one. Light scripts wait
+//! only for a seat. All others first wait in the queue of their class, where they use no CPU, and
+//! can still be refused without having run.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -33,6 +34,8 @@ pub(crate) enum PoolRefusal {
     Overdue,
     #[error("cannot start a thread for the script")]
     NoThread,
+    #[error("cannot create a Lua state for the script")]
+    NoState,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

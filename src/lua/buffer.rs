@@ -7,6 +7,8 @@ use mlua::{Lua, Result};
 use super::host::Host;
 use super::memory::Need;
 
+const STEPS_PER_TABLE: usize = 16;
+
 /// Counts bytes until it is dropped.
 pub(super) struct Charge<'a> {
     host: &'a Host,
@@ -29,11 +31,18 @@ impl<'a> Charge<'a> {
         self.bytes += bytes;
         Ok(())
     }
+
+    /// Returns the bytes, which stay counted until the caller releases them.
+    pub(super) fn detach(mut self) -> usize {
+        std::mem::take(&mut self.bytes)
+    }
 }
 
 impl Drop for Charge<'_> {
     fn drop(&mut self) {
-        self.host.memory.release(self.lua, self.bytes);
+        if self.bytes > 0 {
+            self.host.memory.release(self.lua, self.bytes);
+        }
     }
 }
 
@@ -54,6 +63,11 @@ impl<'a> Buffer<'a> {
     /// Counts a step of work that writes nothing.
     pub(super) fn tick(&self) -> Result<()> {
         self.charge.host.spend(self.charge.lua, 1)
+    }
+
+    /// Counts the traversal of a table, which may have many empty slots.
+    pub(super) fn tick_table(&self) -> Result<()> {
+        self.charge.host.spend(self.charge.lua, STEPS_PER_TABLE)
     }
 
     pub(super) fn push(&mut self, bytes: &[u8]) -> Result<()> {

@@ -5,10 +5,10 @@ use mlua::{Error, Lua, Result, Table, Value};
 use super::buffer::Charge;
 use super::host::Host;
 use super::memory::Need;
-use super::number;
 use super::reply::{CallReply, ItemKind, ReplyItem};
+use super::{ScriptEvent, number};
 
-/// Sends a command to the caller, and returns the reply. An error reply is a runtime error.
+/// Makes a call of a run that has moved, and returns the reply. An error reply is a runtime error.
 pub(super) fn call(
     host: &Host,
     lua: &Lua,
@@ -16,6 +16,23 @@ pub(super) fn call(
     count: usize,
     is_resp3: bool,
 ) -> Result<Value> {
+    let (arguments, charge) = arguments(host, lua, values, count)?;
+    let reply = host.exchange(ScriptEvent::Call {
+        arguments,
+        is_resp3,
+    })?;
+    host.count_call();
+    drop(charge);
+    value_of(host, lua, &reply)
+}
+
+/// Returns a call's arguments with the charge for their memory.
+pub(super) fn arguments<'a>(
+    host: &'a Host,
+    lua: &'a Lua,
+    values: &Table,
+    count: usize,
+) -> Result<(Vec<Vec<u8>>, Charge<'a>)> {
     if count == 0 {
         return Err(Error::runtime(
             "ERR Please specify at least one argument for this redis lib call",
@@ -24,12 +41,14 @@ pub(super) fn call(
     host.provide(lua, Need::Cover)?;
     let mut charge = Charge::new(host, lua);
     charge.add(count * (size_of::<Vec<u8>>() + number::TEXT_MAX_BYTES))?;
+    host.spend(lua, count)?;
     let mut arguments = Vec::with_capacity(count);
     for index in 1..=count {
         arguments.push(match values.raw_get(index)? {
             Value::String(string) => {
                 let bytes = string.as_bytes();
                 if bytes.len() > number::TEXT_MAX_BYTES {
+                    host.spend(lua, bytes.len() / 64)?;
                     charge.add(bytes.len())?;
                 }
                 bytes.to_vec()
@@ -43,12 +62,17 @@ pub(super) fn call(
             }
         });
     }
-    let reply = host.exchange(lua, arguments, is_resp3)?;
-    charge = Charge::new(host, lua);
+    host.check(lua)?;
+    Ok((arguments, charge))
+}
+
+/// Converts a call's reply. An error reply is a runtime error.
+pub(super) fn value_of(host: &Host, lua: &Lua, reply: &CallReply) -> Result<Value> {
+    let mut charge = Charge::new(host, lua);
     // One loan for the reply and its copy, so that runs do not wait while holding half.
     host.make_room(lua, 2 * reply.size())?;
     charge.add(reply.size())?;
-    ReplyReader::new(host, lua, &reply).value()
+    ReplyReader::new(host, lua, reply).value()
 }
 
 /// Builds the value of a reply by Redis' rules.
@@ -83,7 +107,10 @@ impl<'a> ReplyReader<'a> {
             ItemKind::NullString | ItemKind::NullArray => Ok(Value::Boolean(false)),
             ItemKind::String => self.string(length),
             ItemKind::Status => tagged("ok", self.string(length)?),
-            ItemKind::Error => Err(Error::runtime(String::from_utf8_lossy(self.text(length)?))),
+            ItemKind::Error => {
+                self.host.admit_string(length)?;
+                Err(Error::runtime(String::from_utf8_lossy(self.text(length)?)))
+            }
             ItemKind::Double => tagged(
                 "double",
                 number::parse(self.text(length)?).ok_or_else(malformed)?,

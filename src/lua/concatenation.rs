@@ -3,6 +3,8 @@
 //! Lua 5.4 marks a whole float by `.0`, so `'w:' .. 60000/1000` would name the key `w:60.0`. No
 //! metamethod applies to numbers and strings, so each operand gets a call around it instead.
 //!
+//! The guard must know the length of each result, so a whole chain of operands gets a call too.
+//!
 //! An *operand* is a longest run of tokens that bind more tightly than `..`.
 
 use std::ops::Range;
@@ -11,6 +13,8 @@ use super::tokens::{self, Insertions, Tokens};
 
 /// The sandbox declares `__text`.
 const BEFORE: &[u8] = b" __text(";
+/// The prelude defines `__joined`.
+const BEFORE_CHAIN: &[u8] = b" __joined(";
 const AFTER: &[u8] = b")";
 
 /// The compiler refuses deeper brackets.
@@ -18,6 +22,7 @@ const DEPTH_MAX: usize = 200;
 
 /// The present operand within one pair of brackets.
 #[derive(Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "the facts are independent")]
 struct Operand {
     /// `None` before the first token.
     range: Option<Range<usize>>,
@@ -25,7 +30,8 @@ struct Operand {
     is_complete: bool,
     /// False for a lone string.
     may_be_float: bool,
-    is_concatenated: bool,
+    follows_operator: bool,
+    precedes_operator: bool,
 }
 
 impl Operand {
@@ -35,13 +41,10 @@ impl Operand {
         self.may_be_float = true;
     }
 
-    fn finish(&mut self, insertions: &mut Insertions) {
+    fn finish(&mut self, found: &mut Vec<Self>) {
         let operand = std::mem::take(self);
-        if let Some(range) = operand.range
-            && operand.is_concatenated
-            && operand.may_be_float
-        {
-            insertions.extend([(range.start, BEFORE), (range.end, AFTER)]);
+        if operand.follows_operator || operand.precedes_operator {
+            found.push(operand);
         }
     }
 }
@@ -49,20 +52,43 @@ impl Operand {
 /// Returns `source` with a conversion around each operand of `..`, on the same lines. Returns
 /// `None` if none needs one, or if the brackets are invalid.
 pub(super) fn with_converted_operands(source: &[u8]) -> Option<Vec<u8>> {
-    let insertions = insertions(source).filter(|it| !it.is_empty())?;
+    let insertions: Insertions = operands(source)?
+        .into_iter()
+        .filter_map(|it| it.range.filter(|_| it.may_be_float))
+        .flat_map(|it| [(it.start, BEFORE), (it.end, AFTER)])
+        .collect();
+    (!insertions.is_empty()).then(|| tokens::insert(source, insertions))
+}
+
+/// Returns `source` with a call around each chain of `..`, on the same lines. Returns `None` if a
+/// result could escape that call.
+pub(super) fn with_measured_results(source: &[u8]) -> Option<Vec<u8>> {
+    if Tokens::of(source).any(|it| matches!(&source[it], b"__joined" | b"_ENV")) {
+        return None;
+    }
+    let mut insertions = Insertions::new();
+    for operand in operands(source)? {
+        let range = operand.range?;
+        if !operand.follows_operator {
+            insertions.push((range.start, BEFORE_CHAIN));
+        } else if !operand.precedes_operator {
+            insertions.push((range.end, AFTER));
+        }
+    }
     Some(tokens::insert(source, insertions))
 }
 
-fn insertions(source: &[u8]) -> Option<Insertions> {
-    let mut insertions = Insertions::new();
+/// Returns the operands of `..`, or `None` if the brackets are invalid.
+fn operands(source: &[u8]) -> Option<Vec<Operand>> {
+    let mut found = Vec::new();
     let mut operand = Operand::default();
     let mut enclosing = Vec::new();
     for token in Tokens::of(source) {
         match &source[token.clone()] {
             b".." => {
-                operand.is_concatenated = true;
-                operand.finish(&mut insertions);
-                operand.is_concatenated = true;
+                operand.precedes_operator = true;
+                operand.finish(&mut found);
+                operand.follows_operator = true;
             }
             b"(" | b"[" | b"{" if enclosing.len() == DEPTH_MAX => return None,
             b"(" | b"[" | b"{" => {
@@ -70,7 +96,7 @@ fn insertions(source: &[u8]) -> Option<Insertions> {
                 enclosing.push(std::mem::take(&mut operand));
             }
             b")" | b"]" | b"}" => {
-                operand.finish(&mut insertions);
+                operand.finish(&mut found);
                 operand = enclosing.pop()?;
                 operand.extend(token, true);
             }
@@ -85,15 +111,15 @@ fn insertions(source: &[u8]) -> Option<Insertions> {
             }
             word if is_value(word) => {
                 if operand.is_complete {
-                    operand.finish(&mut insertions);
+                    operand.finish(&mut found);
                 }
                 operand.extend(token, true);
             }
-            _ => operand.finish(&mut insertions),
+            _ => operand.finish(&mut found),
         }
     }
-    operand.finish(&mut insertions);
-    Some(insertions)
+    operand.finish(&mut found);
+    Some(found)
 }
 
 /// True for a name, a numeral, a constant, or `...`.
@@ -109,6 +135,20 @@ fn is_value(token: &[u8]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn each_chain_is_measured_or_else_none() {
+        let marked = "x = «'a' .. f(«b .. 'c'», d) .. -e» == «g..h» i()";
+        let source = marked.replace(['«', '»'], "");
+        let expected = marked.replace('«', " __joined(").replace('»', ")");
+        assert_eq!(
+            with_measured_results(source.as_bytes()),
+            Some(expected.into())
+        );
+        for source in ["local __joined", "_ENV = {}", "x = a .. function() end"] {
+            assert_eq!(with_measured_results(source.as_bytes()), None);
+        }
+    }
 
     #[test]
     fn exactly_the_operands_are_converted() {

@@ -1,23 +1,44 @@
-//! What a thread's native functions share: the current run, its limits and its caller.
+//! What a state's native functions share: the current run, its limits and its caller.
 
 use std::cell::{Cell, RefCell};
+use std::sync::Arc;
 
-use mlua::{Error, Lua, Result, Table, Value};
+use mlua::{Error, Lua, Result, Table, Value, VmState};
+use parking_lot::ReentrantMutex;
 
 use super::ScriptEvent;
+use super::exchange::Caller;
+use super::guard::Guard;
 use super::limits::{Limit, TimeMeter};
 use super::memory::{Allowance, Need};
 use super::reply::CallReply;
-use super::run::Caller;
 
+pub(super) const INSTRUCTIONS_PER_HOOK: u32 = 100;
 /// Native code checks the limits after this many steps.
 const STEPS_PER_CHECK: usize = 1024;
 /// The deepest nesting of tables in a reply or in JSON. It bounds the recursion of conversions.
 pub(super) const NESTING_MAX: usize = 100;
+/// An inline run moves before a larger allocation.
+const INLINE_ROOM_MAX_BYTES: usize = 64 * 1024;
+/// An inline run stops for a collection once its state has grown by this much. One instruction can
+/// take quadratic time in the size of a table whose keys collide, so no table may become large.
+pub(super) const INLINE_GROWTH_MAX_BYTES: usize = 48 * 1024;
+
+/// Only one thread uses a host at a time. The lock lets it move with its state.
+pub(super) type SharedHost = Arc<ReentrantMutex<Host>>;
+
+/// Unwinds native work that an inline run must repeat on a thread of its own.
+#[derive(Debug, thiserror::Error)]
+#[error("the script must move to another thread")]
+struct Interruption;
 
 pub(super) struct Host {
     pub(super) memory: Allowance,
+    pub(super) guard: Guard,
+    /// The size of the state without a run and without garbage.
+    pub(super) resting_bytes: Cell<usize>,
     meter: RefCell<Option<TimeMeter>>,
+    /// `None` unless the run has moved.
     caller: RefCell<Option<Caller>>,
     /// Once it is set, every check fails until the run ends.
     reached: Cell<Option<Limit>>,
@@ -28,6 +49,8 @@ impl Host {
     pub(super) fn new(memory: Allowance) -> Self {
         Self {
             memory,
+            guard: Guard::default(),
+            resting_bytes: Cell::default(),
             meter: RefCell::default(),
             caller: RefCell::default(),
             reached: Cell::default(),
@@ -35,17 +58,31 @@ impl Host {
         }
     }
 
-    pub(super) fn begin(&self, meter: TimeMeter, caller: Caller) {
+    /// Begins a run on its caller's thread.
+    pub(super) fn begin(&self, meter: TimeMeter) {
         if meter.has_written() {
             self.memory.record_write();
         }
         self.meter.replace(Some(meter));
+        self.guard.begin();
+    }
+
+    /// Continues the run on the present thread, which it has to itself.
+    pub(super) fn settle(&self, caller: Caller) {
+        self.guard.end();
         self.caller.replace(Some(caller));
+        self.with_meter(TimeMeter::settle);
     }
 
     pub(super) fn end(&self) -> (Option<TimeMeter>, Option<Caller>) {
+        self.guard.end();
         self.reached.set(None);
         (self.meter.take(), self.caller.take())
+    }
+
+    /// Returns `None` between runs.
+    pub(super) fn with_meter<T>(&self, action: impl FnOnce(&mut TimeMeter) -> T) -> Option<T> {
+        self.meter.borrow_mut().as_mut().map(action)
     }
 
     pub(super) fn reached(&self) -> Option<Limit> {
@@ -68,22 +105,71 @@ impl Host {
         }
         if let Some(meter) = self.meter.borrow_mut().as_mut() {
             meter.check().map_err(|limit| self.abort(limit))?;
+            if meter.has_stalled_caller() {
+                self.guard.demand_move();
+            }
         }
         self.memory.adjust(lua);
         Ok(())
     }
 
+    /// The body of the hook. Lua ignores a yield where it cannot yield.
+    pub(super) fn check_instructions(&self, lua: &Lua) -> Result<VmState> {
+        self.check(lua)?;
+        self.guard
+            .count_instructions(INSTRUCTIONS_PER_HOOK as usize);
+        if self.guard.is_overrun() {
+            Err(self.abort(Limit::Cpu))
+        } else if self.guard.must_yield() || self.must_collect(lua) {
+            Ok(VmState::Yield)
+        } else {
+            Ok(VmState::Continue)
+        }
+    }
+
+    pub(super) fn must_collect(&self, lua: &Lua) -> bool {
+        self.guard.is_inline() && self.growth(lua) > INLINE_GROWTH_MAX_BYTES
+    }
+
+    pub(super) fn growth(&self, lua: &Lua) -> usize {
+        lua.used_memory().saturating_sub(self.resting_bytes.get())
+    }
+
+    /// Does native work that can be repeated. Returns `None` if the run must yield and try again.
+    pub(super) fn attempt<T>(&self, work: impl FnOnce() -> Result<T>) -> Result<Option<T>> {
+        if self.guard.must_yield() {
+            return Ok(None);
+        }
+        match work() {
+            Err(error) if error.downcast_ref::<Interruption>().is_some() => Ok(None),
+            result => result.map(Some),
+        }
+    }
+
+    /// Interrupts an [attempt](Self::attempt) unless the run has a thread of its own.
+    pub(super) fn require_thread(&self) -> Result<()> {
+        self.guard.demand_move();
+        self.follow_guard()
+    }
+
+    fn follow_guard(&self) -> Result<()> {
+        if self.guard.must_move() {
+            return Err(Error::external(Interruption));
+        }
+        Ok(())
+    }
+
     /// Announces slow work that cannot be interrupted.
     pub(super) fn become_heavy(&self) -> Result<()> {
-        self.meter
-            .borrow_mut()
-            .as_mut()
-            .map_or(Ok(()), TimeMeter::become_heavy)
+        self.with_meter(TimeMeter::become_heavy)
+            .unwrap_or(Ok(()))
             .map_err(|limit| self.abort(limit))
     }
 
     /// Counts work in native code, which the hook does not see.
     pub(super) fn spend(&self, lua: &Lua, steps: usize) -> Result<()> {
+        self.guard.count_native_steps(steps);
+        self.follow_guard()?;
         self.steps.set(self.steps.get().saturating_add(steps));
         if self.steps.get() < STEPS_PER_CHECK {
             return Ok(());
@@ -98,13 +184,26 @@ impl Host {
         self.provide(lua, Need::Room(bytes))
     }
 
+    /// Only a run with a thread of its own waits for memory.
     pub(super) fn provide(&self, lua: &Lua, need: Need) -> Result<()> {
+        let is_large = matches!(need, Need::Room(bytes) if bytes > INLINE_ROOM_MAX_BYTES);
+        if !is_large && self.memory.try_provide(lua, need) {
+            return Ok(());
+        }
+        self.require_thread()?;
         self.memory
             .provide(lua, need)
             .map_err(|limit| self.abort(limit))
     }
 
+    /// Announces a string that the script can reach.
+    pub(super) fn admit_string(&self, bytes: usize) -> Result<()> {
+        self.guard.note_string(bytes);
+        self.follow_guard()
+    }
+
     pub(super) fn string(&self, lua: &Lua, bytes: &[u8]) -> Result<Value> {
+        self.admit_string(bytes.len())?;
         self.make_room(lua, bytes.len())?;
         lua.create_string(bytes).map(Value::String)
     }
@@ -114,31 +213,25 @@ impl Host {
         lua.create_table_with_capacity(length, 0)
     }
 
-    /// Sends a command to the caller, and waits for its reply.
-    pub(super) fn exchange(
-        &self,
-        lua: &Lua,
-        arguments: Vec<Vec<u8>>,
-        is_resp3: bool,
-    ) -> Result<CallReply> {
-        self.check(lua)?;
+    /// Sends a call to the caller of a run that has moved, and waits for its reply.
+    pub(super) fn exchange(&self, call: ScriptEvent) -> Result<CallReply> {
         let (reply, caller) = self
             .caller
             .take()
-            .and_then(|caller| {
-                caller.call(ScriptEvent::Call {
-                    arguments,
-                    is_resp3,
-                })
-            })
+            .and_then(|caller| caller.call(call))
             .ok_or_else(|| self.abort(Limit::Abandoned))?;
         self.caller.replace(Some(caller));
+        Ok(reply)
+    }
+
+    /// Counts a call that has been answered, and may have written.
+    pub(super) fn count_call(&self) {
+        self.guard.count_call();
         if let Some(meter) = self.meter.borrow_mut().as_mut() {
             meter.count_call();
             if meter.has_written() {
                 self.memory.record_write();
             }
         }
-        Ok(reply)
     }
 }

@@ -44,6 +44,7 @@ fn write_table(output: &mut Buffer, table: &Table, depth: usize) -> Result<()> {
             "Cannot serialise, excessive nesting ({depth})"
         )));
     }
+    output.tick_table()?;
     let length = array_length(output, table)?;
     if length > 0 {
         for index in 1..=length {

@@ -5,9 +5,8 @@
 
 use std::time::Duration;
 
-use rustix::time::{ClockId, clock_gettime};
-
 use super::admission::{CostClass, Ticket};
+use super::stopwatch::{Stopwatch, now};
 
 pub(crate) const ELAPSED_MAX: Duration = Duration::from_secs(30);
 
@@ -54,36 +53,45 @@ struct Times {
     cpu: Duration,
 }
 
-/// Measures one run on its own thread, by the system's clocks.
+/// Where a run is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Thread {
+    /// On its caller's thread, whose priority it must not change.
+    Shared,
+    Own,
+    /// On its own thread, with a lower priority.
+    Lowered,
+}
+
+/// Measures one run by the system's clocks.
 #[derive(Debug)]
 pub(super) struct TimeMeter {
     ticket: Ticket,
     checked_at: Duration,
     /// The time up to `checked_at`, without pauses.
     elapsed: Duration,
-    /// The CPU time of the thread at the first check. Most runs end before that.
-    cpu_at_start: Option<Duration>,
+    pub(super) stopwatch: Stopwatch,
     calls: u32,
     /// The times from which the limits count.
     origin: Times,
     /// True if a call has been answered since the last check, and the run has written.
     has_progressed: bool,
     is_heavy: bool,
-    has_low_priority: bool,
+    thread: Thread,
 }
 
 impl TimeMeter {
     pub(super) fn start(ticket: Ticket) -> Self {
         Self {
             ticket,
-            checked_at: read(ClockId::Monotonic),
+            checked_at: now(),
             elapsed: Duration::ZERO,
-            cpu_at_start: None,
+            stopwatch: Stopwatch::default(),
             calls: 0,
             origin: Times::default(),
             has_progressed: false,
             is_heavy: false,
-            has_low_priority: false,
+            thread: Thread::Shared,
         }
     }
 
@@ -99,7 +107,18 @@ impl TimeMeter {
 
     /// True if the run has lowered its thread's priority.
     pub(super) fn has_low_priority(&self) -> bool {
-        self.has_low_priority
+        self.thread == Thread::Lowered
+    }
+
+    /// Records that the run has the present thread to itself from now on.
+    pub(super) fn settle(&mut self) {
+        self.thread = Thread::Own;
+        self.stopwatch.start_measuring();
+    }
+
+    /// True if the run has held its caller's thread for longer than its guard can explain.
+    pub(super) fn has_stalled_caller(&self) -> bool {
+        self.thread == Thread::Shared && self.stopwatch.longest_stretch() > LIGHT_CPU_MAX
     }
 
     pub(super) fn become_heavy(&mut self) -> Result<(), Limit> {
@@ -109,14 +128,13 @@ impl TimeMeter {
     }
 
     pub(super) fn check(&mut self) -> Result<(), Limit> {
-        let gap = read(ClockId::Monotonic).saturating_sub(self.checked_at);
+        let gap = now().saturating_sub(self.checked_at);
         if gap < CHECK_INTERVAL {
             return Ok(());
         }
         self.checked_at += gap;
         self.elapsed += gap.min(GAP_MAX);
-        let cpu = read(ClockId::ThreadCPUTime);
-        let cpu = cpu.saturating_sub(*self.cpu_at_start.get_or_insert(cpu));
+        let cpu = self.stopwatch.total();
         self.judge(cpu)
     }
 
@@ -133,7 +151,8 @@ impl TimeMeter {
         }
         let cpu = cpu.saturating_sub(self.origin.cpu);
         let elapsed = self.elapsed.saturating_sub(self.origin.elapsed);
-        if cpu > self.full_priority_cpu() && !std::mem::replace(&mut self.has_low_priority, true) {
+        if self.thread == Thread::Own && cpu > self.full_priority_cpu() {
+            self.thread = Thread::Lowered;
             lower_priority(self.ticket.class());
         }
         if cpu > CPU_MAX {
@@ -161,10 +180,6 @@ impl TimeMeter {
             (true, true) => CostClass::Runaway,
         });
     }
-}
-
-fn read(clock: ClockId) -> Duration {
-    Duration::try_from(clock_gettime(clock)).unwrap_or_default()
 }
 
 /// Only on Linux does each thread have a nice value of its own. With 5 more, a run still gets its
@@ -196,6 +211,7 @@ mod tests {
     async fn after_a_write_the_limits_count_from_the_last_call() {
         let (seat, mut meter) = seated_meter().await;
         seat.protect();
+        meter.settle();
         for round in 1..=10 {
             meter.count_call();
             meter.elapsed += ELAPSED_MAX;
@@ -207,6 +223,16 @@ mod tests {
         assert!(matches!(meter.judge(12 * CPU_MAX), Err(Limit::Cpu)));
         meter.elapsed += GAP_MAX;
         assert!(matches!(meter.judge(11 * CPU_MAX), Err(Limit::Elapsed)));
+    }
+
+    #[tokio::test]
+    async fn a_run_lowers_only_the_priority_of_its_own_thread() {
+        let (_seat, mut meter) = seated_meter().await;
+        meter.judge(CPU_MAX).unwrap();
+        assert!(!meter.has_low_priority());
+        meter.settle();
+        meter.judge(CPU_MAX).unwrap();
+        assert!(meter.has_low_priority());
     }
 
     #[tokio::test]

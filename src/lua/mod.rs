@@ -1,22 +1,29 @@
-//! Runs Redis' Lua scripts in a sandbox, on a small pool of threads.
+//! Runs Redis' Lua scripts in a sandbox.
 //!
-//! A script runs on a thread where `redis.call` blocks. The caller sees it as a sequence of
-//! [`ScriptEvent`]s, and answers each call with a [`CallReply`]. This module knows no commands,
-//! keys or grants, and imports nothing else from the crate.
+//! The caller sees a script as a sequence of [`ScriptEvent`]s, and answers each call with a
+//! [`CallReply`]. This module knows no commands, keys or grants, and imports nothing else from the
+//! crate.
 //!
-//! - Each thread reuses one Lua 5.4 state, in which all that a script can reach is read-only or
-//!   belongs to its run. `prelude.lua` builds that environment, which imitates Redis 7.0's Lua 5.1.
+//! - A run starts *inline*, as a coroutine on its caller's thread, where a [`guard`] makes it pause
+//!   often. Before anything that could be long or cannot yield, it *moves* to a thread of its own,
+//!   and goes on there to its end. A script cannot tell where it runs.
+//! - Runs reuse Lua 5.4 states, in which all that a script can reach is read-only or belongs to its
+//!   run. `prelude.lua` builds that environment, which imitates Redis 7.0's Lua 5.1.
 //! - A hook enforces the time limits. Library functions that could run for long without reaching
 //!   the hook are replaced. A script cannot catch the error of a limit.
-//! - Each thread has a share of the memory for itself, and borrows more from a common reserve.
-//! - Scripts that are new or were slow wait in queues of their own, so they never hold all threads.
+//! - Each run has a share of the memory for itself, and borrows more from a common reserve.
+//! - Scripts that are new or were slow wait in queues of their own, so they never hold all seats.
 
 mod admission;
 mod buffer;
 mod command;
 mod concatenation;
 mod escapes;
+mod event;
+mod exchange;
+mod execution;
 mod foresight;
+mod guard;
 mod host;
 mod json;
 mod limits;
@@ -27,20 +34,23 @@ mod pattern;
 mod pool;
 mod remainder;
 mod reply;
+mod resources;
 mod resp;
 mod run;
 mod sandbox;
 mod script;
+mod stopwatch;
 mod tokens;
 mod varargs;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 pub(crate) use self::admission::{PoolRefusal, Precedence, Seat};
+pub(crate) use self::event::{Invocation, ScriptEvent};
 pub(crate) use self::limits::ELAPSED_MAX;
 pub(crate) use self::pool::ScriptPool;
 pub(crate) use self::reply::{CallReply, ItemKind, ReplyItem};
-pub(crate) use self::run::{Invocation, ScriptEvent, ScriptRun};
+pub(crate) use self::run::ScriptRun;
 pub(crate) use self::script::{SOURCE_MAX_BYTES, Script, ScriptHash};
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -213,12 +223,13 @@ mod tests {
             "string.find(('a'):rep(99), ('a*'):rep(30) .. 'b')",
         ] {
             let source = format!("local function spin() while true do end end {body}");
-            runs.push(start(&pool, invocation(&source)).await);
+            let mut run = start(&pool, invocation(&source)).await;
+            runs.push(tokio::spawn(async move { run.next().await }));
         }
         assert_eq!(outcome(&pool, "return 1").await, done(":1\r\n"));
         until_idle(&pool).await;
-        for mut run in runs {
-            let event = run.next().await;
+        for run in runs {
+            let event = run.await.unwrap();
             assert!(
                 matches!(&event, ScriptEvent::Aborted(text) if text.contains("time limit")),
                 "{event:?}"
@@ -237,8 +248,8 @@ mod tests {
             "local t = ('x'):rep(1e4) for i = 1, 40 do t = {t, t} end return t",
         ] {
             let mut run = start(&pool, invocation(source)).await;
-            until_idle(&pool).await;
             let event = run.next().await;
+            until_idle(&pool).await;
             assert!(
                 matches!(event, ScriptEvent::Aborted(_)),
                 "{source}: {event:?}"
@@ -323,6 +334,23 @@ mod tests {
         }
     }
 
+    /// This is how Laravel moves its due jobs.
+    #[tokio::test]
+    async fn a_script_writes_back_a_backlog_in_chunks() {
+        const JOBS: usize = 60_000;
+        let pool = ScriptPool::new(256 << 20);
+        let source = "local jobs = redis.call('due') redis.call('write')
+            for at = 1, #jobs, 100 do redis.call('write', unpack(jobs, at, at + 99)) end
+            return #jobs";
+        let (mut run, seat) = start_seated(&pool, source).await;
+        serve(&mut run, &seat).await;
+        let mut items = vec![ReplyItem::new(ItemKind::Array, JOBS)];
+        items.resize(1 + JOBS, ReplyItem::new(ItemKind::String, 700));
+        let texts = vec![b'x'; 700 * JOBS];
+        run.reply(CallReply { items, texts });
+        assert_eq!(serve(&mut run, &seat).await, done(":60000\r\n"));
+    }
+
     #[tokio::test]
     async fn a_write_doubles_the_allowance() {
         let pool = ScriptPool::new(MEMORY_BYTES);
@@ -366,7 +394,7 @@ mod tests {
             .await
             .unwrap()
             .ticket([1; 20]);
-        let (mut run, caller) = ScriptRun::new(ticket.overdue_reporter());
+        let (mut run, caller) = super::exchange::MovedRun::new(ticket.overdue_reporter());
         assert_eq!(run.next().await, ScriptEvent::Overdue);
         assert!(caller.is_gone());
         assert!(matches!(

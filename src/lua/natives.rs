@@ -2,18 +2,18 @@
 //!
 //! None takes a variable number of arguments, because mlua needs a reference slot for each.
 
-use std::rc::Rc;
+use std::sync::Arc;
 
-use mlua::{Error, FromLuaMulti, IntoLuaMulti, Lua, LuaString, Result, Table, Value};
+use mlua::{Error, FromLuaMulti, IntoLua, IntoLuaMulti, Lua, LuaString, Result, Table, Value};
 
-use super::host::Host;
+use super::host::{Host, SharedHost};
 use super::limits::Limit;
 use super::pattern::Matcher;
 use super::{command, json, script};
 
 const LOG_MAX_BYTES: usize = 1024;
 
-pub(super) fn create(host: &Rc<Host>, lua: &Lua) -> Result<Table> {
+pub(super) fn create(host: &SharedHost, lua: &Lua) -> Result<Table> {
     let natives = Natives {
         host,
         lua,
@@ -21,7 +21,8 @@ pub(super) fn create(host: &Rc<Host>, lua: &Lua) -> Result<Table> {
     };
     natives.table.raw_set("null", Value::NULL)?;
     natives.add("check", |host, lua, ()| host.check(lua))?;
-    natives.add("make_room", Host::make_room)?;
+    natives.add_repeatable("make_room", Host::make_room)?;
+    natives.add_repeatable("admit_string", |host, _, bytes| host.admit_string(bytes))?;
     natives.add("adjust_memory", |host, lua, ()| {
         host.memory.adjust(lua);
         Ok(())
@@ -33,23 +34,19 @@ pub(super) fn create(host: &Rc<Host>, lua: &Lua) -> Result<Table> {
     natives.add("call", |host, lua, (values, count, is_resp3)| {
         catchable(command::call(host, lua, &values, count, is_resp3))
     })?;
-    natives.add(
+    natives.add_repeatable(
         "find",
         |host, lua, (subject, pattern, from, is_plain): (LuaString, LuaString, _, _)| {
-            catchable(Matcher::new(host, lua, &subject.as_bytes()).find(
-                &pattern.as_bytes(),
-                from,
-                is_plain,
-            ))
+            Matcher::new(host, lua, &subject.as_bytes()).find(&pattern.as_bytes(), from, is_plain)
         },
     )?;
-    natives.add("encode_json", |host, lua, value| {
-        catchable(json::encode(host, lua, &value))
+    natives.add_repeatable("encode_json", |host, lua, value| {
+        json::encode(host, lua, &value)
     })?;
-    natives.add("decode_json", |host, lua, text: LuaString| {
-        catchable(json::decode(host, lua, &text.as_bytes()))
+    natives.add_repeatable("decode_json", |host, lua, text: LuaString| {
+        json::decode(host, lua, &text.as_bytes())
     })?;
-    natives.add("sha1hex", |host, lua, text: LuaString| {
+    natives.add_repeatable("sha1hex", |host, lua, text: LuaString| {
         let bytes = text.as_bytes();
         host.spend(lua, bytes.len())?;
         Ok(hex::encode(script::sha1(&bytes)))
@@ -62,7 +59,7 @@ pub(super) fn create(host: &Rc<Host>, lua: &Lua) -> Result<Table> {
         );
         Ok(())
     })?;
-    natives.add("compile_library", |host, lua, name: LuaString| {
+    natives.add_repeatable("compile_library", |host, lua, name: LuaString| {
         let source = match &*name.as_bytes() {
             b"bit" => include_str!("library/bit.lua"),
             b"cmsgpack" => include_str!("library/cmsgpack.lua"),
@@ -83,7 +80,7 @@ pub(super) fn create(host: &Rc<Host>, lua: &Lua) -> Result<Table> {
 }
 
 struct Natives<'a> {
-    host: &'a Rc<Host>,
+    host: &'a SharedHost,
     lua: &'a Lua,
     table: Table,
 }
@@ -92,19 +89,53 @@ impl Natives<'_> {
     fn add<A: FromLuaMulti, R: IntoLuaMulti>(
         &self,
         name: &str,
-        body: impl Fn(&Host, &Lua, A) -> Result<R> + 'static,
+        body: impl Fn(&Host, &Lua, A) -> Result<R> + Send + 'static,
     ) -> Result<()> {
-        let host = Rc::clone(self.host);
+        let host = Arc::clone(self.host);
         let function = self
             .lua
-            .create_function(move |lua, arguments| body(&host, lua, arguments))?;
+            .create_function(move |lua, arguments| body(&host.lock(), lua, arguments))?;
         self.table.raw_set(name, function)
+    }
+
+    /// Adds a function without effects, whose first result is a [`Status`]. The prelude calls it
+    /// through `checked`.
+    fn add_repeatable<A: FromLuaMulti, R: IntoLuaMulti + Default>(
+        &self,
+        name: &str,
+        body: impl Fn(&Host, &Lua, A) -> Result<R> + Send + 'static,
+    ) -> Result<()> {
+        self.add(name, move |host, lua, arguments| {
+            let outcome = host.attempt(|| catchable(body(host, lua, arguments)))?;
+            Ok(match outcome {
+                Some((None, results)) => (Status::Done, results),
+                Some((Some(message), results)) => (Status::Failed(message), results),
+                None => (Status::Interrupted, R::default()),
+            })
+        })
+    }
+}
+
+enum Status {
+    Done,
+    Failed(String),
+    /// The run must yield, and then call the function again.
+    Interrupted,
+}
+
+impl IntoLua for Status {
+    fn into_lua(self, lua: &Lua) -> Result<Value> {
+        match self {
+            Self::Done => Ok(Value::Nil),
+            Self::Failed(message) => message.into_lua(lua),
+            Self::Interrupted => Ok(Value::Boolean(true)),
+        }
     }
 }
 
 /// Returns a runtime error's text as the first result, for the prelude to raise. An error that
 /// Rust raises itself ends the script: it holds memory that the state does not count.
-fn catchable<T: Default>(result: Result<T>) -> Result<(Option<String>, T)> {
+pub(super) fn catchable<T: Default>(result: Result<T>) -> Result<(Option<String>, T)> {
     match result {
         Ok(value) => Ok((None, value)),
         Err(Error::RuntimeError(text)) => Ok((Some(text), T::default())),

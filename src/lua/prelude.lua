@@ -6,21 +6,68 @@
 local native, seed = ...
 local type, error, pcall, xpcall, select = type, error, pcall, xpcall, select
 local tonumber, math_type, tointeger = tonumber, math.type, math.tointeger
+local yield = coroutine.yield
 
--- What the libraries share. `is_resp3` and `next_seed` belong to the current run.
+-- What a run tells execution.rs when it yields or returns. A pause tells nothing.
+local CALL, MOVE, RESULT = 1, 2, 3
+
+-- What the libraries share. `is_inline`, `is_resp3` and `next_seed` belong to the current run.
 -- Lua's own seed is the second and the state's address, which the next state often repeats.
-local support = { is_resp3 = false, next_seed = seed }
+local support = { CALL = CALL, is_inline = false, is_resp3 = false, next_seed = seed }
 
 local function fail(message)
   error("user_script:" .. native.line() .. ": " .. message, 0)
 end
 support.fail = fail
 
--- Raises a native function's error, or returns its results.
-function support.checked(message, ...)
-  if message then fail(message) end
-  return ...
+local function conclude(work, a, b, c, d, status, ...)
+  if not status then return ... end
+  if status ~= true then fail(status) end
+  yield()
+  return conclude(work, a, b, c, d, work(a, b, c, d))
 end
+
+-- Calls a native function until the guard lets it finish. Raises its error, or returns its results.
+local function checked(work, a, b, c, d)
+  return conclude(work, a, b, c, d, work(a, b, c, d))
+end
+support.checked = checked
+
+-- The guard --------------------------------------------------------------------------------------
+
+-- An inline run must be able to yield, and its guard must know the length of its longest string.
+
+local UNREPORTED_STRING_MAX = 256
+
+-- Moves the run to a thread of its own.
+local function move()
+  if support.is_inline then yield(MOVE) end
+end
+support.move = move
+
+-- Announces that C code will call so many short functions of a library, in which Lua cannot yield.
+function support.announce_callbacks(count)
+  if count > 16 then move() end
+  -- Like any native work, this pauses first if the slice is over.
+  if support.is_inline then checked(native.admit_string, 0) end
+end
+
+-- Announces a string. Lua builds it in a buffer, and then copies it.
+function support.announce(length)
+  if length <= UNREPORTED_STRING_MAX then return end
+  length = math.floor(math.min(length, 2 ^ 40))
+  if support.is_inline then checked(native.admit_string, length) end
+  if length > 4096 then checked(native.make_room, 2 * length) end
+end
+
+function support.join(strings, separator)
+  local length = 0
+  for index = 1, #strings do length = length + #strings[index] + #separator end
+  support.announce(length)
+  return table.concat(strings, separator)
+end
+
+-- Arguments --------------------------------------------------------------------------------------
 
 function support.bad_argument(value, position, name, expected)
   local text = "bad argument #%d to '%s' (%s expected, got %s)"
@@ -81,7 +128,7 @@ exposed._G = read_only(exposed)
 -- A library is compiled when a script first names it.
 setmetatable(exposed, {
   __index = function(_, name)
-    local build = type(name) == "string" and native.compile_library(name)
+    local build = type(name) == "string" and checked(native.compile_library, name)
     if not build then
       fail("Script attempted to access nonexistent global variable '" .. tostring(name) .. "'")
     end
@@ -134,6 +181,8 @@ local ORIGINAL = {}
 function exposed.setmetatable(target, original)
   if contents[target] then refuse_write() end
   if type(original) ~= "table" then return setmetatable(target, original) end
+  -- C code calls some metamethods, and Lua cannot yield within those.
+  move()
   local copy = { [ORIGINAL] = original }
   for _, event in ipairs(EVENTS) do copy[event] = rawget(original, event) end
   if type(copy.__call) ~= "function" then copy.__call = nil end
@@ -202,17 +251,31 @@ local function raise_again(succeeded, ...)
   return ...
 end
 
+-- The coroutine of the run itself, which scripts take for the main thread.
+local root
+
+-- The hook can suspend only the innermost coroutine.
+local function create(body)
+  move()
+  return coroutine.create(body)
+end
+
 exposed.coroutine = read_only({
-  create = coroutine.create,
+  create = create,
   resume = resume,
   status = coroutine.status,
-  yield = coroutine.yield,
+  yield = function(...)
+    if coroutine.running() == root then
+      error("attempt to yield across metamethod/C-call boundary", 0)
+    end
+    return yield(...)
+  end,
   running = function()
-    local thread, is_main = coroutine.running()
-    return not is_main and thread or nil
+    local thread = coroutine.running()
+    return thread ~= root and thread or nil
   end,
   wrap = function(body)
-    local thread = coroutine.create(body)
+    local thread = create(body)
     return function(...) return raise_again(resume(thread, ...)) end
   end,
 })
@@ -229,6 +292,14 @@ function exposed.__text(value)
   return value
 end
 
+-- Reports the result of a chain of `..` to the guard.
+function exposed.__joined(value)
+  if support.is_inline and type(value) == "string" and #value > UNREPORTED_STRING_MAX then
+    checked(native.admit_string, #value)
+  end
+  return value
+end
+
 -- Builds the table `arg` of a function with `...`.
 exposed.__pack = table.pack
 
@@ -241,6 +312,8 @@ local FLOORED_DIVISOR = {
 local function convert_divisor(_, value)
   local number = tonumber(value)
   if not number or number ~= 0 and number % 1 == 0 then return value end
+  -- C code calls the metamethod if the dividend is a string.
+  support.announce_callbacks(1)
   return setmetatable({ number }, FLOORED_DIVISOR)
 end
 
@@ -304,9 +377,9 @@ exposed.unpack = exposed.table.unpack
 
 exposed.cjson = read_only({
   null = native.null,
-  encode = function(value) return support.checked(native.encode_json(value)) end,
+  encode = function(value) return checked(native.encode_json, value) end,
   decode = function(text)
-    return support.checked(native.decode_json(support.text(text, 1, "decode")))
+    return checked(native.decode_json, support.text(text, 1, "decode"))
   end,
 })
 
@@ -327,25 +400,26 @@ local function note_line(reason)
   return reason
 end
 
--- Returns the script's result and whether it chose RESP 3. After an error it returns only a
+-- Returns RESULT, the script's result and whether it chose RESP 3. After an error the result is a
 -- function, which makes the error reply from the script's hash.
 local function run(script, keys, arguments)
   if support.next_seed then
     math.randomseed(support.next_seed)
     support.next_seed = nil
   end
+  root = coroutine.running()
   support.is_resp3 = false
   exposed.KEYS, exposed.ARGV = keys, arguments
   local succeeded, result = xpcall(script, note_line)
   exposed.KEYS, exposed.ARGV = false, false
-  if succeeded then return result, support.is_resp3 end
+  if succeeded then return RESULT, result, support.is_resp3 end
   pass_limits(false, result)
   local text = error_text(result)
     or "ERR " .. (type(result) == "table" and "unknown error" or exposed.tostring(result))
   text = string.gsub(text, "^ERR library:%d+:", "ERR user_script:" .. error_line .. ":")
-  return function(hash)
+  return RESULT, function(hash)
     return { err = text .. " script: " .. hash .. ", on @user_script:" .. error_line .. "." }
   end
 end
 
-return exposed._G, run
+return exposed._G, support, run

@@ -1,4 +1,4 @@
-//! The reply to a script's call, on its way to the script's thread.
+//! The reply to a script's call, on its way to the script.
 
 /// The type of a value in a reply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -41,6 +41,7 @@ impl ReplyEncoder<'_> {
     }
 
     fn table(&mut self, table: &Table, depth: usize) -> Result<()> {
+        self.output.tick_table()?;
         if let Value::String(text) = table.raw_get("err")? {
             return self.line(b'-', &text.as_bytes());
         }

@@ -1,21 +1,26 @@
 //! One Lua state and its compiled scripts. A state whose run reached a limit is never reused.
 
 use std::collections::HashMap;
-use std::rc::Rc;
+use std::sync::Arc;
 
 use mlua::chunk::ChunkMode;
-use mlua::{Error, Function, HookTriggers, Lua, LuaOptions, Result, StdLib, Table, Value, VmState};
+use mlua::{Error, Function, HookTriggers, Lua, LuaOptions, Result, StdLib, Table, Thread};
+use parking_lot::ReentrantMutex;
 
-use super::buffer::{Buffer, Charge};
-use super::host::{Host, NESTING_MAX};
-use super::memory::Need;
-use super::resp::ReplyEncoder;
-use super::{
-    Invocation, Script, ScriptEvent, ScriptHash, concatenation, escapes, natives, remainder,
-    varargs,
-};
+use super::buffer::Charge;
+use super::host::{Host, INLINE_GROWTH_MAX_BYTES, INSTRUCTIONS_PER_HOOK, NESTING_MAX, SharedHost};
+use super::memory::{Allowance, Need};
+use super::tokens::Tokens;
+use super::{Script, ScriptHash, concatenation, escapes, natives, remainder, varargs};
 
-const INSTRUCTIONS_PER_CHECK: u32 = 200;
+/// An inline run moves before it compiles a longer script.
+const INLINE_SOURCE_MAX_BYTES: usize = 4 * 1024;
+/// An inline run moves if it keeps more than this after a collection.
+const INLINE_LIVE_MAX_BYTES: usize = 32 * 1024;
+/// A larger state is not kept, because an inline run may have to collect or close it.
+const IDLE_MAX_BYTES: usize = 2 << 20;
+/// Nor is a state that a run has left so much larger. The next run could fill what it frees later.
+const LEFTOVER_MAX_BYTES: usize = 64 * 1024;
 /// A longer script is heavy from the start, because the hook does not see the compiler.
 const LIGHT_SOURCE_MAX_BYTES: usize = 32 * 1024;
 /// Beyond this many scripts, the state forgets all compiled ones.
@@ -26,16 +31,28 @@ const REFERENCES_MAX: usize = 4 * NESTING_MAX + COMPILED_MAX + 64;
 /// prevents tail calls, after which an error would have no line. [`concatenation`] uses `__text`.
 const PREFIX: &[u8] = b"local _ENV, __text = _ENV, __text; local _no_tail_calls <close> = nil; ";
 
+#[derive(Clone)]
+pub(super) struct Compiled {
+    pub(super) function: Function,
+    /// The bytes of the longest string that the script can make without telling its guard.
+    pub(super) unseen_string_max: usize,
+}
+
 pub(super) struct Sandbox {
-    compiled: HashMap<ScriptHash, Function>,
+    compiled: HashMap<ScriptHash, Compiled>,
     environment: Table,
+    /// What the prelude shares with the libraries.
+    support: Table,
     runner: Function,
-    host: Rc<Host>,
-    lua: Lua,
+    /// Every run uses this coroutine.
+    pub(super) coroutine: Thread,
+    pub(super) host: SharedHost,
+    pub(super) lua: Lua,
 }
 
 impl Sandbox {
-    pub(super) fn new(host: &Rc<Host>) -> Result<Self> {
+    pub(super) fn new(memory: Allowance) -> Result<Self> {
+        let host = Arc::new(ReentrantMutex::new(Host::new(memory)));
         let libraries = StdLib::COROUTINE | StdLib::MATH | StdLib::STRING | StdLib::TABLE;
         let lua = Lua::new_with(libraries, LuaOptions::default())?;
         // mlua may panic if its stack of references cannot grow, so it grows before any limit.
@@ -44,111 +61,154 @@ impl Sandbox {
                 .map(|_| lua.create_string(""))
                 .collect::<Result<Vec<_>>>()?,
         );
-        let (environment, runner) = lua
+        let (environment, support, runner): (_, _, Function) = lua
             .load(include_str!("prelude.lua"))
             .set_name("=library")
-            .call((natives::create(host, &lua)?, rand::random::<i64>()))?;
-        let hook_host = Rc::clone(host);
+            .call((natives::create(&host, &lua)?, rand::random::<i64>()))?;
+        let hook_host = Arc::clone(&host);
         lua.set_global_hook(
-            HookTriggers::new().every_nth_instruction(INSTRUCTIONS_PER_CHECK),
-            move |lua, _| hook_host.check(lua).map(|()| VmState::Continue),
+            HookTriggers::new().every_nth_instruction(INSTRUCTIONS_PER_HOOK),
+            move |lua, _| hook_host.lock().check_instructions(lua),
         )?;
-        Ok(Self {
+        let sandbox = Self {
             compiled: HashMap::new(),
             environment,
+            support,
+            coroutine: lua.create_thread(runner.clone())?,
             runner,
-            host: Rc::clone(host),
+            host,
             lua,
-        })
-    }
-
-    pub(super) fn memory_used(&self) -> usize {
-        self.lua.used_memory()
-    }
-
-    /// Runs a script to its last event. An error means that it reached a limit.
-    pub(super) fn run(&mut self, invocation: Invocation) -> Result<ScriptEvent> {
-        self.host.memory.adjust(&self.lua);
-        let function = match self.compile(&invocation.script)? {
-            Ok(_) if invocation.only_compiles => return Ok(ScriptEvent::Done(Vec::new())),
-            Ok(function) => function,
-            Err(reason) => return Ok(ScriptEvent::Invalid(reason)),
         };
-        let keys = self.strings(invocation.keys)?;
-        let arguments = self.strings(invocation.arguments)?;
-        let (mut value, is_script_resp3): (Value, Option<bool>) =
-            self.runner.call((function, keys, arguments))?;
-        if let (Value::Function(describe_error), None) = (&value, is_script_resp3) {
-            value = describe_error.call(hex::encode(invocation.script.hash()))?;
+        sandbox.rest()?;
+        Ok(sandbox)
+    }
+
+    /// Tells the libraries whether the run is on its caller's thread.
+    pub(super) fn set_inline(&self, is_inline: bool) -> Result<()> {
+        self.support.raw_set("is_inline", is_inline)
+    }
+
+    /// Prepares the coroutine. Its arguments are a script's function, `KEYS` and `ARGV`.
+    pub(super) fn rewind(&self) -> Result<()> {
+        self.coroutine.reset(self.runner.clone())
+    }
+
+    /// Collects the garbage of an inline run, which must move if much remains.
+    pub(super) fn collect(&self, host: &Host) -> Result<()> {
+        self.lua.gc_collect()?;
+        host.guard.count_collection();
+        if host.growth(&self.lua) > INLINE_LIVE_MAX_BYTES {
+            host.guard.demand_move();
         }
-        let encoder = ReplyEncoder {
-            host: &self.host,
-            output: Buffer::new(&self.host, &self.lua),
-            is_client_resp3: invocation.is_resp3,
-            is_script_resp3: is_script_resp3 == Some(true),
-        };
-        encoder.encode(&value).map(ScriptEvent::Done)
+        Ok(())
     }
 
-    /// Returns the state if it leaves the next script at least half of the thread's share.
+    /// Returns the state if it leaves the next script at least half of its share. It then has
+    /// repaid its loan.
     pub(super) fn recycle(mut self) -> Option<Self> {
-        let idle_max = self.host.memory.share() / 2;
-        if self.memory_used() > idle_max {
-            self.lua.gc_collect().ok()?;
-            if self.memory_used() > idle_max / 4 * 3 {
+        let shared = Arc::clone(&self.host);
+        let host = shared.lock();
+        let idle_max = IDLE_MAX_BYTES.min(host.memory.share() / 2);
+        if host.growth(&self.lua) > INLINE_GROWTH_MAX_BYTES / 2 || self.lua.used_memory() > idle_max
+        {
+            let before = host.resting_bytes.get();
+            self.rest().ok()?;
+            if self.lua.used_memory() > before + LEFTOVER_MAX_BYTES {
+                return None;
+            }
+            if self.lua.used_memory() > idle_max / 4 * 3 {
                 self.compiled.clear();
-                self.lua.gc_collect().ok()?;
+                self.rest().ok()?;
             }
         }
-        (self.memory_used() <= idle_max && self.host.reached().is_none()).then_some(self)
+        host.memory.repay(self.lua.used_memory());
+        (self.lua.used_memory() <= idle_max).then_some(self)
+    }
+
+    /// Collects all garbage, and takes the rest for the size of the state without a run.
+    fn rest(&self) -> Result<()> {
+        self.lua.gc_collect()?;
+        let host = self.host.lock();
+        host.guard.count_collection();
+        host.resting_bytes.set(self.lua.used_memory());
+        Ok(())
     }
 
     /// The inner error says why the script is invalid.
-    fn compile(&mut self, script: &Script) -> Result<std::result::Result<Function, String>> {
-        if let Some(function) = self.compiled.get(&script.hash()) {
-            return Ok(Ok(function.clone()));
+    pub(super) fn compile(
+        &mut self,
+        host: &Host,
+        script: &Script,
+    ) -> Result<std::result::Result<Compiled, String>> {
+        if let Some(compiled) = self.compiled.get(&script.hash()) {
+            return Ok(Ok(compiled.clone()));
         }
         let body = match script.body() {
             Ok(body) => body,
             Err(reason) => return Ok(Err(reason)),
         };
+        if body.len() > INLINE_SOURCE_MAX_BYTES {
+            host.require_thread()?;
+        }
+        let outcome = self.convert_and_load(host, body)?;
+        if let Ok(compiled) = &outcome {
+            self.compiled.insert(script.hash(), compiled.clone());
+        }
+        self.rest()?;
+        Ok(outcome)
+    }
+
+    fn convert_and_load(
+        &mut self,
+        host: &Host,
+        body: &[u8],
+    ) -> Result<std::result::Result<Compiled, String>> {
         let conversions = [
             escapes::without_idle_backslashes,
             varargs::with_implicit_arg,
             remainder::with_converted_divisors,
             concatenation::with_converted_operands,
         ];
-        let converted = conversions
-            .iter()
-            .fold(None, |text: Option<Vec<u8>>, convert| {
-                convert(text.as_deref().unwrap_or(body)).or(text)
-            });
-        let outcome = match converted.map(|it| self.load(&it)).transpose()? {
-            Some(Ok(function)) => Ok(function),
-            // An error must quote the user's own text.
-            Some(Err(_)) | None => self.load(body)?,
-        };
-        if let Ok(function) = &outcome {
-            self.compiled.insert(script.hash(), function.clone());
+        let converted = conversions.iter().fold(body.to_vec(), |text, convert| {
+            convert(&text).unwrap_or(text)
+        });
+        if let Some(measured) = concatenation::with_measured_results(&converted)
+            && let Ok(function) = self.load(host, &measured)?
+        {
+            let longest_token = Tokens::of(body).map(|it| it.len()).max();
+            return Ok(Ok(Compiled {
+                function,
+                unseen_string_max: longest_token.unwrap_or(0),
+            }));
         }
-        Ok(outcome)
+        // This is rare, and may compile twice more.
+        host.require_thread()?;
+        let outcome = match self.load(host, &converted)? {
+            Ok(function) => Ok(function),
+            // An error must quote the user's own text.
+            Err(_) => self.load(host, body)?,
+        };
+        Ok(outcome.map(|function| Compiled {
+            function,
+            unseen_string_max: usize::MAX,
+        }))
     }
 
-    fn load(&mut self, body: &[u8]) -> Result<std::result::Result<Function, String>> {
+    fn load(&mut self, host: &Host, body: &[u8]) -> Result<std::result::Result<Function, String>> {
         let source = [PREFIX, body].concat();
         if source.len() > LIGHT_SOURCE_MAX_BYTES {
-            self.host.become_heavy()?;
+            host.become_heavy()?;
         }
-        let mut charge = Charge::new(&self.host, &self.lua);
+        let mut charge = Charge::new(host, &self.lua);
         charge.add(source.len())?;
         let room = 12 * source.len();
         // Earlier scripts must not make this one depend on a reserve that others have drained.
         if self.compiled.len() >= COMPILED_MAX
-            || !self.host.memory.try_provide(&self.lua, Need::Room(room))
+            || !host.memory.try_provide(&self.lua, Need::Room(room))
         {
             self.compiled.clear();
         }
-        self.host.make_room(&self.lua, room)?;
+        host.make_room(&self.lua, room)?;
         let outcome = self
             .lua
             .load(source)
@@ -156,7 +216,7 @@ impl Sandbox {
             .set_mode(ChunkMode::Text)
             .set_environment(self.environment.clone())
             .into_function();
-        self.host.check(&self.lua)?;
+        host.check(&self.lua)?;
         match outcome {
             Ok(function) => Ok(Ok(function)),
             Err(Error::SyntaxError { message, .. } | Error::RuntimeError(message)) => {
@@ -169,17 +229,5 @@ impl Sandbox {
             }
             Err(error) => Err(error),
         }
-    }
-
-    fn strings(&self, strings: Vec<Vec<u8>>) -> Result<Table> {
-        // A script usually passes its arguments on to a command, which copies them. Borrowing for
-        // both now makes it wait before its first call, and not while it holds half.
-        self.host
-            .make_room(&self.lua, 2 * strings.iter().map(Vec::len).sum::<usize>())?;
-        let table = self.host.array(&self.lua, strings.len())?;
-        for (index, bytes) in (1..).zip(strings) {
-            table.raw_seti(index, self.host.string(&self.lua, &bytes)?)?;
-        }
-        Ok(table)
     }
 }

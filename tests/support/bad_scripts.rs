@@ -9,6 +9,12 @@ pub(crate) const SLOW: &[&str] = &[
     "local function spin() while true do end end while true do xpcall(spin, spin) end",
     "while true do redis.pcall('GET', KEYS[1]) end",
     "return string.find(string.rep('a', 5000), string.rep('a-', 20) .. 'b')",
+    r"local text = string.rep('\0', 4000) while text <= text do end",
+    r"local text = '\0' for _ = 1, 17 do text = text .. text end while text <= text do end",
+    "table.sort({1, 2}, function() while true do end end)",
+    "tostring(setmetatable({}, {__tostring = function() while true do end end}))",
+    "coroutine.wrap(function() while true do end end)()",
+    "local all = {} for at = 1, 1e12 do all[at * 1023], all[(at - 1024) * 1023] = 1, nil end",
 ];
 
 pub(crate) const LARGE: &[&str] = &[

@@ -39,6 +39,7 @@ end
 local function sorted_keys(map)
   local keys = {}
   for key in next, map do keys[#keys + 1] = key end
+  support.announce_callbacks(#keys * #keys)
   table.sort(keys, precedes)
   return keys
 end

@@ -1,7 +1,7 @@
 -- The `redis` table of Redis 7.0. Its replication settings are accepted and have no effect.
 
 local native, support = ...
-local call, select = native.call, select
+local select, yield, CALL = select, coroutine.yield, support.CALL
 
 local redis = {
   LOG_DEBUG = 0, LOG_VERBOSE = 1, LOG_NOTICE = 2, LOG_WARNING = 3,
@@ -13,14 +13,20 @@ local function demand(condition, message)
   if not condition then error({ err = "ERR " .. message }) end
 end
 
+-- Returns an error's message, or else nil and the reply.
+local function call(values, count)
+  if support.is_inline then return yield(CALL, values, support.is_resp3, count) end
+  return native.call(values, count, support.is_resp3)
+end
+
 function redis.call(...)
-  local message, reply = call({ ... }, select("#", ...), support.is_resp3)
+  local message, reply = call({ ... }, select("#", ...))
   if message then error({ err = message }) end
   return reply
 end
 
 function redis.pcall(...)
-  local message, reply = call({ ... }, select("#", ...), support.is_resp3)
+  local message, reply = call({ ... }, select("#", ...))
   return message and { err = message } or reply
 end
 
@@ -47,7 +53,7 @@ end
 
 function redis.sha1hex(...)
   demand(select("#", ...) == 1, "wrong number of arguments")
-  return native.sha1hex(text_or_empty(...))
+  return support.checked(native.sha1hex, text_or_empty(...))
 end
 
 function redis.log(level, ...)
@@ -57,7 +63,7 @@ function redis.log(level, ...)
   demand(level, "First argument must be a number (log level).")
   demand(level >= 0 and level < 4, "Invalid debug level.")
   for index = 1, words.n do words[index] = text_or_empty(words[index]) end
-  native.log(table.concat(words, " "))
+  native.log(support.join(words, " "))
 end
 
 function redis.setresp(...)

@@ -2,15 +2,9 @@
 
 local native, support = ...
 local text, integer, checked = support.text, support.integer, support.checked
-local sub = string.sub
+local announce, sub = support.announce, string.sub
 
 local library = {}
-
--- Lua builds a string in a buffer, and then copies it.
-local function announce(length)
-  if length > 4096 then native.make_room(math.floor(math.min(2.0 * length, 2 ^ 40))) end
-end
-support.announce = announce
 
 for _, name in ipairs({ "lower", "reverse", "upper" }) do
   library[name] = function(subject)
@@ -36,6 +30,7 @@ end
 function library.char(...)
   local codes = table.pack(...)
   for index = 1, codes.n do codes[index] = integer(codes[index], index, "char") end
+  announce(codes.n)
   return string.char(table.unpack(codes, 1, codes.n))
 end
 
@@ -72,6 +67,9 @@ local function translate_directive(flags, size, letter)
   return idle and "%" .. string.gsub(flags, idle, "") .. size .. letter
 end
 
+-- An estimate suffices, because digits are quick to compare.
+local NUMERAL_BYTES = 32
+
 function library.format(template, ...)
   template = text(template, 1, "format")
   local values, index, length = table.pack(...), 0, #template
@@ -82,10 +80,12 @@ function library.format(template, ...)
     local convert = CONVERSIONS[letter]
     if convert then values[index] = convert(values[index], index + 1, "format") end
     has_quotes = has_quotes or convert == quoted
-    if convert == text or convert == quoted then length = length + #values[index] end
+    local is_text = convert == text or convert == quoted
+    length = length + (is_text and #values[index] or NUMERAL_BYTES)
   end
   announce(length)
   if has_quotes or #template < 4096 and string.find(template, "%%%-?[+ #0]") then
+    support.announce_callbacks(#template // 2)
     template = string.gsub(template, "%%([-+ #0]*)([%d.]*)(.?)", translate_directive)
   end
   return string.format(template, table.unpack(values, 1, values.n))
@@ -95,7 +95,7 @@ local function search(name, subject, pattern, start, is_plain)
   start = integer(start or 1, 3, name)
   if start < 0 then start = #subject + start + 1 end
   local offset = math.min(math.max(start, 1) - 1, #subject)
-  return checked(native.find(subject, text(pattern, 2, name), offset, is_plain))
+  return checked(native.find, subject, text(pattern, 2, name), offset, is_plain)
 end
 
 local function or_nil(first, ...)
@@ -128,7 +128,7 @@ function library.gmatch(subject, pattern)
     if first then offset = math.max(first, last) end
     return captures(subject, first, last, ...)
   end
-  return function() return advance(checked(native.find(subject, pattern, offset))) end
+  return function() return advance(checked(native.find, subject, pattern, offset)) end
 end
 library.gfind = library.gmatch
 
@@ -145,6 +145,7 @@ local function replacer(subject, replacement)
   end
   return function(first, last, ...)
     local values = { [0] = sub(subject, first, last), captures(subject, first, last, ...) }
+    support.announce_callbacks(#replacement // 2)
     return string.gsub(replacement, "%%(.)", function(character)
       local index = tonumber(character)
       return not index and character or values[index] or support.fail("invalid capture index")
@@ -166,7 +167,7 @@ function library.gsub(subject, pattern, replacement, most)
     copied, offset = last, math.max(first, last)
     return true
   end
-  while count < most and append(checked(native.find(subject, pattern, offset))) do end
+  while count < most and append(checked(native.find, subject, pattern, offset)) do end
   parts[count + 1] = sub(subject, copied + 1)
   announce(length)
   return table.concat(parts), count

@@ -40,7 +40,7 @@ function library.pack(format, ...)
     if letter ~= "x" then index = index + 1 end
     parts[#parts + 1] = pack_one(letter, size, option, values[index], index + 1)
   end
-  return table.concat(parts)
+  return support.join(parts, "")
 end
 
 function library.unpack(format, data, position)

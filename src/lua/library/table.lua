@@ -13,8 +13,12 @@ local function length(list, name)
   return #list
 end
 
+-- An inline run shifts no more in one call, because the hook does not see that work.
+local INLINE_ELEMENTS_MAX = 64
+
 local function is_quick_shift(list, position, last)
-  return getmetatable(list) == nil and position >= 1 and last - position < ELEMENTS_MAX
+  local most = support.is_inline and INLINE_ELEMENTS_MAX or ELEMENTS_MAX
+  return getmetatable(list) == nil and position >= 1 and last - position < most
 end
 
 function library.getn(list)
@@ -78,7 +82,7 @@ function library.unpack(list, first, last)
   if not math.ult(last - first, ELEMENTS_MAX - 1) then
     support.fail("too many results to unpack")
   end
-  if last - first > 256 then native.make_room(64 * (last - first)) end
+  if last - first > 256 then support.checked(native.make_room, 64 * (last - first)) end
   if getmetatable(list) == nil then return table.unpack(list, first, last) end
   local copy = {}
   for index = first, last do copy[index] = rawget(list, index) end
@@ -89,9 +93,9 @@ local function ascending(left, right)
   return left < right
 end
 
--- The comparator is always a Lua function, so the hook runs.
+-- The comparator is always a Lua function, so the hook runs. Lua cannot yield within it.
 function library.sort(list, precedes)
-  length(list, "sort")
+  if length(list, "sort") > 1 then support.move() end
   table.sort(list, precedes and function(left, right) return precedes(left, right) end or ascending)
 end
 

@@ -1,0 +1,46 @@
+//! What a caller asks of a script, and what the script does in return.
+
+use std::sync::Arc;
+
+use super::Script;
+use super::limits::Limit;
+
+/// A request to run a script.
+#[derive(Debug)]
+pub(crate) struct Invocation {
+    pub(crate) script: Arc<Script>,
+    pub(crate) keys: Vec<Vec<u8>>,
+    pub(crate) arguments: Vec<Vec<u8>>,
+    /// The client's protocol, which the final reply uses.
+    pub(crate) is_resp3: bool,
+    pub(crate) only_compiles: bool,
+}
+
+/// What a script did next. Every event except `Call` is the last one.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum ScriptEvent {
+    /// The script waits for [`ScriptRun::reply`]. There is at least one argument.
+    Call {
+        arguments: Vec<Vec<u8>>,
+        is_resp3: bool,
+    },
+    /// The client's whole reply, which may be an error. Empty if the script was only compiled.
+    Done(Vec<u8>),
+    /// The script does not compile. Nothing has run.
+    Invalid(String),
+    /// The named limit ended the script. Its earlier calls remain applied.
+    Aborted(String),
+    /// Too many slow scripts run. This one has had no effect, and must be admitted again.
+    Displaced,
+    /// The thread does not respond. Earlier calls remain applied, and no more will follow.
+    Overdue,
+}
+
+impl From<Limit> for ScriptEvent {
+    fn from(limit: Limit) -> Self {
+        match limit {
+            Limit::HeavyRuns => Self::Displaced,
+            _ => Self::Aborted(limit.to_string()),
+        }
+    }
+}

@@ -1,0 +1,113 @@
+//! The states and the threads that runs reuse. A thread starts when a run moves and none is idle.
+
+use std::fmt;
+use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
+use std::sync::{Arc, Mutex, Weak};
+
+use super::admission::{Admission, BlockedSeats};
+use super::exchange::Caller;
+use super::execution::Execution;
+use super::limits::TimeMeter;
+use super::memory::FreeSeats;
+use super::sandbox::Sandbox;
+use super::{PoolRefusal, lock};
+
+/// Room for Lua's 200 nested C calls and the deepest conversion, even without optimization.
+const STACK_BYTES: usize = 4 << 20;
+
+/// The idle states and threads. The most recently used one is last.
+#[derive(Default)]
+pub(super) struct Resources {
+    states: Mutex<Vec<Sandbox>>,
+    threads: Mutex<Vec<SyncSender<Job>>>,
+}
+
+impl fmt::Debug for Resources {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("Resources").finish_non_exhaustive()
+    }
+}
+
+impl Resources {
+    pub(super) fn take_state(&self) -> Option<Sandbox> {
+        lock(&self.states).pop()
+    }
+
+    /// A run must return its state before its seat, so that no surplus state is created.
+    pub(super) fn keep_state(&self, sandbox: Option<Sandbox>) {
+        lock(&self.states).extend(sandbox);
+    }
+
+    pub(super) fn run_on_thread(
+        self: &Arc<Self>,
+        execution: Box<Execution>,
+        caller: Caller,
+    ) -> Result<(), PoolRefusal> {
+        let idle = lock(&self.threads).pop();
+        let inbox = idle.map_or_else(|| self.spawn(), Ok)?;
+        let job = Job {
+            execution,
+            caller,
+            inbox: inbox.clone(),
+        };
+        inbox.try_send(job).map_err(|_| PoolRefusal::NoThread)
+    }
+
+    fn spawn(self: &Arc<Self>) -> Result<SyncSender<Job>, PoolRefusal> {
+        let (inbox, jobs) = sync_channel(1);
+        let resources = Arc::downgrade(self);
+        std::thread::Builder::new()
+            .name("script".to_owned())
+            .stack_size(STACK_BYTES)
+            .spawn(move || serve(&jobs, &resources))
+            .map_err(|_| PoolRefusal::NoThread)?;
+        Ok(inbox)
+    }
+}
+
+struct Job {
+    execution: Box<Execution>,
+    caller: Caller,
+    /// The thread's own inbox. An idle thread keeps no copy, so it ends when the pool is dropped.
+    inbox: SyncSender<Job>,
+}
+
+fn serve(jobs: &Receiver<Job>, resources: &Weak<Resources>) {
+    for mut job in jobs {
+        let event = job.execution.complete(job.caller);
+        let remains = job.execution.end(&event);
+        // An unprivileged thread cannot regain its priority, so a new one replaces it.
+        let retires = remains
+            .meter
+            .as_ref()
+            .is_some_and(TimeMeter::has_low_priority);
+        if let Some(resources) = resources.upgrade() {
+            resources.keep_state(remains.sandbox);
+            // The thread is idle before its seat is free, so that no surplus thread starts.
+            if !retires {
+                lock(&resources.threads).push(job.inbox);
+            }
+        }
+        drop(remains.meter);
+        if let Some(caller) = remains.caller {
+            caller.finish(event);
+        }
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct IdleSeats {
+    pub(super) admission: Arc<Admission>,
+    pub(super) resources: Weak<Resources>,
+}
+
+impl FreeSeats for IdleSeats {
+    fn vacate(&self, count: usize, kept_free: usize) -> Option<BlockedSeats> {
+        let seats = self.admission.block_seats(count, kept_free)?;
+        let resources = self.resources.upgrade()?;
+        for _ in 0..count {
+            drop(resources.take_state());
+        }
+        Some(seats)
+    }
+}
