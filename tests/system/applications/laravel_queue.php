@@ -29,6 +29,18 @@ $app->register(Illuminate\Redis\RedisServiceProvider::class);
 $app->register(Illuminate\Queue\QueueServiceProvider::class);
 Illuminate\Support\Facades\Facade::setFacadeApplication($app);
 
+// `backlog COUNT BYTES` schedules jobs of at least that size, which are all due.
+if (PHP_SAPI === 'cli' && $argv[1] === 'backlog') {
+    [, , $count, $bytes] = $argv;
+    Illuminate\Queue\Queue::createPayloadUsing(fn ($connection, $queue, $payload) => [
+        'padding' => str_repeat('x', $bytes - strlen(json_encode($payload))),
+    ]);
+    for ($number = 0; $number < $count; $number++) {
+        $app['queue']->later(-1, 'Record', "job$number");
+    }
+    exit;
+}
+
 if (PHP_SAPI === 'cli') {
     exit($app['queue.worker']->daemon('redis', 'default', new Illuminate\Queue\WorkerOptions(sleep: 0, maxTries: 3)));
 }

@@ -5,10 +5,12 @@
 //! runs in a [`Wan`], so no application can reach a real network.
 //!
 //! `move.py` takes two of the applications from redis-server to the sites and back. `crashes.py`
-//! counts the jobs that crashes lose or repeat, also at Redis with Sentinel.
+//! counts the jobs that crashes lose or repeat, also at Redis with Sentinel. `backlogs.py` gives
+//! Laravel and huey thousands of due jobs at once.
 //!
 //! `scripts/redis-libraries` also runs the ignored tests.
 
+mod backlogs;
 mod sentinel;
 
 use std::convert::identity;
@@ -142,6 +144,11 @@ impl Deployment {
 
     fn crash_home(&mut self, nodes: [usize; 2]) {
         let home = redis::await_home_among(&self.cluster, &nodes, "site");
+        self.crash(home, nodes);
+    }
+
+    /// Kills `home`, and starts it again once another of its site's `nodes` has taken over.
+    fn crash(&mut self, home: usize, nodes: [usize; 2]) {
         self.cluster[home].kill();
         let others: Vec<_> = nodes.into_iter().filter(|it| *it != home).collect();
         redis::await_home_among(&self.cluster, &others, "site");
@@ -209,10 +216,14 @@ fn check_two_sites(applications: &[&str]) {
     deployment.assert_nothing_was_refused();
 }
 
-fn check_queues(script: &str, frameworks: &[&str], settings: &[(&str, &str)]) {
+/// Returns `None` if the test must be skipped.
+fn deploy_for_queues(settings: &[(&str, &str)]) -> Option<Deployment> {
     let settings = [settings, &[("redis-home", "east=redis/3/,west=redis/4/")]].concat();
-    let Some(mut deployment) = network().map(|it| Deployment::start_with(it, true, &settings))
-    else {
+    network().map(|it| Deployment::start_with(it, true, &settings))
+}
+
+fn check_queues(script: &str, frameworks: &[&str], settings: &[(&str, &str)]) {
+    let Some(mut deployment) = deploy_for_queues(settings) else {
         return;
     };
     run_scenario(script, frameworks, deployment.addresses, |event| {
