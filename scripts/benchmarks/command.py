@@ -4,7 +4,7 @@
   redis-port  CPU time for a command at the Redis port, beside Redis and Valkey
   sites       CPU time at a site's home and at a relaying node, beside a cluster without a site
   deployed    CPU time, memory, disk writes and capacity of a site on disk, beside Redis and Valkey
-  scripting   CPU time of a limiter's script and of a message to 100 subscribers, beside Redis and Valkey
+  scripting   CPU time of scripts and of a message to 100 subscribers, and waits for a long script, beside Redis and Valkey
   strings     memory, traffic and CPU time of sessions and pages at that port, beside Redis and Valkey
   collections CPU time at 10 to 50,000 parts, of queues, of sharded pipelines and of FLUSHDB, beside Redis
   batches     CPU time for a key in batches of 50 to 1,000, on six nodes
@@ -62,6 +62,7 @@ from . import (
     redis_port,
     results,
     scale_out,
+    script_builds,
     scripting,
     sites,
     small_keys,
@@ -107,6 +108,7 @@ def parse_arguments() -> argparse.Namespace:
         help=f"only print these rows of `collections`, such as '*-50000' (default: {' '.join(collection_costs.ROWS)})",
     )
     parser.add_argument("--instructions", action="store_true", help="with --against, count instructions; needs valgrind")
+    parser.add_argument("--scripts", action="store_true", help="with --against, compare a limiter's script and long scripts")
     parser.add_argument(
         "--strings",
         nargs="*",
@@ -126,6 +128,8 @@ def parse_arguments() -> argparse.Namespace:
         parser.error("--commit needs --binary")
     if options.instructions and not options.against:
         parser.error("--instructions needs --against")
+    if options.scripts and (not options.against or options.instructions or options.strings is not None):
+        parser.error("--scripts needs --against, and cannot be combined with --instructions or --strings")
     if options.strings is not None and (options.only or options.render or options.instructions or options.output):
         parser.error("--strings cannot be combined with --only, --render, --instructions or --output")
     if options.collections is not None and (options.strings is not None or options.output):
@@ -199,6 +203,9 @@ def benchmark() -> None:
     if options.collections is not None:
         rows = collection_costs.select(options.collections)
         print_rows(collection_costs.measure(planner(options)("collections"), rows), "collections")
+        return
+    if options.scripts:
+        print_rows(script_builds.against(planner(options)("scripting"), binary(options.against).resolve()), "scripting")
         return
     if options.against:
         compare, other = instructions.against if options.instructions else costs.against, binary(options.against).resolve()

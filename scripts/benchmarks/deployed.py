@@ -41,6 +41,10 @@ WINDOWS = 3_000
 SESSION, COUNTER = "session:{key:022}", "limit:{key:024}"
 SAVES = Commands("SET", SESSION_230, 30_000, CONNECTIONS, KEYS)
 INCREMENTS = sites.Load("INCR hits", 40_000, connections=CONNECTIONS)
+LIMITER_ROWS: dict[str, Load] = {
+    "CPU of a limiter's script, with disks": ScriptCalls(LIMITER, f"1 limit:{RANDOM} 3600", 20_000),
+    "CPU of that script on one hot key": ScriptCalls(LIMITER, "1 limit 3600", 15_000),
+}
 CPU_ROWS: dict[str, Load] = {
     results.SESSION_CPU: SAVES,
     "CPU of HSET and EXPIRE of a session": Exchanges(
@@ -56,8 +60,7 @@ CPU_ROWS: dict[str, Load] = {
         requests=15_000,
     ),
     "CPU of an INCR of one hot key": INCREMENTS,
-    "CPU of a limiter's script, with disks": ScriptCalls(LIMITER, f"1 limit:{RANDOM} 3600", 20_000),
-    "CPU of that script on one hot key": ScriptCalls(LIMITER, "1 limit 3600", 15_000),
+    **LIMITER_ROWS,
     results.PAGE_CPU: strings.PAGE_READS,
 }
 DISK_ROWS: dict[str, Load] = {

@@ -1,9 +1,11 @@
-"""Measures a limiter's script and a published message at a site's home, beside Redis and Valkey."""
+"""Measures a limiter's script, long scripts and a published message at a site's home, beside Redis and Valkey."""
 
 # mypy: allow-untyped-calls
 
 import contextlib
+import select
 import socket
+import time
 from collections.abc import Callable
 from functools import partial
 
@@ -15,11 +17,15 @@ from .processes import Servers
 from .results import Section
 from .rows import ROUNDS, Figures, has_programs, section_of
 from .sockets import connect
-from .string_load import RANDOM, scaled
+from .string_load import RANDOM, await_replicas, scaled
 
 LIMITER = "local n = redis.call('INCRBY', KEYS[1], 1) if n == 1 then redis.call('EXPIRE', KEYS[1], ARGV[1]) end return n"
 SUBSCRIBERS = 100
 PAYLOAD = b"x" * 100
+
+LONG_SCRIPT_CALLS = 20_000
+# The arguments of each call. ARGV[2] is new in each run, because a SET of the same bytes costs less.
+GETS, SETS, RPUSHES = "'GET', KEYS[1]", "'SET', KEYS[1] .. i, ARGV[2]", "'RPUSH', KEYS[1], ARGV[2]"
 
 
 def script_us(servers: Servers, scale: float, requests: int, connections: int) -> float:
@@ -61,12 +67,69 @@ def message_us(servers: Servers, scale: float, pipelines: int, depth: int) -> fl
     return 1e6 * seconds / (pipelines * depth)
 
 
-ROWS: dict[str, Callable[[Servers, float], float]] = {
+def prepare_long_script(connection: socket.socket, call: str, calls: int) -> bytes:
+    """Resets the script's key, and returns the request that runs the script."""
+    reset = b"SET long value\r\n" + (b"DEL long\r\n" if call == RPUSHES else b"")
+    connection.sendall(reset)
+    expect(connection, b"+OK\r\n" + (b":1\r\n" if call == RPUSHES else b""))
+    source = f"for i = 1, tonumber(ARGV[1]) do redis.call({call}) end return 1"
+    return redis.encode([b"EVAL", source.encode(), b"1", b"long", b"%d" % calls, b"%d-value" % time.time_ns()])
+
+
+def call_us(servers: Servers, scale: float, call: str) -> float:
+    """The CPU time of all servers for one call in a long script, until the replicas have its writes."""
+    calls = scaled(LONG_SCRIPT_CALLS, scale)
+    with connect(servers.addresses[0]) as connection:
+        request = prepare_long_script(connection, call, calls)
+        await_replicas(servers)
+        before = servers.cpu_seconds()
+        connection.sendall(request)
+        expect(connection, b":1\r\n")
+        await_replicas(servers)
+        return 1e6 * (servers.cpu_seconds() - before) / calls
+
+
+def longest_wait_ms(servers: Servers, scale: float, command: bytes, reply: bytes) -> float:
+    """Another client repeats `command` until a script of SETs has replied. `#` stands for a new number."""
+    longest = 0.0
+    with connect(servers.addresses[0]) as connection, connect(servers.addresses[0]) as other:
+        connection.sendall(prepare_long_script(connection, SETS, scaled(LONG_SCRIPT_CALLS, scale)))
+        has_replied = False
+        while not has_replied:
+            began = time.monotonic()
+            other.sendall(command.replace(b"#", b"%d" % time.time_ns()))
+            expect(other, reply)
+            longest = max(longest, time.monotonic() - began)
+            # The pause leaves the processor to the servers.
+            has_replied = bool(select.select([connection], [], [], 0.001)[0])
+        expect(connection, b":1\r\n")
+    await_replicas(servers)
+    return 1e3 * longest
+
+
+Row = Callable[[Servers, float], float]
+
+CALL_ROWS: dict[str, Row] = {
+    "CPU of a call in a script of 20,000 GETs": partial(call_us, call=GETS),
+    "CPU of a call in a script of 20,000 SETs": partial(call_us, call=SETS),
+    "CPU of a call in a script of 20,000 RPUSHes": partial(call_us, call=RPUSHES),
+}
+WAIT_ROWS: dict[str, Row] = {
+    "Longest wait of another GET during 20,000 SETs": partial(longest_wait_ms, command=b"GET absent\r\n", reply=b"$-1\r\n"),
+    "Longest wait of another SET during 20,000 SETs": partial(longest_wait_ms, command=b"SET other #\r\n", reply=b"+OK\r\n"),
+}
+ROWS: dict[str, Row] = {
     "CPU of a limiter's script": partial(script_us, requests=30_000, connections=64),
     "CPU of a limiter's script, 1 connection": partial(script_us, requests=5_000, connections=1),
+    **CALL_ROWS,
+    **WAIT_ROWS,
     "CPU of a message to 100 subscribers": partial(message_us, pipelines=500, depth=1),
     "CPU of a message to 100 subscribers, pipelines of 16": partial(message_us, pipelines=150, depth=16),
 }
+
+
+def units(titles: list[str]) -> dict[str, str]:
+    return {it: "ms" if it in WAIT_ROWS else "µs" for it in titles}
 
 
 def figures(plan: Plan, titles: list[str]) -> Figures:
@@ -88,4 +151,4 @@ def figures(plan: Plan, titles: list[str]) -> Figures:
 
 def measure(plan: Plan) -> Section:
     titles = [it for it in ROWS if has_programs(plan, it)]
-    return section_of(plan, dict.fromkeys(titles, "µs"), figures(plan, titles) if titles else iter(()))
+    return section_of(plan, units(titles), figures(plan, titles) if titles else iter(()))
