@@ -52,8 +52,41 @@ pub(crate) fn compare(one: &[u8], other: &[u8]) -> Ordering {
     if one.is_ascii() && other.is_ascii() {
         return one.cmp(other);
     }
-    let name = |label| unescape(String::from_utf8_lossy(label));
-    name(one).cmp(&name(other)).then(one.cmp(other))
+    // Labels may have kilobytes, so only the characters from the first difference on are decoded.
+    let start = shared_characters_len(one, other);
+    let (one, other) = (&one[start..], &other[start..]);
+    let order = name_bytes(one).cmp(name_bytes(other));
+    order.then_with(|| one.cmp(other))
+}
+
+/// Returns the bytes of the whole characters with which both labels begin.
+fn shared_characters_len(one: &[u8], other: &[u8]) -> usize {
+    const BLOCK_BYTES: usize = 32;
+    let blocks = one
+        .chunks_exact(BLOCK_BYTES)
+        .zip(other.chunks_exact(BLOCK_BYTES));
+    let mut len = BLOCK_BYTES * blocks.take_while(|(one, other)| one == other).count();
+    let bytes = one[len..].iter().zip(&other[len..]);
+    len += bytes.take_while(|(one, other)| one == other).count();
+    let is_within_character = |index| one.get(index).is_some_and(|it: &u8| it >> 6 == 0b10);
+    while len > 0 && is_within_character(len) {
+        len -= 1;
+    }
+    len
+}
+
+/// Iterates over the result of [`unescape`].
+fn name_bytes(mut label: &[u8]) -> impl Iterator<Item = u8> {
+    std::iter::from_fn(move || {
+        let byte;
+        (byte, label) = match label {
+            // The UTF-8 of an escape has the byte in its last eight payload bits.
+            [ESCAPE_LEAD, high @ 0xbc..=0xbf, low, rest @ ..] => ((high << 6) | (low & 0x3f), rest),
+            [first, rest @ ..] => (*first, rest),
+            [] => return None,
+        };
+        Some(byte)
+    })
 }
 
 pub(crate) fn unescape(text: Cow<'_, str>) -> Cow<'_, [u8]> {
@@ -79,4 +112,31 @@ fn escaped_byte(character: char) -> Option<u8> {
         .checked_sub(ESCAPE_BASE)?
         .try_into()
         .ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn labels_have_the_order_of_their_names_after_any_common_start() {
+        let bytes = [0x00, 0x7f, 0x80, 0xbb, 0xbc, 0xbf, 0xc3, 0xee, 0xff];
+        let mut endings = vec![Vec::new()];
+        for length in 0..3 {
+            let shorter = endings.iter().filter(|it| it.len() == length);
+            let longer = shorter.flat_map(|it| bytes.map(|byte| [it.as_slice(), &[byte]].concat()));
+            endings.extend(longer.collect::<Vec<_>>());
+        }
+        for start in [&[][..], &[b'a'; 31], &[0xff; 21]] {
+            let mut names: Vec<_> = endings.iter().map(|it| [start, it].concat()).collect();
+            names.sort();
+            let labels: Vec<_> = names.iter().map(|it| escape(it)).collect();
+            for (rank, one) in labels.iter().enumerate() {
+                for (other_rank, other) in labels.iter().enumerate() {
+                    let order = compare(one.as_bytes(), other.as_bytes());
+                    assert_eq!(order, rank.cmp(&other_rank), "{one:?} and {other:?}");
+                }
+            }
+        }
+    }
 }
