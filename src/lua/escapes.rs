@@ -1,7 +1,7 @@
-//! Makes the escapes in strings mean what they do in Lua 5.1.
+//! Accepts the unknown escapes in strings that Lua 5.1 accepts.
 //!
-//! There, a backslash before any other character is dropped, so `'a\-b'` is `a-b` and `'\x41'` is
-//! `x41`. Lua 5.4 refuses the first, and reads the second as `A`.
+//! There, the backslash of an unknown escape is dropped, so `'a\-b'` is `a-b`. Lua 5.4 refuses it.
+//! The escapes that 5.4 has added keep their meaning, as the manual promises.
 
 use super::tokens::Tokens;
 
@@ -12,7 +12,7 @@ pub(super) fn without_idle_backslashes(source: &[u8]) -> Option<Vec<u8>> {
     for string in Tokens::of(source).filter(|it| matches!(source[it.start], b'"' | b'\'')) {
         let mut positions = string.start..string.end - 1;
         while let Some(backslash) = positions.find(|it| source[*it] == b'\\') {
-            if !is_escape(source[backslash + 1]) {
+            if !is_escape(&source[backslash + 1..]) {
                 output.extend(&source[copied..backslash]);
                 copied = backslash + 1;
             }
@@ -22,8 +22,14 @@ pub(super) fn without_idle_backslashes(source: &[u8]) -> Option<Vec<u8>> {
     (copied > 0).then(|| [&output, &source[copied..]].concat())
 }
 
-fn is_escape(byte: u8) -> bool {
-    byte.is_ascii_digit() || b"abfnrtv\\\"'\r\n".contains(&byte)
+/// True if Lua 5.4 knows the escape with which `text` begins.
+fn is_escape(text: &[u8]) -> bool {
+    match text {
+        [b'x', high, low, ..] => high.is_ascii_hexdigit() && low.is_ascii_hexdigit(),
+        [b'u', b'{', ..] => true,
+        [byte, ..] => byte.is_ascii_digit() || b"abfnrtvz\\\"'\r\n".contains(byte),
+        [] => false,
+    }
 }
 
 #[cfg(test)]
@@ -38,7 +44,7 @@ mod tests {
         );
         assert_eq!(
             without_idle_backslashes(br#"'a\-\\\.' "\x41" '\"#).unwrap(),
-            br#"'a-\\.' "x41" '\"#
+            br#"'a-\\.' "\x41" '\"#
         );
     }
 }

@@ -26,7 +26,7 @@ const IDIOMS: &[&str] = &[
      return f(1, 2)",
     "local function f(\n...\n)\nerror(arg[1])\nend\nf('x')",
     "local function f() return arg end return f()",
-    r"return {'a\-b\.c', '\x41\z \u{41}', '\\-\65', [[\-]]}",
+    r"return {'a\-b\.c', '\user\xy\x', '\\-\65', [[\-]]}",
     "local t = setmetatable({1}, {__index = {1, 2}}) local n = 0 \
      for _ in ipairs(t) do n = n + 1 end return n",
     "return {pcall(function() table.setn({}, 1) end)}",
