@@ -16,13 +16,13 @@ fn schedule(client: &mut Client, count: usize, bytes: usize) {
     }
 }
 
-/// This is how huey takes its scheduled tasks.
+/// This is how huey takes its scheduled tasks. They are nearly the most that the script can read.
 #[test]
 fn a_script_returns_the_megabytes_that_it_has_removed() {
     slots::HEAVY.take_slot();
     let cluster = redis::site(1, SMALL_NODE);
     let mut client = Client::of(&cluster[0]);
-    schedule(&mut client, 6_000, 2_100);
+    schedule(&mut client, 6_000, 2_160);
     let take = "local tasks = redis.call('ZRANGEBYSCORE', KEYS[1], '-inf', '+inf')
         if redis.call('ZREMRANGEBYSCORE', KEYS[1], '-inf', '+inf') == #tasks then return tasks end";
     let reply = client.eval(take, "1 due");
