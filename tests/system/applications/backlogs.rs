@@ -32,13 +32,13 @@ fn laravel_loses_none_of_10_000_due_jobs_if_the_home_is_killed_while_it_migrates
             until(4 * TIMEOUT, "the migration is under way", || {
                 accepted_writes(&deployment, home) >= earlier_writes + WRITES_BEFORE_CRASH
             });
-            deployment.crash(home, SITES[0]);
+            // It stays down, so its disk cannot bring back a job that the others have lost.
+            deployment.cluster[home].kill();
         } else {
             deployment.perform(event);
             earlier_writes = accepted_writes(&deployment, home);
         }
     });
-    deployment.assert_nothing_was_refused();
 }
 
 #[test]

@@ -144,11 +144,6 @@ impl Deployment {
 
     fn crash_home(&mut self, nodes: [usize; 2]) {
         let home = redis::await_home_among(&self.cluster, &nodes, "site");
-        self.crash(home, nodes);
-    }
-
-    /// Kills `home`, and starts it again once another of its site's `nodes` has taken over.
-    fn crash(&mut self, home: usize, nodes: [usize; 2]) {
         self.cluster[home].kill();
         let others: Vec<_> = nodes.into_iter().filter(|it| *it != home).collect();
         redis::await_home_among(&self.cluster, &others, "site");
