@@ -93,7 +93,7 @@ impl Cursors {
             return 0;
         };
         if !SHORT.contains(&((self.latest | RESTARTS_MAX) + 1)) {
-            // The order of the cursors is their age, so the numbers start again with an empty table.
+            // Eviction takes the lowest cursor for the oldest, so the table starts anew.
             *self = Self::new(0);
         }
         self.bytes += weight(&position);
