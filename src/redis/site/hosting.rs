@@ -3,13 +3,11 @@
 //! The run ends before the first command that this node refuses, or whose home it has ceased to be.
 //! The sender then finds another way for the rest.
 
-use std::future::poll_fn;
+use std::future::{pending, poll_fn};
 use std::pin::pin;
 use std::slice::Chunks;
 use std::task::Poll;
 use std::time::Duration;
-
-use tokio::time::sleep;
 
 use super::dispatch::{dispatch, route_of};
 use crate::budget::Charge;
@@ -34,7 +32,8 @@ use crate::service::SharedMetadata;
 use crate::service::site::{RelayedCommands, SiteHandle};
 
 /// A node that has lost its place as the home, as for a slow disk, waits this long for its writes
-/// to be confirmed.
+/// to be confirmed. So does an owner that runs commands for its home. A long span holds back the
+/// checkpoints, and does not count.
 const CONFIRMATION_TIME: Duration = Duration::from_secs(2);
 
 /// Runs the commands, and responds to their sender.
@@ -280,11 +279,13 @@ impl HostedRun<'_> {
     }
 
     async fn confirm(&mut self) -> Option<()> {
+        let node = self.context.store.handle();
         let is_overdue = async {
             self.site
                 .until(|view, _| view.homes.role(self.scope) == HomeRole::Sender)
                 .await;
-            sleep(CONFIRMATION_TIME).await;
+            node.timeout_outside_spans(CONFIRMATION_TIME, pending::<()>())
+                .await;
         };
         tokio::select! {
             biased;

@@ -40,7 +40,7 @@ impl NodeHandle {
     }
 
     /// Returns `None` if `work` takes longer than `limit`, by the clock outside spans.
-    pub(in crate::service) async fn timeout_outside_spans<T>(
+    pub(crate) async fn timeout_outside_spans<T>(
         &self,
         limit: Duration,
         work: impl Future<Output = T>,
