@@ -16,7 +16,7 @@ pub struct ReplicaHealth {
     /// The replica has all writes that its peers had reported so long ago. `None` stands for over
     /// five seconds.
     pub lag_ms: Option<Millis>,
-    /// The time that the checkpoint in progress has taken so far.
+    /// The time that the checkpoint in progress has taken so far, unless its size explains that.
     pub disk_wait_ms: Millis,
     /// True if the disk has no room for a client's value.
     pub is_disk_full: bool,

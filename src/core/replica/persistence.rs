@@ -45,6 +45,11 @@ const PASSING_MAX_MS: Millis = 2_000;
 /// A disk that spends this long on one checkpoint counts as hung.
 pub const DISK_HUNG_AFTER_MS: Millis = 10_000;
 
+/// A checkpoint that has promised this much room is large, as after a long span. The disk keeps pace
+/// with it if it takes 10 MiB of values in a second, each of which promises twice its size.
+const LARGE_BYTES: u64 = 8 << 20;
+const LARGE_BYTES_PER_MS: u64 = 20 << 10;
+
 /// The bytes that a value needs in the log besides its text: its key, its metadata and a
 /// checkpoint.
 const VALUE_OVERHEAD_BYTES: u64 = 256;
@@ -155,6 +160,8 @@ pub(super) struct PersistSchedule {
     synced_at: Millis,
     /// For how long the running process has waited for the checkpoint in progress.
     waited_ms: Millis,
+    /// A disk that keeps pace may be busy with a large checkpoint until this time.
+    busy_until: Millis,
     /// The room that the disk had after the last checkpoint.
     room: DiskRoom,
     /// The room promised to the values in the checkpoint that is being written.
@@ -183,6 +190,7 @@ impl PersistSchedule {
             started_at: now,
             synced_at: now,
             waited_ms: 0,
+            busy_until: now,
             room: DiskRoom::UNLIMITED,
             promised_in_progress: 0,
             promised: 0,
@@ -327,6 +335,10 @@ impl PersistSchedule {
         self.group = WriteGroup::default();
         self.started_at = now;
         self.in_progress = Some(sync);
+        if self.promised >= LARGE_BYTES {
+            let expected_ms = DISK_HUNG_AFTER_MS.min(self.promised / LARGE_BYTES_PER_MS);
+            self.busy_until = self.busy_until.max(now + expected_ms);
+        }
         self.promised_in_progress = std::mem::take(&mut self.promised);
         self.repaired_in_progress = std::mem::take(&mut self.repaired);
         Some(sync)
@@ -369,10 +381,19 @@ impl PersistSchedule {
     }
 
     /// Returns the time that the checkpoint in progress has taken, or the sync that holds one up.
-    pub(super) fn waited_ms(&self) -> Millis {
+    fn waited_ms(&self) -> Millis {
         let of_sync = self.running_sync.as_ref().map(|it| it.waited_ms);
         self.waited_ms
             .max(of_sync.filter(|it| *it >= PASSING_MAX_MS).unwrap_or(0))
+    }
+
+    /// Like [`waited_ms`](Self::waited_ms), but 0 while a large checkpoint explains the wait.
+    pub(super) fn unexplained_wait_ms(&self, now: Millis) -> Millis {
+        if now < self.busy_until {
+            0
+        } else {
+            self.waited_ms()
+        }
     }
 
     /// True while the checkpoint in progress is overdue. A full disk does not count: it waits for
@@ -530,6 +551,22 @@ mod tests {
         assert!(schedule.claim_room_beside_deletes([1].into_iter(), 24));
         assert!(!schedule.claim_room_beside_deletes([1].into_iter(), 0));
         assert!(!schedule.claim_room_beside_deletes([500_000].into_iter(), 24));
+    }
+
+    #[test]
+    fn a_large_checkpoint_explains_a_wait_in_proportion_to_its_size() {
+        let reported_wait = |mebibytes: usize, now: Millis| {
+            let mut schedule = PersistSchedule::new(SyncPolicy::Always, 0);
+            schedule.claim_room(ValueSource::Peer, [mebibytes << 20].into_iter());
+            schedule.begin(0);
+            schedule.tick(now, now);
+            schedule.unexplained_wait_ms(now)
+        };
+        assert_eq!(reported_wait(1, 50), 50);
+        assert_eq!(reported_wait(20, 2_000), 0);
+        assert_eq!(reported_wait(20, 2_100), 2_100);
+        assert_eq!(reported_wait(60, 6_000), 0);
+        assert_eq!(reported_wait(500, 10_000), 10_000);
     }
 
     #[test]

@@ -207,7 +207,7 @@ impl Replica {
             is_isolated: self.peers.others().next().is_some()
                 && !self.peers.others().any(is_steady),
             lag_ms: self.backlogs.own_lag_ms(&self.peers, &self.slots, now),
-            disk_wait_ms: self.disk.as_ref().map_or(0, PersistSchedule::waited_ms),
+            disk_wait_ms: (self.disk.as_ref()).map_or(0, |it| it.unexplained_wait_ms(now)),
             is_disk_full: self.disk.as_ref().is_some_and(PersistSchedule::is_full),
             last_written: self.writer.last_written(),
             is_in_long_span,
