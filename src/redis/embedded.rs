@@ -2,6 +2,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::fmt;
+use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -14,6 +15,7 @@ use super::connection::socket::ClientStream;
 use super::exec::origin::SEND_BYTES;
 use super::port::{Port, Worker};
 use super::state::PortState;
+use super::state::pace::CommandTimer;
 use crate::budget::{BodyBudget, ResponseBudget};
 use crate::config::Settings;
 use crate::core::id::{Address, Scope};
@@ -66,12 +68,17 @@ impl EmbeddedPort {
         }
     }
 
+    /// Lets commands take the time that `timer` gives them. Only the first call has an effect.
+    pub fn time_commands(&self, timer: Box<dyn CommandTimer>) {
+        self.port.state.command_timer.get_or_init(|| timer);
+    }
+
     /// Opens a connection, unless the port refuses new ones.
     pub fn connect(&self) -> Option<DuplexStream> {
         let (client, mut server) = self.is_open.get().then(|| duplex(SEND_BYTES))?;
         let worker = self.worker.clone();
         let arrival = Arrival {
-            address: ([127, 0, 0, 1], 0).into(),
+            address: self.client_address(),
             login_time: self.port.state.client_timeout(),
             is_at_sentinel: false,
             delay: self.port.delay_stop(),
@@ -92,6 +99,12 @@ impl EmbeddedPort {
             }
         }));
         Some(client)
+    }
+
+    /// A home tells clients apart by their address and ID, and each process counts its own IDs.
+    fn client_address(&self) -> SocketAddr {
+        let [low, high, ..] = self.port.state.run.to_le_bytes();
+        ([127, 0, 0, 1], u16::from_le_bytes([low, high])).into()
     }
 
     /// Stops as in a planned shutdown. The node must stop only afterwards.

@@ -375,7 +375,9 @@ impl Executor {
         within: Within<'_>,
     ) -> CommandResult<Outcome> {
         self.count(command);
-
+        if let Some(time) = self.simulated_time(command) {
+            Box::pin(sleep(time)).await;
+        }
         context.counts_lookups = command.spec().counts_lookups(command.usage);
         let start = context.out.mark();
         let mut repeats = Repeats::default();
@@ -387,6 +389,13 @@ impl Executor {
             context.out.rewind(start);
             Box::pin(repeats.pause(error)).await?;
         }
+    }
+
+    /// Returns the virtual time that a command takes. On a real node, it is always `None`.
+    fn simulated_time(&self, command: &Command) -> Option<Duration> {
+        let timer = self.port.command_timer.get()?;
+        let time = timer.time_for(command.request.arguments(1).next()?);
+        Some(time).filter(|it| !it.is_zero())
     }
 
     async fn attempt(

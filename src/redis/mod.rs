@@ -47,4 +47,5 @@ pub(crate) use self::resp::error::{TLS_REQUIRED, TOO_MANY_CLIENTS};
 pub use self::resp::parser::{ParseError, Parser, RequestLimits};
 pub use self::resp::request::Request;
 pub(crate) use self::state::PortState;
+pub use self::state::pace::CommandTimer;
 pub(crate) use self::state::shutdown::StopDelay;

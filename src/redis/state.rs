@@ -20,12 +20,13 @@ pub(crate) mod usage;
 pub(crate) mod watches;
 
 use std::sync::atomic::AtomicU64;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use self::clients::ClientRegistry;
 use self::delegated::DelegatedHistories;
 use self::long_groups::LongGroups;
+use self::pace::CommandTimer;
 use self::shutdown::Shutdown;
 use self::site::SiteState;
 use self::slow_log::SlowLog;
@@ -79,6 +80,8 @@ pub(crate) struct PortState {
     /// Differs from that of each earlier process at this address.
     pub(crate) run: u64,
     pub(crate) shutdown: Shutdown,
+    /// Empty outside the simulator.
+    pub(crate) command_timer: OnceLock<Box<dyn CommandTimer>>,
     cursors: Mutex<Cursors>,
     latest_client_id: AtomicU64,
 }
@@ -117,6 +120,7 @@ impl PortState {
             slow_log: SlowLog::default(),
             run,
             shutdown: Shutdown::default(),
+            command_timer: OnceLock::new(),
             cursors: Mutex::new(Cursors::new(rand::random())),
             latest_client_id: AtomicU64::new(0),
         }

@@ -1,5 +1,8 @@
 //! Divides long work into steps, because a connection may share its thread with the actors.
 
+use std::fmt;
+use std::time::Duration;
+
 use tokio::sync::Mutex;
 
 /// The work of one step, in bytes that are scanned or copied: about a millisecond.
@@ -35,4 +38,11 @@ impl<'a> Pace<'a> {
     pub(crate) fn rest(&mut self) {
         self.work = 0;
     }
+}
+
+/// Tells how long a command takes in virtual time, in which work otherwise takes none. Only the
+/// simulator has one.
+pub trait CommandTimer: Send + Sync + fmt::Debug {
+    /// Returns the time for a command with this first argument, which is about to run.
+    fn time_for(&self, argument: &[u8]) -> Duration;
 }
