@@ -6,6 +6,7 @@ mod fallback;
 mod global;
 mod handover;
 mod links;
+mod long_spans;
 mod queues;
 mod returns;
 mod seeds;

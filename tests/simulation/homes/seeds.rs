@@ -1,4 +1,4 @@
-//! Seeds of `cargo simulate --homes`, `--groups`, `--counts` and `--queues`.
+//! Seeds of `cargo simulate --homes`, `--groups`, `--counts`, `--queues` and `--long-groups`.
 
 use causet_simulator::batch::BatchSummary;
 use causet_simulator::homes::HomesPlan;
@@ -103,7 +103,34 @@ fn the_job_of_a_pop_that_outlives_its_node_is_traced() {
     );
 }
 
+#[test]
+fn long_groups_stay_whole_and_disturb_nothing() {
+    assert_occur(
+        &run_plans(HomesPlan::with_long_groups, [1, 3, 8, 9, 14]),
+        &[
+            "calm: cooldowns judged",
+            "pause: updates that overtook a group",
+        ],
+    );
+}
+
+#[test]
+fn a_seed_of_long_groups_replays_exactly() {
+    let [first, second] = [(); 2].map(|()| HomesPlan::with_long_groups(3).run());
+    assert_eq!(first.events, second.events);
+}
+
 mod long {
+    #[test]
+    #[ignore = "second tier"]
+    fn more_long_groups_stay_whole() {
+        assert_eq!(
+            super::run_plans(super::HomesPlan::with_long_groups, 15..130)
+                .long_group_coverage_gaps(),
+            [""; 0]
+        );
+    }
+
     #[test]
     #[ignore = "second tier"]
     fn more_queues_keep_their_promise() {

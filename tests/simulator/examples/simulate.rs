@@ -67,6 +67,9 @@ struct Arguments {
     /// With --homes: push and pop jobs instead, also while a site is away
     #[arg(long, requires = "homes", conflicts_with_all = ["groups", "counts"])]
     queues: bool,
+    /// With --homes: run groups that last seconds instead, and let the faults hit them
+    #[arg(long, requires = "homes", conflicts_with_all = ["groups", "counts", "queues"])]
+    long_groups: bool,
     /// Add clients of Redis strings, and raise the level during some runs; not with --homes
     #[arg(long)]
     strings: bool,
@@ -86,6 +89,8 @@ impl Arguments {
             HomesPlan::with_counts(seed)
         } else if self.queues {
             HomesPlan::with_queues(seed)
+        } else if self.long_groups {
+            HomesPlan::with_long_groups(seed)
         } else {
             HomesPlan::from_seed(seed)
         }
@@ -431,6 +436,8 @@ fn run_all(arguments: &Arguments) -> ExitCode {
         batch.count_coverage_gaps()
     } else if arguments.queues {
         batch.queue_coverage_gaps()
+    } else if arguments.long_groups {
+        batch.long_group_coverage_gaps()
     } else if arguments.homes {
         batch.home_coverage_gaps()
     } else {
@@ -445,13 +452,18 @@ fn report_failures(result: &BatchSummary, arguments: &Arguments) {
     let groups = if arguments.groups { " --groups" } else { "" };
     let counts = if arguments.counts { " --counts" } else { "" };
     let queues = if arguments.queues { " --queues" } else { "" };
+    let long = if arguments.long_groups {
+        " --long-groups"
+    } else {
+        ""
+    };
     let strings = if arguments.strings { " --strings" } else { "" };
     let flags = arguments.kind.flags();
     for (seed, violations) in &result.failures {
         println!("seed {seed}: {}", violations[0].name);
         println!("  {}", violations[0].text.replace('\n', "\n  "));
         println!(
-            "  replay: cargo simulate --seed {seed}{site}{homes}{groups}{counts}{queues}{flags}{strings}"
+            "  replay: cargo simulate --seed {seed}{site}{homes}{groups}{counts}{queues}{long}{flags}{strings}"
         );
     }
 }

@@ -257,6 +257,34 @@ impl BatchSummary {
         ])
     }
 
+    /// Like [`BatchSummary::home_coverage_gaps`], for runs with long groups.
+    pub fn long_group_coverage_gaps(&self) -> Vec<String> {
+        self.gaps_among(&[
+            "calm: Transaction done",
+            "calm: Script done",
+            "calm: ClaimingScript done",
+            "calm: cooldowns judged",
+            "calm: groups beyond a span",
+            "calm: reads beside a span",
+            "calm: writes that waited for a span",
+            "crash: hits before the first write",
+            "crash: hits after the first write",
+            "pause: hits before the first write",
+            "pause: hits after the first write",
+            "cut: hits before the first write",
+            "cut: hits after the first write",
+            "lone node: hits before the first write",
+            "lone node: hits after the first write",
+            "hung disk: hits before the first write",
+            "hung disk: hits after the first write",
+            "planned stop: hits before the first write",
+            "planned stop: hits after the first write",
+            "pause: updates that overtook a group",
+            "audit: moves required",
+            "audit: updates required",
+        ])
+    }
+
     fn gaps_among(&self, events: &[&str]) -> Vec<String> {
         let gaps = events.iter().copied().filter(|name| self.lacks(name));
         gaps.map(str::to_owned).collect()

@@ -6,6 +6,7 @@
 //! the present fault can cause. It also limits the waits of the commands that the fault has spared.
 //! Other runs have the clients of `groups` instead, which look for halves of transactions, those of
 //! `counts`, which add to the same keys at all sites, or the producers and workers of `queues`.
+//! In `long_groups`, groups last seconds, and the faults hit them while they run.
 //!
 //! Scripted tests use the [`Deployment`] without these clients.
 
@@ -14,9 +15,12 @@ mod counts;
 mod deployment;
 mod groups;
 mod judge;
+mod long_groups;
+mod node_tasks;
 mod operator;
 mod pool;
 mod queues;
+mod work;
 mod workloads;
 
 use futures::future::{try_join, try_join_all};
@@ -28,9 +32,11 @@ use self::counts::Counts;
 pub use self::deployment::{Deployment, GLOBAL_PREFIX, Layout};
 use self::groups::Groups;
 use self::judge::Judge;
+use self::long_groups::{Episode, LongGroups};
 use self::operator::{HomeFault, Operator, Phase};
 use self::pool::Pool;
 use self::queues::Queues;
+pub use self::work::{GroupRun, WorkLog, WorkStep};
 use self::workloads::{Application, Records};
 use crate::clock::in_virtual_time;
 use crate::plan::Durability;
@@ -48,6 +54,7 @@ enum Workload {
     Groups,
     Counts,
     Queues,
+    LongGroups,
 }
 
 /// Everything that happens in one run.
@@ -56,6 +63,8 @@ pub struct HomesPlan {
     seed: u64,
     layout: Layout,
     phases: Vec<Phase>,
+    /// These replace the phases in a run with long groups.
+    episodes: Vec<Episode>,
     workload: Workload,
 }
 
@@ -74,6 +83,7 @@ impl HomesPlan {
             seed,
             layout,
             phases,
+            episodes: Vec::new(),
             workload: Workload::Decisions,
         }
     }
@@ -136,6 +146,17 @@ impl HomesPlan {
         plan
     }
 
+    /// Draws a cluster, and groups that last seconds. A fault or a planned stop hits the last one.
+    pub fn with_long_groups(seed: u64) -> Self {
+        let mut plan = Self::from_seed(seed);
+        let rng = &mut ChaCha8Rng::seed_from_u64(seed ^ 0x1046);
+        plan.workload = Workload::LongGroups;
+        plan.layout.freezes = true;
+        plan.phases.clear();
+        plan.episodes = Episode::draw_all(rng, &plan.layout);
+        plan
+    }
+
     fn deploy(&self) -> Deployment {
         let mut deployment = Deployment::new(&self.layout, self.seed);
         if self.workload == Workload::Queues {
@@ -149,8 +170,10 @@ impl HomesPlan {
         {
             // Spans then cross frames, and repairs take several pages.
             if self.seed.is_multiple_of(2) {
-                settings.replication.batch_max_writes = 3;
-                settings.replication.batch_max_bytes = 20_000;
+                let is_long = self.workload == Workload::LongGroups;
+                let (writes, bytes) = if is_long { (200, 200_000) } else { (3, 20_000) };
+                settings.replication.batch_max_writes = writes;
+                settings.replication.batch_max_bytes = bytes;
             }
             if matches!(self.phases.last(), Some(Phase::FullStore)) {
                 settings.limits.store_max_bytes = SMALL_STORE_BYTES;
@@ -189,6 +212,10 @@ impl HomesPlan {
         let rng = &mut ChaCha8Rng::seed_from_u64(self.seed);
         let records = Records::default();
         let operator = Operator::new(deployment, judge, rng.random());
+        if self.workload == Workload::LongGroups {
+            let groups = LongGroups::new(deployment, judge, &operator, &self.layout);
+            return groups.run(&self.episodes, rng).await;
+        }
         let groups = Groups::new(deployment, judge);
         let pool = |number| Pool::new(deployment, judge, number % self.layout.sites.len());
         let counts = Counts::new(judge);
@@ -203,6 +230,7 @@ impl HomesPlan {
             Workload::Groups => groups.work(number, pool(number), seed, pace).await,
             Workload::Counts => counts.work(pool(number), seed, pace).await,
             Workload::Queues => queues.work(pool(number), seed, pace).await,
+            Workload::LongGroups => unreachable!("long groups have their own applications"),
         };
         let applications = (0..APPLICATIONS).map(|number| work(number, rng.random()));
         try_join(try_join_all(applications), operator.perform(&self.phases)).await?;
@@ -234,6 +262,7 @@ fn draw_layout(rng: &mut ChaCha8Rng) -> Layout {
         shards: (shards_max > 1 && rng.random_bool(0.6)).then(|| rng.random_range(2..=shards_max)),
         disks: disks[rng.random_range(0..disks.len())],
         skew_max_ms: 100,
+        freezes: false,
     }
 }
 

@@ -7,7 +7,8 @@
 //!
 //! The transport, the disks and both clocks are simulated. Everything that `Node::start` wires
 //! together is real. Pausing a node holds back its messages and requests in both directions, but
-//! its timers keep running, unlike those of a stopped process.
+//! its timers keep running, unlike those of a stopped process. Only a [`homes::Layout`] that
+//! `freezes` stops them too.
 
 pub mod batch;
 mod census;

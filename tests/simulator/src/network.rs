@@ -87,6 +87,8 @@ pub struct NetworkStats {
     pub held: u64,
     /// Repairs that the network interrupted by blocking the link before the response arrived.
     pub repairs_interrupted: u64,
+    /// Pages of repairs that have arrived. A large key takes several.
+    pub repair_pages: u64,
 }
 
 impl Network {
@@ -304,6 +306,13 @@ impl Network {
     /// True if `node` is the process that is now attached at `address`.
     fn is_current(&self, address: Address, node: &Rc<Node>) -> bool {
         self.node(address).is_some_and(|now| Rc::ptr_eq(&now, node))
+    }
+
+    /// True while `node` is paused.
+    pub(crate) fn is_paused(&self, node: Address) -> bool {
+        let state = self.0.borrow();
+        let resumes = state.paused_until.get(&node);
+        resumes.is_some_and(|it| *it > Instant::now())
     }
 
     /// Waits while `node` is paused.

@@ -22,7 +22,7 @@ const INCREMENTS_MAX: usize = 24;
 /// The applications use so many counts at a time. As many wait for their start to reach all nodes.
 const OPEN_COUNTS: usize = 14;
 /// Without a fault, a write reaches all replicas within this time.
-const SPREAD_MS: u64 = 600;
+pub(super) const SPREAD_MS: u64 = 600;
 
 /// The commands for one type of count, with `$` for the key and `#` for an amount.
 #[derive(Debug)]

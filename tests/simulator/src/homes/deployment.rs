@@ -6,13 +6,16 @@ use std::rc::Rc;
 
 use causet::config::Settings;
 use causet::core::home::Scope;
-use causet::core::id::Address;
+use causet::core::id::{Address, Key};
 use causet::core::store::KeyPrefixes;
 use causet::redis::EmbeddedPort;
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
+use tokio::task::LocalEnterGuard;
 
 use super::RedisConnection;
+use super::node_tasks::NodeTasks;
+use super::work::WorkLog;
 use crate::cluster::{Cluster, has_caught_up};
 use crate::network::{Network, Route};
 use crate::plan::{ClusterConfig, Durability, Regions, ShardLayout};
@@ -34,6 +37,8 @@ pub struct Layout {
     pub disks: Option<Durability>,
     /// The largest offset of a wall clock, in either direction.
     pub skew_max_ms: i64,
+    /// True if a pause also stops the node's timers and commands, as SIGSTOP does.
+    pub freezes: bool,
 }
 
 impl Layout {
@@ -69,7 +74,11 @@ pub struct Deployment {
     pub network: Network,
     /// The settings with which each node starts.
     pub settings: Vec<Settings>,
+    /// The progress of the groups that take time.
+    pub work: WorkLog,
     site_of: Vec<usize>,
+    /// One for each node, or none unless the layout freezes.
+    tasks: Vec<NodeTasks>,
     cluster: RefCell<Cluster>,
     ports: RefCell<Vec<Option<Rc<EmbeddedPort>>>>,
 }
@@ -81,8 +90,12 @@ impl Deployment {
         let cluster = Cluster::new(&config, seed);
         let nodes = cluster.addresses.len();
         let settings = (0..nodes).map(|node| with_site(config.settings(&cluster.addresses, node)));
+        let freezing = cluster.addresses.iter().filter(|_| layout.freezes);
+        let tasks = freezing.map(|it| NodeTasks::start(cluster.network.clone(), *it));
         Self {
             network: cluster.network.clone(),
+            work: WorkLog::default(),
+            tasks: tasks.collect(),
             settings: settings.collect(),
             site_of: layout.site_of_each_node().map(usize::from).collect(),
             cluster: RefCell::new(cluster),
@@ -119,9 +132,13 @@ impl Deployment {
     /// Starts a node that is not running.
     pub fn start(&self, node: usize) {
         let settings = &self.settings[node];
+        let _inside = self.enter(node);
         self.cluster.borrow_mut().start_with(node, settings);
-        let process = self.cluster().node(node);
-        self.ports.borrow_mut()[node] = process.map(|it| Rc::new(it.embed_redis(settings)));
+        let port = self.cluster().node(node).map(|it| it.embed_redis(settings));
+        if let Some(port) = &port {
+            port.time_commands(self.work.timer_of(node));
+        }
+        self.ports.borrow_mut()[node] = port.map(Rc::new);
     }
 
     /// Shuts a node down, as SIGTERM does.
@@ -165,6 +182,7 @@ impl Deployment {
 
     /// Connects to a node, unless it is down or refuses connections.
     pub fn connect(&self, node: usize) -> Option<RedisConnection> {
+        let _inside = self.enter(node);
         self.port(node)?.connect().map(RedisConnection::new)
     }
 
@@ -177,6 +195,28 @@ impl Deployment {
     pub fn sample(&self, node: usize, series: &str) -> Option<u64> {
         let text = self.cluster().handle(node)?.metrics_text();
         parse_samples(&text).find_map(|(name, value)| (name == series).then_some(value))
+    }
+
+    /// Returns, for each of `prefixes`, the sum of the series whose names begin with it, over all
+    /// processes so far.
+    pub fn totals(&self, prefixes: &[&str]) -> Vec<u64> {
+        let text = self.cluster().metrics().concat();
+        let total = |prefix: &&str| {
+            let samples = parse_samples(&text).filter(|(name, _)| name.starts_with(prefix));
+            samples.map(|(_, count)| count).sum()
+        };
+        prefixes.iter().map(total).collect()
+    }
+
+    /// True if `node` owns the key of database 0 with this name.
+    pub fn owns(&self, node: usize, name: &str) -> bool {
+        let key = Key::new(&format!("redis/0/{name}")).expect("the clients' names are valid");
+        let cluster = self.cluster();
+        let Some((_, first)) = cluster.running().next() else {
+            return false;
+        };
+        let map = first.handle().topology().map.clone();
+        cluster.owners(&map, &key).any(|it| it == node)
     }
 
     /// True if the node passes `/ready?caught-up`.
@@ -216,6 +256,11 @@ impl Deployment {
             && home == self.home(site[0], Scope::Site)
             && global_home.is_some()
             && global_home == self.home(0, Scope::Global)
+    }
+
+    /// Makes new tasks belong to `node`, until the result is dropped.
+    fn enter(&self, node: usize) -> Option<LocalEnterGuard> {
+        self.tasks.get(node).map(NodeTasks::enter)
     }
 
     fn port(&self, node: usize) -> Option<Rc<EmbeddedPort>> {

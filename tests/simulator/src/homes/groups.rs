@@ -25,7 +25,7 @@ use crate::violation::Violation;
 const SHARDS_MAX: u32 = 3;
 
 /// A repair that is under way gets its next page within this time.
-const PAGE_MS: u64 = 500;
+pub(super) const PAGE_MS: u64 = 500;
 
 /// Readers look at so many of the latest groups, which may still be on their way.
 const RECENT: usize = 12;
@@ -207,7 +207,7 @@ fn draw_target(application: usize, number: usize, rng: &mut ChaCha8Rng) -> Targe
 }
 
 /// Returns another name that no reshard separates from `name`.
-fn neighbour_of(name: &str) -> String {
+pub(super) fn neighbour_of(name: &str) -> String {
     let shards_of = |name: &str| {
         let slot = slot_of_str(&format!("redis/0/{name}"));
         let ranges = (2..=SHARDS_MAX)

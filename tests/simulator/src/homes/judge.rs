@@ -187,12 +187,15 @@ impl Judge {
             return Ok(());
         }
         self.count("measured waits");
-        let distance_ms =
-            u64::from(excuse.distant.contains(&node)) * DISTANT_ROUND_TRIPS * self.round_trip_ms;
-        if self.now_ms() > sent_ms + self.wait_max_ms + distance_ms {
+        if self.now_ms() > sent_ms + self.usual_wait_ms(excuse.distant.contains(&node)) {
             return Err(self.violation("spared command waited", text));
         }
         Ok(())
+    }
+
+    /// Returns the longest wait of a command that nothing holds up.
+    pub(super) fn usual_wait_ms(&self, is_distant: bool) -> u64 {
+        self.wait_max_ms + u64::from(is_distant) * DISTANT_ROUND_TRIPS * self.round_trip_ms
     }
 
     /// True if a plain command may fail that `node` got at `sent_ms`.

@@ -97,7 +97,7 @@ impl Phase {
         }
     }
 
-    fn name(self) -> &'static str {
+    pub(super) fn name(self) -> &'static str {
         match self {
             Self::RollingRestart => "rolling restart",
             Self::Reshard => "reshard",
@@ -129,6 +129,11 @@ impl Pace {
         self.is_over.get()
     }
 
+    /// Tells the applications to end.
+    pub(super) fn finish(&self) {
+        self.is_over.set(true);
+    }
+
     /// Waits between two tasks, for this share of the longest pause.
     pub(super) async fn pause(&self, share: f64) {
         let is_in_burst = Some(Instant::now()) < self.burst_end.get();
@@ -137,7 +142,7 @@ impl Pace {
     }
 
     /// Returns shortly after the beginning of a burst.
-    async fn burst(&self) {
+    pub(super) async fn burst(&self) {
         let end = Instant::now() + Duration::from_millis(200);
         self.burst_end.set(Some(end));
         self.burst_began.notify_waiters();
@@ -177,24 +182,29 @@ impl<'a> Operator<'a> {
             }
             self.check_health().await?;
         }
-        self.pace.is_over.set(true);
+        self.pace.finish();
         Ok(())
     }
 
     async fn restart_all(&self) -> Result<(), Violation> {
-        let deployment = self.deployment;
         for node in self.shuffled_nodes() {
             self.pace.burst().await;
-            log::warn!("{} ms: n{node} stops", self.judge.now_ms());
-            self.within_patience("stop", deployment.stop(node)).await?;
-            let down_ms = self.rng.borrow_mut().random_range(0..1_000);
-            sleep_ms(down_ms).await;
-            log::warn!("{} ms: n{node} starts", self.judge.now_ms());
-            deployment.start(node);
-            self.until("catch-up", async || deployment.has_caught_up(node).await)
-                .await?;
+            self.restart(node).await?;
         }
         Ok(())
+    }
+
+    /// Stops a node as planned, starts it again, and waits until it has caught up.
+    pub(super) async fn restart(&self, node: usize) -> Result<(), Violation> {
+        let deployment = self.deployment;
+        log::warn!("{} ms: n{node} stops", self.judge.now_ms());
+        self.within_patience("stop", deployment.stop(node)).await?;
+        let down_ms = self.rng.borrow_mut().random_range(0..1_000);
+        sleep_ms(down_ms).await;
+        log::warn!("{} ms: n{node} starts", self.judge.now_ms());
+        deployment.start(node);
+        self.until("catch-up", async || deployment.has_caught_up(node).await)
+            .await
     }
 
     async fn reshard(&self) -> Result<(), Violation> {
@@ -247,9 +257,21 @@ impl<'a> Operator<'a> {
     }
 
     async fn suffer(&self, fault: HomeFault, lasts_ms: u64) -> Result<(), Violation> {
-        let deployment = self.deployment;
         self.pace.burst().await;
         let (node, peer) = self.draw_victims(fault);
+        self.inject(fault, lasts_ms, node, peer).await
+    }
+
+    /// Lets a fault hit `node` now, and waits until the cluster has recovered. The `peer` is the
+    /// other end of a broken link.
+    pub(super) async fn inject(
+        &self,
+        fault: HomeFault,
+        lasts_ms: u64,
+        node: usize,
+        peer: usize,
+    ) -> Result<(), Violation> {
+        let deployment = self.deployment;
         log::warn!(
             "{} ms: {fault:?} of n{node}, with peer n{peer}",
             self.judge.now_ms()
@@ -421,7 +443,7 @@ impl<'a> Operator<'a> {
     }
 
     /// Requires agreement on the homes, and a decision of each scope through every node.
-    async fn check_health(&self) -> Result<(), Violation> {
+    pub(super) async fn check_health(&self) -> Result<(), Violation> {
         self.settle().await?;
         self.pace.burst().await;
         for node in self.deployment.nodes() {

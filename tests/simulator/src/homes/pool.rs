@@ -39,6 +39,8 @@ pub(super) struct Pool<'a> {
     /// The first node is the one in use.
     nodes: Vec<usize>,
     connections: BTreeMap<usize, RedisConnection>,
+    /// True if the caller judges the waits.
+    is_patient: bool,
 }
 
 impl<'a> Pool<'a> {
@@ -49,6 +51,28 @@ impl<'a> Pool<'a> {
             judge,
             nodes: deployment.nodes_of(site),
             connections: BTreeMap::new(),
+            is_patient: false,
+        }
+    }
+
+    /// Leaves all waits to the caller, whose commands may have to wait for a long span.
+    pub(super) fn patient(self) -> Self {
+        Self {
+            is_patient: true,
+            ..self
+        }
+    }
+
+    /// Makes the next node the one in use.
+    pub(super) fn turn_to_next_node(&mut self) {
+        self.nodes.rotate_left(1);
+    }
+
+    /// Makes the next call skip its node if that is paused, as a balancer soon would.
+    pub(super) fn avoid_paused_node(&mut self) {
+        let next = self.deployment.address(self.nodes[1]);
+        if self.deployment.network.is_paused(next) {
+            self.turn_to_next_node();
         }
     }
 
@@ -78,10 +102,13 @@ impl<'a> Pool<'a> {
         let node = self.nodes[0];
         let sent_ms = self.judge.now_ms();
         let reply = self.exchange(node, pipeline).await?;
-        let text = format!("n{node} got `{pipeline}` at {sent_ms} ms, and replied `{reply}`");
+        let text = format!(
+            "n{node} got `{pipeline:.300}` at {sent_ms} ms, and replied `{}`",
+            excerpt(&reply)
+        );
         log::debug!("{} ms: {text}", self.judge.now_ms());
         // An EXEC is global if its WATCH was, and both name the same key.
-        if !pipeline.contains(GLOBAL_PREFIX) {
+        if !self.is_patient && !pipeline.contains(GLOBAL_PREFIX) {
             self.judge.wait(node, sent_ms, &text)?;
         }
         let Some(code) = reply.split([' ', '[']).find_map(|it| it.strip_prefix('-')) else {
@@ -163,15 +190,25 @@ impl<'a> Pool<'a> {
             }
             Ok(None) => Err(Interruption::Closed),
             Err(_) => {
-                let text = format!("n{node} got `{pipeline}` at {sent_ms} ms");
+                let text = format!("n{node} got `{pipeline:.300}` at {sent_ms} ms");
                 Err(self.judge.violation("no reply", &text).into())
             }
         }
     }
 }
 
+/// Shortens the replies of a long transaction to the part that begins at their first error.
+fn excerpt(replies: &str) -> &str {
+    const LENGTH: usize = 300;
+    if replies.len() <= LENGTH {
+        return replies;
+    }
+    let start = replies.find('-').unwrap_or(replies.len() - LENGTH);
+    &replies[start..replies.len().min(start + LENGTH)]
+}
+
 /// True if one of the workloads' pipelines has neither a decision nor a global key.
 fn is_plain(pipeline: &str) -> bool {
-    let marks = ["NX", "WATCH", "EXEC", GLOBAL_PREFIX];
+    let marks = ["NX", "WATCH", "EXEC", "EVAL", GLOBAL_PREFIX];
     !marks.iter().any(|it| pipeline.contains(it))
 }

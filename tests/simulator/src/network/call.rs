@@ -71,6 +71,7 @@ impl Exchange {
         };
         self.travel(to, from, response.clone(), on_response_piece)
             .await;
+        state.borrow_mut().stats.repair_pages += u64::from(self.call == Call::Join);
         Ok(response)
     }
 
