@@ -3,7 +3,6 @@
 //! The process may be PID 1 of a container, where the kernel ignores signals that have no handler.
 //! The handlers for SIGTERM and SIGINT are therefore installed before the node starts.
 
-use std::convert::Infallible;
 use std::fmt::Display;
 use std::io::Write;
 use std::process::ExitCode;
@@ -234,7 +233,7 @@ async fn serve(
 async fn until_stopped<E>(
     serving: impl Future<Output = Result<(), E>>,
     begin_stop: oneshot::Sender<()>,
-    scripts_finished: oneshot::Receiver<Infallible>,
+    scripts_finished: oneshot::Receiver<Duration>,
     mut next_request: impl AsyncFnMut() -> &'static str,
 ) -> Result<(), RunError>
 where
@@ -248,8 +247,8 @@ where
     }
     let _ = begin_stop.send(());
     let overdue = async {
-        let _ = scripts_finished.await;
-        tokio::time::sleep(STOP_TIMEOUT).await;
+        let spent = scripts_finished.await.unwrap_or_default();
+        tokio::time::sleep(STOP_TIMEOUT.saturating_sub(spent)).await;
     };
     tokio::select! {
         biased;

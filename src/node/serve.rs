@@ -99,7 +99,8 @@ pub enum ServeError {
 
 /// Runs one node in the current `actix_rt::System` until `stop` resolves, then shuts it down
 /// gracefully. `memory` is the number of bytes that the process may use, if that is known.
-/// It drops `finishing_scripts` once a stop no longer waits for scripts, which takes up to 30 s.
+/// Once a stop no longer waits for scripts, which takes up to 30 s, `finishing_scripts` gets the time
+/// that its other steps have taken so far.
 ///
 /// A stop before the data directory is loaded returns at once. The caller must then end the
 /// process, which interrupts the loading as safely as a crash would.
@@ -111,7 +112,7 @@ pub async fn serve(
     security: Security,
     memory: Option<u64>,
     stop: impl Future<Output = ()>,
-    finishing_scripts: oneshot::Sender<Infallible>,
+    finishing_scripts: oneshot::Sender<Duration>,
 ) -> Result<(), ServeError> {
     let budget = FileBudget::of_process(&settings)?;
     settings.limits.connections_max = budget.inbound.clients;
@@ -182,13 +183,12 @@ pub async fn serve(
         result = ended => result?,
     }
 
-    if let Some(redis) = &redis {
-        redis.port().finish_groups().await;
-    }
-    drop(finishing_scripts);
+    let mut spent = Duration::ZERO;
     if let Some((redis, router)) = redis.zip(new_router()) {
-        redis.stop(router).await;
+        redis.port().finish_groups().await;
+        spent = redis.stop(router).await;
     }
+    let _ = finishing_scripts.send(spent);
     let closed_at = Instant::now();
     let topology = node.handle().topology();
     node.stop().await;

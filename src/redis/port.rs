@@ -104,13 +104,16 @@ impl Port {
         self.state.shutdown.finish_groups().await;
     }
 
-    /// Hands the homes over, lets the running commands finish, and closes all connections.
-    pub(crate) async fn stop(&self, router: Router, refuse_connections: impl FnOnce()) {
+    /// Hands the homes over, lets the running commands finish, and closes all connections. Returns
+    /// the time that this has taken, without the wait for long commands.
+    pub(crate) async fn stop(&self, router: Router, refuse_connections: impl FnOnce()) -> Duration {
+        let began_at = Instant::now();
         let state = &self.state;
         let store = SharedClient::new(router, state.metadata.clone());
         let closing = state.shutdown.run(&store, refuse_connections);
         let Some(site) = &state.site else {
-            return closing.await;
+            closing.await;
+            return began_at.elapsed();
         };
         let steps = async {
             let hold = PopHold::begin(site, &store).await;
@@ -131,7 +134,11 @@ impl Port {
             site.publisher.drain().await;
         };
         let _ = timeout(SITE_STOP_TIME, steps).await;
+        let steps_time = began_at.elapsed();
+        state.shutdown.finish_commands().await;
+        let finished_at = Instant::now();
         state.shutdown.end_relays().await;
+        steps_time + finished_at.elapsed()
     }
 
     fn new_executor(&self, router: Router) -> Rc<Executor> {

@@ -90,14 +90,15 @@ impl RedisServer {
     }
 
     /// Refuses new connections, and closes the others once their running commands have finished.
-    pub async fn stop(self, router: Router) {
+    /// Returns the time that this has taken, without the wait for long commands.
+    pub async fn stop(self, router: Router) -> Duration {
         // Outside Linux this fails, and new connections are served and closed like the others.
         let refuse = || {
             for listener in &self.listeners {
                 drop(SockRef::from(listener).shutdown(Shutdown::Read));
             }
         };
-        self.port.stop(router, refuse).await;
+        self.port.stop(router, refuse).await
     }
 }
 

@@ -382,6 +382,7 @@ impl<'r> RelayRequest<'r> {
                 }
             }
         };
+        let _waiting = context.port.shutdown.count_wait();
         let result = tokio::select! {
             biased;
             result = exchange => result,

@@ -10,10 +10,10 @@
 
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
 use crate::lua::ELAPSED_MAX;
 use crate::service::{SharedClient, SharedValue};
@@ -31,7 +31,7 @@ pub(crate) const QUIET_TIME: Duration = Duration::from_millis(60);
 /// A connection has this long to end its pipeline or transaction.
 pub(crate) const PIPELINE_TIME: Duration = Duration::from_secs(2);
 
-/// The node stops after this time, even if commands are still running.
+/// The node stops after this time, unless [long commands](Shutdown::finish_commands) are running.
 const CLOSING_TIME: Duration = Duration::from_secs(3);
 
 const LAST_REPLIES_TIME: Duration = Duration::from_millis(300);
@@ -46,9 +46,18 @@ const SHORT_GROUP_TIME: Duration = Duration::from_millis(100);
 #[derive(Debug, Clone, Default)]
 pub(crate) struct StopDelay(Arc<()>);
 
+impl StopDelay {
+    fn is_held(&self) -> bool {
+        Arc::strong_count(&self.0) > 1
+    }
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct Shutdown {
-    is_finishing_groups: AtomicBool,
+    /// The time of the request for a stop.
+    requested_at: OnceLock<Instant>,
+    /// Each command that waits for another node or for a long span holds a clone of this value.
+    waits: StopDelay,
     /// Each running group holds a clone of this value, or of one that it has replaced.
     groups: Mutex<StopDelay>,
     has_begun: AtomicBool,
@@ -60,22 +69,31 @@ pub(crate) struct Shutdown {
 impl Shutdown {
     /// Makes [`Shutdown::finish_groups`] wait until the result is dropped.
     pub(crate) fn count_group(&self) -> StopDelay {
-        self.groups
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        self.groups().clone()
+    }
+
+    /// Makes [`Shutdown::finish_commands`] wait until the result is dropped.
+    pub(crate) fn count_wait(&self) -> StopDelay {
+        self.waits.clone()
+    }
+
+    fn groups(&self) -> MutexGuard<'_, StopDelay> {
+        self.groups.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the end of the time that a stop has for long commands.
+    fn deadline(&self) -> Instant {
+        *self.requested_at.get_or_init(Instant::now) + ELAPSED_MAX
     }
 
     /// Waits until only short groups are running, for as long as a script may take.
     pub(crate) async fn finish_groups(&self) {
-        self.is_finishing_groups.store(true, Ordering::Relaxed);
+        let deadline = self.deadline();
         let rounds = async {
             loop {
-                let running = std::mem::take(
-                    &mut *self.groups.lock().unwrap_or_else(PoisonError::into_inner),
-                );
+                let running = std::mem::take(&mut *self.groups());
                 let mut end = pin!(async {
-                    while Arc::strong_count(&running.0) > 1 {
+                    while running.is_held() {
                         sleep(SHORT_GROUP_TIME / 10).await;
                     }
                 });
@@ -86,12 +104,12 @@ impl Shutdown {
                 end.await;
             }
         };
-        let _ = timeout(ELAPSED_MAX, rounds).await;
+        let _ = timeout_at(deadline, rounds).await;
     }
 
     /// True from the request for a stop on.
     pub(crate) fn is_finishing_groups(&self) -> bool {
-        self.is_finishing_groups.load(Ordering::Relaxed)
+        self.requested_at.get().is_some()
     }
 
     /// Ends once the node has given up its homes.
@@ -107,6 +125,15 @@ impl Shutdown {
         let deadline = Instant::now() + CLOSING_TIME;
         sleep(POLL_INTERVAL).await;
         while self.is_delayed() && Instant::now() < deadline {
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Waits for the commands that outlast the closing: a group that has begun late, and any command
+    /// that a long span holds up. The link to a failed node breaks sooner.
+    pub(crate) async fn finish_commands(&self) {
+        let deadline = self.deadline();
+        while (self.waits.is_held() || self.groups().is_held()) && Instant::now() < deadline {
             sleep(POLL_INTERVAL).await;
         }
     }
@@ -138,7 +165,7 @@ impl Shutdown {
     }
 
     fn is_delayed(&self) -> bool {
-        Arc::strong_count(&self.delays.0) > 1
+        self.delays.is_held()
     }
 
     /// Ends when a connection that opens now must begin to close.
