@@ -187,7 +187,7 @@ pub(crate) struct Executor {
     /// The same with [`PortState::global_metadata`].
     pub(crate) global_store: SharedClient,
 
-    turns: Arc<KeyTurns>,
+    pub(crate) turns: Arc<KeyTurns>,
     /// Those of the commands that this node serves.
     signatures: Vec<Signature>,
     /// The queue of the connections that have long work.

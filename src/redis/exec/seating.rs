@@ -54,6 +54,10 @@ impl GroupScripts {
         found
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.hashes.is_empty()
+    }
+
     pub(crate) fn habit(&self, context: &Context) -> Habit {
         let site = context
             .port

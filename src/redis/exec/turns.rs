@@ -66,6 +66,9 @@ pub(crate) enum TurnKind {
     Shared,
     Exclusive,
     DelegatedTo(Address),
+    /// Scripts share a turn only if they declare the same keys, which the hash stands for. Another
+    /// command could wait for a script at the owner, while it holds a key that the script claims.
+    ScriptDelegatedTo(Address, KeyHash),
 }
 
 #[derive(Debug, Default)]
@@ -112,6 +115,11 @@ impl KeyTurns {
         keys.into_iter()
             .map(|key| xxh3_64_with_seed(key.as_bytes(), self.seed))
             .collect()
+    }
+
+    /// Returns one hash for all `keys`, in any order.
+    pub(crate) fn hash_of_all<'k>(&self, keys: impl IntoIterator<Item = &'k Key>) -> KeyHash {
+        self.hashes(keys).into_iter().fold(0, KeyHash::wrapping_add)
     }
 
     pub(crate) fn join(&self, mut keys: Vec<KeyHash>, kind: TurnKind) -> Turn<'_> {

@@ -124,10 +124,7 @@ pub(super) async fn delegate(
     cause: DiversionCause,
 ) -> CommandResult<usize> {
     let keyed = transaction.map_or(commands, Transaction::commands);
-    let keys = keyed
-        .iter()
-        .flat_map(|it| &it.keys)
-        .chain(context.watches.keys());
+    let keys = || (keyed.iter().flat_map(|it| &it.keys)).chain(context.watches.keys());
     let scripts = GroupScripts::of(keyed, context);
     // A script may have to wait for the right to claim. Others must then wait for its keys and its
     // thread here, because at the owner they would count as running.
@@ -136,16 +133,14 @@ pub(super) async fn delegate(
         habit.is_new || habit.claims
     };
     let is_exclusive = may_claim();
-    let turn = executor
-        .take_turn(
-            keys,
-            if is_exclusive {
-                TurnKind::Exclusive
-            } else {
-                TurnKind::DelegatedTo(owner)
-            },
-        )
-        .await?;
+    let kind = if is_exclusive {
+        TurnKind::Exclusive
+    } else if scripts.is_empty() {
+        TurnKind::DelegatedTo(owner)
+    } else {
+        TurnKind::ScriptDelegatedTo(owner, executor.turns.hash_of_all(keys()))
+    };
+    let turn = executor.take_turn(keys(), kind).await?;
     let _running = context.port.shutdown.count_group();
     let _seat = match (is_exclusive, may_claim()) {
         (true, true) => scripts.take_seat(context, &turn).await?,

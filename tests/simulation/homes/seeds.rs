@@ -114,6 +114,12 @@ fn long_groups_stay_whole_and_disturb_nothing() {
     );
 }
 
+/// A transaction is delegated behind a script that claims its other key.
+#[test]
+fn a_delegated_script_does_not_wait_for_a_command_that_waits_for_it() {
+    run_plans(HomesPlan::with_long_groups, [1115]);
+}
+
 #[test]
 fn a_seed_of_long_groups_replays_exactly() {
     let [first, second] = [(); 2].map(|()| HomesPlan::with_long_groups(3).run());
