@@ -62,6 +62,8 @@ pub struct Metadata {
     /// True for a request of a group in this node's open [span](crate::core::span). No form of the
     /// metadata has it.
     pub is_in_span: bool,
+    /// True for a request that another node has forwarded. No form of the metadata has it.
+    pub is_forwarded: bool,
 }
 
 /// Returns the hash that `if-unchanged` uses to detect that a key has changed. It hashes `key` and
@@ -319,6 +321,7 @@ impl RawMetadata<'_> {
             as_of: None,
             role: GroupRole::Alone,
             is_in_span: false,
+            is_forwarded: false,
         })
     }
 }
@@ -337,6 +340,7 @@ fn from_legacy(timestamp: Timestamp, is_empty: bool) -> Metadata {
         as_of: None,
         role: GroupRole::Alone,
         is_in_span: false,
+        is_forwarded: false,
     }
 }
 

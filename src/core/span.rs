@@ -13,12 +13,13 @@
 mod heartbeats;
 mod long_spans;
 
-use std::collections::VecDeque;
+use std::collections::{HashSet, VecDeque};
 use std::iter::Sum;
 use std::ops::Add;
 
 pub use self::heartbeats::HeartbeatRepeater;
 pub use self::long_spans::LongSpans;
+use crate::core::id::Key;
 use crate::core::replica::{ReplicaEvent, Replies};
 use crate::core::write::{PushedWrite, Write};
 
@@ -131,6 +132,9 @@ struct OpenSpan<R: Replies> {
     /// The weight of the pushed writes among `events`, or `None` once incoming writes pass.
     input_weight: Option<usize>,
     pushes: Vec<PushedWrite>,
+    /// The keys of the first `indexed` pushes. Most spans never need them.
+    keys: HashSet<Key>,
+    indexed: usize,
     events: Vec<ReplicaEvent<R>>,
 }
 
@@ -146,6 +150,8 @@ impl<R: Replies> OpenSpan<R> {
             weight: 0,
             input_weight: Some(0),
             pushes: Vec::new(),
+            keys: HashSet::new(),
+            indexed: 0,
             events: Vec::new(),
         }
     }
@@ -299,6 +305,16 @@ impl<R: Replies, G, W> Spans<R, G, W> {
         self.open.as_ref().is_some_and(|it| !it.pushes.is_empty())
     }
 
+    /// True if the open span has a write of `key`.
+    pub fn has_written(&mut self, key: &Key) -> bool {
+        self.open.as_mut().is_some_and(|span| {
+            let new = &span.pushes[span.indexed..];
+            span.keys.extend(new.iter().map(|it| it.write.key.clone()));
+            span.indexed = span.pushes.len();
+            span.keys.contains(key)
+        })
+    }
+
     /// Returns the bytes that the groups of the open span expect to write.
     pub fn expected_bytes(&self) -> usize {
         self.open.as_ref().map_or(0, |it| it.expected.bytes)
@@ -312,7 +328,8 @@ impl<R: Replies, G, W> Spans<R, G, W> {
 
 /// The writes of other clients.
 impl<R: Replies, G, W> Spans<R, G, W> {
-    /// Makes a write wait for the end of the [long](Self::is_long) span.
+    /// Makes a write wait for the end of the [long](Self::is_long) span. A read that must not see a
+    /// part of the span waits like a write.
     ///
     /// # Errors
     /// Returns the write if too many are waiting.

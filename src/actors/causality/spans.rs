@@ -100,20 +100,28 @@ impl Causality {
         self.publish_long_spans();
     }
 
-    /// Returns a request unless it is a write that must wait for a long span.
+    /// Returns a request unless it must wait: a write for a long span, and another node's read for a
+    /// span that has written its key. This node's own Redis clients wait for their turn instead.
     pub(super) fn hold_for_span(
         &mut self,
         request: ClientRequest,
         ctx: &mut Context<Self>,
     ) -> Option<ClientRequest> {
-        if !self.spans.is_open()
-            || request.metadata.is_in_span
-            || !matches!(request.operation, Operation::Write(_))
-        {
+        if !self.spans.is_open() || request.metadata.is_in_span {
             return Some(request);
         }
         let now_us = self.parts.uptime.now_us();
-        if !self.spans.is_long(now_us) {
+        let must_wait = match &request.operation {
+            Operation::Write(_) => self.spans.is_long(now_us),
+            Operation::Get { key } | Operation::Query(key, _) => {
+                // The next read of a group in steps may be for a key that the span has written.
+                let is_in_group = request.metadata.as_of.is_some();
+                request.metadata.is_forwarded
+                    && (is_in_group && self.spans.is_long(now_us) || self.spans.has_written(key))
+            }
+            _ => false,
+        };
+        if !must_wait {
             return Some(request);
         }
         if let Err(request) = self.spans.hold_write(request, now_us) {

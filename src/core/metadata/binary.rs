@@ -54,6 +54,7 @@ impl MetadataFields {
             role: GroupRole::from_number(time.unwrap_or(0) / ROLE_UNIT)
                 .ok_or_else(|| serde::de::Error::custom("an unknown role in a group"))?,
             is_in_span: false,
+            is_forwarded: false,
         })
     }
 }

@@ -125,6 +125,7 @@ pub(super) async fn complete(
     metadata.as_of = None;
     metadata.role = GroupRole::Alone;
     metadata.is_in_span = false;
+    metadata.is_forwarded = false;
     metadata.read_token = token_at(key, version.map(AsRef::as_ref), now);
     Ok(KvsResponse {
         outcome,

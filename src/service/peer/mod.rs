@@ -213,8 +213,11 @@ async fn find_refusal(handle: &NodeHandle, request: &ForwardRequest) -> Option<F
 async fn execute_for(
     handle: &NodeHandle,
     sender: Address,
-    operation: ForwardedOperation,
+    mut operation: ForwardedOperation,
 ) -> Result<ForwardResponse, ServiceError> {
+    if let ForwardedOperation::Kvs(request) = &mut operation {
+        request.metadata.is_forwarded = true;
+    }
     let is_write = !operation.is_repeatable();
     tokio::select! {
         biased;
