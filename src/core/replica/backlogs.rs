@@ -45,7 +45,8 @@ pub(super) struct Backlogs {
 struct OwnerState<'a> {
     member: Member,
     states: Vec<&'a RangeState>,
-    known_at: Millis,
+    /// `None` during and just after a long span, which holds back the owner's reports and input.
+    known_at: Option<Millis>,
 }
 
 impl Backlogs {
@@ -100,8 +101,7 @@ impl Backlogs {
         {
             let mut owners = nearest_owners(peers, slots, range, outsiders, now);
             let is_behind = |owner: &OwnerState| {
-                self.due_at(owner.known_at)
-                    .is_some_and(|due| owner.lacks(due))
+                (owner.known_at.and_then(|it| self.due_at(it))).is_some_and(|due| owner.lacks(due))
                     || owner.member == peers.own() && owner.lacks(&withheld)
                     || owner.was_passed(peers, now)
             };
@@ -134,7 +134,7 @@ impl Backlogs {
         let own = OwnerState {
             member: peers.own(),
             states: slots.assigned().iter().collect(),
-            known_at: now,
+            known_at: Some(now),
         };
         let sample = self.samples.iter().rfind(|(_, writes)| !own.lacks(writes));
         sample.map(|(at, _)| now - at)
@@ -194,7 +194,7 @@ fn nearest_owners<'a>(
     let own = is_owner(peers.own()).then(|| OwnerState {
         member: peers.own(),
         states: slots.assigned().iter().filter(is_held).collect(),
-        known_at: now,
+        known_at: Some(now),
     });
     let others = peers
         .others()
@@ -204,7 +204,9 @@ fn nearest_owners<'a>(
             Some(OwnerState {
                 member,
                 states: states_of(reports).iter().filter(is_held).collect(),
-                known_at: reports.received_at,
+                known_at: (reports.repeated_at)
+                    .is_none_or(|it| now >= it + LINGER_MS)
+                    .then_some(reports.received_at),
             })
         });
     let mut owners: Vec<_> = own.into_iter().chain(others).collect();

@@ -40,6 +40,8 @@ pub struct PeerReports {
     pub latest: Arc<Heartbeat>,
     /// When the latest heartbeat arrived.
     pub received_at: Millis,
+    /// When the peer last repeated a heartbeat, as it does during a long span.
+    pub repeated_at: Option<Millis>,
     /// The report in the peer's second-latest heartbeat. The peer's pushes from that time are no
     /// longer in flight: each has arrived or is lost.
     pub previous: Option<Arc<ProgressReport>>,
@@ -91,6 +93,7 @@ impl StabilityTracker {
         let first = || PeerReports {
             latest: heartbeat.clone(),
             received_at: now,
+            repeated_at: None,
             previous: None,
             agreed: None,
             agreed_cluster: None,
@@ -104,6 +107,10 @@ impl StabilityTracker {
         }
         // Ignore a heartbeat that a later one has overtaken.
         if reports.latest.report.closed_timestamp <= report.closed_timestamp {
+            if heartbeat.raw_wall_ms > reports.latest.raw_wall_ms && report == reports.latest.report
+            {
+                reports.repeated_at = Some(now);
+            }
             reports.previous = Some(reports.latest.report.clone());
             reports.latest = heartbeat;
             reports.received_at = now;

@@ -209,6 +209,9 @@ impl Deployment {
     }
 
     /// True if `node` owns the key of database 0 with this name.
+    ///
+    /// # Panics
+    /// If the name is too long for a key.
     pub fn owns(&self, node: usize, name: &str) -> bool {
         let key = Key::new(&format!("redis/0/{name}")).expect("the clients' names are valid");
         let cluster = self.cluster();

@@ -32,10 +32,11 @@ use super::{Deployment, Layout, sleep_ms};
 use crate::violation::Violation;
 
 /// The counters that no long span may raise.
-const DISTURBANCES: [&str; 5] = [
+const DISTURBANCES: [&str; 6] = [
     "causet_link_breaks_total",
     "causet_redis_fallbacks_total",
     "causet_redis_home_changes_total",
+    "causet_redis_skipped_writes_total",
     "causet_redis_stepwise_groups_total{cause=\"owner\"}",
     "causet_redis_stepwise_groups_total{cause=\"shards\"}",
 ];
