@@ -239,6 +239,8 @@ pub struct Replica {
     store_entries: u64,
     /// The latest wall time that a write of the open span uses; `None` between spans.
     span_ceiling_ms: Option<u64>,
+    /// The bytes that the open span may add to a store whose reserve is spent.
+    span_credit: u64,
     memory_pressure: MemoryPressure,
     options: ReplicaOptions,
     /// The progress report from the latest durable checkpoint. Heartbeats carry this report. `None`
@@ -289,6 +291,7 @@ impl Replica {
             disk: None,
             store_entries: 0,
             span_ceiling_ms: None,
+            span_credit: 0,
             memory_pressure: MemoryPressure::None,
             options: ReplicaOptions::default(),
             persisted_report: None,
@@ -491,6 +494,23 @@ impl Replica {
     /// Lets the timestamps of writes follow the wall time again.
     pub fn end_span(&mut self) {
         self.span_ceiling_ms = None;
+        self.span_credit = 0;
+    }
+
+    /// Records that the open span has removed parts of this weight. Their tombstones keep the room
+    /// for a while, so a group that moves them to another key could not finish in a full store.
+    pub(in crate::core) fn credit_span(&mut self, weight: usize) {
+        // This also covers a few small writes for each part. The span's size bounds the sum.
+        const FACTOR: u64 = 8;
+        if self.span_ceiling_ms.is_some() {
+            self.span_credit += FACTOR * weight as u64;
+        }
+    }
+
+    /// Takes `bytes` from the [credit](Self::credit_span) of the open span, if that has so many.
+    pub(in crate::core) fn use_span_credit(&mut self, bytes: u64) -> bool {
+        let rest = self.span_credit.checked_sub(bytes);
+        rest.inspect(|it| self.span_credit = *it).is_some()
     }
 
     /// Returns the wall time for the timestamp of a write whose request runs at `request_time`.

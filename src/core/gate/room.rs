@@ -7,7 +7,8 @@
 //! this node's clients therefore take the store beyond its limit by one write at most. The write
 //! of an evictable key must fit as a whole if it would take more than half of the cache.
 //! A write that does not enlarge its key is made even without room, and a touch has a reserve.
-//! So has a group whose room was judged before its first write.
+//! So has a group whose room was judged before its first write. Beyond that, a span can add
+//! in proportion to what it has removed.
 
 use crate::core::id::Key;
 use crate::core::request::ClientRefusal;

@@ -317,7 +317,10 @@ impl<C: ReplyChannel> Writing<C> {
             deadline = plan.patch.deadline;
         }
         let reserved_bytes = room_for(&write, &metadata, plan, context.node);
-        let refusal = self.room_refusal(&write.key, metadata.role, reserved_bytes, plan);
+        let is_in_span = metadata.is_in_span && metadata.role == GroupRole::InSpan;
+        let refusal = self
+            .room_refusal(&write.key, metadata.role, reserved_bytes, plan)
+            .filter(|_| !(is_in_span && context.node.replica.use_span_credit(reserved_bytes)));
         if let Some(refusal) =
             refusal.or_else(|| claim_disk_for_copy(&plan.patch, metadata.role, context.node))
         {
@@ -354,6 +357,9 @@ impl<C: ReplyChannel> Writing<C> {
         let Some((write, previous_timestamp)) = written else {
             return context.effects.refuse(reply, ClientRefusal::Moved);
         };
+        if metadata.is_in_span && patch.is_some() && reserved_bytes == 0 {
+            replica.credit_span(write.weight());
+        }
         self.checks.record(std::slice::from_ref(&write));
         context.effects.push(GateEffect::Commit(Commit {
             pushed: PushedWrite::alone(write, previous_timestamp),

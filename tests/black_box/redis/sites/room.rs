@@ -101,6 +101,29 @@ fn a_script_finishes_from_the_reserve_until_half_of_that_is_spent() {
 }
 
 #[test]
+fn a_script_moves_more_than_the_reserve_in_a_full_store() {
+    const JOBS: usize = 800;
+    let cluster = redis::site(2, SMALL_STORE);
+    let [mut client] = clients(&cluster);
+    let padding = incompressible(300);
+    client.run_all((0..JOBS).map(|it| format!("ZADD due {it} {it}{padding}")));
+    let page = incompressible(10_000);
+    let mut pages = (0..).map(|it| format!("SET page{it} {page}"));
+    until(TIMEOUT, "the store is full", || {
+        client.pipeline(pages.next())[0].code() == Some("OOM")
+    });
+    let migrate = "local jobs = redis.call('ZRANGE', KEYS[1], 0, -1)
+        redis.call('ZREMRANGEBYRANK', KEYS[1], 0, -1)
+        for _, job in ipairs(jobs) do
+          redis.call('RPUSH', KEYS[2], job) redis.call('RPUSH', KEYS[3], 1)
+        end
+        return #jobs";
+    let reply = client.eval(migrate, "3 due ready notify");
+    assert_eq!(reply.to_string(), JOBS.to_string());
+    client.expect("LLEN ready", &JOBS.to_string());
+}
+
+#[test]
 fn a_transaction_that_exceeds_the_room_and_the_reserve_is_refused_whole() {
     let cluster = redis::site(1, SMALL_STORE);
     let mut client = Client::of(&cluster[0]);
