@@ -3,12 +3,15 @@
 //! Invariant: a command that waits here has had no effect, and holds neither its keys nor a permit
 //! of its home. It therefore delays no script and no handover, and no deadline runs for it.
 
+use std::pin::pin;
 use std::time::Duration;
 
+use tokio::sync::MutexGuard;
 use tokio::task::yield_now;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use crate::core::id::Scope;
+use crate::core::span::{LONG_SPAN_US, TICK_US};
 use crate::core::wire::relay::HomeRole;
 use crate::redis::commands::context::Context;
 use crate::redis::exec::origin::Origin;
@@ -17,6 +20,27 @@ use crate::redis::resp::error::{CommandError, CommandResult, LONG_SPAN};
 
 /// The pause before the next attempt, if the span is at another node.
 const PAUSE: Duration = Duration::from_millis(20);
+
+/// A group that is long again has a long span within this time.
+const HEAD_START: Duration = Duration::from_micros(LONG_SPAN_US + 2 * TICK_US);
+
+/// The first place among the groups that wait for a cooldown.
+pub(super) struct FirstPlace<'p> {
+    _guard: MutexGuard<'p, ()>,
+}
+
+impl FirstPlace<'_> {
+    /// Keeps the place until `attempt` ends or has a long span. The next group would otherwise
+    /// race with it, and the loser would start again from the end of the queue.
+    pub(super) async fn lead<T>(self, attempt: impl Future<Output = T>) -> T {
+        let mut attempt = pin!(attempt);
+        if let Ok(result) = timeout(HEAD_START, &mut attempt).await {
+            return result;
+        }
+        drop(self);
+        attempt.await
+    }
+}
 
 /// Fails if the next command would write during this home's long span.
 ///
@@ -34,16 +58,18 @@ pub(super) fn check(context: &Context, route: Option<Route>, origin: Origin) -> 
 }
 
 /// Waits until the command that has failed with `error` may start again, or returns its error.
-pub(super) async fn wait_out(
-    context: &Context<'_>,
+pub(super) async fn wait_out<'p>(
+    context: &Context<'p>,
     error: CommandError,
     origin: Origin<'_>,
-) -> CommandResult {
+) -> CommandResult<Option<FirstPlace<'p>>> {
     let node = context.store.handle();
+    let mut place = None;
     let is_delegated = matches!(origin, Origin::Home);
+    let _waiting = context.port.shutdown.count_wait();
     match error {
         CommandError::Cooldown if is_delegated => sleep(node.cooldown()).await,
-        CommandError::Cooldown => await_cooldown(context).await,
+        CommandError::Cooldown => place = Some(await_cooldown(context).await),
         _ if error == LONG_SPAN => {
             if node.is_in_long_span() && !is_delegated {
                 node.await_span_end().await;
@@ -60,7 +86,7 @@ pub(super) async fn wait_out(
         _ => return Err(error),
     }
     check_client(context).await;
-    Ok(())
+    Ok(place)
 }
 
 /// Lets the connection drop its command if the client has hung up during a wait.
@@ -69,13 +95,14 @@ async fn check_client(context: &Context<'_>) {
     yield_now().await;
 }
 
-async fn await_cooldown(context: &Context<'_>) {
+async fn await_cooldown<'p>(context: &Context<'p>) -> FirstPlace<'p> {
     let node = context.store.handle();
-    let _place = context.port.long_groups.queue.lock().await;
+    let guard = context.port.long_groups.queue.lock().await;
     while node.is_in_long_span() || !node.cooldown().is_zero() {
         node.await_span_end().await;
         sleep(node.cooldown()).await;
     }
+    FirstPlace { _guard: guard }
 }
 
 /// True if a long group has used up some of the time for which the command has awaited its turn.

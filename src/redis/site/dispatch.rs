@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
+use super::delays::FirstPlace;
 use super::relay::{self, Admission, Placement, RelayRequest};
 use super::{delays, delegation};
 use crate::core::id::Scope;
@@ -34,9 +35,16 @@ pub(crate) async fn dispatch<'e>(
     transaction: Option<&Transaction<'_>>,
     origin: Origin<'_>,
 ) -> CommandResult<Answered> {
+    let mut place: Option<FirstPlace> = None;
     loop {
-        match attempt(executor, context, queue, transaction, origin).await {
-            Err(error) => Box::pin(delays::wait_out(context, error, origin)).await?,
+        let result = match place.take() {
+            None => attempt(executor, context, queue, transaction, origin).await,
+            Some(place) => {
+                Box::pin(place.lead(attempt(executor, context, queue, transaction, origin))).await
+            }
+        };
+        match result {
+            Err(error) => place = Box::pin(delays::wait_out(context, error, origin)).await?,
             answered => return answered,
         }
     }

@@ -1,5 +1,6 @@
 //! Moments of a long span that a random seed rarely hits.
 
+use std::cell::Cell;
 use std::time::Duration;
 
 use causet_simulator::homes::{Layout, WorkStep};
@@ -216,5 +217,67 @@ fn a_delegated_group_awaits_its_checkpoint_through_a_long_span() {
             join!(add(&keys[1], 0), add(&keys[2], 30), long, recovery);
         assert_committed(&replies);
         assert_eq!([first, second], ["OK; QUEUED; QUEUED; [1 2]"; 2]);
+    });
+}
+
+#[test]
+fn a_stopping_node_waits_for_the_commands_that_it_has_relayed_to_a_long_span() {
+    run(async {
+        let site = Sites::settled(layout(&[3])).await;
+        let stop = async {
+            sleep_ms(300).await;
+            site.stop(2).await;
+        };
+        let write = async {
+            sleep_ms(200).await;
+            site.call(2, "INCR n").await
+        };
+        let transaction = long_transaction("lock", 4_800);
+        let (replies, (), count) = join!(site.call(2, &transaction), stop, write);
+        assert_committed(&replies);
+        assert_eq!(count, "1");
+    });
+}
+
+#[test]
+fn a_site_without_an_owner_reads_no_part_of_a_span_at_another_site() {
+    run(async {
+        let site = Sites::settled(sharded(&[3, 1])).await;
+        site.stop(2).await;
+        let key = site.foreign_keys(3).next().unwrap();
+        let read = async {
+            sleep_ms(500).await;
+            site.call(3, &format!("GET {key}")).await
+        };
+        let transaction = long_transaction(&key, 4_000);
+        let (replies, seen) = join!(site.call(0, &transaction), read);
+        assert_committed(&replies);
+        assert_eq!(seen, "last");
+    });
+}
+
+#[test]
+fn clients_that_repeat_a_long_script_do_not_starve_another_run_of_it() {
+    run(async {
+        let site = Sites::settled(layout(&[3])).await;
+        let script = |key: &str, ms| {
+            let source = "redis.call('ECHO','work:'..ARGV[1])return\tredis.call('INCR',KEYS[1])";
+            format!("EVAL {source} 1 {key} {GROUP}:0:{ms}")
+        };
+        let long_runs = Cell::new(0);
+        let repeat = async || {
+            for _ in 0..6 {
+                site.call(1, &script("long", 1_000)).await;
+                long_runs.set(long_runs.get() + 1);
+            }
+        };
+        let short = async {
+            sleep_ms(5_500).await;
+            let before = long_runs.get();
+            assert_eq!(site.call(2, &script("short", 0)).await, "1");
+            long_runs.get() - before
+        };
+        let ((), (), (), overtaken_by) = join!(repeat(), repeat(), repeat(), short);
+        assert!(overtaken_by <= 4, "{overtaken_by}");
     });
 }
