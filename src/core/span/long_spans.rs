@@ -9,40 +9,40 @@ use super::LONG_SPAN_US;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct LongSpans {
     /// The time at which the open span became long; `None` if there is no such span.
-    open_since_us: Option<u64>,
+    open_since: Option<u64>,
     /// The time for which the ended spans were long.
     ended_us: u64,
-    cooldown_until_us: u64,
+    cooldown_until: u64,
 }
 
 impl LongSpans {
     pub(super) fn begin(&mut self, now_us: u64) {
-        self.open_since_us.get_or_insert(now_us);
+        self.open_since.get_or_insert(now_us);
     }
 
     /// Records the end of any span. Its `age_us` excludes pauses of the process.
     pub(super) fn end(&mut self, age_us: u64, now_us: u64) {
-        if let Some(since_us) = self.open_since_us.take() {
+        if let Some(since_us) = self.open_since.take() {
             self.ended_us += now_us - since_us;
         }
         if age_us >= LONG_SPAN_US {
-            self.cooldown_until_us = self.cooldown_until_us.max(now_us + age_us);
+            self.cooldown_until = self.cooldown_until.max(now_us + age_us);
         }
     }
 
     /// True while a long span is open.
     pub fn is_open(self) -> bool {
-        self.open_since_us.is_some()
+        self.open_since.is_some()
     }
 
     /// Returns the rest of the cooldown, which is zero outside one.
     pub fn cooldown_us(self, now_us: u64) -> u64 {
-        self.cooldown_until_us.saturating_sub(now_us)
+        self.cooldown_until.saturating_sub(now_us)
     }
 
     /// Returns the reading of a clock that stands still during long spans.
     pub fn time_outside_us(self, now_us: u64) -> u64 {
-        let until_us = self.open_since_us.unwrap_or(now_us);
+        let until_us = self.open_since.unwrap_or(now_us);
         until_us.saturating_sub(self.ended_us)
     }
 }

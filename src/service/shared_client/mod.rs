@@ -290,11 +290,11 @@ impl SharedClient {
                 Err(error) => return Err(error),
             }
         }
-        let attempt = async |context, caller: &mut &mut Caller| {
+        Box::pin(self.retry(caller, async |context, caller| {
             self.kvs_at_any_owner(operation, context, wait_ms, caller)
                 .await
-        };
-        Box::pin(self.retry(caller, attempt)).await
+        }))
+        .await
     }
 
     fn is_local_without_waiver(&self, operation: &KvsOperation, metadata: &Metadata) -> bool {
