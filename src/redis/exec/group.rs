@@ -93,7 +93,7 @@ pub(super) async fn execute(
             return Ok(elsewhere);
         }
     }
-    let _running = context.port.shutdown.count_group();
+    let _running = context.port.shutdown.count_group().ok_or(LONG_SPAN)?;
     let database = context.client.database;
     for _ in 0..STARTS_MAX {
         let run = GroupRun {

@@ -29,7 +29,7 @@ use crate::redis::exec::seating::GroupScripts;
 use crate::redis::exec::transaction::Transaction;
 use crate::redis::exec::turns::{Turn, TurnKind};
 use crate::redis::exec::{DiversionCause, Executor, script};
-use crate::redis::resp::error::CommandResult;
+use crate::redis::resp::error::{CommandResult, LONG_SPAN};
 use crate::redis::scripts::kills::RunningScript;
 use crate::redis::state::client::ClientState;
 use crate::service::SharedClient;
@@ -141,7 +141,7 @@ pub(super) async fn delegate(
         TurnKind::ScriptDelegatedTo(owner, executor.turns.hash_of_all(keys()))
     };
     let turn = executor.take_turn(keys(), kind).await?;
-    let _running = context.port.shutdown.count_group();
+    let _running = context.port.shutdown.count_group().ok_or(LONG_SPAN)?;
     let _seat = match (is_exclusive, may_claim()) {
         (true, true) => scripts.take_seat(context, &turn).await?,
         (false, false) => None,

@@ -39,7 +39,7 @@ const LAST_REPLIES_TIME: Duration = Duration::from_millis(300);
 /// An accepted connection has this long for its first command.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Groups that end within this time are short enough to finish during the handover.
+/// New groups wait this long for the running ones to end.
 const SHORT_GROUP_TIME: Duration = Duration::from_millis(100);
 
 /// The shutdown waits until this is dropped.
@@ -60,6 +60,8 @@ pub(crate) struct Shutdown {
     waits: StopDelay,
     /// Each running group holds a clone of this value, or of one that it has replaced.
     groups: Mutex<StopDelay>,
+    /// No group begins while this is true, until the homes are handed over.
+    holds_groups: AtomicBool,
     has_begun: AtomicBool,
     is_closing: SharedValue<bool>,
     is_overdue: SharedValue<bool>,
@@ -67,9 +69,11 @@ pub(crate) struct Shutdown {
 }
 
 impl Shutdown {
-    /// Makes [`Shutdown::finish_groups`] wait until the result is dropped.
-    pub(crate) fn count_group(&self) -> StopDelay {
-        self.groups().clone()
+    /// Makes [`Shutdown::finish_groups`] wait until the result is dropped. Returns `None` if the
+    /// group must not begin yet, because the handover would wait for its span.
+    pub(crate) fn count_group(&self) -> Option<StopDelay> {
+        let delay = self.groups().clone();
+        (!self.holds_groups.load(Ordering::SeqCst) || self.has_begun()).then_some(delay)
     }
 
     /// Makes [`Shutdown::finish_commands`] wait until the result is dropped.
@@ -86,11 +90,13 @@ impl Shutdown {
         *self.requested_at.get_or_init(Instant::now) + ELAPSED_MAX
     }
 
-    /// Waits until only short groups are running, for as long as a script may take.
+    /// Waits until no group is running, for as long as a script may take. New groups go on beside a
+    /// long one.
     pub(crate) async fn finish_groups(&self) {
         let deadline = self.deadline();
         let rounds = async {
             loop {
+                self.holds_groups.store(true, Ordering::SeqCst);
                 let running = std::mem::take(&mut *self.groups());
                 let mut end = pin!(async {
                     while running.is_held() {
@@ -100,6 +106,7 @@ impl Shutdown {
                 if timeout(SHORT_GROUP_TIME, &mut end).await.is_ok() {
                     return;
                 }
+                self.holds_groups.store(false, Ordering::SeqCst);
                 log::info!("waiting for running scripts and transactions");
                 end.await;
             }

@@ -120,6 +120,12 @@ fn a_delegated_script_does_not_wait_for_a_command_that_waits_for_it() {
     run_plans(HomesPlan::with_long_groups, [1115]);
 }
 
+/// A long group arrives in the last moment before the handover.
+#[test]
+fn no_long_group_holds_up_the_handover_of_a_stopping_home() {
+    run_plans(HomesPlan::with_long_groups, [20_370, 20_762]);
+}
+
 #[test]
 fn a_seed_of_long_groups_replays_exactly() {
     let [first, second] = [(); 2].map(|()| HomesPlan::with_long_groups(3).run());
