@@ -103,7 +103,6 @@ use crate::core::metadata::{GroupRole, Metadata};
 use crate::core::sharding::map::MapId;
 use crate::core::sharding::placement::slot_of;
 use crate::core::sharding::slots::SlotSet;
-use crate::core::span::LONG_SPAN_US;
 use crate::core::store::{DeleteRetention, PresumedExpiry};
 use crate::core::wire::{
     ArrivingWrites, Digest, DigestScope, Heartbeat, Level, ProgressReport, WriteBatch,
@@ -485,10 +484,10 @@ impl Replica {
         Some((Write { key, version }, previous))
     }
 
-    /// Limits the timestamps of writes to about the present, until [`Replica::end_span`]. After a
+    /// Limits the timestamps of writes to `lead_ms` from now, until [`Replica::end_span`]. After a
     /// pause of the process, the span's writes then lose to those that other nodes have made.
-    pub fn begin_span(&mut self) {
-        self.span_ceiling_ms = Some(self.time.last_wall().ms + LONG_SPAN_US / 1_000);
+    pub fn begin_span(&mut self, lead_ms: Millis) {
+        self.span_ceiling_ms = Some(self.time.last_wall().ms + lead_ms);
     }
 
     /// Lets the timestamps of writes follow the wall time again.

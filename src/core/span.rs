@@ -13,7 +13,7 @@
 mod heartbeats;
 mod long_spans;
 
-use std::collections::{HashSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::iter::Sum;
 use std::ops::Add;
 
@@ -133,7 +133,7 @@ struct OpenSpan<R: Replies> {
     input_weight: Option<usize>,
     pushes: Vec<PushedWrite>,
     /// The keys of the first `indexed` pushes. Most spans never need them.
-    keys: HashSet<Key>,
+    keys: BTreeSet<Key>,
     indexed: usize,
     events: Vec<ReplicaEvent<R>>,
 }
@@ -150,7 +150,7 @@ impl<R: Replies> OpenSpan<R> {
             weight: 0,
             input_weight: Some(0),
             pushes: Vec::new(),
-            keys: HashSet::new(),
+            keys: BTreeSet::new(),
             indexed: 0,
             events: Vec::new(),
         }

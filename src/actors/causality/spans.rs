@@ -9,7 +9,7 @@ use actix::{AsyncContext, Context, Handler};
 use super::{Causality, ReplyChannels};
 use crate::core::gate::{ClientOutcome, GateEffect, GateEvent, NodeState, Operation};
 use crate::core::request::ClientRefusal;
-use crate::core::span::{EndedSpan, SpanSize, TICK_US};
+use crate::core::span::{EndedSpan, LONG_SPAN_US, SpanSize, TICK_US};
 use crate::core::wire::detached::SharedCompression;
 use crate::core::write::{PushedWrite, SpanBounds};
 use crate::messages::causality::{
@@ -192,7 +192,7 @@ impl Causality {
     fn join_span(&mut self, size: SpanSize, now_us: u64) -> Option<SpanPlace> {
         let range = self.replica.writer()?.range;
         if !self.spans.is_open() {
-            self.replica.begin_span();
+            self.replica.begin_span(LONG_SPAN_US / 1_000);
         }
         let number = self.spans.join(size, now_us);
         let edge = &self.parts.edges.group_changed;

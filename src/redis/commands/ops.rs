@@ -6,6 +6,7 @@ pub(crate) mod edits;
 pub(super) mod level_3;
 pub(super) mod lifetime;
 pub(super) mod parts;
+mod pieces;
 pub(super) mod pops;
 pub(crate) mod queries;
 pub(crate) mod results;

@@ -402,7 +402,7 @@ const SCRIPTS: &[CommandSpec] = &[
     command("SCRIPT", -2, Keyless, ScriptCache, awaited!(scripts::script))
         .only_in_site(reasons::SCRIPTS)
         .with(Flags::OPERATIONAL)
-        .with_forms(&[(Flags::SERVED, &["LOAD", "EXISTS", "FLUSH"])]),
+        .with_forms(&[(Flags::SERVED, &["LOAD", "EXISTS", "FLUSH", "KILL"])]),
     refused("FCALL", reasons::FUNCTIONS),
     refused("FCALL_RO", reasons::FUNCTIONS),
     refused("FUNCTION", reasons::FUNCTIONS)

@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::level_3;
+pub(crate) use super::pieces::next_page;
+use super::pieces::{first_in, piece};
 use super::whole_read::WholeRead;
 use crate::core::batch::BATCH_MAX;
 use crate::core::id::Key;
 use crate::core::request::{Answer, AnswerHead, Extent, KeyQuery, RedisType};
 use crate::core::store::Selection;
-use crate::core::wire::forward::KvsOperation;
-use crate::core::write::Value;
 use crate::redis::commands::context::Context;
 use crate::redis::resp::error::{CommandError, CommandResult, DAMAGED};
 
@@ -34,31 +34,6 @@ pub(crate) async fn one(
         }
         (answer, _) => Ok(answer),
     }
-}
-
-/// Returns the owner's answer, which may be cut, and from level 4 on the key's read token.
-pub(super) async fn piece(
-    context: &mut Context<'_>,
-    key: &Key,
-    query: &Arc<KeyQuery>,
-) -> CommandResult<(Option<Answer>, Option<u64>)> {
-    let limit = context.port.limits.body_max_bytes;
-    if query.weight() > limit {
-        return Err(CommandError::too_large(limit));
-    }
-    if !context.store.has_strings().await? {
-        let buffer = Box::pin(level_3::query(context, key, KeyQuery::clone(query))).await?;
-        return Ok((first_in(buffer.as_ref())?, None));
-    }
-    let operation = KvsOperation::Query(key.clone(), query.clone());
-    let state = context.read_by(&operation).await?;
-    Ok((first_in(state.value.as_ref())?, Some(state.token)))
-}
-
-fn first_in(buffer: Option<&Value>) -> CommandResult<Option<Answer>> {
-    buffer
-        .map(|it| Answer::split(it).next().ok_or(DAMAGED))
-        .transpose()
 }
 
 pub(crate) async fn outline(
@@ -138,10 +113,4 @@ pub(crate) async fn each(
         }
     }
     Ok(all)
-}
-
-/// Returns the label after which the next page begins, unless `page` is the last.
-pub(crate) fn next_page(page: &Answer) -> Option<Arc<str>> {
-    let parts = (page.head.extent != Extent::Complete).then(|| page.parts())?;
-    Some(parts.last()??.label.into())
 }

@@ -7,7 +7,7 @@
 
 use std::sync::Arc;
 
-use super::answers;
+use super::pieces;
 use crate::core::id::Key;
 use crate::core::request::{Answer, AnswerPart, AnswerWriter, ElementSearch, Extent, KeyQuery};
 use crate::core::write::patch::WHOLE_BYTES_MAX;
@@ -52,7 +52,7 @@ impl WholeRead<'_> {
                 return Answer::split(&writer.finish()).next().ok_or(DAMAGED);
             }
             query = rest_of(&query, &piece, count)?.into();
-            let (next, token) = answers::piece(context, self.key, &query).await?;
+            let (next, token) = pieces::piece(context, self.key, &query).await?;
             let is_unchanged = self.token.is_none() || token == self.token;
             piece = next
                 .filter(|it| is_unchanged && it.head.kind == piece.head.kind)
@@ -104,7 +104,7 @@ fn rest_of(query: &KeyQuery, piece: &Answer, count: usize) -> CommandResult<KeyQ
             *limit = limit.saturating_sub(count);
         }
         KeyQuery::Named { labels, .. } => drop(labels.drain(..count.min(labels.len()))),
-        KeyQuery::Page { after, .. } => *after = answers::next_page(piece),
+        KeyQuery::Page { after, .. } => *after = pieces::next_page(piece),
         KeyQuery::Sample {
             seed,
             count: wanted,

@@ -1,0 +1,42 @@
+//! Gets one answer from a key's owner. A whole read may need several such pieces.
+
+use std::sync::Arc;
+
+use super::level_3;
+use crate::core::id::Key;
+use crate::core::request::{Answer, Extent, KeyQuery};
+use crate::core::wire::forward::KvsOperation;
+use crate::core::write::Value;
+use crate::redis::commands::context::Context;
+use crate::redis::resp::error::{CommandError, CommandResult, DAMAGED};
+
+/// Returns the owner's answer, which may be cut, and from level 4 on the key's read token.
+pub(super) async fn piece(
+    context: &mut Context<'_>,
+    key: &Key,
+    query: &Arc<KeyQuery>,
+) -> CommandResult<(Option<Answer>, Option<u64>)> {
+    let limit = context.port.limits.body_max_bytes;
+    if query.weight() > limit {
+        return Err(CommandError::too_large(limit));
+    }
+    if !context.store.has_strings().await? {
+        let buffer = Box::pin(level_3::query(context, key, KeyQuery::clone(query))).await?;
+        return Ok((first_in(buffer.as_ref())?, None));
+    }
+    let operation = KvsOperation::Query(key.clone(), query.clone());
+    let state = context.read_by(&operation).await?;
+    Ok((first_in(state.value.as_ref())?, Some(state.token)))
+}
+
+pub(super) fn first_in(buffer: Option<&Value>) -> CommandResult<Option<Answer>> {
+    buffer
+        .map(|it| Answer::split(it).next().ok_or(DAMAGED))
+        .transpose()
+}
+
+/// Returns the label after which the next page begins, unless `page` is the last.
+pub(crate) fn next_page(page: &Answer) -> Option<Arc<str>> {
+    let parts = (page.head.extent != Extent::Complete).then(|| page.parts())?;
+    Some(parts.last()??.label.into())
+}
