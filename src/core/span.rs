@@ -129,6 +129,8 @@ struct OpenSpan<R: Replies> {
     expected: SpanSize,
     /// The weight of `pushes`.
     weight: usize,
+    /// See [`Spans::keep_small`].
+    is_small: bool,
     /// The weight of the pushed writes among `events`, or `None` once incoming writes pass.
     input_weight: Option<usize>,
     pushes: Vec<PushedWrite>,
@@ -148,6 +150,7 @@ impl<R: Replies> OpenSpan<R> {
             late_places: 0,
             expected: SpanSize::default(),
             weight: 0,
+            is_small: false,
             input_weight: Some(0),
             pushes: Vec::new(),
             keys: BTreeSet::new(),
@@ -213,6 +216,14 @@ impl<R: Replies, G, W> Spans<R, G, W> {
         self.number
     }
 
+    /// Gives the open span the least size, because a peer applies spans in one step. A larger one
+    /// could keep that peer silent until its links break.
+    pub fn keep_small(&mut self) {
+        if let Some(span) = &mut self.open {
+            span.is_small = true;
+        }
+    }
+
     /// Removes a group from its span, unless that has ended.
     pub fn leave(&mut self, number: SpanNumber) {
         if let Some(span) = self.open.as_mut().filter(|_| number == self.number) {
@@ -246,7 +257,10 @@ impl<R: Replies, G, W> Spans<R, G, W> {
     /// True if the groups of the open span have left, or if it has reached a bound.
     pub fn is_over(&self) -> bool {
         self.open.as_ref().is_some_and(|it| {
-            it.groups == 0 || it.age_us >= SPAN_MAX_US || it.weight > self.limits.weight
+            it.groups == 0
+                || it.age_us >= SPAN_MAX_US
+                || it.weight > self.limits.weight
+                || it.is_small && it.weight > WEIGHT_MIN
         })
     }
 

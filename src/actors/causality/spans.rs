@@ -195,6 +195,9 @@ impl Causality {
             self.replica.begin_span(LONG_SPAN_US / 1_000);
         }
         let number = self.spans.join(size, now_us);
+        if self.replica.has_peer_for_small_spans() {
+            self.spans.keep_small();
+        }
         let edge = &self.parts.edges.group_changed;
         let handle = self
             .span_handle

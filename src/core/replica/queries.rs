@@ -26,7 +26,7 @@ use crate::core::metadata::waiver::Waiver;
 use crate::core::sharding::slots::SlotSet;
 use crate::core::store::PatchContext;
 use crate::core::watch::{Cursor, FeedProgress, ResetReason, RunId};
-use crate::core::wire::{Level, ProgressReport, ServingStatus};
+use crate::core::wire::{LONG_SPAN_VERSION, Level, ProgressReport, SPAN_VERSION, ServingStatus};
 use crate::core::write::Dependencies;
 
 /// Client requests.
@@ -222,6 +222,12 @@ impl Replica {
         heard_at.is_some_and(|it| now - it <= 3 * self.options.heartbeat_ms)
             && self.peers.others().all(is_steady)
             && self.cluster().away_members().next().is_none()
+    }
+
+    /// True if a linked peer assembles spans, but applies each in one step, as 0.6.0 does.
+    pub fn has_peer_for_small_spans(&self) -> bool {
+        let mut versions = self.peers.others().filter_map(|it| self.link(it).version);
+        versions.any(|it| (SPAN_VERSION..LONG_SPAN_VERSION).contains(&it))
     }
 
     /// True while the checkpoint in progress is overdue.
