@@ -1,7 +1,7 @@
-//! A script that has written has the memory to finish.
+//! A script that has written has the memory and the time to finish.
 
 use crate::support::redis::{self, Client};
-use crate::support::slots;
+use crate::support::{TIMEOUT, slots};
 
 /// The budget of a node with 1 GiB.
 const SMALL_NODE: &[(&str, &str)] = &[("bodies-max-bytes", "67108864")];
@@ -36,4 +36,22 @@ fn the_error_at_the_memory_limit_names_the_setting() {
     let cluster = redis::site(1, SMALL_NODE);
     let reply = Client::of(&cluster[0]).eval("return #string.rep('x', 3e7)", "0");
     assert!(reply.to_string().contains("--bodies-max-bytes"), "{reply}");
+}
+
+/// The script goes by its node's CPU time, so it passes the limit of 5 s on any machine.
+#[test]
+fn a_script_that_has_written_and_keeps_calling_outlasts_the_time_limit() {
+    slots::HEAVY.take_slot();
+    let cluster = redis::site(1, &[]);
+    let mut client = Client::open(&redis::endpoint(&cluster[0]), 10 * TIMEOUT).unwrap();
+    let drain = "local function cpu()
+          return tonumber(redis.call('INFO', 'cpu'):match('used_cpu_user:([%d.]+)'))
+        end
+        local start = cpu()
+        repeat
+          redis.call('INCR', KEYS[1])
+          for _ = 1, 1e6 do end
+        until cpu() > start + 7
+        return 'drained'";
+    assert_eq!(client.eval(drain, "1 jobs").to_string(), "drained");
 }
