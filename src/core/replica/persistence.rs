@@ -45,10 +45,10 @@ const PASSING_MAX_MS: Millis = 2_000;
 /// A disk that spends this long on one checkpoint counts as hung.
 pub const DISK_HUNG_AFTER_MS: Millis = 10_000;
 
-/// A checkpoint that has promised this much room is large, as after a long span. The disk keeps pace
-/// with it if it takes 10 MiB of values in a second, each of which promises twice its size.
-const LARGE_BYTES: u64 = 8 << 20;
-const LARGE_BYTES_PER_MS: u64 = 20 << 10;
+/// A checkpoint with writes of this size is large, as after a long span. The disk keeps pace with it
+/// if it takes 10 MiB in a second.
+const LARGE_BYTES: u64 = 4 << 20;
+const LARGE_BYTES_PER_MS: u64 = 10 << 10;
 
 /// The bytes that a value needs in the log besides its text: its key, its metadata and a
 /// checkpoint.
@@ -335,13 +335,19 @@ impl PersistSchedule {
         self.group = WriteGroup::default();
         self.started_at = now;
         self.in_progress = Some(sync);
-        if self.promised >= LARGE_BYTES {
-            let expected_ms = DISK_HUNG_AFTER_MS.min(self.promised / LARGE_BYTES_PER_MS);
-            self.busy_until = self.busy_until.max(now + expected_ms);
-        }
+        self.expect_writes(self.promised / 2, now);
         self.promised_in_progress = std::mem::take(&mut self.promised);
         self.repaired_in_progress = std::mem::take(&mut self.repaired);
         Some(sync)
+    }
+
+    /// Gives the disk time for writes of this size that reach it together. A peer's span has claimed
+    /// its room earlier, push by push.
+    pub(super) fn expect_writes(&mut self, bytes: u64, now: Millis) {
+        if bytes >= LARGE_BYTES {
+            let expected_ms = DISK_HUNG_AFTER_MS.min(bytes / LARGE_BYTES_PER_MS);
+            self.busy_until = self.busy_until.max(now + expected_ms);
+        }
     }
 
     /// Records the progress in a checkpoint that has just [begun](Self::begin) with a sync. Returns
@@ -567,6 +573,16 @@ mod tests {
         assert_eq!(reported_wait(20, 2_100), 2_100);
         assert_eq!(reported_wait(60, 6_000), 0);
         assert_eq!(reported_wait(500, 10_000), 10_000);
+    }
+
+    #[test]
+    fn a_large_span_of_a_peer_explains_the_wait_for_a_running_checkpoint() {
+        let mut schedule = PersistSchedule::new(SyncPolicy::Always, 0);
+        schedule.begin(0);
+        schedule.expect_writes(20 << 20, 100);
+        schedule.tick(2_000, 2_000);
+        assert_eq!(schedule.unexplained_wait_ms(2_000), 0);
+        assert_eq!(schedule.unexplained_wait_ms(2_200), 2_000);
     }
 
     #[test]

@@ -53,6 +53,10 @@ impl<R: Replies> Step<'_, R> {
             dropped: delivery.dropped,
         });
         if !delivery.spans.is_empty() {
+            if let Some(disk) = &mut self.replica.disk {
+                let bytes: usize = delivery.ready.iter().map(Write::weight).sum();
+                disk.expect_writes(bytes as u64, self.clocks.now());
+            }
             self.emit(ReplicaEffect::RecordSpans(delivery.spans));
         }
         self.notify_gate(GateNotice::Delivered(delivery.ready), remainder);
