@@ -128,7 +128,9 @@ mod tests {
         let seat = pool.admit(&[], Precedence::None).await.unwrap();
         seat.protect();
         let mut run = pool.start(invocation, &seat).unwrap();
-        let (mut calls, mut inline_calls, mut pauses) = (0, 0, 0);
+        let mut calls = 0;
+        let mut inline_calls = 0;
+        let mut pauses = 0;
         loop {
             let polled = poll!(pin!(run.next()));
             let event = match polled {

@@ -99,8 +99,8 @@ pub enum ServeError {
 
 /// Runs one node in the current `actix_rt::System` until `stop` resolves, then shuts it down
 /// gracefully. `memory` is the number of bytes that the process may use, if that is known.
-/// Once a stop no longer waits for scripts, which takes up to 30 s, `finishing_scripts` gets the time
-/// that its other steps have taken so far.
+/// Once a stop no longer waits for scripts, which takes up to 30 s, `finishing_scripts` gets the
+/// time that its other steps have taken so far.
 ///
 /// A stop before the data directory is loaded returns at once. The caller must then end the
 /// process, which interrupts the loading as safely as a crash would.

@@ -100,8 +100,8 @@ impl Causality {
         self.publish_long_spans();
     }
 
-    /// Returns a request unless it must wait: a write for a long span, and another node's read for a
-    /// span that has written its key. This node's own Redis clients wait for their turn instead.
+    /// Returns a request unless it must wait: a write for a long span, and another node's read for
+    /// a span that has written its key. This node's own Redis clients wait for their turn instead.
     pub(super) fn hold_for_span(
         &mut self,
         request: ClientRequest,

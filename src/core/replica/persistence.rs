@@ -45,8 +45,8 @@ const PASSING_MAX_MS: Millis = 2_000;
 /// A disk that spends this long on one checkpoint counts as hung.
 pub const DISK_HUNG_AFTER_MS: Millis = 10_000;
 
-/// A checkpoint with writes of this size is large, as after a long span. The disk keeps pace with it
-/// if it takes 10 MiB in a second.
+/// A checkpoint with writes of this size is large, as after a long span. The disk keeps pace with
+/// it if it takes 10 MiB in a second.
 const LARGE_BYTES: u64 = 4 << 20;
 const LARGE_BYTES_PER_MS: u64 = 10 << 10;
 
@@ -341,8 +341,8 @@ impl PersistSchedule {
         Some(sync)
     }
 
-    /// Gives the disk time for writes of this size that reach it together. A peer's span has claimed
-    /// its room earlier, push by push.
+    /// Gives the disk time for writes of this size that reach it together. A peer's span has
+    /// claimed its room earlier, push by push.
     pub(super) fn expect_writes(&mut self, bytes: u64, now: Millis) {
         if bytes >= LARGE_BYTES {
             let expected_ms = DISK_HUNG_AFTER_MS.min(bytes / LARGE_BYTES_PER_MS);

@@ -385,7 +385,7 @@ impl ForwardResponse {
         }
     }
 
-    /// Returns the response for a sender that does not wait for long spans, and tries another owner.
+    /// Returns the response for a sender that tries another owner, and waits for no long span.
     #[must_use]
     pub fn without_long_span(self) -> Self {
         match self {

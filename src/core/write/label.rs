@@ -54,7 +54,8 @@ pub(crate) fn compare(one: &[u8], other: &[u8]) -> Ordering {
     }
     // Labels may have kilobytes, so only the characters from the first difference on are decoded.
     let start = shared_characters_len(one, other);
-    let (one, other) = (&one[start..], &other[start..]);
+    let one = &one[start..];
+    let other = &other[start..];
     let order = name_bytes(one).cmp(name_bytes(other));
     order.then_with(|| one.cmp(other))
 }

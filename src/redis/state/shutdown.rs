@@ -136,8 +136,8 @@ impl Shutdown {
         }
     }
 
-    /// Waits for the commands that outlast the closing: a group that has begun late, and any command
-    /// that a long span holds up. The link to a failed node breaks sooner.
+    /// Waits for the commands that outlast the closing: a group that has begun late, and any
+    /// command that a long span holds up. The link to a failed node breaks sooner.
     pub(crate) async fn finish_commands(&self) {
         let deadline = self.deadline();
         while (self.waits.is_held() || self.groups().is_held()) && Instant::now() < deadline {

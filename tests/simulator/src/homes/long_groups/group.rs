@@ -144,7 +144,8 @@ impl LongGroup {
 
     /// Returns the group as a transaction, for a client that has read `found` from the source.
     pub(super) fn transaction(&self, found: u64) -> String {
-        let (source, target) = (self.source(), self.target());
+        let source = self.source();
+        let target = self.target();
         let mut commands = vec!["MULTI".to_owned(), self.source_read()];
         commands.extend((0..READING_STEPS).map(|it| self.work(it, self.step_ms)));
         if self.task == Task::Move {
@@ -176,7 +177,8 @@ impl LongGroup {
             .replace("LAST_STEP", &STEPS.to_string())
             .replace('\n', "")
             .replace(' ', "\t");
-        let (source, target) = (self.source(), self.target());
+        let source = self.source();
+        let target = self.target();
         let keys = if self.form == Form::ClaimingScript {
             format!("1 {source}")
         } else {
