@@ -75,14 +75,15 @@ pub(super) async fn execute(
     let spread_of =
         |context: &Context| Spread::of(unit.keys(context), &context.store.handle().topology());
     let mut spread = spread_of(context);
-    if let Some(elsewhere) = divert(context, unit.commands(), spread, diversion) {
-        return Ok(elsewhere);
-    }
     let scripts = GroupScripts::of(unit.commands(), context);
     let was_long =
         scripts.habit(context).was_long || context.port.long_groups.was_long(&context.client);
-    if spread == Spread::Here && was_long && is_cooling(context) {
+    // The writes that have waited here may be for the shard of this group's owner.
+    if spread != Spread::Scattered && was_long && is_cooling(context) {
         return Err(CommandError::Cooldown);
+    }
+    if let Some(elsewhere) = divert(context, unit.commands(), spread, diversion) {
+        return Ok(elsewhere);
     }
     let turn = executor.join_turn(context, unit);
     executor.await_turn(&turn).await?;

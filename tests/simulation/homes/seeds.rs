@@ -126,6 +126,12 @@ fn no_long_group_holds_up_the_handover_of_a_stopping_home() {
     run_plans(HomesPlan::with_long_groups, [20_370, 20_762]);
 }
 
+/// A client's next long script is for the shard of a write that has waited for its last one.
+#[test]
+fn the_cooldown_of_a_home_also_holds_a_group_for_another_shard() {
+    run_plans(HomesPlan::with_long_groups, [700_838]);
+}
+
 #[test]
 fn a_seed_of_long_groups_replays_exactly() {
     let [first, second] = [(); 2].map(|()| HomesPlan::with_long_groups(3).run());
