@@ -62,7 +62,7 @@ fn upgrade_downgrade_and_upgrade(on_disk: bool, secured: bool) {
     cluster.await_connected();
     // The cluster takes the highest level that the earlier release knows.
     let is_known = |it: &u64| !matches!(cluster[0].request(&raise_level_to(*it)).status, 400 | 404);
-    let level = (2..=4).rev().find(is_known).unwrap_or(1);
+    let level = (2..=5).rev().find(is_known).unwrap_or(1);
     // From level 2 on, `verify` also patches counters and sets.
     let has_patches = level > 1;
     if has_patches {
