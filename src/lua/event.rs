@@ -1,4 +1,4 @@
-//! What a caller asks of a script, and what the script does in return.
+//! The invocation of a script, and the events of its run.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ pub(crate) struct Invocation {
     pub(crate) only_compiles: bool,
 }
 
-/// What a script did next. Every event except `Call` is the last one.
+/// An event of a running script. Every event except `Call` is the last one.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum ScriptEvent {
     /// The script waits for [`ScriptRun::reply`]. There is at least one argument.

@@ -32,7 +32,7 @@ pub(super) enum Halt {
     Move,
 }
 
-/// What a run does next. Its conversions can be interrupted and repeated.
+/// The next step of a run. Its conversions can be interrupted and repeated.
 enum Phase {
     Start(Invocation),
     Resume,
@@ -52,7 +52,7 @@ enum Phase {
     Ended,
 }
 
-/// What remains of a run.
+/// The resources that an ended run leaves behind.
 pub(super) struct Remains {
     /// `None` unless the state can serve another run.
     pub(super) sandbox: Option<Sandbox>,

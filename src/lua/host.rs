@@ -1,4 +1,4 @@
-//! What a state's native functions share: the current run, its limits and its caller.
+//! The context of a state's native functions: the current run, its limits and its caller.
 
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;

@@ -7,7 +7,7 @@
 //!
 //! A run that has written may use twice as much, so that it can return or write back all that it
 //! has read. Any call may be its first write, so it secures that *cover* before each call, while
-//! failing still loses nothing. What the reserve lacks for this comes from the shares of free
+//! failing still loses nothing. Any shortfall of the reserve comes from the shares of free
 //! seats, which then stay empty. The sum of all allowances therefore never exceeds the budget.
 
 use std::cell::{Cell, RefCell};
@@ -69,7 +69,7 @@ impl MemoryBudget {
     }
 }
 
-/// What a run needs memory for.
+/// The purpose for which a run needs memory.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Need {
     /// So many bytes more.

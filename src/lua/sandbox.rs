@@ -41,7 +41,7 @@ pub(super) struct Compiled {
 pub(super) struct Sandbox {
     compiled: HashMap<ScriptHash, Compiled>,
     environment: Table,
-    /// What the prelude shares with the libraries.
+    /// The helpers that the prelude shares with the libraries.
     support: Table,
     runner: Function,
     /// Every run uses this coroutine.

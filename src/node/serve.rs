@@ -99,7 +99,7 @@ pub enum ServeError {
 
 /// Runs one node in the current `actix_rt::System` until `stop` resolves, then shuts it down
 /// gracefully. `memory` is the number of bytes that the process may use, if that is known.
-/// Once a stop no longer waits for scripts, which takes up to 30 s, `finishing_scripts` gets the
+/// After a stop's wait for scripts, which takes up to 30 s, `finishing_scripts` gets the
 /// time that its other steps have taken so far.
 ///
 /// A stop before the data directory is loaded returns at once. The caller must then end the
