@@ -18,8 +18,11 @@ fn full_stores_are_not_well_until_they_have_room() {
     cluster[0].create("first", &value_of(6_200));
     let written = cluster[0].create("large", &value_of(6_200));
     for replica in cluster.iter() {
+        // A node takes writes until its store has reported, and a full one still replaces a value.
+        let mut keys = (0..).map(|it| format!("small{it}"));
         eventually(TIMEOUT, "the store is full", || {
-            replica.put("small", "1", &written).check_status(507)
+            let key = keys.next().unwrap();
+            replica.put(&key, "1", &written).check_status(507)
         });
     }
 
