@@ -618,6 +618,10 @@ impl SharedClient {
             }
             ServiceError::Refused(ClientRefusal::Paused) => {
                 self.count_pause_refusal();
+                // The site may have got another home since the command was admitted.
+                if self.site.is_some() && caller.yields_to_spans() {
+                    return AttemptFailure::LongSpan { is_final: true };
+                }
                 error.into()
             }
             error => error.into(),

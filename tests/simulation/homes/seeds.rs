@@ -133,6 +133,11 @@ fn the_cooldown_of_a_home_also_holds_a_group_for_another_shard() {
 }
 
 #[test]
+fn a_write_that_has_waited_through_a_pause_goes_to_the_new_home() {
+    run_plans(HomesPlan::with_long_groups, [700_709]);
+}
+
+#[test]
 fn a_seed_of_long_groups_replays_exactly() {
     let [first, second] = [(); 2].map(|()| HomesPlan::with_long_groups(3).run());
     assert_eq!(first.events, second.events);
