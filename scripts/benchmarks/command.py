@@ -67,7 +67,9 @@ from . import (
     sites,
     small_keys,
     strings,
+    subjects,
     visibility,
+    waiters,
 )
 from .plan import Plan, progress
 from .results import SECTIONS, Results, Section
@@ -109,6 +111,7 @@ def parse_arguments() -> argparse.Namespace:
     )
     parser.add_argument("--instructions", action="store_true", help="with --against, count instructions; needs valgrind")
     parser.add_argument("--scripts", action="store_true", help="with --against, compare a limiter's script and long scripts")
+    parser.add_argument("--waiters", action="store_true", help="only print the rows of `deployed` on BRPOP; allows --against")
     parser.add_argument(
         "--strings",
         nargs="*",
@@ -134,6 +137,9 @@ def parse_arguments() -> argparse.Namespace:
         parser.error("--strings cannot be combined with --only, --render, --instructions or --output")
     if options.collections is not None and (options.strings is not None or options.output):
         parser.error("--collections cannot be combined with --strings or --output")
+    other_modes = options.only, options.render, options.instructions, options.scripts, options.output, options.quick
+    if options.waiters and (any(other_modes) or options.strings is not None or options.collections is not None):
+        parser.error("--waiters can be combined only with --binary and --against")
     if options.quick and not (options.output or options.against or options.strings is not None or options.collections is not None):
         parser.error("--quick needs --output, because its figures are too rough for the page")
     return options
@@ -195,8 +201,18 @@ def measure_strings(options: argparse.Namespace) -> Section:
     return strings.against(plan, binary(options.against).resolve(), rows) if options.against else strings.measure(plan, rows)
 
 
+def measure_waiters(options: argparse.Namespace) -> Section:
+    plan = planner(options)("deployed")
+    if options.against:
+        return waiters.measure(plan, dict(zip(subjects.BUILDS, (binary(options.against).resolve(), plan.causet))))
+    return waiters.measure(plan, {"causet": plan.causet})
+
+
 def benchmark() -> None:
     options = parse_arguments()
+    if options.waiters:
+        print_rows(measure_waiters(options), "deployed")
+        return
     if options.strings is not None:
         print_rows(measure_strings(options), "strings")
         return

@@ -15,7 +15,7 @@ from pathlib import Path
 
 from local_cluster import Cluster
 
-from . import results, sites, strings, subjects
+from . import results, sites, strings, subjects, waiters
 from .deployed_load import (
     CONNECTIONS,
     KEYS,
@@ -184,8 +184,9 @@ def measure(plan: Plan) -> Section:
         yield from isolated(plan, memory_titles, measure_memory(plan))
         yield from isolated(plan, [WINDOW_MEMORY], measure_windows(plan))
         yield from isolated(plan, CAPACITY_ROWS, measure_capacity(plan))
+        yield from waiters.figures(plan, {"causet": plan.causet})
 
     sizes = [*DISK_ROWS, *memory_titles, WINDOW_MEMORY]
     units = dict.fromkeys(CPU_ROWS, "µs") | dict.fromkeys(sizes, "bytes") | dict.fromkeys(CAPACITY_ROWS, "")
-    measurable = {title: unit for title, unit in units.items() if has_programs(plan, title)}
+    measurable = {title: unit for title, unit in (units | waiters.UNITS).items() if has_programs(plan, title)}
     return section_of(plan, measurable, figures() if measurable else iter(()))
