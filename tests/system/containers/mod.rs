@@ -34,6 +34,7 @@ mod tombstones;
 mod tunnel;
 mod verify;
 mod volumes;
+mod waiters;
 
 /// Returns the positive number in an environment variable, or `None` if it is unset or empty.
 fn number_from(variable: &str) -> Option<u32> {
