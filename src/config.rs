@@ -23,10 +23,10 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 
 pub(crate) use self::memory::SiteMemory;
-use crate::core::home::Assignments;
 use crate::core::id::writer::Member;
 use crate::core::id::{Address, Zone};
 use crate::core::replica::persistence::SyncPolicy;
+use crate::core::roles::Assignments;
 use crate::core::sharding::map::{ShardMap, TooFewNodes};
 pub(crate) use crate::core::store::REDIS_KEY_ROOT;
 use crate::core::store::{JobPace, KeyPrefixes};
@@ -73,7 +73,7 @@ pub struct Settings {
     pub redis_site: Option<Zone>,
     /// The keys that have one home for all sites. Empty without `redis_site`.
     pub redis_global: KeyPrefixes,
-    /// The keys that have the home of one site. None of them is global. Empty without `redis_site`.
+    /// The keys that have the home of one site, also by the role `queue`. None of them is global.
     pub redis_home: Assignments,
     /// The host, without brackets, and the port at which Sentinel clients reach this node. `None`
     /// means the host of `address`, and `redis_port`.

@@ -153,6 +153,16 @@ families! {
     redis_global_prefix: IntGaugeVec("causet_redis_global_prefix", &["prefix"]);
     /// 1 for each site and prefix of the keys that have that site's home.
     redis_assigned_prefix: IntGaugeVec("causet_redis_assigned_prefix", &["assignment"]);
+    /// 1 for each site and prefix that has the role `queue`.
+    redis_queue_prefix: IntGaugeVec("causet_redis_queue_prefix", &["assignment"]);
+    /// 1 for each site whose queues are out of reach, or taken over.
+    redis_lost_queues: IntGaugeVec("causet_redis_lost_queues", &["site", "state"]);
+    /// Connections to a queue's database that the node has closed in place of an error, by cause.
+    redis_outage_closes: IntCounterVec("causet_redis_outage_closes_total", &["cause"]);
+    /// Attempts of blocking pops that got no answer, each of which may have lost a job.
+    redis_unanswered_pops: IntCounterVec("causet_redis_unanswered_pops_total", &[]);
+    /// Memory of blocked commands, by place: at their clients' node, or listed at this owner.
+    redis_waiter_bytes: IntGaugeVec("causet_redis_waiter_bytes", &["place"]);
     /// 1 for each prefix of the evictable keys that merge like sessions.
     redis_session_prefix: IntGaugeVec("causet_redis_session_prefix", &["prefix"]);
     /// The node that this one takes for the home, as a label, by scope: site or global.

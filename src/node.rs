@@ -61,7 +61,7 @@ use crate::messages::write_tap::WriteTap;
 use crate::metrics::Metrics;
 use crate::redis::EmbeddedPort;
 pub use crate::server::is_stopped_listener;
-use crate::service::{HandleParts, NodeHandle, Router, peer};
+use crate::service::{HandleParts, NodeHandle, Router, Succession, peer};
 use crate::time::{Uptime, WallClock};
 use crate::transport::{LinkStream, PeerTransport};
 
@@ -270,7 +270,7 @@ impl Node {
             checkpoint: initial.checkpoint,
             sync: initial.disk.is_some().then(|| settings.storage.sync()),
             config: causality_config(settings, environment.may_found),
-            evictable: settings.evict.clone(),
+            roles: settings.key_roles(),
             edges: graph.causality_edges(),
             long_spans: handle.long_spans().clone(),
             metrics: metrics.clone(),
@@ -340,6 +340,13 @@ impl Node {
     /// it. Call this on the node's own thread.
     pub fn accept_link(&self, stream: Box<dyn LinkStream>) {
         self.links.accept(stream);
+    }
+
+    /// Refuses further requests, and waits until another owner has the node's writes.
+    pub async fn pass_writes_on(&self, succession: &Succession) {
+        self.handle.begin_shutdown();
+        request(&self.drain, |reply| Drain { reply }).await;
+        succession.finish().await;
     }
 
     /// Shuts the node down gracefully. It refuses new and waiting client requests, waits up to

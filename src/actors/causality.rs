@@ -43,8 +43,8 @@ use crate::core::replica::persistence::SyncPolicy;
 use crate::core::replica::{
     Replica, ReplicaCheckpoint, ReplicaConfig, ReplicaEffect, ReplicaEvent, ReplicaOptions, Replies,
 };
+use crate::core::roles::KeyRoles;
 use crate::core::span::{HeartbeatRepeater, LongSpans, SpanLimits, Spans};
-use crate::core::store::KeyPrefixes;
 use crate::core::wire::{Level, PushResponse, RepairResponse};
 use crate::messages::causality::{
     AwaitCopies, ClientChannel, ClientRequest, DigestReport, DismissLosses, Drain, ExportSnapshot,
@@ -184,8 +184,8 @@ pub struct CausalityParts {
     pub sync: Option<SyncPolicy>,
     /// The actor's limits and intervals.
     pub config: CausalityConfig,
-    /// The keys that the node may delete for room.
-    pub evictable: KeyPrefixes,
+    /// The roles of the keys, which tell those that the node may delete for room.
+    pub roles: KeyRoles,
     /// The edges to the other actors.
     pub edges: CausalityEdges,
     /// The cell in which the actor publishes its long spans.
@@ -282,7 +282,7 @@ impl Causality {
             wait_default_ms: parts.config.wait_default_ms,
             max_drift_ms: config.max_drift_ms,
             tick_ms: parts.config.heartbeat_ms,
-            evictable: parts.evictable.clone(),
+            roles: parts.roles.clone(),
         };
         Self {
             replica,

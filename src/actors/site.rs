@@ -40,7 +40,7 @@ use crate::messages::mailbox::{Edge, Mail};
 use crate::messages::peers::RelayOpened;
 use crate::messages::relay_channel::RelayChannel;
 use crate::messages::shared_value::SharedValue;
-use crate::messages::site::{AvoidHome, LeaveSite, SitePort, SiteView};
+use crate::messages::site::{AvoidHome, LeaveSite, SitePort, SiteView, TakeOver};
 use crate::metrics::Metrics;
 use crate::time::Uptime;
 
@@ -225,7 +225,7 @@ impl Actor for Site {
         self.follow_health(context);
         context.run_interval(TICK, |site, context| {
             site.step(context, |site, now| site.homes.tick(now));
-            site.gauges.update(&site.homes);
+            site.gauges.update(&site.homes, site.parts.uptime.now());
         });
     }
 
@@ -312,6 +312,19 @@ impl Handler<Mail<LeaveSite>> for Site {
                 .await_successors(site.homes.report().roles, reply, now);
             site.homes.stop(now);
         });
+    }
+}
+
+impl Handler<Mail<TakeOver>> for Site {
+    type Result = ();
+
+    fn handle(&mut self, mail: Mail<TakeOver>, context: &mut Context<Self>) {
+        let TakeOver { site: lost, reply } = mail.open();
+        let mut result = Ok(());
+        self.step(context, |site, now| {
+            result = site.homes.take_over(&lost, now)
+        });
+        let _ = reply.send(result);
     }
 }
 

@@ -32,6 +32,7 @@ mod settings;
 mod shards;
 mod signals;
 mod status;
+mod take_over;
 mod token;
 mod usage;
 mod variables;
@@ -93,6 +94,7 @@ enum Command {
     AddMember(reshard::AddMemberArgs),
     Forget(forget::ForgetArgs),
     Dismiss(dismiss::DismissArgs),
+    TakeOver(take_over::TakeOverArgs),
     Level(level::LevelArgs),
     Token(token::TokenArgs),
     Export(export::ExportArgs),
@@ -149,6 +151,7 @@ pub fn run() -> ExitCode {
         Command::Man(args) => manual::man(&args),
         Command::Forget(args) => forget::run(&args, &variables),
         Command::Dismiss(args) => dismiss::run(&args, &variables),
+        Command::TakeOver(args) => take_over::run(&args, &variables),
         Command::Level(args) => level::run(&args, &variables),
         Command::Token(args) => token::run(&args, &variables),
         Command::Export(args) => export::run(&args, &variables),

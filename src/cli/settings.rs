@@ -75,7 +75,10 @@ impl PassedArgs {
     fn settings() -> impl Iterator<Item = &'static Setting> {
         SETTINGS.iter().filter(|it| {
             it.flag.ends_with("-bytes")
-                || matches!(it.flag, "sync" | "connections-max" | "redis-slow-ms")
+                || matches!(
+                    it.flag,
+                    "sync" | "connections-max" | "redis-slow-ms" | "redis-db"
+                )
         })
     }
 }
@@ -117,7 +120,8 @@ fn argument(setting: &'static Setting) -> Arg {
         | SettingKind::RedisPrefixes
         | SettingKind::RedisSessions
         | SettingKind::RedisGlobal
-        | SettingKind::RedisHome => ArgAction::Append,
+        | SettingKind::RedisHome
+        | SettingKind::RedisRoles => ArgAction::Append,
         _ => ArgAction::Set,
     };
     Arg::new(setting.flag)
@@ -156,6 +160,7 @@ fn value_name(kind: &SettingKind) -> &'static str {
         | SettingKind::RedisSessions
         | SettingKind::RedisGlobal => "PREFIX",
         SettingKind::RedisHome => "SITE=PREFIX",
+        SettingKind::RedisRoles => "NUMBER=ROLE",
         SettingKind::RedisAnnounce => "HOST[:PORT]",
         SettingKind::RedisPort | SettingKind::RedisSentinelPort => "PORT",
         SettingKind::Log => "FILTER",

@@ -53,6 +53,8 @@ pub enum SettingKind {
     RedisGlobal,
     /// Sites, each with a prefix of the Redis port.
     RedisHome,
+    /// Databases of the Redis port, each with its role.
+    RedisRoles,
     /// A host with an optional port. A blank value means the default.
     RedisAnnounce,
     /// A log filter.
@@ -165,6 +167,7 @@ impl Setting {
             | SettingKind::RedisSite
             | SettingKind::RedisGlobal
             | SettingKind::RedisHome
+            | SettingKind::RedisRoles
             | SettingKind::ClusterName
             | SettingKind::File(_)
             | SettingKind::Obsolete(..) => "none".to_owned(),
@@ -261,6 +264,7 @@ pub static SETTINGS: &[Setting] = &[
     text!("listen", "CAUSET_LISTEN", Listen, "Interface to listen on, for clients and peers"),
     text!("redis-port", "CAUSET_REDIS_PORT", RedisPort, "Port for the Redis clients of sessions, caches and counters, such as 6379; it raises the defaults of --level to 3, of --key-max-chars to 1024 and of --connections-max to at most 10752"),
     text!("redis-site", "CAUSET_REDIS_SITE", RedisSite, "Name that the nodes of one region share, such as east; they run all Redis commands at one of them, which allows any load balancer, Sentinel clients and locks"),
+    text!("redis-db", "CAUSET_REDIS_DB", RedisRoles, "Roles of Redis databases, such as 1=cache,2=queue:east; a role is cache, sessions, global or queue:SITE; the same at all nodes; comma-separated, or repeat the flag"),
     text!("redis-global", "CAUSET_REDIS_GLOBAL", RedisGlobal, "Prefixes of the keys, such as redis/0/global:, whose commands run at one node for all sites; comma-separated, or repeat the flag"),
     text!("redis-home", "CAUSET_REDIS_HOME", RedisHome, "Sites with the prefixes of their job queues, such as east=redis/2/, whose commands run at that site's home; the same at all nodes; comma-separated, or repeat the flag"),
     text!("redis-sentinel-port", "CAUSET_REDIS_SENTINEL_PORT", RedisSentinelPort, "Further port that is only a sentinel, such as 26379, for clients that tell a sentinel from a server"),

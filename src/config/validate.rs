@@ -1,6 +1,7 @@
 //! Parses the operator's raw values, and checks that the resulting settings are consistent.
 
 pub(super) mod redis;
+mod roles;
 mod security;
 
 use std::net::IpAddr;
@@ -15,6 +16,7 @@ use super::{
 };
 use crate::core::id::writer::Member;
 use crate::core::id::{Address, Zone};
+use crate::core::roles::KeyRoles;
 use crate::core::sharding::map::{REPLICAS_MIN, ShardMap};
 use crate::core::store::KeyPrefixes;
 
@@ -192,10 +194,23 @@ impl Settings {
         }
         settings.evict =
             KeyPrefixes::new(settings.evict.iter().chain(settings.redis_sessions.iter()));
+        if let Some(text) = find(given, "redis-db") {
+            roles::apply(text, &mut settings)?;
+        }
         redis::raise_defaults(&mut settings, given)?;
         check_rules(&settings, given)?;
         security::check_rules(&settings, given)?;
         Ok(settings)
+    }
+
+    /// Returns the roles that these settings give to keys.
+    pub fn key_roles(&self) -> KeyRoles {
+        KeyRoles {
+            evictable: self.evict.clone(),
+            local: self.redis_local.clone(),
+            global: self.redis_global.clone(),
+            assignments: self.redis_home.clone(),
+        }
     }
 }
 
@@ -210,15 +225,15 @@ fn no_address(given: &[RawSetting]) -> SettingsError {
     }
 }
 
-/// Parses one value and stores it in `settings`. Skips the address and the view, which the caller
-/// has already set.
+/// Parses one value and stores it in `settings`. Skips the address, the view and the roles of
+/// databases, which the caller sets.
 fn apply(
     settings: &mut Settings,
     setting: &Setting,
     given: &RawSetting,
 ) -> Result<(), SettingsError> {
     match &setting.kind {
-        SettingKind::Address | SettingKind::View => {}
+        SettingKind::Address | SettingKind::View | SettingKind::RedisRoles => {}
         SettingKind::ShardCount => settings.shard_count = Some(shard_count(given, settings)?),
         SettingKind::Zone => settings.zone = zone(given)?,
         SettingKind::Listen => settings.listen = Some(listen(given, settings)?),

@@ -24,8 +24,8 @@ use crate::core::wire::forward::{
 };
 use crate::core::wire::link::Frame;
 use crate::core::wire::{
-    DETOUR_VERSION, LIVES_VERSION, LONG_SPAN_VERSION, PATCH_VERSION, PROTOCOL, SPAN_VERSION,
-    STRINGS_VERSION,
+    DETOUR_VERSION, LIVES_VERSION, LONG_SPAN_VERSION, PATCH_VERSION, PROTOCOL, QUEUE_VERSION,
+    SPAN_VERSION, STRINGS_VERSION,
 };
 use crate::core::write::Dependencies;
 
@@ -54,6 +54,11 @@ pub fn all_know_groups(topology: &Topology) -> bool {
 /// True if `peer` sends relayed commands again, without a deadline, that a long span has delayed.
 pub fn awaits_long_spans(peer: Address, topology: &Topology) -> bool {
     topology.version_for(peer) >= Some(LONG_SPAN_VERSION)
+}
+
+/// True if `peer` takes many keys of a blocked command in one message.
+pub fn takes_listings(peer: Address, topology: &Topology) -> bool {
+    topology.version_for(peer) >= Some(QUEUE_VERSION)
 }
 
 /// True if a link in this protocol version carries forwarded requests.

@@ -46,8 +46,8 @@ use crate::core::id::writer::{ShardRange, Writer};
 use crate::core::metadata::{GroupRole, Metadata};
 use crate::core::replica::{Admission, AdmitError, GateNotice, Replica, RequestScope, TimePin};
 use crate::core::request::{ClientRefusal, ClientWrite};
+use crate::core::roles::KeyRoles;
 use crate::core::snapshot::AdmittedQuery;
-use crate::core::store::KeyPrefixes;
 use crate::core::wire::forward::{PartQuery, Wait};
 
 /// The limits of a [`Gate`]. Times are in milliseconds.
@@ -65,8 +65,8 @@ pub struct GateConfig {
     /// The usual time between two [`GateEvent::Tick`]s. A much longer gap is a pause of the
     /// process.
     pub tick_ms: u64,
-    /// The keys whose writes must leave room for those of all others.
-    pub evictable: KeyPrefixes,
+    /// The writes of evictable keys must leave room for those of all others.
+    pub roles: KeyRoles,
 }
 
 /// The requests that are in progress at one node. `C` is their [`ReplyChannel`].
@@ -83,7 +83,7 @@ impl<C: ReplyChannel> Gate<C> {
     /// Returns the gate of a node that starts at `now`.
     pub fn new(config: GateConfig, now: Millis) -> Self {
         Self {
-            writing: Writing::new(config.max_drift_ms, config.evictable.clone()),
+            writing: Writing::new(config.max_drift_ms, config.roles.clone()),
             pauses: PauseDetector::new(config.tick_ms, now),
             waiting: WaitingRoom::new(config),
             is_disk_full: false,

@@ -10,22 +10,24 @@
 //! Invariant: a node runs decisions only after each linked peer has confirmed that it runs none, or
 //! has failed to do so for [`TAKEOVER_MS`]. Two linked nodes thus never decide at once.
 
-mod assignments;
 mod detour_search;
 mod health;
+mod queues;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-pub use self::assignments::Assignments;
 pub use self::detour_search::{CARRIER_AGE_MS, Carrier, DetourAttempt, DetourSearch};
 use self::health::HealthTracker;
+pub use self::queues::TakeoverRefusal;
 use crate::core::Millis;
 pub use crate::core::id::Scope;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::{Address, Zone};
 use crate::core::replica::ReplicaHealth;
 use crate::core::span::SPAN_MAX_US;
-use crate::core::wire::relay::{Condition, HomeRole, Seniority, SiteMember, SiteReport};
+use crate::core::wire::relay::{
+    Condition, HomeRole, QueueReport, Seniority, SiteMember, SiteReport,
+};
 
 /// The interval of [`Homes::tick`].
 pub const TICK_MS: Millis = 100;
@@ -74,6 +76,8 @@ pub enum NextHop {
     Unknown,
     /// The command runs here, although this node is not the home. No decision does.
     Fallback,
+    /// The command needs the home of a queue whose site is out of reach.
+    OutOfReach,
 }
 
 /// Numbers the periods in which a node keeps one choice of a home.
@@ -152,6 +156,7 @@ impl Homes {
                 since_ms: 0,
             },
             roles: [HomeRole::Sender; 2],
+            queues: QueueReport::default(),
         };
         Self {
             own,
@@ -291,6 +296,7 @@ impl Homes {
 
     /// Records a report from the present connection to `peer`.
     pub fn receive(&mut self, peer: Address, report: SiteReport, now: Millis) {
+        self.merge_takeovers(&report);
         if let Some(entry) = self.peers.get_mut(&peer) {
             entry.report = Some(report);
             entry.is_linked = true;
@@ -357,6 +363,7 @@ impl Homes {
 
     fn review(&mut self, now: Millis) {
         self.review_other_sites(now);
+        self.review_takeovers();
         for scope in Scope::ALL {
             let home = match scope {
                 Scope::Assigned => self
@@ -497,11 +504,32 @@ impl Homes {
             .as_ref()
     }
 
+    /// Iterates over the members that have reported on their present connections.
+    fn linked(&self) -> impl Iterator<Item = (Address, &SiteReport)> {
+        let members = self.members.iter();
+        members.filter_map(|it| Some((*it, self.report_of(*it)?)))
+    }
+
+    /// True if a linked node will go on serving clients after this one has stopped.
+    pub fn has_staying_peer(&self) -> bool {
+        self.linked()
+            .any(|it| it.1.seniority.condition != Condition::Stopping)
+    }
+
+    /// Returns the node's latest write, as of the last observation.
+    pub fn last_written(&self) -> Timestamp {
+        self.last_written
+    }
+
+    /// Returns a number that changes whenever this node chooses another home in `scope`.
+    pub fn tenure(&self, scope: Scope) -> Tenure {
+        self.choices[scope as usize].tenure
+    }
+
     /// True if `peer` has no link, and no cut from its whole `site` explains that: another node of
     /// the site is within reach, or the peer is no longer a member.
     pub fn is_gone(&self, peer: Address, site: &Zone) -> bool {
-        let linked = self.members.iter().filter_map(|it| self.report_of(*it));
-        let mut within_reach = linked.chain([&self.report]);
+        let mut within_reach = self.linked().map(|it| it.1).chain([&self.report]);
         self.report_of(peer).is_none()
             && (within_reach.any(|it| it.member.site == *site) || !self.members.contains(&peer))
     }
@@ -722,8 +750,7 @@ impl Homes {
     }
 
     fn hears_other_site(&self) -> bool {
-        let mut linked = self.members.iter().filter_map(|it| self.report_of(*it));
-        linked.any(|it| !self.shares(Scope::Site, it))
+        self.linked().any(|it| !self.shares(Scope::Site, it.1))
     }
 
     /// True unless the node may lack what another site wrote during its latest pause. A connection
@@ -802,6 +829,7 @@ mod tests {
                 since_ms,
             },
             roles: [role; 2],
+            queues: QueueReport::default(),
         }
     }
 

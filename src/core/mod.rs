@@ -17,6 +17,7 @@
 //! - [`membership`]: the cluster's members, and which of them are up.
 //! - [`memory`]: the measures that a node takes near its memory limit.
 //! - [`store`]: the current version of each key.
+//! - [`roles`]: the keys that are evictable, global or assigned to a site.
 //! - [`watch`]: feeds of changed keys, and the cursors that resume them.
 //! - [`wire`]: the messages between nodes and their encoding.
 //! - [`snapshot`], [`batch`]: reads and writes of many keys, across shards.
@@ -44,6 +45,7 @@ pub mod metadata;
 pub mod publications;
 pub mod replica;
 pub mod request;
+pub mod roles;
 pub mod sharding;
 pub mod snapshot;
 pub mod span;

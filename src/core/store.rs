@@ -70,6 +70,7 @@ mod stored_deps;
 mod summary;
 mod table;
 mod tombstones;
+mod watch_stamps;
 mod weights;
 
 use std::collections::BTreeSet;
@@ -118,6 +119,7 @@ pub use self::staging::{Fragment, StagedPage, StagingStep};
 pub use self::summary::StoreSummary;
 use self::tombstones::Collector;
 pub use self::tombstones::{Collection, DeleteRetention};
+pub use self::watch_stamps::WatchStamps;
 pub use self::weights::{collection_weight, put_weight_max, version_weight};
 use crate::core::clock::Clock;
 use crate::core::clock::watermark::Watermark;
@@ -509,6 +511,15 @@ impl Store {
 
 /// The records of recent changes, for watches and snapshot reads.
 impl Store {
+    /// False if `key` has no value and no part, not even an expired one. It unpacks nothing.
+    pub fn may_have(&self, key: &Key) -> bool {
+        let contents = self.keyspace.contents();
+        match contents.patched(key) {
+            Some(patched) => patched.live_until() > Timestamp::ZERO,
+            None => contents.row(key).is_some_and(|it| it.value().is_some()),
+        }
+    }
+
     /// Returns the changed keys that the feeds have not taken yet.
     pub fn changed_keys(&self) -> &ChangedKeys {
         self.keyspace.changed_keys()

@@ -1,216 +1,367 @@
-//! Chooses the blocked commands that a change of one key wakes (protocol §30).
+//! The blocked Redis commands that are listed at an owner of their keys (protocol §30).
 //!
-//! A wake-up is only a hint: the command then tries again at its home. Pops are woken one after the
-//! other, so the longest waiter gets the first element. Readers of a stream are all woken at once.
+//! A wake-up is only a hint: the command then tries again at its home. The owner reads a key when
+//! the key changes, and when a waiter comes or goes, unless it knows the key to be absent. Workers
+//! that keep waiting for the same empty queues therefore cause no read.
+//!
+//! Invariant: a listing gets a place at its keys only within the room's memory. Any other command
+//! is woken after a second instead, and so is one that is listed without keys.
+//!
+//! Times are microseconds on any monotonic clock.
 
-use std::collections::BTreeMap;
+mod key_waiters;
 
-use crate::core::id::Address;
-use crate::core::request::RedisType;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+pub use self::key_waiters::Supply;
+use self::key_waiters::{KeyWaiters, Place};
+use crate::core::id::{Address, Key};
 use crate::core::wire::relay::{TicketId, Wanted};
-use crate::core::write::element::StreamId;
 
-/// Pops are woken one after the other for this long, and then one for each element. A distant node
-/// thus limits no rate.
-const ORDER_US: i64 = 100_000;
+/// The memory of a listing, of each of its keys, and of a key that no other listing has. The text
+/// of a key comes on top of the last two.
+const LISTING_BYTES: usize = 192;
+const ENTRY_BYTES: usize = 96;
+const KEY_BYTES: usize = 256;
 
-/// A woken pop keeps an element from the others for this long. Its node may have frozen.
-const PATIENCE_US: i64 = 1_000_000;
+const POLL_US: i64 = 1_000_000;
+
+/// One tick wakes at most this many of the commands without a place.
+const POLLS_MAX: usize = 200;
 
 /// A blocked command, and its client's node.
 pub type WaiterId = (Address, TicketId);
 
-/// The parts that a key has.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Supply {
-    /// The key's type.
-    pub kind: RedisType,
-    /// The number of parts.
-    pub len: usize,
-    /// The greatest ID that a stream has had.
-    pub greatest: StreamId,
+/// A waiter, and the number of one of its listings.
+pub type ListingId = (WaiterId, u64);
+
+/// The room's knowledge of a key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+enum Knowledge {
+    /// Any change of the waiters needs a read.
+    #[default]
+    Unsettled,
+    /// The key waits for its read.
+    Due,
+    Reading,
+    /// The read under way may miss a change.
+    Outdated,
+    /// The latest read has found no key, and no change has followed.
+    Absent,
 }
 
-impl Supply {
-    fn serves(self, wanted: Wanted) -> bool {
-        match wanted {
-            Wanted::Element => self.kind == RedisType::List,
-            Wanted::Member => self.kind == RedisType::SortedSet,
-            Wanted::EntryAfter(id) => self.kind == RedisType::Stream && self.greatest > id,
-        }
-    }
-}
-
-/// The result of [`KeyWaiters::review`].
-#[derive(Debug, Default, PartialEq, Eq)]
-pub struct WakeUps {
-    /// The waiters to wake, in order.
-    pub woken: Vec<WaiterId>,
-    /// The time of the next review, if nothing changes before.
-    pub review_at: Option<i64>,
-}
-
-/// The waiters of one key. Times are microseconds on any monotonic clock.
 #[derive(Debug, Default)]
-pub struct KeyWaiters {
-    /// The time since which each sleeping waiter has waited.
-    since: BTreeMap<WaiterId, i64>,
-    /// The same waiters, the longest first.
-    sleeping: BTreeMap<(i64, WaiterId), Wanted>,
-    /// The time at which each of the others was woken.
-    woken: BTreeMap<WaiterId, i64>,
-    /// The time since which the key has had both a spare element and a sleeping pop.
-    backlog_since: Option<i64>,
+struct AwaitedKey {
+    waiters: KeyWaiters,
+    /// The number of times that the listings name the key.
+    listed: u32,
+    knowledge: Knowledge,
+    review_at: Option<i64>,
 }
 
-impl KeyWaiters {
-    /// Adds a waiter, or puts a woken one back in its place.
-    pub fn add(&mut self, id: WaiterId, wanted: Wanted, since: i64) {
-        self.remove(id);
-        self.since.insert(id, since);
-        self.sleeping.insert((since, id), wanted);
-    }
+#[derive(Debug)]
+struct Listing {
+    place: Place,
+    /// Empty for a command without a place.
+    keys: Vec<Key>,
+}
 
-    /// Removes a waiter, if it is there.
-    pub fn remove(&mut self, id: WaiterId) {
-        self.woken.remove(&id);
-        if let Some(since) = self.since.remove(&id) {
-            self.sleeping.remove(&(since, id));
+/// The listings at one owner.
+#[derive(Debug, Default)]
+pub struct WaitingRoom {
+    listings: BTreeMap<ListingId, Listing>,
+    waiters: BTreeMap<Place, WaiterId>,
+    keys: BTreeMap<Key, AwaitedKey>,
+    /// The keys that are [due](Knowledge::Due), in order.
+    due: VecDeque<Key>,
+    reviews: BTreeSet<(i64, Key)>,
+    /// Keys whose last listing has gone since the previous tick.
+    idle: BTreeSet<Key>,
+    /// The commands without a place. Their places begin at the time of their wake-ups.
+    polled: BTreeSet<Place>,
+    latest_number: u64,
+    bytes: usize,
+    bytes_max: usize,
+}
+
+/// The work that a tick leaves to the caller.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct TickEffects {
+    /// The commands to wake.
+    pub woken: Vec<WaiterId>,
+    /// The keys whose changes are of no further interest.
+    pub dropped: Vec<Key>,
+}
+
+impl WaitingRoom {
+    /// Returns an empty room whose listings may take `bytes_max`.
+    pub fn new(bytes_max: usize) -> Self {
+        Self {
+            bytes_max,
+            ..Self::default()
         }
     }
 
-    /// Removes the waiters of one node.
-    pub fn remove_node(&mut self, node: Address) {
-        self.woken.retain(|id, _| id.0 != node);
-        self.since.retain(|id, _| id.0 != node);
-        self.sleeping.retain(|(_, id), _| id.0 != node);
-    }
-
-    /// True if a change of the key could wake a waiter.
-    pub fn has_sleepers(&self) -> bool {
-        !self.sleeping.is_empty()
-    }
-
-    /// Wakes all waiters, because the state of the key is unknown.
-    pub fn wake_all(&mut self) -> Vec<WaiterId> {
-        let all = std::mem::take(self).sleeping;
-        all.into_keys().map(|(_, id)| id).collect()
-    }
-
-    /// Wakes the waiters that are due. `supply` is `None` if the key is absent.
-    pub fn review(&mut self, supply: Option<Supply>, now: i64) -> WakeUps {
-        self.woken.retain(|_, at| now < *at + PATIENCE_US);
-        let began = self.backlog_since.take().unwrap_or(now);
-        let Some(supply) = supply else {
-            return WakeUps::default();
-        };
-        let spare = supply.len.saturating_sub(self.woken.len());
-        let count = match supply.kind {
-            RedisType::Stream => usize::MAX,
-            _ if now >= began + ORDER_US => spare,
-            _ => spare.min(self.woken.is_empty().into()),
-        };
-        let served = self.sleeping.iter().filter(|(_, it)| supply.serves(**it));
-        let woken: Vec<_> = served.take(count).map(|((_, id), _)| *id).collect();
-        for id in &woken {
-            self.remove(*id);
-            self.woken.insert(*id, now);
+    /// Lists a command that has waited `since` this time, in place of its listing with that ID.
+    pub fn list(&mut self, id: ListingId, mut keys: Vec<(Key, Wanted)>, since: i64, now: i64) {
+        self.unlist(id);
+        self.latest_number += 1;
+        let mut place = (since, self.latest_number);
+        if keys.is_empty() || !self.has_room_for(&keys) {
+            keys.clear();
+            place.0 = now + POLL_US;
+            self.polled.insert(place);
         }
-        let review_at = if !self.sleeping.values().any(|it| supply.serves(*it)) {
-            None
-        } else if spare > woken.len() {
-            self.backlog_since = Some(began);
-            Some(began + ORDER_US)
-        } else {
-            self.woken.values().min().map(|it| it + PATIENCE_US)
+        self.bytes += LISTING_BYTES;
+        for (key, wanted) in &keys {
+            self.bytes += ENTRY_BYTES + key.as_bytes().len();
+            let awaited = match self.keys.get_mut(key) {
+                Some(awaited) => awaited,
+                None => {
+                    self.bytes += KEY_BYTES + key.as_bytes().len();
+                    self.keys.entry(key.clone()).or_default()
+                }
+            };
+            awaited.listed += 1;
+            awaited.waiters.add(place, *wanted);
+            awaited.review_soon(key, &mut self.due);
+        }
+        let keys = keys.iter().map(|it| it.0.clone()).collect();
+        self.waiters.insert(place, id.0);
+        self.listings.insert(id, Listing { place, keys });
+    }
+
+    fn has_room_for(&self, keys: &[(Key, Wanted)]) -> bool {
+        let fits = |is_new: &dyn Fn(&Key) -> bool| {
+            let weights = keys.iter().map(|(key, _)| {
+                let text = key.as_bytes().len();
+                ENTRY_BYTES + text + usize::from(is_new(key)) * (KEY_BYTES + text)
+            });
+            self.bytes + LISTING_BYTES + weights.sum::<usize>() <= self.bytes_max
         };
-        WakeUps { woken, review_at }
+        // The first bound needs no lookups.
+        fits(&|_| true) || fits(&|key| !self.keys.contains_key(key))
+    }
+
+    /// Removes a listing, if it is there.
+    pub fn unlist(&mut self, id: ListingId) {
+        let Some(Listing { place, keys }) = self.listings.remove(&id) else {
+            return;
+        };
+        self.bytes -= LISTING_BYTES;
+        self.waiters.remove(&place);
+        self.polled.remove(&place);
+        for key in keys {
+            self.bytes -= ENTRY_BYTES + key.as_bytes().len();
+            let awaited = self.keys.get_mut(&key).expect("a listed key has an entry");
+            awaited.listed -= 1;
+            awaited.waiters.remove(place);
+            awaited.review_soon(&key, &mut self.due);
+            if awaited.listed == 0 {
+                self.idle.insert(key);
+            }
+        }
+    }
+
+    /// Removes the listings of the nodes that fail `stays`.
+    pub fn retain_nodes(&mut self, stays: impl Fn(Address) -> bool) {
+        let mut next = self.listings.keys().next().map(|it| it.0.0);
+        while let Some(node) = next {
+            let last = ((node, TicketId::MAX), u64::MAX);
+            if !stays(node) {
+                let ids = self.listings.range(((node, 0), 0)..=last).map(|it| *it.0);
+                for id in ids.collect::<Vec<_>>() {
+                    self.unlist(id);
+                }
+            }
+            let mut later = self.listings.range(last..).map(|it| it.0.0.0);
+            next = later.find(|it| *it != node);
+        }
+    }
+
+    /// Records that a key has changed since its latest read began.
+    pub fn note_change(&mut self, key: &Key) {
+        if let Some(awaited) = self.keys.get_mut(key) {
+            match awaited.knowledge {
+                Knowledge::Reading => awaited.knowledge = Knowledge::Outdated,
+                Knowledge::Absent => awaited.knowledge = Knowledge::Unsettled,
+                Knowledge::Unsettled | Knowledge::Due | Knowledge::Outdated => {}
+            }
+            awaited.review_soon(key, &mut self.due);
+        }
+    }
+
+    /// Returns the next key to read. The caller must first ask for the key's next change.
+    pub fn begin_read(&mut self) -> Option<Key> {
+        let key = self.due.pop_front()?;
+        self.keys.get_mut(&key)?.knowledge = Knowledge::Reading;
+        Some(key)
+    }
+
+    /// Takes the result of a read, which is `Ok(None)` for an absent key. Returns the commands to
+    /// wake, in order.
+    pub fn finish_read<E>(
+        &mut self,
+        key: &Key,
+        result: &Result<Option<Supply>, E>,
+        now: i64,
+    ) -> Vec<WaiterId> {
+        let Some(awaited) = self.keys.get_mut(key) else {
+            return Vec::new();
+        };
+        let wake_ups = match result {
+            Ok(supply) => awaited.waiters.review(*supply, now),
+            Err(_) => awaited.waiters.wake_all(),
+        };
+        if let Some(time) = std::mem::replace(&mut awaited.review_at, wake_ups.review_at) {
+            self.reviews.remove(&(time, key.clone()));
+        }
+        self.reviews
+            .extend(wake_ups.review_at.map(|time| (time, key.clone())));
+        let was_outdated = awaited.knowledge == Knowledge::Outdated;
+        awaited.knowledge = match result {
+            Ok(None) if !was_outdated => Knowledge::Absent,
+            _ => Knowledge::Unsettled,
+        };
+        if was_outdated {
+            awaited.review_soon(key, &mut self.due);
+        }
+        wake_ups.woken.iter().map(|it| self.waiters[it]).collect()
+    }
+
+    /// Returns the time at which [`WaitingRoom::advance`] makes the next key due.
+    pub fn next_review(&self) -> Option<i64> {
+        self.reviews.first().map(|it| it.0)
+    }
+
+    /// Makes the keys due whose woken pops have taken too long.
+    pub fn advance(&mut self, now: i64) {
+        while self.next_review().is_some_and(|it| it <= now)
+            && let Some((_, key)) = self.reviews.pop_first()
+        {
+            self.note_change(&key);
+        }
+    }
+
+    /// Wakes some commands without a place, and drops the keys that have no listing any more.
+    pub fn tick(&mut self, now: i64) -> TickEffects {
+        let mut effects = TickEffects::default();
+        while effects.woken.len() < POLLS_MAX
+            && self.polled.first().is_some_and(|it| it.0 <= now)
+            && let Some(place) = self.polled.pop_first()
+        {
+            effects.woken.push(self.waiters[&place]);
+        }
+        for key in std::mem::take(&mut self.idle) {
+            let awaited = &self.keys[&key];
+            match (awaited.listed, awaited.knowledge) {
+                (1.., _) => {}
+                (0, Knowledge::Unsettled | Knowledge::Absent) => {
+                    self.keys.remove(&key);
+                    self.bytes -= KEY_BYTES + key.as_bytes().len();
+                    effects.dropped.push(key);
+                }
+                (0, _) => drop(self.idle.insert(key)),
+            }
+        }
+        self.due.shrink_to(2 * self.due.len().max(POLLS_MAX));
+        effects
+    }
+
+    /// Returns the memory of the listings and their keys. It is zero only for an empty room.
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+}
+
+impl AwaitedKey {
+    /// Makes the key due if a read could wake a waiter.
+    fn review_soon(&mut self, key: &Key, due: &mut VecDeque<Key>) {
+        if self.knowledge == Knowledge::Unsettled && self.waiters.has_sleepers() {
+            self.knowledge = Knowledge::Due;
+            due.push_back(key.clone());
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::core::request::RedisType;
     use crate::core::testing::member;
+    use crate::core::write::element::StreamId;
 
-    fn id(ticket: u16) -> WaiterId {
-        (member(9 - ticket).address(), ticket.into())
+    fn id(node: u16, ticket: TicketId) -> ListingId {
+        ((member(node).address(), ticket), 0)
     }
 
-    fn supply(kind: RedisType, len: usize, greatest_ms: u64) -> Supply {
-        let greatest = StreamId {
-            ms: greatest_ms,
-            sequence: 0,
-        };
-        Supply {
-            kind,
+    fn pops(names: &[&str]) -> Vec<(Key, Wanted)> {
+        let keys = names.iter().map(|it| Key::new(it).unwrap());
+        keys.map(|it| (it, Wanted::Element)).collect()
+    }
+
+    /// Makes the due reads, in which each key has `len` elements. Returns their number, and the
+    /// woken commands.
+    fn read_all(room: &mut WaitingRoom, len: usize) -> (usize, Vec<WaiterId>) {
+        let supply = (len > 0).then_some(Supply {
+            kind: RedisType::List,
             len,
-            greatest,
+            last_id: StreamId::ZERO,
+        });
+        let mut result = (0, Vec::new());
+        while let Some(key) = room.begin_read() {
+            result.0 += 1;
+            result
+                .1
+                .extend(room.finish_read::<()>(&key, &Ok(supply), 0));
         }
-    }
-
-    fn list(len: usize) -> Supply {
-        supply(RedisType::List, len, 0)
-    }
-
-    fn three_pops() -> KeyWaiters {
-        let mut waiters = KeyWaiters::default();
-        for ticket in [2, 3, 1] {
-            waiters.add(id(ticket), Wanted::Element, ticket.into());
-        }
-        waiters
+        result
     }
 
     #[test]
-    fn pops_are_woken_one_after_the_other_and_keep_their_places() {
-        let mut waiters = three_pops();
-        assert_eq!(waiters.review(None, 10), WakeUps::default());
-        assert_eq!(waiters.review(Some(list(3)), 10).woken, [id(1)]);
-        assert_eq!(waiters.review(Some(list(3)), 11).woken, []);
-        waiters.add(id(1), Wanted::Element, 1);
-        assert_eq!(waiters.review(Some(list(2)), 12).woken, [id(1)]);
-        waiters.remove(id(1));
-        assert_eq!(waiters.review(Some(list(1)), 13).woken, [id(2)]);
+    fn an_absent_key_is_read_again_only_after_a_change() {
+        let mut room = WaitingRoom::new(1 << 20);
+        room.list(id(1, 1), pops(&["a", "b", "a"]), 0, 0);
+        assert_eq!(read_all(&mut room, 0), (2, vec![]));
+        room.unlist(id(1, 1));
+        room.list(id(1, 2), pops(&["b", "a"]), 1, 1);
+        assert_eq!(read_all(&mut room, 0), (0, vec![]));
+        room.note_change(&Key::new("a").unwrap());
+        assert_eq!(read_all(&mut room, 1), (1, vec![id(1, 2).0]));
     }
 
     #[test]
-    fn a_slow_waiter_holds_up_spare_elements_briefly_and_its_own_for_longer() {
-        let mut waiters = three_pops();
-        let first = waiters.review(Some(list(2)), 0);
-        assert_eq!(
-            (first.woken, first.review_at),
-            (vec![id(1)], Some(ORDER_US))
-        );
-        let second = waiters.review(Some(list(2)), ORDER_US);
-        assert_eq!(
-            (second.woken, second.review_at),
-            (vec![id(2)], Some(PATIENCE_US))
-        );
-        waiters.remove(id(2));
-        assert_eq!(waiters.review(Some(list(1)), PATIENCE_US - 1).woken, []);
-        assert_eq!(waiters.review(Some(list(1)), PATIENCE_US).woken, [id(3)]);
+    fn a_change_during_a_read_causes_another() {
+        let mut room = WaitingRoom::new(1 << 20);
+        room.list(id(1, 1), pops(&["a"]), 0, 0);
+        let key = room.begin_read().unwrap();
+        room.note_change(&key);
+        assert_eq!(room.finish_read::<()>(&key, &Ok(None), 0), []);
+        assert_eq!(read_all(&mut room, 1), (1, vec![id(1, 1).0]));
     }
 
     #[test]
-    fn a_key_wakes_only_the_waiters_that_it_can_serve() {
-        let mut waiters = three_pops();
-        for (ticket, ms) in [(4, 5), (5, 6), (6, 7)] {
-            waiters.add(
-                id(ticket),
-                Wanted::EntryAfter(StreamId { ms, sequence: 0 }),
-                0,
-            );
+    fn the_element_of_a_waiter_that_goes_is_offered_to_the_next() {
+        let mut room = WaitingRoom::new(1 << 20);
+        room.list(id(2, 1), pops(&["a"]), 0, 5);
+        room.list(id(1, 1), pops(&["a"]), 1, 5);
+        assert_eq!(read_all(&mut room, 1).1, [id(2, 1).0]);
+        room.retain_nodes(|it| it != member(2).address());
+        assert_eq!(read_all(&mut room, 1).1, [id(1, 1).0]);
+    }
+
+    #[test]
+    fn commands_beyond_the_memory_are_woken_at_a_bounded_rate_and_all_memory_returns() {
+        let mut room = WaitingRoom::new(1_000);
+        let tickets = 0..300;
+        for ticket in tickets.clone() {
+            room.list(id(1, ticket), pops(&[&format!("k{ticket}")]), 0, 0);
         }
-        assert_eq!(
-            waiters.review(Some(supply(RedisType::SortedSet, 5, 0)), 0),
-            WakeUps::default()
-        );
-        waiters.remove_node(id(4).0);
-        assert_eq!(
-            waiters
-                .review(Some(supply(RedisType::Stream, 1, 7)), 0)
-                .woken,
-            [id(5)]
-        );
+        assert_eq!(read_all(&mut room, 0).0, 1);
+        let woken = [POLL_US - 1, POLL_US, POLL_US, POLL_US].map(|it| room.tick(it).woken.len());
+        assert_eq!(woken, [0, POLLS_MAX, 299 - POLLS_MAX, 0]);
+        tickets.for_each(|it| room.unlist(id(1, it)));
+        assert_eq!(room.tick(POLL_US).dropped, [Key::new("k0").unwrap()]);
+        assert_eq!(room.bytes(), 0);
     }
 }

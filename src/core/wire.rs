@@ -64,6 +64,9 @@ pub const SPAN_VERSION: u8 = 12;
 /// The first protocol version whose nodes wait for each other's long spans.
 pub const LONG_SPAN_VERSION: u8 = 13;
 
+/// The first protocol version with the role `queue`, and with listings of many keys.
+pub const QUEUE_VERSION: u8 = 13;
+
 /// The reason why received bytes were rejected; nothing was applied.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum WireError {

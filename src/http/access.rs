@@ -76,6 +76,7 @@ fn rule(route: Route) -> Rule {
         | Route::RemoveFromView
         | Route::RaiseLevel
         | Route::DismissLosses
+        | Route::TakeOver
         | Route::Reshard
         | Route::AddMember
         | Route::Export

@@ -63,6 +63,7 @@ pub(super) enum ApiError {
     /// object.
     MalformedShardCount(Option<String>),
     MalformedForget,
+    MalformedSite,
     MalformedLevel,
     LevelNotLowered,
     MalformedPeerMessage(String),
@@ -228,6 +229,7 @@ impl ApiError {
             | Self::MalformedLevel
             | Self::LevelNotLowered
             | Self::MalformedForget
+            | Self::MalformedSite
             | Self::CutOff => {}
         }
         let mut response = response::json(status, &body);
@@ -268,6 +270,7 @@ impl ApiError {
             Self::MalformedCursor(_) => (BAD_REQUEST, "Cursor is malformed"),
             Self::MalformedAddress(_) => (BAD_REQUEST, "socket-address is missing or malformed"),
             Self::MalformedShardCount(_) => (BAD_REQUEST, "shard-count is missing or malformed"),
+            Self::MalformedSite => (BAD_REQUEST, "site is missing or malformed"),
             Self::MalformedForget => (BAD_REQUEST, "forget is malformed"),
             Self::MalformedPeerMessage(_) => (BAD_REQUEST, "Peer message is not understood"),
             Self::CannotStart(_) => client_refusal_status_and_text(&ClientRefusal::Starting),
@@ -315,6 +318,7 @@ fn service_status_and_text(error: &ServiceError) -> (StatusCode, &'static str) {
             BAD_REQUEST,
             "Not enough nodes to provide fault tolerance with requested shard count",
         ),
+        ServiceError::TakeoverRefused(_) => (StatusCode::CONFLICT, "Take-over is refused"),
         ServiceError::ShardDown(_) => (UNAVAILABLE, "A shard has no replica up"),
         ServiceError::DataDoesNotFit(_) => (
             StatusCode::INSUFFICIENT_STORAGE,
@@ -436,6 +440,7 @@ impl ErrorBody {
             | ServiceError::Refused(ClientRefusal::LevelBlocked(nodes)) => {
                 self.nodes = Some(response::strings(nodes));
             }
+            ServiceError::TakeoverRefused(refusal) => self.detail = Some(refusal.to_string()),
             ServiceError::ShardDown(shard) => self.shard_id = Some(shard.to_string()),
             ServiceError::DataDoesNotFit(shortfall) => {
                 self.detail = Some(shortfall.to_string());

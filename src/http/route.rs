@@ -70,6 +70,8 @@ pub enum Route {
     Status,
     /// Returns the commands and clients of this node's Redis port.
     Redis,
+    /// Lets this node's site stand in for the queues of another.
+    TakeOver,
     /// Returns the console's page, if the request accepts HTML.
     Console,
     /// Returns a file of the console.
@@ -80,7 +82,7 @@ pub enum Route {
 
 impl Route {
     /// The routes that a node serves. They are tried in this order, so the frequent ones come first.
-    pub const ALL: [Self; 39] = [
+    pub const ALL: [Self; 40] = [
         Self::ReadKey,
         Self::WriteKey,
         Self::PatchKey,
@@ -117,6 +119,7 @@ impl Route {
         Self::AddMember,
         Self::Status,
         Self::Redis,
+        Self::TakeOver,
         Self::Console,
         Self::ConsoleFile,
         Self::OpenApi,
@@ -150,6 +153,7 @@ impl Route {
             Self::AddMember => "/shard/add-member/{id}",
             Self::Status => "/status",
             Self::Redis => "/redis",
+            Self::TakeOver => "/redis/take-over",
             Self::Console => "/",
             Self::ConsoleFile => "/console/{file}",
             Self::OpenApi => "/openapi.json",
@@ -164,9 +168,11 @@ impl Route {
             Self::PatchKey => const { &[Method::PATCH] },
             Self::Watch => const { &[Method::GET] },
             Self::Peer(_) | Self::BatchGet | Self::BatchWrite => const { &[Method::POST] },
-            Self::AddToView | Self::RaiseLevel | Self::Reshard | Self::AddMember => {
-                const { &[Method::PUT] }
-            }
+            Self::AddToView
+            | Self::RaiseLevel
+            | Self::Reshard
+            | Self::AddMember
+            | Self::TakeOver => const { &[Method::PUT] },
             Self::RemoveFromView | Self::DismissLosses => const { &[Method::DELETE] },
             Self::ReadKey
             | Self::ListKeys

@@ -12,7 +12,7 @@ use super::relay_channel::{RelayChannel, RelayMessage};
 use crate::budget::ResponseBudget;
 use crate::core::Millis;
 use crate::core::clock::Clock;
-use crate::core::home::{Homes, NextHop};
+use crate::core::home::{Homes, NextHop, TakeoverRefusal};
 use crate::core::id::{Address, Scope, Zone};
 use crate::core::wire::relay::{RelayId, RelayedHistory, WaiterMessage};
 
@@ -33,6 +33,15 @@ pub struct AvoidHome {
 pub struct LeaveSite {
     /// Signalled once the successors serve, or the time for a handover has passed.
     pub reply: Reply<()>,
+}
+
+/// Service → `Site`: lets the node's site stand in for the queues of a site that is out of reach.
+#[derive(Debug)]
+pub struct TakeOver {
+    /// The lost site.
+    pub site: Zone,
+    /// Receives the result, once the view shows it.
+    pub reply: Reply<Result<(), TakeoverRefusal>>,
 }
 
 /// The right to run commands as a home. A handover waits until all its clones are dropped.

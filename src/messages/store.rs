@@ -5,6 +5,8 @@
 
 use std::sync::Arc;
 
+use tokio::sync::mpsc;
+
 use super::causality::{ClientChannel, ClientReply, DigestReport};
 use super::mailbox::Reply;
 use crate::core::Millis;
@@ -139,13 +141,36 @@ pub struct PollFeeds {
     pub reply: Reply<PollResponse>,
 }
 
-/// Service → `Store`: waits for the next write or repair that changes a key.
+/// Service → `Store`: asks for the next write or repair that changes each of some keys.
 #[derive(Debug)]
-pub struct AwaitChange {
+pub struct AwaitChanges {
+    /// The keys. Each is reported once, however often it was asked for.
+    pub keys: Vec<Key>,
+    /// Keys of earlier requests that are of no further interest.
+    pub dropped: Vec<Key>,
+    /// Receives each key after its change, also those of earlier requests.
+    pub changes: mpsc::UnboundedSender<Key>,
+}
+
+/// Service → `Store`: asks which keys [may exist](crate::core::store::Store::may_have). The answer
+/// is a hint, which waits for no dependency.
+#[derive(Debug)]
+pub struct FindKeys {
+    /// At most [`BATCH_MAX`](crate::core::batch::BATCH_MAX) keys.
+    pub keys: Vec<Key>,
+    /// Receives false for each key that is absent.
+    pub reply: Reply<Vec<bool>>,
+}
+
+/// Service → `Store`: returns the [stamp](crate::core::store::WatchStamps) of a key.
+#[derive(Debug)]
+pub struct ReadWatchStamp {
     /// The key.
     pub key: Key,
-    /// Signalled after the change. A later request for the same key drops it.
-    pub reply: Reply<()>,
+    /// True for a WATCH, which gives the key a stamp if it has none.
+    pub watches: bool,
+    /// Receives `None` if the key may have changed since its latest WATCH.
+    pub reply: Reply<Option<u64>>,
 }
 
 /// Service → `Store`: asks how keys are stored. The answer takes one step's budget.

@@ -99,7 +99,7 @@ pub enum ServeError {
 
 /// Runs one node in the current `actix_rt::System` until `stop` resolves, then shuts it down
 /// gracefully. `memory` is the number of bytes that the process may use, if that is known.
-/// After a stop's wait for scripts, which takes up to 30 s, `finishing_scripts` gets the
+/// After a stop's wait for scripts and writes, which takes up to 30 s, `finishing_scripts` gets the
 /// time that its other steps have taken so far.
 ///
 /// A stop before the data directory is loaded returns at once. The caller must then end the
@@ -185,8 +185,11 @@ pub async fn serve(
 
     let mut spent = Duration::ZERO;
     if let Some((redis, router)) = redis.zip(new_router()) {
-        redis.port().finish_groups().await;
+        let succession = redis.port().prepare_stop(node.handle()).await;
         spent = redis.stop(router).await;
+        if let Some(succession) = succession {
+            node.pass_writes_on(&succession).await;
+        }
     }
     let _ = finishing_scripts.send(spent);
     let closed_at = Instant::now();

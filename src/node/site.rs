@@ -44,7 +44,8 @@ impl PendingSite {
             settings.address,
             member(settings)?,
             settings.replication.link_break_ms,
-        );
+        )
+        .with_queues(&settings.redis_home);
         let context = Context::<Site>::new();
         let depth = MailboxDepth::with_limit(settings.limits.mailbox_max);
         let handle = SiteHandle {
@@ -52,6 +53,7 @@ impl PendingSite {
             uptime: Uptime::starting(),
             avoid_home: Edge::new(&context.address(), &depth),
             leave_site: Edge::new(&context.address(), &depth),
+            take_over: Edge::new(&context.address(), &depth),
         };
         Some(Self {
             context,

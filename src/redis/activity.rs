@@ -69,8 +69,8 @@ impl ActivityReport {
         let slow = port.slow_log.latest(SlowLog::LENGTH_MAX);
         let mut queue_prefixes = Vec::new();
         if let Some(site) = &port.site {
-            queue_prefixes.extend(site.assignments.prefixes().iter().map(str::to_owned));
-            queue_prefixes.extend(site.global.iter().map(str::to_owned));
+            queue_prefixes.extend(site.roles.assignments.prefixes().iter().map(str::to_owned));
+            queue_prefixes.extend(site.roles.global.iter().map(str::to_owned));
         }
         let counts = &port.statistics;
         Self {

@@ -18,10 +18,10 @@ use super::state::PortState;
 use super::state::pace::CommandTimer;
 use crate::budget::{BodyBudget, ResponseBudget};
 use crate::config::Settings;
-use crate::core::id::{Address, Scope};
+use crate::core::id::{Address, Scope, Zone};
 use crate::security::Security;
-use crate::service::Router;
 use crate::service::site::SiteHandle;
+use crate::service::{Router, ServiceError, Succession, site};
 
 impl ClientStream for DuplexStream {
     fn cork(&self) {}
@@ -107,12 +107,22 @@ impl EmbeddedPort {
         ([127, 0, 0, 1], u16::from_le_bytes([low, high])).into()
     }
 
-    /// Stops as in a planned shutdown. The node must stop only afterwards.
-    pub async fn stop(&self) {
-        self.port.finish_groups().await;
-        self.port
-            .stop((self.new_router)(), || self.is_open.set(false))
-            .await;
+    /// Stops as in a planned shutdown. The node must stop only afterwards, and first
+    /// pass its writes on if there is a succession.
+    pub async fn stop(&self) -> Option<Succession> {
+        let router = (self.new_router)();
+        let succession = self.port.prepare_stop(router.handle()).await;
+        self.port.stop(router, || self.is_open.set(false)).await;
+        succession
+    }
+
+    /// Lets the node's site stand in for the queues of `lost`, as `causet take-over` does.
+    ///
+    /// # Errors
+    /// If the node refuses that.
+    pub async fn take_over(&self, lost: &Zone) -> Result<(), ServiceError> {
+        let site = self.port.state.site.as_ref().map(|it| &it.handle);
+        site::take_over(site, lost).await.map(drop)
     }
 
     /// Ends all connections at once, as a crash would.

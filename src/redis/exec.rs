@@ -44,11 +44,11 @@ use super::resp::error::{CommandError, CommandResult};
 use super::resp::output::Output;
 use super::state::PortState;
 use super::state::client::ClientState;
-use super::state::key_home::KeyHome;
 use super::state::pace::Pace;
 use super::state::usage::Usage;
 use super::state::watches::Watches;
 use crate::core::id::{Address, Key, ShardId};
+use crate::core::roles::KeyHome;
 use crate::metrics::Metrics;
 use crate::service::{Caller, Router, SharedClient, StepCause};
 
@@ -239,6 +239,7 @@ impl Executor {
             messages: None,
             home: None,
             has_patient_sender: false,
+            may_close: true,
             was_delayed: Rc::default(),
         }
     }
@@ -313,19 +314,25 @@ impl Executor {
         if let Some(elsewhere) = divert(&turn) {
             return Ok(elsewhere);
         }
-        let outcome = match unit {
-            Unit::Command(command) => self.call(context, command, Within::Nothing).await?,
-            Unit::Run(run) => {
-                return Box::pin(run.execute(self, context))
-                    .await
-                    .map(|count| Execution::Done(Answered::replies(count)));
-            }
+        let written = context.caller.written.highest();
+        let single = |outcome| Answered { count: 1, outcome };
+        let result = match unit {
+            Unit::Command(command) => self
+                .call(context, command, Within::Nothing)
+                .await
+                .map(single),
+            Unit::Run(run) => Box::pin(run.execute(self, context))
+                .await
+                .map(Answered::replies),
             Unit::Transaction(transaction, exec) => {
                 self.count(exec);
-                Box::pin(transaction.execute(self, context, origin, None)).await?
+                Box::pin(transaction.execute(self, context, origin, None))
+                    .await
+                    .map(single)
             }
         };
-        Ok(Execution::Done(Answered { count: 1, outcome }))
+        context.end_watches(command::written_keys(unit.commands()), written);
+        result.map(Execution::Done)
     }
 
     fn join_turn(&self, context: &Context, unit: Unit) -> Turn<'_> {

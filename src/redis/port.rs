@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::task::spawn_local;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::activity::ActivityReport;
 use super::connection::socket::{self, ClientStream};
@@ -23,10 +23,13 @@ use super::state::shutdown::StopDelay;
 use super::state::statistics::Counted;
 use crate::metrics::Metrics;
 use crate::service::site::SitePort;
-use crate::service::{Router, SharedClient};
+use crate::service::{NodeHandle, Router, SharedClient, Succession};
 
 /// This leaves the node time to pass on its writes and sync its disk before its stop is overdue.
 const SITE_STOP_TIME: Duration = Duration::from_secs(6);
+
+/// The part of that time after which the connections begin to close, even without a successor.
+const HANDOVER_TIME: Duration = Duration::from_secs(5);
 
 /// A connection waits this long for a node that is loading its data directory.
 const LOADING_WAIT: Duration = Duration::from_secs(3);
@@ -99,9 +102,17 @@ impl Port {
         })
     }
 
-    /// Lets long scripts and transactions finish before a stop. All other commands go on.
-    pub(crate) async fn finish_groups(&self) {
-        self.state.shutdown.finish_groups().await;
+    /// Lets another owner catch up, and long scripts and transactions finish, before a stop. All
+    /// other commands go on. Returns `None` without a site.
+    pub(crate) async fn prepare_stop(&self, node: &NodeHandle) -> Option<Succession> {
+        let shutdown = &self.state.shutdown;
+        let site = self.state.site.as_ref().map(|it| it.handle.clone());
+        let succession = site.map(|it| Succession::new(node.clone(), it, shutdown.deadline()));
+        if let Some(succession) = &succession {
+            succession.await_short_lag().await;
+        }
+        shutdown.finish_groups().await;
+        succession
     }
 
     /// Hands the homes over, lets the running commands finish, and closes all connections. Returns
@@ -115,8 +126,9 @@ impl Port {
             closing.await;
             return began_at.elapsed();
         };
-        let steps = async {
-            let hold = PopHold::begin(site, &store).await;
+        let mut hold = None;
+        let handover = async {
+            hold = PopHold::begin(site, &store).await;
             site.handle.leave().await;
             let topology = store.handle().topology();
             let round_trip = Duration::from_millis(topology.longest_distance().round_trip_ms());
@@ -127,13 +139,16 @@ impl Port {
                 // A distant home delegates commands until it learns of the stop.
                 sleep(2 * round_trip).await;
             }
+        };
+        let _ = timeout(HANDOVER_TIME, handover).await;
+        let last_steps = async {
             closing.await;
             if let Some(hold) = hold {
                 hold.end().await;
             }
             site.publisher.drain().await;
         };
-        let _ = timeout(SITE_STOP_TIME, steps).await;
+        let _ = timeout_at(began_at + SITE_STOP_TIME, last_steps).await;
         let steps_time = began_at.elapsed();
         state.shutdown.finish_commands().await;
         let finished_at = Instant::now();

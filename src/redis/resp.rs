@@ -4,6 +4,7 @@ pub(crate) mod doubles;
 pub(crate) mod error;
 mod inline;
 pub(crate) mod input;
+pub(crate) mod outage;
 pub(crate) mod output;
 pub(crate) mod parser;
 pub(crate) mod replies;

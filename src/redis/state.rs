@@ -4,8 +4,8 @@ pub(crate) mod client;
 pub(crate) mod clients;
 pub(crate) mod command_totals;
 mod delegated;
+pub(crate) mod foreign_watches;
 pub(crate) mod home_link;
-pub(crate) mod key_home;
 pub(crate) mod listings;
 pub(crate) mod long_groups;
 pub(crate) mod pace;
@@ -40,7 +40,7 @@ use crate::budget::{BodyBudget, ResponseBudget};
 use crate::config::{Limits, Settings};
 use crate::core::clock::Clock;
 use crate::core::id::Scope;
-use crate::core::store::KeyPrefixes;
+use crate::core::roles::KeyRoles;
 use crate::core::wire::relay::RelayedHistory;
 use crate::security::Security;
 use crate::service::site::SiteHandle;
@@ -55,8 +55,7 @@ const ITEMS_MAX: usize = 1 << 20;
 #[derive(Debug)]
 pub(crate) struct PortState {
     pub(crate) limits: Limits,
-    pub(crate) evictable: KeyPrefixes,
-    pub(crate) local: KeyPrefixes,
+    pub(crate) roles: KeyRoles,
     pub(crate) site: Option<SiteState>,
     pub(crate) has_directory: bool,
     pub(crate) security: Security,
@@ -73,6 +72,7 @@ pub(crate) struct PortState {
     pub(crate) times: DistinctTimes,
     pub(crate) uptime: Uptime,
     pub(crate) denial_log: LogLimiter,
+    pub(crate) outage_log: LogLimiter,
     pub(crate) overdraft: Overdraft,
     pub(crate) statistics: Statistics,
     pub(crate) clients: ClientRegistry,
@@ -99,8 +99,7 @@ impl PortState {
         let uptime = Uptime::starting();
         Self {
             limits: settings.limits,
-            evictable: settings.evict.clone(),
-            local: settings.redis_local.clone(),
+            roles: settings.key_roles(),
             site: site.map(|it| SiteState::new(it, settings, run)),
             has_directory: settings.storage.data_dir.is_some(),
             security,
@@ -114,6 +113,7 @@ impl PortState {
             times: DistinctTimes::default(),
             uptime,
             denial_log: LogLimiter::new(uptime),
+            outage_log: LogLimiter::new(uptime),
             overdraft: Overdraft::new(settings.limits.body_max_bytes / 2),
             statistics: Statistics::default(),
             clients: ClientRegistry::default(),

@@ -1,5 +1,6 @@
 //! The errors of the service layer.
 
+use crate::core::home::TakeoverRefusal;
 use crate::core::id::{Address, ShardId};
 use crate::core::request::ClientRefusal;
 use crate::core::wire::WireError;
@@ -66,6 +67,9 @@ pub enum ServiceError {
     /// A concurrent reshard to a different number of shards took effect instead of this one.
     #[error("another reshard superseded this one")]
     ReshardSuperseded,
+    /// This node's site may not stand in for another. Nothing was changed.
+    #[error(transparent)]
+    TakeoverRefused(#[from] TakeoverRefusal),
 }
 
 impl ServiceError {

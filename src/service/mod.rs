@@ -36,6 +36,7 @@ mod router;
 mod routing;
 mod shared_client;
 pub mod site;
+mod succession;
 mod writes;
 
 pub use self::error::{PeerError, ServiceError};
@@ -50,6 +51,7 @@ pub use self::router::{Router, availability, examination};
 pub(crate) use self::shared_client::group::{Group, GroupPlan, StepCause, Trial};
 pub(crate) use self::shared_client::shared_metadata::SharedMetadata;
 pub(crate) use self::shared_client::{Caller, SharedClient};
+pub use self::succession::Succession;
 pub use self::writes::batch::{Batch, BatchResponse};
 pub(crate) use crate::messages::shared_value::SharedValue;
 pub use crate::status::capacity::Shortfall;
@@ -238,7 +240,9 @@ mod tests {
             shrink_cache: stub(actors, |_, _| {}),
             read_digest: stub(actors, |_, _| {}),
             export_snapshot: stub(actors, |_, _| {}),
-            await_change: stub(actors, |_, _| {}),
+            await_changes: stub(actors, |_, _| {}),
+            find_keys: stub(actors, |_, _| {}),
+            read_watch_stamp: stub(actors, |_, _| {}),
             examine: stub(actors, |_, _| {}),
             read_member_progress: stub(actors, |_, _| {}),
             read_repair: stub(actors, |_, _| {}),

@@ -1,18 +1,26 @@
 //! Any thread's access to the `Site` actor.
 
-use tokio::sync::oneshot;
+use std::time::Duration;
 
+use tokio::sync::oneshot;
+use tokio::time::timeout;
+
+use super::error::ServiceError;
 use super::handle::NodeHandle;
 use crate::core::Millis;
-use crate::core::id::{Address, Scope};
+use crate::core::home::TakeoverRefusal;
+use crate::core::id::{Address, Scope, Zone};
 use crate::messages::mailbox::Edge;
 pub(crate) use crate::messages::relay_channel::{CallbackRequest, RelayChannel, RelayFailure};
 use crate::messages::shared_value::SharedValue;
-use crate::messages::site::{AvoidHome, LeaveSite};
+use crate::messages::site::{AvoidHome, LeaveSite, TakeOver};
 pub(crate) use crate::messages::site::{
     HomePermit, RelayedCommands, SiteEvent, SitePort, SiteView,
 };
 use crate::time::Uptime;
+
+/// A take-over waits this long for the other nodes of its site to confirm it.
+const SHARING_TIME: Duration = Duration::from_secs(3);
 
 /// Reads the actor's view, and sends its messages. Each connection has at most one of those under
 /// way, which bounds the mailbox.
@@ -23,6 +31,7 @@ pub struct SiteHandle {
     pub(crate) uptime: Uptime,
     pub(crate) avoid_home: Edge<AvoidHome>,
     pub(crate) leave_site: Edge<LeaveSite>,
+    pub(crate) take_over: Edge<TakeOver>,
 }
 
 impl SiteHandle {
@@ -52,6 +61,28 @@ impl SiteHandle {
         self.leave_site.tell(LeaveSite { reply });
         let _ = done.await;
     }
+}
+
+/// Lets the node's site stand in for the queues of `lost`, and returns that site's name. The other
+/// nodes of the site then know of it, so it survives a restart of this one.
+pub(crate) async fn take_over(
+    site: Option<&SiteHandle>,
+    lost: &Zone,
+) -> Result<Zone, ServiceError> {
+    let handle = site.ok_or(TakeoverRefusal::NoSite)?;
+    let (reply, result) = oneshot::channel();
+    let site = lost.clone();
+    handle.take_over.offer(TakeOver { site, reply })?;
+    result.await.or(Err(ServiceError::ActorStopped))??;
+    let is_shared = handle.until(|view, _| view.homes.are_takeovers_shared());
+    let _ = timeout(SHARING_TIME, is_shared).await;
+    handle.read(|view, _| {
+        // Another node of the site ends it if that one has a link.
+        if view.homes.taken_over().all(|it| it != lost) {
+            return Err(TakeoverRefusal::WithinReach(lost.clone()).into());
+        }
+        Ok(view.homes.report().member.site.clone())
+    })
 }
 
 /// True if a load balancer should prefer the other nodes, because this one lacks links.

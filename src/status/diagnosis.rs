@@ -59,6 +59,7 @@ impl Diagnosis {
         warnings.extend(prefixes::differing_sessions(cluster));
         warnings.extend(prefixes::differing_global(cluster));
         warnings.extend(prefixes::differing_assignments(cluster));
+        warnings.extend(prefixes::differing_queues(cluster));
         warnings.extend(prefixes::unknown_sites(cluster));
         warnings.extend(sites::warnings(cluster));
         warnings.extend(redis::refused_commands(cluster));

@@ -98,6 +98,10 @@ pub(crate) struct Gauges {
     pub(crate) redis_global_prefixes: Vec<String>,
     /// Each as `SITE=PREFIX`.
     pub(crate) redis_assignments: Vec<String>,
+    /// Those of them that have the role `queue`.
+    pub(super) redis_queues: Vec<String>,
+    /// The state of each site whose queues are out of reach or taken over.
+    pub(super) redis_lost_queues: BTreeMap<String, String>,
     pub(super) redis_session_prefixes: Vec<String>,
     /// The node that this one takes for its site's home. `None` also while it seeks one.
     pub(super) redis_home: Option<Address>,
@@ -208,6 +212,8 @@ impl Gauges {
             redis_site: info("causet_redis_site", "site"),
             redis_session_prefixes: samples.labels("causet_redis_session_prefix", "prefix"),
             redis_assignments: samples.labels("causet_redis_assigned_prefix", "assignment"),
+            redis_queues: samples.labels("causet_redis_queue_prefix", "assignment"),
+            redis_lost_queues: lost_queues(samples),
             redis_global_prefixes: samples.labels("causet_redis_global_prefix", "prefix"),
             redis_home: redis_home(samples, "site"),
             redis_global_home: redis_home(samples, "global"),
@@ -277,6 +283,12 @@ fn redis_home(samples: &Samples<'_>, scope: &str) -> Option<Address> {
     let mut homes = samples.raised("causet_redis_home");
     let series = homes.find(|it| it.label::<String>("scope").as_deref() == Some(scope))?;
     series.label("home")
+}
+
+fn lost_queues(samples: &Samples<'_>) -> BTreeMap<String, String> {
+    let series = samples.raised("causet_redis_lost_queues");
+    let states = series.filter_map(|it| it.label("site").zip(it.label("state")));
+    states.collect_map()
 }
 
 fn missed_since_s(samples: &Samples<'_>) -> BTreeMap<Address, u64> {

@@ -91,6 +91,8 @@ fn replica_json(replica: &ReplicaSnapshot, now_ms: u64) -> Value {
         "redis-site": replica.gauges.redis_site,
         "redis-global": replica.gauges.redis_global_prefixes,
         "redis-home-prefixes": replica.gauges.redis_assignments,
+        "redis-queues": replica.gauges.redis_queues,
+        "redis-lost-queues": replica.gauges.redis_lost_queues,
         "evict": replica.gauges.evictable_prefixes,
         "links": replica.gauges.links.iter().map(link_json).collect::<Value>(),
     });

@@ -50,6 +50,17 @@ pub(super) fn differing_assignments(cluster: &ClusterSnapshot) -> Option<Finding
     ))
 }
 
+/// Likewise for the role `queue`, which a release before 0.7.0 lacks.
+pub(super) fn differing_queues(cluster: &ClusterSnapshot) -> Option<Finding> {
+    let ports = cluster.flagged(|it| it.redis_port.is_some());
+    let settings = differences(ports, |it| &it.redis_queues)?;
+    Some(Finding::new(
+        format!("the nodes give the role queue to different databases ({settings})"),
+        "upgrade all nodes with a Redis port, and give them the same --redis-db; until then, a cut \
+         can double jobs, and causet take-over is refused",
+    ))
+}
+
 /// Warns of keys that are assigned to a site without a node. A silent node may belong to any site.
 pub(super) fn unknown_sites(cluster: &ClusterSnapshot) -> Option<Finding> {
     let nodes = || cluster.replicas.iter().map(|it| &it.gauges);
@@ -60,13 +71,28 @@ pub(super) fn unknown_sites(cluster: &ClusterSnapshot) -> Option<Finding> {
     unknown
         .retain(|site| nodes().all(|it| !it.is_empty() && it.redis_site.as_deref() != Some(site)));
     let sites: Vec<String> = unknown.into_iter().map(String::from).collect();
+    let mut queues = nodes().flat_map(|it| &it.redis_queues);
+    let (flag, consequence) = if queues.any(|it| sites.iter().any(|site| is_of(it, site))) {
+        ("--redis-db", "no site hands out")
+    } else {
+        ("--redis-home", "each site runs")
+    };
     (!sites.is_empty()).then(|| {
         Finding::new(
-            format!("--redis-home names a site that no node has ({})", and_list(&sites)),
-            "correct the name, or assign those prefixes to another site; until then, each site runs \
-             their jobs",
+            format!(
+                "{flag} names a site that no node has ({})",
+                and_list(&sites)
+            ),
+            format!(
+                "correct the name, or assign those prefixes to another site; until then, \
+                 {consequence} their jobs"
+            ),
         )
     })
+}
+
+fn is_of(assignment: &str, site: &str) -> bool {
+    assignment.split_once('=').is_some_and(|it| it.0 == site)
 }
 
 /// Describes which nodes have which prefixes. Returns `None` if all have the same.

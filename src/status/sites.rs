@@ -4,7 +4,7 @@
 //! no problem, because commands are still served and the data still converges. A node that sends
 //! no report appears in no site.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::finding::Finding;
@@ -39,6 +39,7 @@ pub(super) fn warnings(cluster: &ClusterSnapshot) -> Vec<Finding> {
             warnings.extend(distant_nodes(cluster, site, &group.nodes));
             warnings.extend(lacked_shards(cluster, site, &group.nodes));
             warnings.extend(broken_link(cluster, site, &group.nodes));
+            warnings.extend(lost_queues(cluster, site, &group.nodes));
         }
     }
     warnings
@@ -82,6 +83,28 @@ fn lacked_shards(cluster: &ClusterSnapshot, site: &str, nodes: &[Address]) -> Op
             advice,
         )
     })
+}
+
+/// Reports the other sites whose queues `site` cannot reach, or has taken over.
+fn lost_queues(cluster: &ClusterSnapshot, site: &str, nodes: &[Address]) -> Vec<Finding> {
+    let replicas = cluster.replicas.iter();
+    let states: BTreeSet<_> = replicas
+        .filter(|it| nodes.contains(&it.address))
+        .flat_map(|it| &it.gauges.redis_lost_queues)
+        .collect();
+    let finding = |(lost, state): (&String, &String)| match state.as_str() {
+        "taken over" => Finding::new(
+            format!("site {site} has taken over the queues of {lost}"),
+            format!("start no worker in {lost} before its nodes have their links again"),
+        ),
+        _ => Finding::new(
+            format!(
+                "site {site} cannot reach the queues of {lost}, and hands out none of their jobs"
+            ),
+            format!("if {lost} is lost, run causet take-over {lost} at a node of {site}"),
+        ),
+    };
+    states.into_iter().map(finding).collect()
 }
 
 /// Reports two running nodes of a site that have no link.

@@ -9,11 +9,14 @@ use bytes::Bytes;
 use causet::actors::site::{Site, SiteParts};
 use causet::budget::ResponseBudget;
 use causet::core::clock::Clock;
+use causet::core::home::TakeoverRefusal;
 use causet::core::home::{HANDOVER_MS, Homes, NextHop, TICK_MS};
 use causet::core::id::Scope;
 use causet::core::replica::ReplicaHealth;
+use causet::core::roles::Assignments;
 use causet::core::sharding::map::ShardMap;
 use causet::core::sharding::routing::Topology;
+use causet::core::wire::relay::QueueReport;
 use causet::core::wire::relay::{
     Chunk, Condition, HomeRole, RelayFrame, RelayedHistory, Seniority, SiteMember, SiteReport,
     WaiterMessage, encode_head,
@@ -23,7 +26,9 @@ use causet::messages::lifecycle::Halt;
 use causet::messages::peers::RelayOpened;
 use causet::messages::relay_channel::RelayFailure;
 use causet::messages::shared_value::SharedValue;
-use causet::messages::site::{AvoidHome, HomePermit, LeaveSite, SiteEvent, SitePort, SiteView};
+use causet::messages::site::{
+    AvoidHome, HomePermit, LeaveSite, SiteEvent, SitePort, SiteView, TakeOver,
+};
 use causet::metrics::Metrics;
 use causet::time::Uptime;
 use tokio::sync::mpsc;
@@ -78,6 +83,10 @@ impl Rig {
     }
 
     fn start_as(member: SiteMember) -> Self {
+        Self::start_with(Homes::new(address(1), member, LINK_BREAK_MS))
+    }
+
+    fn start_with(homes: Homes) -> Self {
         let (read_health, asked) = probe::<ReadHealth>();
         let health = Rc::new(Cell::new(HEALTHY));
         let reported = health.clone();
@@ -91,11 +100,7 @@ impl Rig {
         });
         let (links, connections) = mpsc::unbounded_channel();
         let (port, events) = mpsc::unbounded_channel();
-        let view = SharedValue::new(SiteView::initial(Homes::new(
-            address(1),
-            member,
-            LINK_BREAK_MS,
-        )));
+        let view = SharedValue::new(SiteView::initial(homes));
         let uptime = Uptime::starting();
         let parts = SiteParts {
             view: view.clone(),
@@ -216,6 +221,7 @@ impl Peer {
                 since_ms: 1,
             },
             roles: [role, HomeRole::Sender],
+            queues: QueueReport::default(),
         };
         self.send([RelayFrame::Report(report.into())]).await;
     }
@@ -312,6 +318,64 @@ fn a_stand_in_hands_over_after_its_running_command_and_keeps_the_keys_of_its_own
         drop(running);
         pass(1).await;
         assert!(has_released());
+    });
+}
+
+#[test]
+fn a_take_over_needs_a_lost_site_and_peers_with_the_role_and_ends_at_the_sites_return() {
+    in_virtual_time(async {
+        let [east, west] = ["east", "west"].map(|it| SiteMember {
+            site: it.parse().unwrap(),
+            assigns_keys: true,
+            ..site_member()
+        });
+        let lost = &west.site;
+        let queues = Assignments::default().with_queues([(lost.clone(), "redis/3/".to_owned())]);
+        let homes = Homes::new(address(1), east.clone(), LINK_BREAK_MS).with_queues(&queues);
+        let roles = RelayFrame::Queues(homes.report().queues.clone().into());
+        let rig = Rig::start_with(homes);
+        let take_over = async |site: &SiteMember| {
+            let site = site.site.clone();
+            rig.site.ask(|reply| TakeOver { site, reply }).await
+        };
+        let hop = || {
+            rig.view
+                .get()
+                .homes
+                .hop_without_queue(lost, rig.uptime.now())
+        };
+        pass(20_000).await;
+        assert_eq!(hop(), Some(NextHop::OutOfReach));
+        assert_eq!(
+            take_over(&east).await,
+            Err(TakeoverRefusal::NoQueue(east.site.clone()))
+        );
+
+        let neighbour = rig.open(east.clone());
+        neighbour
+            .report(Condition::SlowDisk, HomeRole::Sender)
+            .await;
+        assert_eq!(
+            take_over(&west).await,
+            Err(TakeoverRefusal::OtherRoles(address(2)))
+        );
+        neighbour.send([roles.clone()]).await;
+        neighbour
+            .report(Condition::SlowDisk, HomeRole::Sender)
+            .await;
+        assert_eq!(take_over(&west).await, Ok(()));
+        assert_eq!(hop(), None);
+
+        let returned = rig.open(west.clone());
+        returned.send([RelayFrame::AssignsKeys, roles]).await;
+        returned.report(Condition::Healthy, HomeRole::Home).await;
+        assert_eq!(
+            take_over(&west).await,
+            Err(TakeoverRefusal::WithinReach(lost.clone()))
+        );
+        drop(returned);
+        pass(1_000).await;
+        assert_eq!(hop(), Some(NextHop::OutOfReach));
     });
 }
 

@@ -35,8 +35,9 @@ use causet::core::replica::{
     RequestScope,
 };
 use causet::core::request::{Change, ClientWrite};
+use causet::core::roles::KeyRoles;
 use causet::core::sharding::slots::SlotSet;
-use causet::core::store::{KeyPrefixes, PageLimits, PatchContext, Store};
+use causet::core::store::{PageLimits, PatchContext, Store};
 use causet::core::wire::{
     Digest, DigestScope, Heartbeat, Level, RepairRequest, RepairResponse, ServingStatus, WriteBatch,
 };
@@ -106,7 +107,7 @@ impl Node {
             wait_default_ms: Some(0),
             max_drift_ms: CONFIG.max_drift_ms,
             tick_ms: 250,
-            evictable: KeyPrefixes::default(),
+            roles: KeyRoles::default(),
         };
         Self {
             generation: replica.identity().generation,

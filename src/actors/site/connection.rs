@@ -11,7 +11,7 @@ use super::SiteParts;
 use super::assembly::Assembly;
 use crate::core::id::Scope;
 use crate::core::wire::relay::{
-    Chunk, Condition, DetourId, DetourStep, RelayFrame, RelayId, SiteReport,
+    Chunk, Condition, DetourId, DetourStep, QueueReport, RelayFrame, RelayId, SiteReport,
 };
 use crate::messages::relay_channel::{RelayChannel, RelayFailure};
 use crate::messages::shared_value::SharedValue;
@@ -36,6 +36,7 @@ pub(super) struct Connection {
     condition: Option<Condition>,
     sentinel_port: Option<u16>,
     assigns_keys: bool,
+    queues: QueueReport,
     requests: Assembly,
     responses: Assembly,
     scripts: Assembly,
@@ -62,6 +63,7 @@ impl Connection {
             condition: None,
             sentinel_port: None,
             assigns_keys: false,
+            queues: QueueReport::default(),
             requests: Assembly::new(&port.budget, 0, port.relay_max_bytes),
             responses: Assembly::new(
                 &port.budget,
@@ -98,6 +100,7 @@ impl Connection {
         match frame {
             RelayFrame::SentinelPort(port) => self.sentinel_port = Some(port),
             RelayFrame::AssignsKeys => self.assigns_keys = true,
+            RelayFrame::Queues(queues) => self.queues = *queues,
             RelayFrame::Waiter(message) => self
                 .port
                 .tell(SiteEvent::WaiterSignalled(channel.peer, *message)),
@@ -106,6 +109,7 @@ impl Connection {
             RelayFrame::Report(mut report) => {
                 report.member.sentinel_port = self.sentinel_port;
                 report.member.assigns_keys = self.assigns_keys;
+                report.queues = self.queues.clone();
                 if self.condition.replace(report.seniority.condition).is_none() {
                     self.port.tell(SiteEvent::PeerLinked(
                         channel.clone(),
@@ -184,8 +188,15 @@ async fn send_reports(channel: Arc<RelayChannel>, view: SharedValue<SiteView>) {
         member.assigns_keys.then_some(RelayFrame::AssignsKeys),
     ];
     channel.send(settings.into_iter().flatten()).await;
+    let mut queues = QueueReport::default();
     loop {
         let report = view.get().homes.report().clone();
+        if report.queues != queues {
+            queues = report.queues.clone();
+            channel
+                .send([RelayFrame::Queues(queues.clone().into())])
+                .await;
+        }
         if !channel
             .send([RelayFrame::Report(Box::new(report.clone()))])
             .await

@@ -18,9 +18,7 @@ use crate::core::home::{CARRIER_AGE_MS, Carrier, DetourSearch, Homes, TICK_MS};
 use crate::core::id::Address;
 use crate::core::sharding::routing::Topology;
 use crate::core::wire::DETOUR_VERSION;
-use crate::core::wire::relay::{
-    Condition, DetourId, DetourStep, RelayFrame, decode_head, encode_head,
-};
+use crate::core::wire::relay::{Condition, DetourId, DetourStep, RelayFrame, carried_frame};
 use crate::messages::peers::RelayOpened;
 use crate::messages::relay_channel::RelayChannel;
 use crate::messages::shared_value::SharedValue;
@@ -153,8 +151,8 @@ impl Detours {
                 // The next attempt follows within two ticks.
                 homes.await_detour(peer, 2 * TICK_MS + carrier.round_trip_ms, now);
             }
-            DetourStep::Carry(bytes) => match decode_head(&bytes) {
-                Some((frame, _)) => _ = end?.incoming.send(frame),
+            DetourStep::Carry(bytes) => match carried_frame(&bytes) {
+                Some(frame) => _ = end?.incoming.send(frame),
                 None => drop(self.ends.remove(&id)),
             },
             DetourStep::Close => {
@@ -259,8 +257,7 @@ async fn carry(
         link.send_detour(id, DetourStep::Accept).await;
     }
     while let Some(frame) = frames.recv().await {
-        link.send_detour(id, DetourStep::Carry(encode_head(&frame, 0).into()))
-            .await;
+        link.send_detour(id, DetourStep::carrying(&frame)).await;
     }
 }
 

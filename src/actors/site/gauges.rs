@@ -1,7 +1,10 @@
 //! Shows a node's homes in its metrics and its log.
 
+use std::collections::BTreeMap;
+
+use crate::core::Millis;
 use crate::core::home::Homes;
-use crate::core::id::{Address, Scope};
+use crate::core::id::{Address, Scope, Zone};
 use crate::core::wire::relay::Condition;
 use crate::metrics::Metrics;
 
@@ -12,6 +15,8 @@ pub(super) struct HomeGauges {
     /// Unlike `shown`, these outlast the search for a home.
     latest: [Option<Address>; 2],
     detours: Vec<Address>,
+    /// The state of each site whose queues lack their own home.
+    lost_queues: BTreeMap<Zone, &'static str>,
 }
 
 impl HomeGauges {
@@ -27,10 +32,12 @@ impl HomeGauges {
             shown: [None; 2],
             latest: [None; 2],
             detours: Vec::new(),
+            lost_queues: BTreeMap::new(),
         }
     }
 
-    pub(super) fn update(&mut self, homes: &Homes) {
+    pub(super) fn update(&mut self, homes: &Homes, now: Millis) {
+        self.show_lost_queues(homes, now);
         for scope in Scope::CHOSEN {
             if homes.home(scope) != self.shown[scope as usize] {
                 self.show(scope, homes.home(scope));
@@ -51,6 +58,31 @@ impl HomeGauges {
             .redis_healthy
             .with_label_values::<&str>(&[])
             .set(is_healthy.into());
+    }
+
+    fn show_lost_queues(&mut self, homes: &Homes, now: Millis) {
+        let lost: BTreeMap<_, _> = homes
+            .queues_out_of_reach(now)
+            .map(|it| (it.clone(), "out of reach"))
+            .chain(homes.taken_over().map(|it| (it.clone(), "taken over")))
+            .collect();
+        if lost == self.lost_queues {
+            return;
+        }
+        for site in self.lost_queues.keys().filter(|it| !lost.contains_key(it)) {
+            log::info!("the queues of {site} are within reach again");
+        }
+        let gauges = &self.metrics.redis_lost_queues;
+        gauges.reset();
+        for (site, state) in &lost {
+            gauges
+                .with_label_values(&[&*site.to_string(), state])
+                .set(1);
+            if self.lost_queues.get(site) != Some(state) {
+                log::warn!("the queues of {site} are {state}");
+            }
+        }
+        self.lost_queues = lost;
     }
 
     fn show(&mut self, scope: Scope, home: Option<Address>) {

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use actix::{AsyncContext, Context, Handler};
+use tokio::sync::mpsc;
 
 use super::Store;
 use crate::core::gate::ClientOutcome;
@@ -15,7 +16,9 @@ use crate::core::request::ClientRefusal;
 use crate::core::store::Job;
 use crate::core::watch::{Feeds, OpenError, PULSE_MS, PollResponse, ReaderId};
 use crate::messages::mailbox::{Mail, Reply};
-use crate::messages::store::{AdvanceFeeds, AwaitChange, OpenFeed, PollFeeds};
+use crate::messages::store::{
+    AdvanceFeeds, AwaitChanges, FindKeys, OpenFeed, PollFeeds, ReadWatchStamp,
+};
 use crate::metrics::as_gauge;
 
 /// The feeds, and the polls that wait for their updates.
@@ -23,9 +26,8 @@ use crate::metrics::as_gauge;
 pub(super) struct Watching {
     pub(super) feeds: Feeds,
     polls: BTreeMap<ReaderId, Reply<PollResponse>>,
-    awaited: BTreeMap<Key, Reply<()>>,
-    /// At this size, `awaited` drops the requests whose senders have gone.
-    prune_at: usize,
+    /// The receiver of the awaited keys; `None` before the first request.
+    changes: Option<mpsc::UnboundedSender<Key>>,
     /// True while the pulse runs and the store tracks its changes.
     is_active: bool,
 }
@@ -35,8 +37,7 @@ impl Watching {
         Self {
             feeds,
             polls: BTreeMap::new(),
-            awaited: BTreeMap::new(),
-            prune_at: 0,
+            changes: None,
             is_active: false,
         }
     }
@@ -47,8 +48,8 @@ impl Store {
     /// it after every change.
     pub(super) fn serve_feeds(&mut self) {
         while let Some(key) = self.versions.changed_keys_mut().pop_awaited() {
-            if let Some(reply) = self.watching.awaited.remove(&key) {
-                let _ = reply.send(());
+            if let Some(changes) = &self.watching.changes {
+                let _ = changes.send(key);
             }
         }
         if !self.watching.is_active {
@@ -159,24 +160,46 @@ impl Handler<Mail<PollFeeds>> for Store {
     }
 }
 
-impl Handler<Mail<AwaitChange>> for Store {
+impl Handler<Mail<AwaitChanges>> for Store {
     type Result = ();
 
-    fn handle(&mut self, mail: Mail<AwaitChange>, _: &mut Context<Self>) {
-        let AwaitChange { key, reply } = mail.open();
-        let Watching {
-            awaited, prune_at, ..
-        } = &mut self.watching;
-        let changes = self.versions.changed_keys_mut();
-        if awaited.len() >= *prune_at {
-            awaited.retain(|key, it| {
-                changes.set_awaited(key, !it.is_closed());
-                !it.is_closed()
-            });
-            *prune_at = 2 * awaited.len() + 1;
+    fn handle(&mut self, mail: Mail<AwaitChanges>, _: &mut Context<Self>) {
+        let request = mail.open();
+        let changed_keys = self.versions.changed_keys_mut();
+        for key in request.dropped {
+            changed_keys.set_awaited(key, false);
         }
-        changes.set_awaited(&key, true);
-        awaited.insert(key, reply);
+        for key in request.keys {
+            changed_keys.set_awaited(key, true);
+        }
+        self.watching.changes = Some(request.changes);
+    }
+}
+
+impl Handler<Mail<FindKeys>> for Store {
+    type Result = ();
+
+    fn handle(&mut self, mail: Mail<FindKeys>, _: &mut Context<Self>) {
+        let FindKeys { keys, reply } = mail.open();
+        let _ = reply.send(keys.iter().map(|it| self.versions.may_have(it)).collect());
+    }
+}
+
+impl Handler<Mail<ReadWatchStamp>> for Store {
+    type Result = ();
+
+    fn handle(&mut self, mail: Mail<ReadWatchStamp>, _: &mut Context<Self>) {
+        let ReadWatchStamp {
+            key,
+            watches,
+            reply,
+        } = mail.open();
+        let stamps = &mut self.versions.changed_keys_mut().stamps;
+        let _ = reply.send(if watches {
+            Some(stamps.watch(&key, self.parts.first_feed_id))
+        } else {
+            stamps.stamp(&key)
+        });
     }
 }
 

@@ -107,3 +107,54 @@ fn bad_values_are_quoted_with_their_fault() {
         assert_refused("--redis-announce", text, "is not an address");
     }
 }
+
+#[test]
+fn the_roles_of_databases_add_to_the_prefix_flags() {
+    let roles = " 1=cache, 0 = Sessions,4=global,2=queue:East,3=queue: west,1=cache,";
+    let flags = [
+        ADDRESS,
+        PORT,
+        SITE,
+        ("--redis-db", roles),
+        ("--evict", "pages/"),
+    ];
+    let settings = validated(&flags).unwrap();
+    assert!(settings.evict.iter().eq(["pages/", "redis/0/", "redis/1/"]));
+    assert!(settings.redis_sessions.iter().eq(["redis/0/"]));
+    assert!(settings.redis_global.iter().eq(["redis/4/"]));
+    assert!(
+        settings
+            .redis_home
+            .names()
+            .eq(["east=redis/2/", "west=redis/3/"])
+    );
+    assert_eq!(settings.redis_home.queues().count(), 2);
+}
+
+#[test]
+fn a_bad_role_or_one_that_contradicts_a_flag_is_refused_with_its_cause() {
+    let flags = [
+        ("--redis-home", "west=redis/5/a"),
+        ("--redis-global", "redis/6/"),
+        ("--evict", "redis/7/"),
+    ];
+    for (text, cause) in [
+        ("cache", "has no '='"),
+        ("16=cache", "from 0 to 15"),
+        ("redis/1/=cache", "from 0 to 15"),
+        ("1=cash", "unknown role"),
+        ("1=cache 2=global", "without a comma"),
+        ("1=cache,1=global", "a second role"),
+        ("2=queue", "names no site"),
+        ("2=queue:a b", "site name"),
+        ("1=cache:east", "only a queue has"),
+        ("5=queue:east", "another site"),
+        ("5=global", "--redis-home"),
+        ("6=queue:east", "--redis-global"),
+        ("7=queue:east", "--evict"),
+    ] {
+        let error = refusal(&[&[PORT, SITE, ("--redis-db", text)], &flags[..]].concat());
+        assert!(error.contains(cause), "{text}: {error}");
+    }
+    assert!(refusal(&[PORT, ("--redis-db", "2=queue:east")]).contains("redis-site"));
+}

@@ -6,8 +6,8 @@ use super::{RawSetting, find, trim_value};
 use crate::config::{
     REDIS_CONNECTIONS_DEFAULT, REDIS_KEY_ROOT, SettingSource, Settings, SettingsError,
 };
-use crate::core::home::Assignments;
 use crate::core::id::{Key, Zone};
+use crate::core::roles::Assignments;
 use crate::core::store::{DATABASES, KeyPrefixes};
 
 /// Sessions need touches.
@@ -202,7 +202,7 @@ fn is_name_or_ipv4(host: &str) -> bool {
     host.len() <= NAME_BYTES_MAX && !host.starts_with(['-', '.']) && host.chars().all(is_allowed)
 }
 
-fn require_site(
+pub(super) fn require_site(
     given: &RawSetting,
     settings: &Settings,
     reason: &'static str,

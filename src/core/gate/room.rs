@@ -12,7 +12,8 @@
 
 use crate::core::id::Key;
 use crate::core::request::ClientRefusal;
-use crate::core::store::{FreeBytes, KeyPrefixes};
+use crate::core::roles::KeyRoles;
+use crate::core::store::FreeBytes;
 
 /// The store's report on its room.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -53,16 +54,16 @@ pub(super) struct Room {
     reserved_bytes: u64,
     /// The bytes that touches have taken since the store last had room.
     used_reserve: u64,
-    evictable: KeyPrefixes,
+    roles: KeyRoles,
 }
 
 impl Room {
-    pub(super) fn new(evictable: KeyPrefixes) -> Self {
+    pub(super) fn new(roles: KeyRoles) -> Self {
         Self {
             free_bytes: FreeBytes::of(u64::MAX),
             reserved_bytes: 0,
             used_reserve: 0,
-            evictable,
+            roles,
         }
     }
 
@@ -71,7 +72,7 @@ impl Room {
         let free = self.free_bytes;
         if bytes == 0 {
             None
-        } else if !self.evictable.contains(key) {
+        } else if !self.roles.is_evictable(key) {
             self.refusal_within(free.lasting, 1)
         } else if bytes > free.lasting / 2 {
             self.refusal_within(free.evictable, bytes)
@@ -104,7 +105,7 @@ impl Room {
 
     /// True if a write of a group that has begun can add `bytes` to `key`.
     pub(super) fn fits_in_group(&self, key: &Key, bytes: u64) -> bool {
-        let free = if self.evictable.contains(key) {
+        let free = if self.roles.is_evictable(key) {
             self.free_bytes.evictable_in_group
         } else {
             self.free_bytes.lasting_in_group
@@ -154,11 +155,11 @@ impl Room {
     /// True if no write may add to `key`.
     pub(super) fn is_exhausted(&self, key: &Key) -> bool {
         self.free_bytes.lasting == 0
-            || self.free_bytes.evictable == 0 && self.evictable.contains(key)
+            || self.free_bytes.evictable == 0 && self.roles.is_evictable(key)
     }
 
-    pub(super) fn evictable(&self) -> &KeyPrefixes {
-        &self.evictable
+    pub(super) fn roles(&self) -> &KeyRoles {
+        &self.roles
     }
 
     pub(super) fn can_evict(&self) -> bool {
@@ -220,13 +221,14 @@ impl RoomReporter {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::core::store::KeyPrefixes;
 
     #[test]
     fn writes_in_flight_take_the_store_beyond_its_limit_by_one_write_at_most() {
         const LIMIT: u64 = 10_000;
         let key = Key::placeholder();
         for in_flight_max in [1, 7, 1_000] {
-            let mut room = Room::new(KeyPrefixes::default());
+            let mut room = Room::new(KeyRoles::default());
             let mut reporter = RoomReporter::default();
             let mut used = 0;
             room.update(reporter.report(FreeBytes::of(LIMIT)));
@@ -253,7 +255,7 @@ mod tests {
 
     #[test]
     fn touches_use_up_the_reserve_until_the_store_has_had_room_again() {
-        let mut room = Room::new(KeyPrefixes::default());
+        let mut room = Room::new(KeyRoles::default());
         let mut reporter = RoomReporter::default();
         for _ in 0..2 {
             room.update(reporter.report(FreeBytes {
@@ -269,7 +271,10 @@ mod tests {
     #[test]
     fn an_evictable_key_displaces_others_unless_it_needs_over_half_of_the_cache() {
         let [page, login] = ["page/1", "login/1"].map(|it| Key::new(it).unwrap());
-        let mut room = Room::new(KeyPrefixes::new(["page/"]));
+        let mut room = Room::new(KeyRoles {
+            evictable: KeyPrefixes::new(["page/"]),
+            ..KeyRoles::default()
+        });
         let mut reporter = RoomReporter::default();
         let free = |evictable| FreeBytes {
             evictable,

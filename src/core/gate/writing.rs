@@ -23,9 +23,8 @@ use crate::core::id::writer::{Member, WriteId};
 use crate::core::metadata::{GroupRole, Metadata};
 use crate::core::replica::RequestScope;
 use crate::core::request::{Change, ClientRefusal, ClientWrite, KeyOutcome, KeyResult};
-use crate::core::store::{
-    KeyPrefixes, RepairPage, WritePlan, is_cache_entry, is_redis_key, put_weight_max,
-};
+use crate::core::roles::KeyRoles;
+use crate::core::store::{RepairPage, WritePlan, is_redis_key, put_weight_max};
 use crate::core::wire::Level;
 use crate::core::write::plan::PatchPlan;
 use crate::core::write::{Content, PushedWrite, Write};
@@ -58,11 +57,11 @@ impl<C> WriteContext<'_, '_, C> {
 }
 
 impl<C: ReplyChannel> Writing<C> {
-    pub(super) fn new(max_drift_ms: u64, evictable: KeyPrefixes) -> Self {
+    pub(super) fn new(max_drift_ms: u64, roles: KeyRoles) -> Self {
         Self {
             checks: OpenChecks::default(),
             turns: Turns::default(),
-            room: Room::new(evictable),
+            room: Room::new(roles),
             max_drift_ms,
         }
     }
@@ -119,7 +118,7 @@ impl<C: ReplyChannel> Writing<C> {
             // Without room, only a check can tell whether a PUT fits in place of the key's value.
             || self.room.is_exhausted(&write.key)
             // A cache entry depends on the version that it replaces.
-            || is_cache_entry(&write.key, self.room.evictable()) && node.replica.level() >= Level::Strings
+            || self.room.roles().is_cache_entry(&write.key) && node.replica.level() >= Level::Strings
     }
 
     /// Makes or answers a checked write, or repeats its check if that is outdated.

@@ -8,8 +8,9 @@
 //! report, or if its watermark trails a GC horizon by as much, as after it was forgotten. This node
 //! is also far behind if it lacks a write of a peer whose link is settling.
 //!
-//! A link *withholds* writes while it settles, and while it is broken to a distant peer that is up.
-//! This node cannot see the links of other shards' owners, and takes its own for theirs.
+//! A link *withholds* writes while it settles, and while it is broken to a peer that is up and cannot
+//! stand in, because it is distant or in another site. This node cannot see the links of other
+//! shards' owners, and takes its own for theirs.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -51,7 +52,7 @@ struct OwnerState<'a> {
 
 impl Backlogs {
     pub(super) fn tick(&mut self, peers: &Peers, slots: &HeldSlots, now: Millis) {
-        self.review_links(peers, now);
+        self.review_links(peers, &BTreeSet::new(), now);
         if self
             .samples
             .back()
@@ -65,10 +66,11 @@ impl Backlogs {
         }
     }
 
-    fn review_links(&mut self, peers: &Peers, now: Millis) {
+    fn review_links(&mut self, peers: &Peers, outsiders: &BTreeSet<Member>, now: Millis) {
         for peer in peers.others() {
             let link = peers.link(peer);
-            let is_distant = Distance::of(link.round_trip_ms) > Distance::LOCAL;
+            let is_distant =
+                Distance::of(link.round_trip_ms) > Distance::LOCAL || outsiders.contains(&peer);
             if link.contact == Contact::Settling
                 || link.contact == Contact::Absent && is_distant && peers.is_up(peer)
             {
@@ -86,7 +88,7 @@ impl Backlogs {
         outsiders: &BTreeSet<Member>,
         now: Millis,
     ) -> Backlog {
-        self.review_links(peers, now);
+        self.review_links(peers, outsiders, now);
         let is_settling =
             |it: &&PeerReports| peers.link(it.latest.from.member).contact == Contact::Settling;
         let withheld = latest_writes(peers.reachable(now).filter(is_settling).flat_map(states_of));

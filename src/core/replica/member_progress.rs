@@ -7,7 +7,9 @@ use super::bootstrap::Bootstrap;
 use super::held_slots::HeldSlots;
 use super::peers::Peers;
 use super::stability::{PeerReports, includes_all};
-use crate::core::id::writer::Member;
+use crate::core::clock::range_state::RangeState;
+use crate::core::id::timestamp::Timestamp;
+use crate::core::id::writer::{Member, WriteId};
 use crate::core::membership::liveness::Contact;
 use crate::core::sharding::map::MapId;
 use crate::core::wire::Level;
@@ -21,6 +23,8 @@ pub enum ClusterCondition {
     MapActive(MapId),
     /// Every peer has all of the writes that this node has, for the keys that both nodes store.
     WritesReplicated,
+    /// Another owner of this node's shard has all the writes up to this time that this node has.
+    WritesPassedOn(Timestamp),
     /// Every member has at least this level, and has persisted it if it has a disk.
     LevelReached(Level),
 }
@@ -91,6 +95,34 @@ pub(super) fn is_map_active_everywhere(peers: &Peers, map: MapId) -> bool {
 pub(super) fn is_replicated_everywhere(peers: &Peers, slots: &HeldSlots) -> bool {
     let range_states: Vec<_> = slots.iter().cloned().collect();
     peers.all_up(|reports| includes_all(reports.latest.report.range_states.iter(), &range_states))
+}
+
+/// True if another owner has reported this node's writes up to `time`, or if there is no other. An
+/// owner that is down counts only if all are.
+pub(super) fn is_passed_on(peers: &Peers, slots: &HeldSlots, time: Timestamp) -> bool {
+    let has_writes = |theirs: &[RangeState]| {
+        slots.assigned().iter().all(|own| {
+            let shared = || theirs.iter().filter(|it| it.slots.intersects(&own.slots));
+            own.unstable_writes().all(|write| {
+                let timestamp = write.timestamp.min(time);
+                let write = WriteId { timestamp, ..write };
+                shared().next().is_some()
+                    && shared().all(|it| it.bootstrapped && !it.coverage.awaits(&write))
+            })
+        })
+    };
+    let is_any_up = peers.other_owners().any(|it| peers.is_up(it));
+    let mut owners = peers
+        .other_owners()
+        .filter(|it| peers.is_up(*it) || !is_any_up);
+    peers.other_owners().next().is_none()
+        || owners.any(|it| {
+            has_writes(
+                peers
+                    .reports(it)
+                    .map_or(&[], |it| &it.latest.report.range_states),
+            )
+        })
 }
 
 /// Returns the silent members for which this node's copy or the pending shard map waits.

@@ -399,6 +399,9 @@ impl Replica {
             ClusterCondition::WritesReplicated => {
                 member_progress::is_replicated_everywhere(peers, &self.slots)
             }
+            ClusterCondition::WritesPassedOn(time) => {
+                member_progress::is_passed_on(peers, &self.slots, time)
+            }
             ClusterCondition::LevelReached(level) => {
                 let has_announced = |peer: &PeerReports| peer.latest.level >= level;
                 self.announced_level() >= level && peers.all_up_and_linked(has_announced)

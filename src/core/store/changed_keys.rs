@@ -1,7 +1,8 @@
-//! The changed keys, from which the feeds of watches and blocked pops learn of writes and repairs.
+//! The changed keys, from which feeds, blocked pops and transactions learn of writes and repairs.
 
 use std::collections::{BTreeSet, VecDeque};
 
+use super::watch_stamps::WatchStamps;
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 
@@ -24,6 +25,8 @@ pub struct ChangedKeys {
     awaited: BTreeSet<Key>,
     /// Those that have changed.
     arrived: Vec<Key>,
+    /// The keys that Redis clients watch.
+    pub stamps: WatchStamps,
 }
 
 impl ChangedKeys {
@@ -54,11 +57,11 @@ impl ChangedKeys {
     }
 
     /// Asks for the next change of `key`, or ends that.
-    pub fn set_awaited(&mut self, key: &Key, is_awaited: bool) {
+    pub fn set_awaited(&mut self, key: Key, is_awaited: bool) {
         if is_awaited {
-            self.awaited.insert(key.clone());
+            self.awaited.insert(key);
         } else {
-            self.awaited.remove(key);
+            self.awaited.remove(&key);
         }
     }
 
@@ -68,6 +71,12 @@ impl ChangedKeys {
     }
 
     pub(super) fn record(&mut self, key: &Key, visible_from: Timestamp) {
+        self.stamps.note_change(key);
+        self.record_keeping_stamp(key, visible_from);
+    }
+
+    /// Like [`ChangedKeys::record`], for the delete of an absent key, which fails no transaction.
+    pub(super) fn record_keeping_stamp(&mut self, key: &Key, visible_from: Timestamp) {
         if !self.awaited.is_empty() {
             self.arrived.extend(self.awaited.take(key));
         }

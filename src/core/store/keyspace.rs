@@ -295,7 +295,15 @@ impl Keyspace {
             self.contents.meter.count_bytes(bytes);
             change_log.record_put(&write);
         }
-        self.changed_keys.record(&write.key, Timestamp::ZERO);
+        let stays_absent = write.version.content.value().is_none()
+            && found.is_none_or(|old| old.value().is_none())
+            && data.is_plain(&write.key);
+        if stays_absent {
+            self.changed_keys
+                .record_keeping_stamp(&write.key, Timestamp::ZERO);
+        } else {
+            self.changed_keys.record(&write.key, Timestamp::ZERO);
+        }
         let position = found.map(|old| old.position);
         let mut previous_until = Timestamp::ZERO;
         if let Some(old) = found

@@ -3,13 +3,15 @@
 //! A request or a response is a head in postcard format, followed by commands or replies in RESP.
 //! It travels in [`Chunk`]s, so that no heartbeat waits behind a large value.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::{DETOUR_VERSION, SPAN_VERSION, STRINGS_VERSION};
+use super::{DETOUR_VERSION, QUEUE_VERSION, SPAN_VERSION, STRINGS_VERSION};
 use crate::core::clock::Clock;
 use crate::core::id::{Address, Key, Scope, Zone};
 use crate::core::metadata::Metadata;
@@ -83,6 +85,27 @@ pub struct SiteReport {
     pub seniority: Seniority,
     /// Its role in each [chosen](Scope::CHOSEN) scope.
     pub roles: [HomeRole; 2],
+    /// Its queues. They travel as [`RelayFrame::Queues`].
+    #[serde(skip)]
+    pub queues: QueueReport,
+}
+
+/// A node's part in the role `queue` (protocol §30). The default is that of a node without it.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct QueueReport {
+    /// The site and the prefix of each database with that role, sorted.
+    pub roles: Arc<[(Zone, String)]>,
+    /// The latest take-over of each other site by the node's own.
+    pub takeovers: BTreeMap<Zone, Takeover>,
+}
+
+/// An operator's permission to stand in for a site. Of two for one site, the greater holds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Takeover {
+    /// The wall time of the permission, raised above that of the previous one.
+    pub began_ms: u64,
+    /// True once a node has had a link to that site again.
+    pub has_ended: bool,
 }
 
 impl SiteReport {
@@ -133,12 +156,16 @@ pub enum RelayFrame {
     Waiter(Box<WaiterMessage>),
     /// The writes that the homes of the sender's site have made in place of another site's.
     StandIns(Box<Clock>),
+    /// The sender's queues. This precedes each report in which they have changed. Only from
+    /// protocol 13 on.
+    Queues(Box<QueueReport>),
 }
 
 impl RelayFrame {
     /// Returns the first protocol version that has the frame.
     pub fn oldest_version(&self) -> u8 {
         match self {
+            Self::Queues(_) => QUEUE_VERSION,
             Self::Detour(..) | Self::Delegation(_) | Self::SentinelPort(_) => DETOUR_VERSION,
             Self::Callback(..) | Self::AssignsKeys | Self::Waiter(_) | Self::StandIns(_) => {
                 SPAN_VERSION
@@ -151,6 +178,11 @@ impl RelayFrame {
 /// The code of a [refusal](RelayResponse::refusal) after a wait for a long span. The sender repeats
 /// the commands at once if their client is still there. Only from protocol 13 on.
 pub const DELAYED: &str = "DELAYED";
+
+/// The code of a [refusal](RelayResponse::refusal) whose text names the cause of an outage. The last
+/// reply may be incomplete, and the client's connection must close after it. Only for a sender that
+/// has reported [queues](QueueReport).
+pub const CLOSED: &str = "CLOSED";
 
 /// The number of a blocked command at its client's node.
 pub type TicketId = u64;
@@ -189,6 +221,19 @@ pub enum WaiterMessage {
         /// The remaining time, which replaces that of an earlier message.
         ms: u16,
     },
+    /// Like `Wait`, for many keys. Only from protocol 13 on, like the next one.
+    List {
+        /// The command.
+        ticket: TicketId,
+        /// Tells the command's listings apart. A listing replaces the one with the same number.
+        part: u64,
+        /// The keys, each with the parts that end the wait.
+        keys: Vec<(Key, Wanted)>,
+        /// The time since the command has blocked.
+        waited_us: u64,
+    },
+    /// Ends the listing with this number.
+    Unlist(TicketId, u64),
 }
 
 /// Names a connection between two Redis ports that leads through a third node.
@@ -222,10 +267,33 @@ pub enum DetourStep {
     Accept,
     /// The target runs, but still has another connection to the opener.
     Decline,
-    /// A [`RelayFrame`] in postcard format.
+    /// A [`RelayFrame`] in postcard format. Before protocol 13, a node ignores any bytes behind it,
+    /// so [a newer frame follows a `Busy`](DetourStep::carrying).
     Carry(Bytes),
     /// Any of the three nodes has refused or ended the detour.
     Close,
+}
+
+impl DetourStep {
+    /// Returns the step for `frame`. The ends of a detour do not know each other's version, and an
+    /// older one would close it at an unknown frame.
+    pub fn carrying(frame: &RelayFrame) -> Self {
+        let bytes = if frame.oldest_version() > DETOUR_VERSION {
+            // No request has the number 0.
+            encode_head(&(RelayFrame::Busy(0), frame), 0)
+        } else {
+            encode_head(frame, 0)
+        };
+        Self::Carry(bytes.into())
+    }
+}
+
+/// Reverses [`DetourStep::carrying`], unless the bytes are malformed.
+pub fn carried_frame(bytes: &[u8]) -> Option<RelayFrame> {
+    match decode_head(bytes)? {
+        (first, []) => Some(first),
+        (first, rest) => Some(decode_head(rest).map_or(first, |it| it.0)),
+    }
 }
 
 /// The way in which clients have used a script. Each has its share of a node's cache.
@@ -318,7 +386,7 @@ pub struct RelayedHistory {
 pub struct WatchedKey {
     /// The stored key.
     pub key: Key,
-    /// A hash of its version and its deadline.
+    /// A hash of its version, its deadline and its [stamp](crate::core::store::WatchStamps).
     pub token: u64,
 }
 

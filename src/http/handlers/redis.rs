@@ -1,13 +1,16 @@
-//! `GET /redis`: the commands and clients of this node's Redis port.
+//! `/redis`: the routes that show this node's Redis port, and take over the queues of a lost site.
 
 use actix_web::HttpResponse;
 use actix_web::http::StatusCode;
 use serde_json::{Value, json};
 
+use crate::core::id::Zone;
 use crate::http::error::ApiError;
 use crate::http::request::Request;
-use crate::http::response;
+use crate::http::{audit, json, response};
+use crate::service::site;
 
+/// `GET /redis`: returns the commands and clients of the port.
 pub(in crate::http) async fn activity(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
     let may_see = |key: &str| request.caller.may(|it| it.may_see(key));
     let port = request.shared().redis.as_ref();
@@ -17,4 +20,18 @@ pub(in crate::http) async fn activity(request: &Request<'_>) -> Result<HttpRespo
     let node = request.handle().topology().own_address;
     let body = json!({ "node": node.to_string(), "redis": report });
     Ok(response::json(StatusCode::OK, &body))
+}
+
+/// `PUT /redis/take-over`: lets this node's site stand in for the site in the body.
+pub(in crate::http) async fn take_over(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
+    let lost = parse_site(&request.body).ok_or(ApiError::MalformedSite)?;
+    let work = site::take_over(request.shared().site.as_ref(), &lost);
+    let own = audit::record(request, format!("take over the queues of {lost}"), work).await?;
+    let body = json!({ "result": "taken over", "site": lost, "by": own });
+    Ok(response::json(StatusCode::OK, &body))
+}
+
+fn parse_site(body: &[u8]) -> Option<Zone> {
+    let [site] = json::members(body, ["site"]).ok()?.known;
+    serde_json::from_str(site?.get()).ok()
 }

@@ -8,7 +8,9 @@ use super::call::Call;
 use super::signature::Signature;
 use crate::core::batch::BATCH_MAX;
 use crate::core::id::Key;
+use crate::core::id::timestamp::Timestamp;
 use crate::core::request::{ClientRefusal, ClientWrite, KeyOutcome};
+use crate::core::roles::KeyHome;
 use crate::core::sharding::placement::key_hash;
 use crate::core::snapshot::Snapshot;
 use crate::core::store::PartEntry;
@@ -22,7 +24,6 @@ use crate::redis::resp::output::Output;
 use crate::redis::state::PortState;
 use crate::redis::state::client::ClientState;
 use crate::redis::state::home_link::HomeLink;
-use crate::redis::state::key_home::KeyHome;
 use crate::redis::state::listings::Listings;
 use crate::redis::state::pace::Pace;
 use crate::redis::state::site::SiteState;
@@ -106,6 +107,8 @@ pub(crate) struct Context<'a> {
     pub(crate) home: Option<HomeLink>,
     /// True if a peer has relayed the commands, and sends them again after a wait for a span.
     pub(crate) has_patient_sender: bool,
+    /// False if a peer has relayed the commands, and has no queues.
+    pub(crate) may_close: bool,
     /// Tells the connection that its command has waited, so that the client may have gone.
     pub(crate) was_delayed: Rc<Cell<bool>>,
 }
@@ -114,6 +117,22 @@ impl<'a> Context<'a> {
     pub(crate) fn site(&self) -> CommandResult<&'a SiteState> {
         let site = self.port.site.as_ref();
         site.ok_or(CommandError::unsupported("the command needs --redis-site"))
+    }
+
+    /// True if an outage closes the client's connection, in place of an error.
+    pub(crate) fn closes_in_outages(&self) -> bool {
+        let site = self.port.site.as_ref();
+        self.may_close && site.is_some_and(|it| it.is_queue(self.client.database))
+    }
+
+    /// Ends the watches of `keys` in other shards, if the caller has written after `before`. The
+    /// caller must still have their turn.
+    pub(crate) fn end_watches<'k>(&self, keys: impl Iterator<Item = &'k Key>, before: Timestamp) {
+        if let Some(site) = &self.port.site
+            && self.caller.written.highest() > before
+        {
+            site.foreign_watches.note_changes(keys);
+        }
     }
 
     /// True for a subscriber in RESP 2, which could not tell a reply from a message.
@@ -156,7 +175,7 @@ impl<'a> Context<'a> {
         let group = self.caller.group.as_ref();
         group.is_some_and(|it| it.has_all_writes && it.span().is_some())
             && self.port.site.as_ref().is_some_and(|site| {
-                let is_assigned = |key| matches!(site.home_of([key]), KeyHome::Assigned(_));
+                let is_assigned = |key| matches!(site.roles.home_of([key]), KeyHome::Assigned(_));
                 keys.iter().all(is_assigned)
             })
     }

@@ -89,7 +89,7 @@ pub(crate) async fn push(
         }
         // If the key is evicted meanwhile, the later pieces must not pass for all of it.
         let must_exist =
-            must_exist || piece.start > 0 && context.port.evictable.contains(call.key());
+            must_exist || piece.start > 0 && context.port.roles.is_evictable(call.key());
         let push = Push {
             end,
             values: values[piece].to_vec(),

@@ -38,7 +38,7 @@ pub(crate) fn time(context: &mut Context, _: Call) -> CommandResult {
 pub(crate) fn eviction_policy(context: &Context) -> &'static str {
     let database = context.client.database.prefix(b"");
     let overlaps = |prefix: &str| database.starts_with(prefix) || prefix.starts_with(&database);
-    if context.port.evictable.iter().any(overlaps) {
+    if context.port.roles.evictable.iter().any(overlaps) {
         "allkeys-lru"
     } else {
         "noeviction"

@@ -103,6 +103,10 @@ impl Flags {
     pub(crate) const MOVES: Self = Self(1 << 25);
     /// It concerns the clients of the node that runs it, so no transaction may take it to a home.
     pub(crate) const OF_NODE: Self = Self(1 << 26);
+    /// It takes nothing out of a queue, so a site runs it while the queue's own is out of reach.
+    pub(crate) const ADDS: Self = Self(1 << 27);
+    /// It empties the selected database.
+    pub(crate) const FLUSHES: Self = Self(1 << 28);
 
     pub(crate) fn has(self, flag: Self) -> bool {
         self.0 & flag.0 != 0

@@ -81,15 +81,15 @@ const STRINGS: &[CommandSpec] = &[
     command("GET", 2, First, Read, awaited!(strings::get))
         .sharing(Sharing::Value)
         .with_forms(&[(Flags::PROBE, &["__Booksleeve_TieBreak"])]),
-    command("SET", -3, First, Write, awaited!(set::set))
+    command("SET", -3, First, Write, awaited!(set::set)).with(Flags::ADDS)
         .with_options(set::usage)
         .sharing(Sharing::Write(SingleWrite::Set)),
-    command("SETEX", 4, First, Replace, awaited!(set::setex, Seconds))
+    command("SETEX", 4, First, Replace, awaited!(set::setex, Seconds)).with(Flags::ADDS)
         .sharing(Sharing::Write(SingleWrite::SetFor(Seconds))),
-    command("PSETEX", 4, First, Replace, awaited!(set::setex, Millis))
+    command("PSETEX", 4, First, Replace, awaited!(set::setex, Millis)).with(Flags::ADDS)
         .sharing(Sharing::Write(SingleWrite::SetFor(Millis))),
     command("MGET", -2, Each, Read, awaited!(strings::mget)),
-    command("MSET", -3, Pairs, Write, awaited!(set::mset)),
+    command("MSET", -3, Pairs, Write, awaited!(set::mset)).with(Flags::ADDS),
     command("GETEX", -2, First, Update, awaited!(strings::getex))
         .with(Flags::LOOKUP).with(Flags::TOUCHES),
     command("STRLEN", 2, First, Read, awaited!(strings::strlen)),
@@ -126,15 +126,15 @@ const KEYS: &[CommandSpec] = &[
         .with(Flags::OPERATIONAL)
         .with_forms(&[(Flags::SERVED, &["USAGE"])]),
     command("RENAME", 3, Each, Update, awaited!(rename::rename)).with(Flags::COPIES),
-    command("EXPIRE", -3, First, Write, awaited!(expiry::expire, Seconds))
+    command("EXPIRE", -3, First, Write, awaited!(expiry::expire, Seconds)).with(Flags::ADDS)
         .with_options(expiry::usage).with(Flags::TOUCHES)
         .sharing(Sharing::Write(SingleWrite::Expire(Seconds))),
-    command("PEXPIRE", -3, First, Write, awaited!(expiry::expire, Millis))
+    command("PEXPIRE", -3, First, Write, awaited!(expiry::expire, Millis)).with(Flags::ADDS)
         .with_options(expiry::usage).with(Flags::TOUCHES)
         .sharing(Sharing::Write(SingleWrite::Expire(Millis))),
-    command("EXPIREAT", -3, First, Write, awaited!(expiry::expire, UnixSeconds))
+    command("EXPIREAT", -3, First, Write, awaited!(expiry::expire, UnixSeconds)).with(Flags::ADDS)
         .with_options(expiry::usage).with(Flags::TOUCHES),
-    command("PEXPIREAT", -3, First, Write, awaited!(expiry::expire, UnixMillis))
+    command("PEXPIREAT", -3, First, Write, awaited!(expiry::expire, UnixMillis)).with(Flags::ADDS)
         .with_options(expiry::usage).with(Flags::TOUCHES),
     command("PERSIST", 2, First, Update, awaited!(expiry::persist)).with(Flags::TOUCHES),
     command("TTL", 2, First, Read, fact!(KeyFact::TimeLeft(1_000))),
@@ -144,7 +144,8 @@ const KEYS: &[CommandSpec] = &[
     command("SCAN", -2, Keyless, Read, awaited!(scans::scan)).with(Flags::SCAN),
     command("KEYS", 2, Keyless, Read, awaited!(scans::keys)),
     command("DBSIZE", 1, Keyless, Read, awaited!(scans::dbsize)),
-    command("FLUSHDB", -1, Keyless, Update, awaited!(scans::flushdb)).with(Flags::SWEEPS),
+    command("FLUSHDB", -1, Keyless, Update, awaited!(scans::flushdb))
+        .with(Flags::FLUSHES).with(Flags::SWEEPS),
     command("FLUSHALL", -1, Keyless, Update, awaited!(scans::flushall)).with(Flags::SWEEPS),
     level_5("RANDOMKEY", 1, Keyless, Read, awaited!(scans::randomkey)),
     level_5("RENAMENX", 3, Each, LocalUpdate, awaited!(rename::renamenx))
@@ -163,8 +164,8 @@ const KEYS: &[CommandSpec] = &[
 
 #[rustfmt::skip]
 const HASHES: &[CommandSpec] = &[
-    command("HSET", -4, First, Update, Edit(EditCommand::Hset)),
-    command("HMSET", -4, First, Replace, Edit(EditCommand::Hmset)),
+    command("HSET", -4, First, Update, Edit(EditCommand::Hset)).with(Flags::ADDS),
+    command("HMSET", -4, First, Replace, Edit(EditCommand::Hmset)).with(Flags::ADDS),
     command("HDEL", -3, First, Update, Edit(EditCommand::Remove(Hash))).with(Flags::REMOVES),
     command("HGET", 3, First, Read, Ask(|call| Ok(Query::for_part(call, Hash, Content))))
         .with(Flags::VALUES),
@@ -194,7 +195,7 @@ const HASHES: &[CommandSpec] = &[
 
 #[rustfmt::skip]
 const SETS: &[CommandSpec] = &[
-    command("SADD", -3, First, Update, Edit(EditCommand::Sadd)),
+    command("SADD", -3, First, Update, Edit(EditCommand::Sadd)).with(Flags::ADDS),
     command("SREM", -3, First, Update, Edit(EditCommand::Remove(Set))).with(Flags::REMOVES),
     command("SMEMBERS", 2, First, Read, Ask(|_| Ok(Query::for_all(Set, Name)))).with(Flags::LISTS),
     command("SISMEMBER", 3, First, Read, Ask(|call| Ok(Query::for_part(call, Set, Presence)))),
@@ -223,7 +224,8 @@ const SETS: &[CommandSpec] = &[
 
 #[rustfmt::skip]
 const SORTED_SETS: &[CommandSpec] = &[
-    command("ZADD", -4, First, Update, Edit(EditCommand::Zadd)).with_options(edits::zadd_usage),
+    command("ZADD", -4, First, Update, Edit(EditCommand::Zadd))
+        .with(Flags::ADDS).with_options(edits::zadd_usage),
     command("ZREM", -3, First, Update, Edit(EditCommand::Remove(SortedSet))).with(Flags::REMOVES),
     command("ZREMRANGEBYSCORE", 4, First, Update, awaited!(sorted_sets::remove_range, RangeBy::Score)).with(Flags::REMOVES).with(Flags::SWEEPS),
     command("ZREMRANGEBYRANK", 4, First, Update, awaited!(sorted_sets::remove_range, RangeBy::Rank)).with(Flags::REMOVES).with(Flags::SWEEPS),
@@ -287,8 +289,10 @@ const SORTED_SETS: &[CommandSpec] = &[
 
 #[rustfmt::skip]
 const LISTS: &[CommandSpec] = &[
-    level_5("LPUSH", -3, First, Update, awaited!(lists::push, Head, false)).grouped_if(lists::is_large_push),
-    level_5("RPUSH", -3, First, Update, awaited!(lists::push, Tail, false)).grouped_if(lists::is_large_push),
+    level_5("LPUSH", -3, First, Update, awaited!(lists::push, Head, false))
+        .with(Flags::ADDS).grouped_if(lists::is_large_push),
+    level_5("RPUSH", -3, First, Update, awaited!(lists::push, Tail, false))
+        .with(Flags::ADDS).grouped_if(lists::is_large_push),
     level_5("LPUSHX", -3, First, Update, awaited!(lists::push, Head, true)).grouped_if(lists::is_large_push),
     level_5("RPUSHX", -3, First, Update, awaited!(lists::push, Tail, true)).grouped_if(lists::is_large_push),
     level_5("LLEN", 2, First, Read, fact!(KeyFact::Length(List))),
@@ -412,7 +416,7 @@ const SCRIPTS: &[CommandSpec] = &[
 
 #[rustfmt::skip]
 const PUBLISHING: &[CommandSpec] = &[
-    command("PUBLISH", 3, Keyless, Write, awaited!(publishing::publish))
+    command("PUBLISH", 3, Keyless, Write, awaited!(publishing::publish)).with(Flags::ADDS)
         .only_in_site(reasons::CHANNELS)
         .sharing(Sharing::Message)
         .with_forms(&[(Flags::PROBE, &["__Booksleeve_MasterChanged"])]),

@@ -2,31 +2,55 @@
 //!
 //! Each attempt is an ordinary command that does not wait. In between, the command holds only a
 //! ticket, and its share of the budget for requests.
+//!
+//! Invariant: a waiting command is listed at an owner of each key, which wakes it whenever that key
+//! can serve it. Even after a failed attempt, it therefore needs no timer for the next.
 
 use std::time::Duration;
 
+use tokio::sync::SemaphorePermit;
+use tokio::task::yield_now;
 use tokio::time::{Instant, sleep_until};
 
 use crate::budget::Reservation;
 use crate::core::id::Key;
+use crate::core::roles::KeyHome;
 use crate::redis::commands::blocking::Blocking;
+use crate::redis::commands::context::Context;
 use crate::redis::exec::command::Command;
 use crate::redis::resp::error::{CommandError, CommandResult};
-use crate::redis::resp::input::FREE_WEIGHT;
 use crate::redis::resp::request::Request;
 use crate::redis::state::PortState;
-use crate::redis::state::key_home::KeyHome;
 use crate::redis::state::site::SiteState;
 use crate::redis::state::statistics::Counted;
 use crate::redis::state::tickets::Ticket;
 
-/// The memory that the wait for one key takes, at this node and at the key's owner.
-const KEY_WEIGHT: usize = 1 << 10;
+/// The memory that the wait for one key takes at this node, beyond its argument and its text.
+const KEY_WEIGHT: usize = 64;
+
+/// A command of up to this weight is part of its connection's memory, and is never refused.
+const CONNECTION_WEIGHT: usize = 4 << 10;
 
 /// Attempts begin at most at this interval after the first few. The home may be changing, or may
 /// lack the element that an owner has.
 const ATTEMPT_INTERVAL: Duration = Duration::from_millis(2);
 const ATTEMPT_INTERVAL_MAX: Duration = Duration::from_millis(100);
+
+/// Waits until a further attempt may go to `home`. After a failover, all waiters come at once.
+pub(super) async fn admit<'a>(
+    context: &Context<'a>,
+    home: Option<KeyHome>,
+) -> Option<SemaphorePermit<'a>> {
+    let attempts = context.port.site.as_ref()?.tickets.attempts_at(home?);
+    if let Ok(permit) = attempts.try_acquire() {
+        return Some(permit);
+    }
+    let permit = attempts.acquire().await.ok();
+    // The connection drops the command if its client has gone meanwhile.
+    context.was_delayed.set(true);
+    yield_now().await;
+    permit
+}
 
 /// A blocking command as its client has sent it.
 #[derive(Debug)]
@@ -75,9 +99,8 @@ pub(super) struct BlockedCommand<'a> {
     /// The earliest time of the next attempt, and the pause after that one.
     next_attempt: Instant,
     pause: Duration,
-    /// True if the last attempt has failed, so that the next needs no wake-up.
-    has_failed: bool,
-    _memory: Reservation<'a>,
+    /// Its part of the waiters' budget, which is a part of that for bodies.
+    _memory: [Reservation<'a>; 2],
     _counted: Counted<'a>,
 }
 
@@ -88,25 +111,30 @@ impl<'a> BlockedCommand<'a> {
         site: &'a SiteState,
     ) -> CommandResult<Self> {
         let timeout = command.blocking.timeout(&command.request)?;
-        let memory = port.bodies.reservation();
-        let weight = command.request.weight() + command.keys.len() * KEY_WEIGHT;
-        memory
-            .resize(weight.saturating_sub(FREE_WEIGHT))
-            .map_err(|_| CommandError::NoRoom)?;
+        let keys = command
+            .keys
+            .iter()
+            .map(|it| KEY_WEIGHT + it.as_bytes().len());
+        let weight = command.request.weight() + keys.sum::<usize>();
+        let weight = weight.saturating_sub(CONNECTION_WEIGHT);
+        let memory = [site.tickets.memory.reservation(), port.bodies.reservation()];
+        memory[0]
+            .resize(weight)
+            .or(Err(CommandError::TooManyWaiters))?;
+        memory[1].resize(weight).or(Err(CommandError::NoRoom))?;
         Ok(Self {
             deadline: timeout.and_then(|it| command.began.checked_add(it)),
             ticket: site.tickets.issue(command.began),
             next_attempt: command.began,
             pause: Duration::ZERO,
-            has_failed: false,
             command,
             _memory: memory,
             _counted: port.statistics.blocked.hold(),
         })
     }
 
-    /// Goes on waiting after an attempt that has found nothing, or `has_failed`.
-    pub(super) fn wait(&mut self, has_failed: bool) {
+    /// Goes on waiting after an attempt that has found nothing, or has failed.
+    pub(super) fn wait(&mut self) {
         let BlockingCommand {
             blocking,
             request,
@@ -117,7 +145,6 @@ impl<'a> BlockedCommand<'a> {
         let wanted = blocking.wanted(request).unwrap_or_default();
         self.ticket
             .wait_for(keys.iter().cloned().zip(wanted).collect(), *home);
-        self.has_failed = has_failed;
         self.next_attempt = Instant::now() + self.pause;
         self.pause = (2 * self.pause).clamp(ATTEMPT_INTERVAL, ATTEMPT_INTERVAL_MAX);
     }
@@ -128,13 +155,10 @@ impl<'a> BlockedCommand<'a> {
         let Self {
             deadline,
             next_attempt,
-            has_failed,
             ..
         } = *self;
         let due = async move {
-            if !has_failed {
-                wake_up.notified().await;
-            }
+            wake_up.notified().await;
             if Instant::now() < next_attempt {
                 sleep_until(next_attempt).await;
             }

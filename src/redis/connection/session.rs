@@ -5,7 +5,7 @@
 
 use std::net::SocketAddr;
 
-use super::blocked::{BlockedCommand, BlockingCommand};
+use super::blocked::{self, BlockedCommand, BlockingCommand};
 use super::meter::{self, CommandMeter};
 use super::pipeline::Pipeline;
 use crate::redis::commands::call::Outcome;
@@ -21,6 +21,7 @@ use crate::redis::keyspace::names::Database;
 use crate::redis::pubsub::channels::Topic;
 use crate::redis::pubsub::mailbox::SubscriberMailbox;
 use crate::redis::resp::error::{CommandError, CommandResult, OVERFLOW};
+use crate::redis::resp::outage::Outage;
 use crate::redis::resp::parser::{ParseError, RequestLimits};
 use crate::redis::resp::replies;
 use crate::redis::site::dispatch::dispatch;
@@ -131,6 +132,10 @@ impl<'a> Session<'a> {
 
     /// True if the session can answer a complete request.
     pub(super) fn has_request(&mut self) -> bool {
+        // The node may still be passing its writes on, but reaches no home any more.
+        let shutdown = &self.context.port.shutdown;
+        self.is_closing |=
+            shutdown.has_begun() && shutdown.is_overdue() && !self.queue.has_doubts();
         if self.is_closing || self.is_within_message() || self.listed().is_killed() {
             return false;
         }
@@ -166,6 +171,7 @@ impl Session<'_> {
             }
             Err(error) => self.refuse_unparsed(error),
         }
+        self.close_after_outage();
         if outcome != Outcome::Blocked {
             self.blocked = None;
         }
@@ -202,6 +208,7 @@ impl Session<'_> {
         let command = queue.first();
         match (command.spec().control(), &mut self.transaction) {
             (None, None) if command.blocking().is_some() => {
+                let _permit = Box::pin(blocked::admit(context, command.home())).await;
                 return Box::pin(self.attempt(origin)).await;
             }
             (None, None) => {
@@ -353,12 +360,24 @@ impl Session<'_> {
         let Some((mut command, site)) = command.zip(port.site.as_ref()) else {
             return result.map(|it| it.outcome);
         };
+        let out = &self.context.out;
+        let is_unanswered = command.is_pop()
+            && match &result {
+                Ok(_) => out.outage().is_some() || out.since(start).starts_with(b"-INDOUBT "),
+                Err(error) => Outage::of(error) == Some(Outage::Unanswered),
+            };
+        if is_unanswered {
+            let pops = &self.context.store.handle().metrics().redis_unanswered_pops;
+            pops.with_label_values::<&str>(&[]).inc();
+        }
         match &result {
-            Ok(_) if command.goes_on_after(self.context.out.since(start)) => {
+            Ok(_) if is_unanswered || command.goes_on_after(self.context.out.since(start)) => {
                 self.context.out.rewind(start);
             }
-            // The command outlasts a hold, and a change of its home.
-            Err(error) if error.is_transient() && command.can_wait() => self.queue.advance(1),
+            // The command outlasts a hold, and a change or the loss of its home.
+            Err(error) if is_unanswered || error.is_transient() && command.can_wait() => {
+                self.queue.advance(1);
+            }
             _ => return result.map(|it| it.outcome),
         }
         let blocked = match earlier {
@@ -370,7 +389,7 @@ impl Session<'_> {
         };
         match blocked {
             Ok(blocked) => {
-                self.blocked.insert(blocked).wait(result.is_err());
+                self.blocked.insert(blocked).wait();
                 Ok(Outcome::Blocked)
             }
             Err(error) => {
@@ -403,6 +422,7 @@ impl Session<'_> {
     pub(super) async fn skip(&mut self) {
         if self.queue.has_doubts() {
             self.fail_next(CommandError::Unanswered);
+            self.close_after_outage();
             for command in self.queue.take_answered() {
                 meter::count_error(&self.context, Some(&command), "INDOUBT");
             }
@@ -419,6 +439,13 @@ impl Session<'_> {
         report::record(&self.context, None, &OVERFLOW);
         meter::count_error(&self.context, None, OVERFLOW.code());
         self.context.out.owe_refusal();
+    }
+
+    fn close_after_outage(&mut self) {
+        if let Some(outage) = self.context.out.outage().filter(|_| !self.is_closing) {
+            self.is_closing = true;
+            report::record_close(&self.context, outage);
+        }
     }
 
     /// Replies with `error`, and closes the connection if its client would lose track of the

@@ -3,7 +3,9 @@
 use super::listed;
 use super::route::Route;
 use crate::core::id::Key;
+use crate::core::roles::KeyHome;
 use crate::core::wire::Level;
+use crate::core::write::boxes::integer;
 use crate::redis::commands::blocking::Blocking;
 use crate::redis::commands::call::Call;
 use crate::redis::commands::context::Context;
@@ -15,7 +17,6 @@ use crate::redis::keyspace::names::{self, Database};
 use crate::redis::resp::error::{CommandError, CommandResult, shown};
 use crate::redis::resp::input::FREE_WEIGHT;
 use crate::redis::resp::request::Request;
-use crate::redis::state::key_home::KeyHome;
 use crate::redis::state::site::SiteState;
 use crate::redis::state::usage::Usage;
 
@@ -56,7 +57,10 @@ impl Command {
         let site = context.port.site.as_ref().filter(|_| {
             defect.is_none() && !usage.stays_at_node() && !context.client.is_at_sentinel
         });
-        let mut route = site.map(|it| Route::new(home_of(it, row.spec, &keys, database), usage));
+        let mut route = site.map(|it| {
+            let home = home_of(it, row.spec, &keys, database);
+            Route::new(home, usage, only_adds(row.spec, &request))
+        });
         if route.take_if(|it| it.home == KeyHome::Several).is_some() {
             defect = Some(CommandError::unsupported(reasons::SEVERAL_HOMES).into());
         }
@@ -132,6 +136,15 @@ impl Command {
     /// Refuses a pop or a stream unless its keys have one home for all sites, and are never evicted.
     fn check_single_home(&self, context: &Context) -> CommandResult {
         let port = context.port;
+        // A rotation hands nothing out. Caches wait for a signal with it.
+        if let [source, target] = &self.keys[..]
+            && self.spec().has(Flags::MOVES)
+            && source == target
+            && port.site.is_some()
+            && port.roles.is_evictable(source)
+        {
+            return Ok(());
+        }
         let sources = if self.spec().has(Flags::MOVES) {
             &self.keys[..1]
         } else {
@@ -139,21 +152,22 @@ impl Command {
         };
         for key in sources {
             let prefix = || names::database_prefix(key);
-            if port.evictable.contains(key) {
+            if port.roles.is_evictable(key) {
                 return Err(CommandError::unsupported(format!(
                     "the key is evictable, so a full store would drop jobs; use a database other than {}, and \
-                     assign it with --redis-home",
+                     assign it with --redis-home or --redis-db",
                     prefix()
                 )));
             }
             let name = match &port.site {
-                Some(site) if site.home_of([key]) != KeyHome::Site => continue,
+                Some(site) if site.roles.home_of([key]) != KeyHome::Site => continue,
                 Some(site) => site.name().to_string(),
                 None => "NAME".to_owned(),
             };
             return Err(CommandError::unsupported(format!(
                 "each site would hand out the same jobs; give the key one home with --redis-site {name} \
-                 --redis-home {name}={0}, or with --redis-global {0}",
+                 --redis-home {name}={0}, or with --redis-global {0}; for a whole database N, prefer \
+                 --redis-db N=queue:{name}",
                 prefix()
             )));
         }
@@ -211,7 +225,7 @@ impl Command {
         let port = context.port;
         if self.usage.is_decision()
             && port.site.is_none()
-            && let Some(key) = self.keys.iter().find(|it| !port.local.contains(it))
+            && let Some(key) = self.keys.iter().find(|it| !port.roles.local.contains(it))
         {
             let prefix = names::database_prefix(key);
             return Err(CommandError::unsupported(format!(
@@ -290,12 +304,26 @@ impl Command {
     }
 }
 
-/// A script without keys runs at the home of its database, if all of that is global or assigned.
+/// Iterates over the keys that `commands` name and may write.
+pub(crate) fn written_keys(commands: &[Command]) -> impl Iterator<Item = &Key> {
+    let writers = commands.iter().filter(|it| it.usage.writes());
+    writers.flat_map(|it| &it.keys)
+}
+
+/// A script without keys runs at the home of its database, if all of that is global or assigned. So
+/// does the flush of a queue.
 fn home_of(site: &SiteState, spec: &CommandSpec, keys: &[Key], database: Database) -> KeyHome {
-    if keys.is_empty() && matches!(spec.handler, Handler::Evaluate(_)) {
-        return site.home_of(&Key::new(&database.prefix(b"")));
+    let is_keyless_script = keys.is_empty() && matches!(spec.handler, Handler::Evaluate(_));
+    if is_keyless_script || spec.has(Flags::FLUSHES) && site.is_queue(database) {
+        site.home_of_database(database)
+    } else {
+        site.roles.home_of(keys)
     }
-    site.home_of(keys)
+}
+
+/// An expiry without a positive time is a removal.
+fn only_adds(spec: &CommandSpec, request: &Request) -> bool {
+    spec.has(Flags::ADDS) && !(spec.has(Flags::TOUCHES) && integer(request.argument(2)) <= Some(0))
 }
 
 async fn stored_keys(

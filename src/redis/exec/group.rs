@@ -5,7 +5,7 @@
 
 use std::cell::Cell;
 
-use super::command::Command;
+use super::command::{self, Command};
 use super::origin::Origin;
 use super::seating::GroupScripts;
 use super::turns::Turn;
@@ -111,7 +111,9 @@ pub(super) async fn execute(
         };
         context.caller.group = Some(Box::new(Group::new(plan)));
         let start = context.out.mark();
+        let written = context.caller.written.highest();
         let mut result = perform(executor, context, unit, origin, &run).await;
+        context.end_watches(command::written_keys(unit.commands()), written);
         drop(run.seat);
         if result.is_ok() && may_have_lost_home(context) {
             context.out.rewind(start);
@@ -199,7 +201,7 @@ fn plan(commands: &[Command], spread: Spread, run: &GroupRun, context: &Context)
         size,
         writes_cache: writers()
             .flat_map(|it| &it.keys)
-            .any(|it| context.port.evictable.contains(it)),
+            .any(|it| context.port.roles.is_evictable(it)),
         followers: run.turn.followers(),
         may_write: commands.iter().any(|it| it.usage.writes()),
         steps: match spread {

@@ -5,15 +5,32 @@ use crate::metrics::as_gauge;
 use crate::redis::commands::context::Context;
 use crate::redis::commands::spec::Flags;
 use crate::redis::resp::error::{CommandError, shown};
+use crate::redis::resp::outage::Outage;
 use crate::time::{SystemClock, WallClock};
 
-/// Replies with `error`.
+/// Replies with `error`, or cuts the replies if the client's connection must close instead.
 pub(crate) fn reply(context: &mut Context, command: Option<&Command>, mut error: CommandError) {
     record(context, command, &error);
+    if let Some(outage) = Outage::of(&error).filter(|_| context.closes_in_outages()) {
+        context.out.cut(outage);
+    }
     if let Some(command) = command {
         error = with_name(command, error);
     }
     context.out.error(&error);
+}
+
+/// Tells the operator why a connection closes.
+pub(crate) fn record_close(context: &Context, outage: Outage) {
+    let closes = &context.store.handle().metrics().redis_outage_closes;
+    closes.with_label_values(&[outage.label()]).inc();
+    let sender = context.client.address.ip();
+    if context.port.outage_log.allows(Some(sender)) {
+        log::warn!(
+            "closed a Redis connection from {sender}: {}",
+            outage.describe()
+        );
+    }
 }
 
 /// Makes an `UNSUPPORTED` name its command.

@@ -57,7 +57,7 @@ pub(super) async fn judge(
     if bytes == 0 || (bytes as u64) < group.room.free && !doubts_others {
         return Ok(());
     }
-    group.trial = Some(Trial::new(context.port.evictable.clone()));
+    group.trial = Some(Trial::new(context.port.roles.evictable.clone()));
     Box::pin(try_all(executor, context, writers())).await
 }
 

@@ -1,7 +1,7 @@
 //! Tells which home a command needs.
 
 use crate::core::id::Scope;
-use crate::redis::state::key_home::KeyHome;
+use crate::core::roles::KeyHome;
 use crate::redis::state::usage::Usage;
 
 /// The facts that decide where a command or a transaction runs.
@@ -10,6 +10,8 @@ pub(crate) struct Route {
     pub(crate) home: KeyHome,
     pub(crate) is_decision: bool,
     pub(crate) writes: bool,
+    /// True if it only reads or adds, so that any site may run it on its own copy of a queue.
+    pub(crate) is_additive: bool,
 }
 
 impl Route {
@@ -18,13 +20,18 @@ impl Route {
         home: KeyHome::Site,
         is_decision: false,
         writes: false,
+        is_additive: true,
     };
 
-    pub(crate) fn new(home: KeyHome, usage: Usage) -> Self {
+    /// A command that `only_adds` is still not additive as a decision or an increment.
+    pub(crate) fn new(home: KeyHome, usage: Usage, only_adds: bool) -> Self {
         Self {
             home,
             is_decision: usage.is_decision() || usage == Usage::Add && home == KeyHome::Global,
             writes: usage.writes(),
+            is_additive: (only_adds || !usage.writes())
+                && !usage.is_decision()
+                && usage != Usage::Add,
         }
     }
 
@@ -34,6 +41,7 @@ impl Route {
             home: self.home.join(other.home),
             is_decision: self.is_decision || other.is_decision,
             writes: self.writes || other.writes,
+            is_additive: self.is_additive && other.is_additive,
         }
     }
 

@@ -6,6 +6,7 @@
 //! each subscriber.
 
 use super::command::Command;
+use super::route::Route;
 use super::{Executor, report};
 use crate::core::id::{Key, ShardId};
 use crate::redis::commands::context::Context;
@@ -62,8 +63,19 @@ impl<'a> Run<'a> {
     pub(super) fn at_start_of(commands: &'a [Command], context: &Context) -> Option<Self> {
         let first = commands.first().filter(|_| commands.len() >= LENGTH_MIN)?;
         let kind = RunKind::of(first, context)?;
-        let is_alike =
-            |it: &&Command| it.home() == first.home() && RunKind::of(it, context) == Some(kind);
+        // The whole run has the admission of its first command.
+        let admission = |it: &Command| {
+            let site = context.port.site.as_ref();
+            let is_in_queue =
+                |route: &Route| site.is_some_and(|it| it.queue_site(route.home).is_some());
+            (
+                it.home(),
+                it.route.filter(is_in_queue).map(|it| it.is_additive),
+            )
+        };
+        let is_alike = |it: &&Command| {
+            admission(it) == admission(first) && RunKind::of(it, context) == Some(kind)
+        };
         let length = commands
             .iter()
             .take(LENGTH_MAX)

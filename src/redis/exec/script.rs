@@ -15,6 +15,7 @@ use super::turns::{KeyHash, Turn};
 use super::{Executor, Within, report, room};
 use crate::core::id::Scope;
 use crate::core::metadata::Metadata;
+use crate::core::roles::KeyHome;
 use crate::core::span::LONG_SPAN_US;
 use crate::core::wire::relay::{Callback, RelayedHistory, ScriptUse};
 use crate::lua::{Script, ScriptEvent, ScriptHash, ScriptRun, Seat};
@@ -27,7 +28,6 @@ use crate::redis::resp::request::{Request, is_word};
 use crate::redis::scripts::habits::Habit;
 use crate::redis::scripts::kills::RunningScript;
 use crate::redis::state::home_link::HomeLink;
-use crate::redis::state::key_home::KeyHome;
 
 /// A script that keeps calling ends after this time.
 const RUN_TIME_MAX: Duration = Duration::from_secs(600);
@@ -266,9 +266,10 @@ impl Evaluation<'_> {
                 room::judge(self.executor, context, several, adds).await?;
             }
         }
-        Box::pin(self.executor.call(context, command, Within::Steps))
-            .await
-            .map(drop)
+        let written = context.caller.written.highest();
+        let result = Box::pin(self.executor.call(context, command, Within::Steps)).await;
+        context.end_watches(command.keys.iter(), written);
+        result.map(drop)
     }
 
     /// Gives the errors that only scripts get.
@@ -305,7 +306,7 @@ impl Evaluation<'_> {
             }
             Some(_) if context.key_home == KeyHome::Site => {
                 return Err(CommandError::unsupported(
-                    "a script that uses keys under --redis-home must name one of them in KEYS",
+                    "a script that uses keys under --redis-home or of a queue must name one of them in KEYS",
                 ));
             }
             Some(_) => return Err(CommandError::unsupported(reasons::SEVERAL_HOMES)),

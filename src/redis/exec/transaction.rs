@@ -13,6 +13,7 @@ use super::queue::CommandQueue;
 use super::route::Route;
 use super::{Executor, Within, report, room};
 use crate::budget::Reservation;
+use crate::core::roles::KeyHome;
 use crate::core::write::boxes::integer;
 use crate::redis::commands::call::Outcome;
 use crate::redis::commands::context::Context;
@@ -26,7 +27,6 @@ use crate::redis::resp::error::{CommandError, CommandResult};
 use crate::redis::resp::input::FREE_WEIGHT;
 use crate::redis::resp::output::Aggregate;
 use crate::redis::state::PortState;
-use crate::redis::state::key_home::KeyHome;
 use crate::redis::state::usage::Usage;
 
 /// The memory of a queued command beyond its own weight, including a short reply.
@@ -162,9 +162,10 @@ impl Transaction<'_> {
     fn route_with_watches(&self, context: &Context) -> Option<Route> {
         let watches = &context.watches;
         Some(self.route.join(Route {
-            home: context.port.site.as_ref()?.home_of(watches.keys()),
+            home: context.port.site.as_ref()?.roles.home_of(watches.keys()),
             is_decision: !watches.is_empty(),
             writes: false,
+            is_additive: watches.is_empty(),
         }))
     }
 

@@ -72,6 +72,10 @@ pub(crate) enum CommandError {
     NotBusy,
     #[error("no home has taken the command; see `causet status`")]
     NoHome,
+    #[error("the site of this queue is out of reach; see `causet status`")]
+    QueueOutOfReach,
+    #[error("blocked commands fill their part of --bodies-max-bytes; wait for fewer keys")]
+    TooManyWaiters,
     #[error("the command may have been applied: its home did not answer")]
     Unanswered,
     #[error("No matching script. Please use EVAL.")]
@@ -220,6 +224,8 @@ impl CommandError {
             | Self::Delayed
             | Self::Cooldown
             | Self::NoHome
+            | Self::QueueOutOfReach
+            | Self::TooManyWaiters
             | Self::NoThread(_)
             | Self::BehindFailure
             | Self::EndlessScan => "TRYAGAIN",
@@ -242,6 +248,7 @@ impl CommandError {
             Self::Unsupported(_)
             | Self::NotGranted(_)
             | Self::EndlessScan
+            | Self::TooManyWaiters
             | Self::ScriptOverdue => true,
             Self::Partial(cause) => cause.needs_attention(),
             _ => false,

@@ -8,6 +8,7 @@ mod reply;
 
 pub(crate) use self::reply::Aggregate;
 use super::error::{CommandError, CommandResult, OVERFLOW};
+use super::outage::Outage;
 use crate::budget::{Charge, ResponseBudget};
 use crate::lua::{CallReply, ReplyItem};
 
@@ -54,6 +55,8 @@ pub(crate) struct Output {
     reply_start: usize,
     /// The number of [`OVERFLOW`] replies that follow `bytes`. A count takes no memory.
     owed_refusals: usize,
+    /// The offset at which an outage has ended the replies. No later byte is sent.
+    cut: Option<(u64, Outage)>,
 }
 
 impl Output {
@@ -70,6 +73,7 @@ impl Output {
             limit,
             reply_start: 0,
             owed_refusals: 0,
+            cut: None,
         }
     }
 
@@ -106,7 +110,26 @@ impl Output {
     }
 
     pub(crate) fn unsent(&self) -> &[u8] {
-        &self.bytes[self.sent..]
+        &self.bytes[self.sent..self.end()]
+    }
+
+    /// Returns the number of the buffer's bytes that precede the cut, if there is one.
+    fn end(&self) -> usize {
+        let cut = self
+            .cut
+            .and_then(|it| usize::try_from(it.0 - self.dropped).ok());
+        cut.unwrap_or(usize::MAX).min(self.bytes.len())
+    }
+
+    /// Ends the replies here, even within one. The connection must then close.
+    pub(crate) fn cut(&mut self, outage: Outage) {
+        let offset = self.offset();
+        self.cut.get_or_insert((offset, outage));
+    }
+
+    /// Returns the cause of the cut, if there is one.
+    pub(crate) fn outage(&self) -> Option<Outage> {
+        self.cut.map(|it| it.1)
     }
 
     /// Records that the socket has taken `count` bytes.
@@ -165,6 +188,7 @@ impl Output {
 
     /// Returns `head` followed by the replies, with their share of the budget.
     pub(crate) fn into_message(mut self, mut head: Vec<u8>) -> (Vec<u8>, Charge) {
+        self.bytes.truncate(self.end());
         self.unpin();
         if self.bytes.len() <= KEPT_BYTES {
             head.extend_from_slice(&self.bytes);
@@ -199,8 +223,10 @@ impl Output {
         replies.unwrap_or_default()
     }
 
-    /// Takes back all that follows `mark`.
+    /// Takes back all that follows `mark`, including a cut.
     pub(crate) fn rewind(&mut self, mark: Mark) {
+        let offset = self.dropped + mark.bytes as u64;
+        self.cut.take_if(|it| it.0 >= offset);
         self.bytes.truncate(mark.bytes);
         if let Encoding::Lua(items) = &mut self.encoding {
             items.truncate(mark.items);

@@ -23,13 +23,13 @@ use crate::core::wire::relay::{Callback, Condition, RelayedHistory, decode_head,
 use crate::redis::commands::context::Context;
 use crate::redis::commands::publishing::deferral;
 use crate::redis::commands::spec::Flags;
-use crate::redis::exec::command::Command;
+use crate::redis::exec::command::{self, Command};
 use crate::redis::exec::route::Route;
 use crate::redis::exec::seating::GroupScripts;
 use crate::redis::exec::transaction::Transaction;
 use crate::redis::exec::turns::{Turn, TurnKind};
 use crate::redis::exec::{DiversionCause, Executor, script};
-use crate::redis::resp::error::{CommandResult, LONG_SPAN};
+use crate::redis::resp::error::{CommandError, CommandResult, LONG_SPAN};
 use crate::redis::scripts::kills::RunningScript;
 use crate::redis::state::client::ClientState;
 use crate::service::SharedClient;
@@ -44,8 +44,11 @@ pub(super) fn owner_for(
     commands: &[Command],
     cause: DiversionCause,
 ) -> Option<Address> {
-    // The home keeps the cursors of scans.
-    if commands.iter().any(|it| it.has(Flags::SCAN)) {
+    // The home keeps the cursors of scans, and the stamps of watched keys.
+    if commands
+        .iter()
+        .any(|it| it.has(Flags::SCAN) || it.has(Flags::WATCHES))
+    {
         return None;
     }
     match cause {
@@ -133,7 +136,8 @@ pub(super) async fn delegate(
         habit.is_new || habit.claims
     };
     let is_exclusive = may_claim();
-    let kind = if is_exclusive {
+    // No write may come between the home's check of the watched keys and their transaction.
+    let kind = if is_exclusive || transaction.is_some() && !context.watches.is_empty() {
         TurnKind::Exclusive
     } else if scripts.is_empty() {
         TurnKind::DelegatedTo(owner)
@@ -158,12 +162,20 @@ pub(super) async fn delegate(
     let (callbacks, received) = mpsc::channel(CALLBACKS_MAX);
     let running = context.site()?.scripting.kills.register();
     let serving = serve_callbacks(executor, context.store, &turn, &running, received);
+    let written = context.caller.written.highest();
     let exchange = request.delegate(context.site()?, owner, &callbacks, context);
     let result = tokio::select! {
         biased;
         result = exchange => result,
         never = serving => match never {},
     };
+    if result == Err(CommandError::Unanswered) {
+        context
+            .site()?
+            .foreign_watches
+            .note_changes(command::written_keys(keyed));
+    }
+    context.end_watches(command::written_keys(keyed), written);
     if cause != DiversionCause::Queued && running.is_slow() {
         let port = context.port;
         port.long_groups.record_end(port.uptime.now());
@@ -216,6 +228,12 @@ async fn answer(
         } => {
             let claimed =
                 script::claim(context, turn, script, &turn.undeclared(&keys), may_restart).await;
+            // The home does not learn whether the script writes them.
+            context
+                .site()
+                .ok()?
+                .foreign_watches
+                .note_changes(keys.iter());
             let written = claimed.ok().map(|metadata| RelayedHistory {
                 metadata,
                 ..RelayedHistory::default()

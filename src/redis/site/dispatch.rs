@@ -9,6 +9,7 @@ use super::relay::{self, Admission, Placement, RelayRequest};
 use super::{delays, delegation};
 use crate::core::id::Scope;
 use crate::core::request::ClientRefusal;
+use crate::core::roles::KeyHome;
 use crate::redis::commands::call::Outcome;
 use crate::redis::commands::context::Context;
 use crate::redis::exec::origin::Origin;
@@ -18,7 +19,6 @@ use crate::redis::exec::seating::GroupScripts;
 use crate::redis::exec::transaction::Transaction;
 use crate::redis::exec::{Answered, Diversion, DiversionCause, Execution, Executor};
 use crate::redis::resp::error::{CommandError, CommandResult};
-use crate::redis::state::key_home::KeyHome;
 
 /// A group runs in steps after so many attempts to delegate it. Their pauses add up to 300 ms, in
 /// which a reset link or a new shard map arrives.

@@ -90,7 +90,7 @@ async fn feed(executor: Rc<Executor>, channel: Arc<RelayChannel>, peer_site: Zon
         let metadata = available.unwrap_or_else(|_| store.metadata());
         site.publisher.feed(&channel, &peer_site, metadata).await;
     };
-    let shares_stand_ins = *site.name() == peer_site && !site.assignments.is_empty();
+    let shares_stand_ins = *site.name() == peer_site && !site.roles.assignments.is_empty();
     tokio::select! {
         biased;
         () = channel.ended() => {}

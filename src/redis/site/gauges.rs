@@ -4,6 +4,7 @@ use std::sync::atomic::Ordering;
 
 use super::threads::RUNNING_MAX;
 use crate::metrics::{Metrics, as_gauge};
+use crate::redis::resp::outage::Outage;
 use crate::redis::state::site::SiteState;
 
 pub(super) fn start(site: &SiteState, metrics: &Metrics) {
@@ -12,18 +13,29 @@ pub(super) fn start(site: &SiteState, metrics: &Metrics) {
         .redis_site
         .with_label_values(&[site.name().to_string()])
         .set(1);
-    for prefix in site.global.names() {
+    for prefix in site.roles.global.names() {
         metrics
             .redis_global_prefix
             .with_label_values(&[prefix])
             .set(1);
     }
-    for assignment in site.assignments.names() {
+    for assignment in site.roles.assignments.names() {
         metrics
             .redis_assigned_prefix
             .with_label_values(&[assignment])
             .set(1);
     }
+    for (name, prefix) in site.roles.assignments.queues() {
+        let labels = [format!("{name}={prefix}")];
+        metrics.redis_queue_prefix.with_label_values(&labels).set(1);
+    }
+    for cause in Outage::ALL {
+        metrics
+            .redis_outage_closes
+            .with_label_values(&[cause.label()]);
+    }
+    metrics.redis_unanswered_pops.with_label_values::<&str>(&[]);
+    metrics.set_limit("redis-waiters-max-bytes", site.tickets.memory.limit());
     for outcome in ["answered", "refused", "unanswered"] {
         metrics.redis_relays.with_label_values(&[outcome]);
     }
@@ -38,6 +50,10 @@ pub(super) fn update(site: &SiteState, metrics: &Metrics, relays: usize, arrivin
         .redis_relays_running
         .with_label_values::<&str>(&[])
         .set(as_gauge(relays));
+    metrics
+        .redis_waiter_bytes
+        .with_label_values(&["client"])
+        .set(as_gauge(site.tickets.memory.used()));
     let SiteState {
         scripting,
         channels,

@@ -14,7 +14,7 @@ use crate::budget::Charge;
 use crate::core::compat;
 use crate::core::id::Scope;
 use crate::core::wire::relay::{
-    DELAYED, HomeRole, RelayFrame, RelayRequest as RequestHead, RelayResponse, WatchedKey,
+    CLOSED, DELAYED, HomeRole, RelayFrame, RelayRequest as RequestHead, RelayResponse, WatchedKey,
     decode_head, encode_head,
 };
 use crate::redis::commands::context::Context;
@@ -105,6 +105,10 @@ async fn run(executor: &Executor, relayed: &RelayedCommands) -> Option<(Vec<u8>,
     });
     run.context.has_patient_sender =
         !relayed.is_delegated && compat::awaits_long_spans(sender, &store.handle().topology());
+    run.context.may_close = site.read(|view, _| {
+        let report = view.homes.report_of(sender);
+        report.is_some_and(|it| !it.queues.roles.is_empty())
+    });
     run.context.out.is_resp3 = is_resp3;
     let end = match head.transaction {
         Some(watched) => run.answer_transaction(watched).await,
@@ -116,6 +120,10 @@ async fn run(executor: &Executor, relayed: &RelayedCommands) -> Option<(Vec<u8>,
         Err(EarlyEnd::Late) => return None,
     };
     run.report_doubts();
+    // A further node has cut the replies, which this sender would not understand.
+    if run.context.out.outage().is_some() && !run.context.may_close {
+        return None;
+    }
     run.confirm().await?;
     if relayed.is_delegated {
         // The home must know the script of an EVAL before its client calls it by its hash.
@@ -150,7 +158,9 @@ impl HostedRun<'_> {
     /// Answers commands until their replies are large or due.
     async fn answer_commands(&mut self) -> Result<(), EarlyEnd> {
         let mut timer = SendTimer::default();
-        while self.parse_next(self.context.client.database).await? {
+        while self.context.out.outage().is_none()
+            && self.parse_next(self.context.client.database).await?
+        {
             if self.answered > 0
                 && !self.queue.has_doubts()
                 && (!self.has_room() || timer.is_due() || self.meets_long_span())
@@ -296,12 +306,16 @@ impl HostedRun<'_> {
 
     fn into_response(self, refusal: Option<CommandError>) -> (Vec<u8>, Charge) {
         let context = self.context;
+        let outage = context.out.outage();
+        let refusal = refusal.map(|it| {
+            let code = if it == LONG_SPAN { DELAYED } else { it.code() };
+            (code.to_owned(), it.to_string())
+        });
         let response = RelayResponse {
             answered: self.answered,
-            refusal: refusal.map(|it| {
-                let code = if it == LONG_SPAN { DELAYED } else { it.code() };
-                (code.to_owned(), it.to_string())
-            }),
+            refusal: outage
+                .map(|it| (CLOSED.to_owned(), it.label().to_owned()))
+                .or(refusal),
             metadata: context.store.metadata(),
             written: context.caller.written,
             watched: context.watches.to_vec(),

@@ -13,18 +13,21 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::core::Millis;
 use crate::core::home::{NextHop, Scope};
-use crate::core::id::Address;
+use crate::core::id::{Address, Zone};
+use crate::core::roles::KeyHome;
 use crate::core::wire::relay::{
-    DELAYED, RelayRequest as RequestHead, RelayResponse, RelayedHistory, decode_head, encode_head,
+    CLOSED, DELAYED, RelayRequest as RequestHead, RelayResponse, RelayedHistory, decode_head,
+    encode_head,
 };
 use crate::redis::commands::context::Context;
+use crate::redis::commands::keys::watch;
 use crate::redis::exec::command::Command;
 use crate::redis::exec::origin::Origin;
 use crate::redis::exec::route::Route;
 use crate::redis::exec::transaction::Transaction;
 use crate::redis::keyspace::names::Database;
 use crate::redis::resp::error::{CommandError, CommandResult, LONG_SPAN};
-use crate::redis::state::key_home::KeyHome;
+use crate::redis::resp::outage::Outage;
 use crate::redis::state::site::SiteState;
 use crate::service::site::{CallbackRequest, HomePermit, RelayFailure, SiteView};
 
@@ -85,7 +88,12 @@ fn admit(
     route: Route,
     now: Millis,
 ) -> Result<HomePermit, NextHop> {
-    let is_decision = route.is_decision_in(scope);
+    if let Some(hop) =
+        needed_queue(site, route).and_then(|it| view.homes.hop_without_queue(it, now))
+    {
+        return Err(hop);
+    }
+    let is_decision = needs_home(site, route, scope);
     match site
         .site_of(route.home)
         .filter(|_| scope == Scope::Assigned)
@@ -93,6 +101,18 @@ fn admit(
         Some(name) => view.admit_assigned(name, is_decision, now),
         None => view.admit(scope, is_decision, now),
     }
+}
+
+/// Returns the site of the command's queue, unless any copy of that can serve the command.
+fn needed_queue(site: &SiteState, route: Route) -> Option<&Zone> {
+    site.queue_site(route.home).filter(|_| !route.is_additive)
+}
+
+/// True if only the home of `scope` may run the command. Within a queue's own site, plain commands
+/// fall back as usual.
+fn needs_home(site: &SiteState, route: Route, scope: Scope) -> bool {
+    route.is_decision_in(scope)
+        || scope == Scope::Assigned && needed_queue(site, route).is_some_and(|it| it != site.name())
 }
 
 fn awaits_handover(site: &SiteState, scope: Scope) -> bool {
@@ -256,7 +276,7 @@ impl<'r> RelayRequest<'r> {
         context: &mut Context<'_>,
         deadline: Instant,
     ) -> CommandResult<Passage> {
-        let is_decision = self.first.is_decision_in(scope);
+        let is_decision = needs_home(site, self.first, scope);
         let admit = |view: &SiteView, now| admit(site, view, scope, self.first, now);
         let may_pass_on = self
             .relayed_in
@@ -279,6 +299,7 @@ impl<'r> RelayRequest<'r> {
                 Err(hop) if hop != NextHop::HereSoon && !may_pass_on => {
                     return Ok(Passage::Answered(0));
                 }
+                Err(NextHop::OutOfReach) => return Err(CommandError::QueueOutOfReach),
                 Err(_) if context.port.shutdown.is_overdue() => return Err(error),
                 Err(NextHop::Fallback) if may_fall_back => return Ok(Passage::Here),
                 Err(NextHop::Fallback) if scope == Scope::Assigned => return Ok(Passage::Outdated),
@@ -368,7 +389,10 @@ impl<'r> RelayRequest<'r> {
                 .port
                 .metadata_of(scope)
                 .export(self.all.decides().filter(|it| *it == scope)),
-            transaction: self.queued.map(|_| context.watches.to_vec()),
+            transaction: self.queued.map(|_| match recipient {
+                Recipient::Home(_) => context.watches.to_vec(),
+                Recipient::Owner(..) => watch::for_owner(context),
+            }),
         };
         if self.all.is_decision {
             site.scripting.share(&channel).await;
@@ -465,6 +489,9 @@ impl<'r> RelayRequest<'r> {
         context.client.database =
             Database::new(response.database.into()).unwrap_or(context.client.database);
         context.out.append(replies);
+        if let Some((_, cause)) = response.refusal.filter(|it| it.0 == CLOSED) {
+            context.out.cut(Outage::of_label(&cause));
+        }
         Attempt::Answered(response.answered)
     }
 }

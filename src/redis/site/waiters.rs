@@ -1,7 +1,7 @@
 //! Wakes blocked commands (protocol §30). All of it runs on the actors' thread.
 //!
 //! A command waits at its client's node. For each of its keys, that node's [`Blocked`] has it
-//! listed in the [`WaitingRoom`] of one owner, which learns of every write from its own store. No
+//! listed in the [`Room`] of one owner, which learns of every write from its own store. No
 //! home has any state for it, so it outlasts each of them.
 
 mod blocked;
@@ -16,9 +16,10 @@ use tokio::time::{MissedTickBehavior, interval};
 
 use self::blocked::Blocked;
 use self::outbox::Outbox;
-use self::room::WaitingRoom;
+use self::room::Room;
 use super::{TICK, site_of};
-use crate::core::id::Address;
+use crate::core::id::{Address, Key};
+use crate::core::sharding::placement::key_hash;
 use crate::core::wire::relay::WaiterMessage;
 use crate::redis::exec::Executor;
 use crate::redis::state::tickets::TicketEvent;
@@ -41,9 +42,9 @@ pub(super) async fn serve(
     let Some(mut tickets) = site_of(&executor).tickets.take_events() else {
         return;
     };
-    let outbox = Rc::new(Outbox::new(executor.clone(), own));
-    let room = Rc::new(WaitingRoom::new(executor.clone(), outbox.clone()));
-    let mut blocked = Blocked::new(executor.clone(), outbox);
+    let outbox = Outbox::new(executor.clone(), own);
+    let mut room = Room::new(&executor, &outbox);
+    let mut blocked = Blocked::new(&executor, &outbox);
     let mut ticks = interval(TICK);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
@@ -51,21 +52,48 @@ pub(super) async fn serve(
             biased;
             _ = ticks.tick(), if !blocked.is_empty() || !room.is_empty() => {
                 blocked.review();
-                room.review_nodes();
+                room.tick();
             }
             Some(news) = news.recv() => match news {
                 WaiterNews::Linked(peer) => room.remove_node(peer),
-                WaiterNews::Message(_, WaiterMessage::Wake(ticket)) => blocked.wake(ticket),
-                WaiterNews::Message(_, WaiterMessage::Hold { ms }) => site_of(&executor).tickets.hold_pops(ms),
-                WaiterNews::Message(node, WaiterMessage::Leave(ticket, key)) => room.remove(&key, (node, ticket)),
-                WaiterNews::Message(node, WaiterMessage::Wait { ticket, key, wanted, waited_us }) => {
-                    room.add(key, (node, ticket), wanted, waited_us);
+                WaiterNews::Message(node, message) => {
+                    receive(&executor, node, message, &mut room, &blocked);
                 }
             },
+            () = room.step() => {}
             Some(event) = tickets.recv() => match event {
                 TicketEvent::Blocked(ticket, wait) => blocked.add(ticket, wait),
                 TicketEvent::Ended(ticket) => blocked.remove(ticket),
             },
         }
+    }
+}
+
+fn receive(
+    executor: &Executor,
+    node: Address,
+    message: WaiterMessage,
+    room: &mut Room,
+    blocked: &Blocked,
+) {
+    // A release before 0.7.0 lists each key by itself.
+    let single = |ticket, key: &Key| ((node, ticket), key_hash(key.as_bytes()));
+    match message {
+        WaiterMessage::Wake(ticket) => blocked.wake(ticket),
+        WaiterMessage::Hold { ms } => site_of(executor).tickets.hold_pops(ms),
+        WaiterMessage::List {
+            ticket,
+            part,
+            keys,
+            waited_us,
+        } => room.list(((node, ticket), part), keys, waited_us),
+        WaiterMessage::Unlist(ticket, part) => room.unlist(((node, ticket), part)),
+        WaiterMessage::Wait {
+            ticket,
+            key,
+            wanted,
+            waited_us,
+        } => room.list(single(ticket, &key), vec![(key, wanted)], waited_us),
+        WaiterMessage::Leave(ticket, key) => room.unlist(single(ticket, &key)),
     }
 }

@@ -62,6 +62,7 @@ pub(crate) struct Shutdown {
     groups: Mutex<StopDelay>,
     /// No group begins while this is true, until the homes are handed over.
     holds_groups: AtomicBool,
+    is_finishing_groups: AtomicBool,
     has_begun: AtomicBool,
     is_closing: SharedValue<bool>,
     is_overdue: SharedValue<bool>,
@@ -85,8 +86,8 @@ impl Shutdown {
         self.groups.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns the end of the time that a stop has for long commands.
-    fn deadline(&self) -> Instant {
+    /// Returns the end of the time that a stop has for long commands and for missing writes.
+    pub(crate) fn deadline(&self) -> Instant {
         *self.requested_at.get_or_init(Instant::now) + ELAPSED_MAX
     }
 
@@ -94,6 +95,7 @@ impl Shutdown {
     /// long one.
     pub(crate) async fn finish_groups(&self) {
         let deadline = self.deadline();
+        self.is_finishing_groups.store(true, Ordering::SeqCst);
         let rounds = async {
             loop {
                 self.holds_groups.store(true, Ordering::SeqCst);
@@ -114,9 +116,9 @@ impl Shutdown {
         let _ = timeout_at(deadline, rounds).await;
     }
 
-    /// True from the request for a stop on.
+    /// True from the beginning of [`Shutdown::finish_groups`] on.
     pub(crate) fn is_finishing_groups(&self) -> bool {
-        self.requested_at.get().is_some()
+        self.is_finishing_groups.load(Ordering::SeqCst)
     }
 
     /// Ends once the node has given up its homes.

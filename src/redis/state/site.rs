@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use super::key_home::KeyHome;
+use super::foreign_watches::ForeignWatches;
 use super::stand_ins::StandIns;
 use super::tickets::TicketOffice;
 use crate::config::{Settings, SiteMemory};
-use crate::core::home::Assignments;
 use crate::core::id::{Key, Scope, Zone};
-use crate::core::store::KeyPrefixes;
+use crate::core::roles::{KeyHome, KeyRoles};
 use crate::core::wire::relay::SiteReport;
+use crate::redis::keyspace::names::Database;
 use crate::redis::pubsub::channels::{Channels, SWITCH_MASTER};
 use crate::redis::pubsub::publisher::Publisher;
 use crate::redis::scripts::Scripting;
@@ -26,10 +26,10 @@ const SERVICES_MAX: usize = 64;
 pub(crate) struct SiteState {
     pub(crate) handle: SiteHandle,
     name: Zone,
-    pub(crate) global: KeyPrefixes,
-    pub(crate) assignments: Assignments,
+    pub(crate) roles: KeyRoles,
     pub(crate) stand_ins: StandIns,
     pub(crate) tickets: TicketOffice,
+    pub(crate) foreign_watches: ForeignWatches,
     pub(crate) memory: SiteMemory,
     pub(crate) scripting: Scripting,
     pub(crate) channels: Channels,
@@ -66,10 +66,10 @@ impl SiteState {
             publisher: Publisher::new(name.clone(), run, memory.transit),
             services: Mutex::new([name.to_string().into(), USUAL_SERVICE.into()].into()),
             name,
-            global: settings.redis_global.clone(),
-            assignments: settings.redis_home.clone(),
+            roles: settings.key_roles(),
             stand_ins: StandIns::default(),
-            tickets: TicketOffice::new(),
+            tickets: TicketOffice::new(settings),
+            foreign_watches: ForeignWatches::new(run),
         }
     }
 
@@ -77,22 +77,31 @@ impl SiteState {
         &self.name
     }
 
-    /// Returns the home of a command that names these keys.
-    pub(crate) fn home_of<'k>(&self, keys: impl IntoIterator<Item = &'k Key>) -> KeyHome {
-        let home = |key| match self.assignments.index_of(key) {
-            Some(index) => KeyHome::Assigned(index),
-            None if self.global.contains(key) => KeyHome::Global,
-            None => KeyHome::Site,
-        };
-        keys.into_iter()
-            .map(home)
-            .fold(KeyHome::Site, KeyHome::join)
+    /// Returns the home that all keys of `database` have, or else that of the site.
+    pub(crate) fn home_of_database(&self, database: Database) -> KeyHome {
+        self.roles.home_of(&Key::new(&database.prefix(b"")))
+    }
+
+    /// True if `database` has the role `queue`.
+    pub(crate) fn is_queue(&self, database: Database) -> bool {
+        self.queue_site(self.home_of_database(database)).is_some()
+    }
+
+    /// Returns the site whose queue the keys belong to, if they have that role.
+    pub(crate) fn queue_site(&self, home: KeyHome) -> Option<&Zone> {
+        let assignments = &self.roles.assignments;
+        match home {
+            KeyHome::Assigned(index) if assignments.is_queue(index) => {
+                Some(assignments.site(index))
+            }
+            _ => None,
+        }
     }
 
     /// Returns the site to which the keys are assigned, if they are.
     pub(crate) fn site_of(&self, home: KeyHome) -> Option<&Zone> {
         match home {
-            KeyHome::Assigned(index) => Some(self.assignments.site(index)),
+            KeyHome::Assigned(index) => Some(self.roles.assignments.site(index)),
             KeyHome::Site | KeyHome::Global | KeyHome::Several => None,
         }
     }

@@ -4,13 +4,18 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use tokio::sync::Notify;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
+use tokio::sync::{Notify, Semaphore};
 use tokio::time::Instant;
 
-use super::key_home::KeyHome;
+use crate::budget::BodyBudget;
+use crate::config::Settings;
 use crate::core::id::Key;
+use crate::core::roles::KeyHome;
 use crate::core::wire::relay::{TicketId, Wanted};
+
+/// The most attempts of this node's blocking commands that are under way to one home.
+const ATTEMPTS_MAX: usize = 512;
 
 /// The keys for which one command waits.
 #[derive(Debug, Clone)]
@@ -36,17 +41,34 @@ pub(crate) struct TicketOffice {
     events: Mutex<Option<UnboundedReceiver<TicketEvent>>>,
     /// Blocking pops take nothing before this time.
     held_until: Mutex<Instant>,
+    /// The budget of this node's blocked commands. The listings at this owner have as much again.
+    pub(crate) memory: BodyBudget,
+    /// One for the site's home, one for the global home, and one for each assignment.
+    attempts: Vec<Semaphore>,
 }
 
 impl TicketOffice {
-    pub(super) fn new() -> Self {
+    pub(super) fn new(settings: &Settings) -> Self {
         let (sender, events) = unbounded_channel();
+        let homes = 0..2 + settings.redis_home.len();
         Self {
             latest: AtomicU64::new(0),
             sender,
             events: Mutex::new(Some(events)),
             held_until: Mutex::new(Instant::now()),
+            // Both kinds together leave a quarter of the budget for bodies to other commands.
+            memory: BodyBudget::with_limit(settings.limits.bodies_max_bytes / 8 * 3),
+            attempts: homes.map(|_| Semaphore::new(ATTEMPTS_MAX)).collect(),
         }
+    }
+
+    /// Returns the permits for attempts. A silent home uses up only its own.
+    pub(crate) fn attempts_at(&self, home: KeyHome) -> &Semaphore {
+        &self.attempts[match home {
+            KeyHome::Site | KeyHome::Several => 0,
+            KeyHome::Global => 1,
+            KeyHome::Assigned(index) => 2 + index,
+        }]
     }
 
     /// Returns the events to the first caller.

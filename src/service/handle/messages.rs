@@ -32,7 +32,9 @@ use crate::messages::causality::{
 };
 use crate::messages::mailbox::{Edge, MailboxError, Reply};
 use crate::messages::peers::{ForwardOnLink, ReadLargeWrite};
-use crate::messages::store::{AwaitChange, Examine, PollFeeds, ShrinkCache};
+use crate::messages::store::{
+    AwaitChanges, Examine, FindKeys, PollFeeds, ReadWatchStamp, ShrinkCache,
+};
 use crate::messages::view::{
     AddMember, AddOutcome, ChangeMap, MapChange, MapLearned, MapOutcome, ReadView, RemoveMember,
     RemoveOutcome,
@@ -234,7 +236,7 @@ impl NodeHandle {
     }
 
     /// Waits until `condition` holds for all nodes that are up.
-    pub(in crate::service) async fn await_condition(
+    pub(crate) async fn await_condition(
         &self,
         condition: ClusterCondition,
     ) -> Result<(), ServiceError> {
@@ -295,15 +297,42 @@ impl NodeHandle {
         response.await.map_err(|_| ServiceError::ActorStopped)
     }
 
-    /// Returns a channel that tells of the next change of `key` at this node. A full mailbox does
-    /// not refuse the request, because the Redis port has at most one in flight for each key.
-    pub(crate) fn await_change(&self, key: Key) -> oneshot::Receiver<()> {
-        let (reply, change) = oneshot::channel();
-        self.parts
-            .edges
-            .await_change
-            .tell(AwaitChange { key, reply });
-        change
+    /// See [`AwaitChanges`]. A full mailbox does not refuse the request, because the Redis port
+    /// sends one only for each few reads.
+    pub(crate) fn await_changes(
+        &self,
+        keys: Vec<Key>,
+        dropped: Vec<Key>,
+        changes: tokio::sync::mpsc::UnboundedSender<Key>,
+    ) {
+        self.parts.edges.await_changes.tell(AwaitChanges {
+            keys,
+            dropped,
+            changes,
+        });
+    }
+
+    /// See [`FindKeys`]. A full mailbox does not refuse it, because it follows a read.
+    pub(crate) async fn find_keys(&self, keys: Vec<Key>) -> Result<Vec<bool>, ServiceError> {
+        let (reply, found) = oneshot::channel();
+        self.parts.edges.find_keys.tell(FindKeys { keys, reply });
+        found.await.or(Err(ClientRefusal::Stopping.into()))
+    }
+
+    /// See [`ReadWatchStamp`]. Likewise, no full mailbox refuses it.
+    pub(crate) async fn watch_stamp(
+        &self,
+        key: Key,
+        watches: bool,
+    ) -> Result<Option<u64>, ServiceError> {
+        let (reply, stamp) = oneshot::channel();
+        let edge = &self.parts.edges.read_watch_stamp;
+        edge.tell(ReadWatchStamp {
+            key,
+            watches,
+            reply,
+        });
+        stamp.await.or(Err(ClientRefusal::Stopping.into()))
     }
 
     pub(in crate::service) async fn read_large_write(

@@ -38,7 +38,9 @@ use crate::messages::causality::{
 use crate::messages::mailbox::Edge;
 use crate::messages::peers::{ForwardOnLink, ReadLargeWrite};
 use crate::messages::shared_value::SharedValue;
-use crate::messages::store::{AwaitChange, Examine, PollFeeds, ShrinkCache};
+use crate::messages::store::{
+    AwaitChanges, Examine, FindKeys, PollFeeds, ReadWatchStamp, ShrinkCache,
+};
 use crate::messages::view::{
     AddMember, ChangeMap, MapLearned, ReadView, RemoveMember, SharedTopology,
 };
@@ -76,7 +78,9 @@ pub(crate) struct HandleEdges {
     pub(crate) read_repair: Edge<ReadRepair>,
     // To `Store`.
     pub(crate) poll_feeds: Edge<PollFeeds>,
-    pub(crate) await_change: Edge<AwaitChange>,
+    pub(crate) await_changes: Edge<AwaitChanges>,
+    pub(crate) find_keys: Edge<FindKeys>,
+    pub(crate) read_watch_stamp: Edge<ReadWatchStamp>,
     pub(crate) examine: Edge<Examine>,
     pub(crate) shrink_cache: Edge<ShrinkCache>,
     // To `Broadcaster`.

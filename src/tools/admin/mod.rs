@@ -23,6 +23,7 @@ mod losses;
 mod node;
 mod patience;
 mod response;
+mod takeover;
 mod target;
 mod usage;
 
@@ -51,6 +52,7 @@ pub(crate) use self::losses::DismissOutcome;
 pub(crate) use self::node::NodeConnections;
 pub(crate) use self::patience::{AttemptError, Patience};
 pub(crate) use self::response::Response;
+pub(crate) use self::takeover::TakeoverOutcome;
 pub(crate) use self::target::{NODE_HINT, Target, with_hint};
 use crate::status::digest::Digest;
 use crate::status::gauges::Gauges;

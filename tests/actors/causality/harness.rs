@@ -20,6 +20,7 @@ use causet::core::replica::buffer::BufferLimits;
 use causet::core::replica::persistence::SyncPolicy;
 use causet::core::replica::{ReplicaCheckpoint, ReplicaConfig};
 use causet::core::request::ClientRefusal;
+use causet::core::roles::KeyRoles;
 use causet::core::sharding::map::ShardMap;
 use causet::core::span::{LongSpans, SpanLimits};
 use causet::core::store::KeyPrefixes;
@@ -210,7 +211,10 @@ impl Setup {
             checkpoint: self.checkpoint,
             sync: self.sync,
             config: self.config,
-            evictable: KeyPrefixes::new(["cache/"]),
+            roles: KeyRoles {
+                evictable: KeyPrefixes::new(["cache/"]),
+                ..KeyRoles::default()
+            },
             edges,
             long_spans: long_spans.clone(),
             metrics: metrics.clone(),

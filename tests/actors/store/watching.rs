@@ -12,7 +12,9 @@ use causet::core::watch::{
     SentWrites, WatchQuery,
 };
 use causet::messages::causality::ClientReply;
-use causet::messages::store::{AdvanceFeeds, ApplyPage, AwaitChange, OpenFeed, PollFeeds};
+use causet::messages::store::{
+    AdvanceFeeds, ApplyPage, AwaitChanges, FindKeys, OpenFeed, PollFeeds, ReadWatchStamp,
+};
 use tokio::sync::oneshot;
 
 use super::{Fixture, collect_upto};
@@ -251,14 +253,58 @@ fn an_awaited_key_signals_its_next_local_write_push_or_repair_and_no_other() {
             &repair,
         ];
         for (cause, ms) in causes.into_iter().zip(10..) {
-            let key = key("jobs");
-            let mut change = store.actor.request(|reply| AwaitChange { key, reply });
+            let (changes, mut changed) = tokio::sync::mpsc::unbounded_channel();
+            for (keys, dropped) in [
+                (vec!["jobs", "other"], vec![]),
+                (vec!["jobs"], vec!["other"]),
+            ] {
+                store.actor.tell(AwaitChanges {
+                    keys: keys.into_iter().map(key).collect(),
+                    dropped: dropped.into_iter().map(key).collect(),
+                    changes: changes.clone(),
+                });
+            }
             store.apply([put("other", ms)]);
             pass(1).await;
-            assert_eq!(answered(&mut change), None);
+            assert!(changed.is_empty());
             cause();
             pass(1).await;
-            assert_eq!(answered(&mut change), Some(()));
+            assert_eq!(changed.try_recv(), Ok(key("jobs")));
+            assert!(changed.is_empty());
         }
+    });
+}
+
+#[test]
+fn only_the_keys_with_a_value_are_found() {
+    in_virtual_time(async {
+        let store = Fixture::new();
+        store.apply([put("jobs", 2)]);
+        let keys = vec![key("empty"), key("jobs")];
+        let found = store.actor.ask(|reply| FindKeys { keys, reply }).await;
+        assert_eq!(found, [false, true]);
+    });
+}
+
+#[test]
+fn a_watch_stamp_lasts_until_its_key_changes() {
+    in_virtual_time(async {
+        let store = Fixture::new();
+        let stamp = async |watches| {
+            let key = key("lock");
+            let message = |reply| ReadWatchStamp {
+                key,
+                watches,
+                reply,
+            };
+            store.actor.ask(message).await
+        };
+        assert_eq!(stamp(false).await, None);
+        let first = stamp(true).await;
+        store.apply([put("other", 2)]);
+        assert!(first.is_some() && stamp(false).await == first);
+        store.apply([put("lock", 3)]);
+        assert_eq!(stamp(false).await, None);
+        assert_ne!(stamp(true).await, first);
     });
 }

@@ -380,3 +380,12 @@ fn a_large_object_from_http_is_changed_and_scanned_by_field() {
     client.expect(&HASH.removal("k", 0..300), "300");
     HASH.expect_parts(&mut client, "k", 300..2_100);
 }
+
+#[test]
+fn a_scan_of_a_small_sorted_set_has_the_order_of_its_scores() {
+    let node = redis::node(&[]).start();
+    let mut client = Client::of(&node);
+    client.run_all((0..128).map(|it| format!("ZADD ranks {} m{it}", (200 - it) / 2)));
+    let ranked = client.call("ZRANGE ranks 0 -1 WITHSCORES");
+    client.expect("ZSCAN ranks 0 COUNT 5", &format!("[0 {ranked}]"));
+}

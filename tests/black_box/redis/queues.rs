@@ -2,6 +2,8 @@
 
 mod blocking;
 mod regions;
+mod roles;
+mod shards;
 
 use super::sites::clients;
 use crate::support::redis::{self, Client, incompressible};

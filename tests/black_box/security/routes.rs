@@ -81,6 +81,7 @@ fn contract(route: Route) -> (&'static str, &'static str, Allowed) {
         ),
         Route::RaiseLevel => ("PUT", "/level", ADMIN),
         Route::DismissLosses => ("DELETE", "/losses", ADMIN),
+        Route::TakeOver => ("PUT", "/redis/take-over", ADMIN),
         Route::BatchGet => (
             "POST",
             "/batch/get",

@@ -2,6 +2,7 @@
 
 use causet::core::id::Scope;
 use causet::core::wire::link::Frame;
+use causet::core::wire::relay::QueueReport;
 use causet::core::wire::relay::{
     Chunk, Condition, HomeRole, Publication, RelayFrame, RelayRequest, RelayResponse,
     RelayedClient, RelayedHistory, ScriptUse, Seniority, SiteMember, SiteReport, WatchedKey,
@@ -26,6 +27,7 @@ fn report((condition, role): (Condition, HomeRole)) -> RelayFrame {
             since_ms: 300,
         },
         roles: [role, HomeRole::Sender],
+        queues: QueueReport::default(),
     }))
 }
 

@@ -72,7 +72,7 @@ fn the_frames_of_queues_keep_their_bytes_and_reach_no_earlier_release() {
         waited_us: 70_000,
     });
     let others = [WaiterMessage::Leave(6, key()), WaiterMessage::Wake(7)];
-    let frames = every_variant_before(waits.chain(others), &["Hold"])
+    let frames = every_variant_before(waits.chain(others), &["Hold", "List", "Unlist"])
         .map(|it| RelayFrame::Waiter(it.into()))
         .chain([RelayFrame::AssignsKeys])
         .inspect(|it| assert_eq!(it.oldest_version(), 12))

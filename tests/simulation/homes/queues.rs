@@ -1,6 +1,6 @@
 //! The west of 2 + 2 nodes drains a queue of the east.
 
-use causet::core::home::Assignments;
+use causet::core::roles::Assignments;
 use causet_simulator::homes::Deployment;
 
 use super::{Sites, layout, sharded, sleep_ms};

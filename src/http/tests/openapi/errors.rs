@@ -10,6 +10,7 @@ use actix_web::http::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderValue};
 use serde_json::Value;
 
 use super::{DOCUMENT, fields, names, operation, public_routes, resolve};
+use crate::core::home::TakeoverRefusal;
 use crate::core::id::ShardId;
 use crate::core::request::ClientRefusal;
 use crate::core::watch::MalformedCursor;
@@ -64,6 +65,7 @@ fn service_errors() -> impl IntoIterator<Item = ServiceError> {
         NoSnapshot, OutdatedOwners(Vec::new()),
         TooManyWatchers, NoOwnerAvailable, ForwardUnanswered, ActorStopped, NoSuchShard,
         NotInView, ViewFull, SelfForgotten, InAnotherShard, TooFewNodes, ReshardSuperseded,
+        TakeoverRefused(TakeoverRefusal::NoSite),
     ]
 }
 
@@ -94,7 +96,7 @@ fn public_errors() -> Vec<ApiError> {
         PreconditionFailed(""), UnsupportedPrecondition,
         MalformedBatch(String::new()), EntryNotGranted(String::new()),
         MalformedPatch(String::new()), MalformedForce(String::new()), MalformedLevel, LevelNotLowered,
-        NoRoomForEvictable,
+        NoRoomForEvictable, MalformedSite,
         MalformedQuery(String::new()), MalformedCursor(MalformedCursor), MalformedAddress(detail()),
         MalformedShardCount(detail()), MalformedForget, MalformedPeerMessage(String::new()),
         CannotStart(String::new()), CatchingUp(detail()), CutOff, Service(ServiceError::Refused(ClientRefusal::Starting)),

@@ -239,7 +239,7 @@ async fn copy_elements(
                 .iter()
                 .map(|it| Ok((it.label.into(), stored::part_value(*it)?)));
             let edit = Edit::SetElements(kind, elements.collect::<CommandResult<_>>()?);
-            let must_exist = has_begun && context.port.evictable.contains(target);
+            let must_exist = has_begun && context.port.roles.is_evictable(target);
             edits::write(context, target, edit, must_exist).await?;
             if !std::mem::replace(&mut has_begun, true) && head.ttl_ms.is_some() {
                 context

@@ -27,6 +27,9 @@ use crate::service::ServiceError;
 
 const COUNT_DEFAULT: usize = 10;
 
+/// Redis keeps a sorted set of up to this many members in the order of its scores, and scans it so.
+const ORDERED_MEMBERS_MAX: usize = 128;
+
 #[derive(Debug)]
 struct ScanOptions<'a> {
     pattern: Pattern,
@@ -216,7 +219,13 @@ pub(crate) async fn scan_parts(
         .bulk(context.port.cursors().advance(cursor, next).to_string())?;
     let start = context.out.mark();
     let mut count = 0;
-    for part in page.iter().flat_map(Answer::parts).flatten() {
+    let mut parts = page.iter().flat_map(Answer::parts).flatten();
+    let mut ordered = Vec::new();
+    if kind == RedisType::SortedSet && page.iter().all(|it| it.head.len <= ORDERED_MEMBERS_MAX) {
+        ordered.extend(&mut parts);
+        ordered.sort_by_cached_key(|it| (stored::score(*it).ok(), stored::name(kind, it.label)));
+    }
+    for part in ordered.into_iter().chain(parts) {
         let name = stored::name(kind, part.label);
         let comparison = pattern.compare(&name)?;
         if comparison.is_match {

@@ -1,4 +1,7 @@
-//! WATCH. A key's token is the same at every node, so it outlasts a change of the home.
+//! WATCH. A key's token combines its state with its stamp at the home.
+//!
+//! The state shows an expiry, and a write that has not passed the home. The stamp shows a change that
+//! was undone. No other node has it, so a transaction fails after a change of the home.
 
 use crate::core::id::Key;
 use crate::core::request::{Answer, KeyQuery};
@@ -10,7 +13,7 @@ use crate::redis::resp::error::CommandResult;
 
 pub(crate) async fn watch(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
     for key in call.keys.iter().cloned() {
-        let token = token_of(context, &key).await?;
+        let token = token_of(context, &key, true).await?.unwrap_or_default();
         context.watches.add(WatchedKey { key, token })?;
     }
     context.out.ok();
@@ -23,15 +26,52 @@ pub(crate) async fn are_unchanged(
     watched: &[WatchedKey],
 ) -> CommandResult<bool> {
     for WatchedKey { key, token } in watched {
-        if token_of(context, key).await? != *token {
+        if token_of(context, key, false).await? != Some(*token) {
             return Ok(false);
         }
     }
     Ok(true)
 }
 
+/// Returns the watched keys for an owner that runs their transaction, and checks only their states.
+/// A token fits no state if its stamp has gone. The caller must have the turn at all keys.
+pub(crate) fn for_owner(context: &Context) -> Vec<WatchedKey> {
+    let mut watched = context.watches.to_vec();
+    for WatchedKey { key, token } in &mut watched {
+        *token ^= foreign_stamp(context, key, false).unwrap_or_default();
+    }
+    watched
+}
+
+/// Returns `None` if the key has no stamp, unless the caller `watches` it.
+async fn token_of(
+    context: &mut Context<'_>,
+    key: &Key,
+    watches: bool,
+) -> CommandResult<Option<u64>> {
+    // The read comes first, because it waits for the writes that the stamp must show.
+    let state = state_of(context, key).await?;
+    let node = context.store.handle();
+    let topology = node.topology();
+    let stamp = if context.home.is_some() {
+        Some(0)
+    } else if topology.owns(topology.map.shard_of(key)) {
+        node.watch_stamp(key.clone(), watches).await?
+    } else {
+        foreign_stamp(context, key, watches)
+    };
+    Ok(stamp.map(|it| it ^ state))
+}
+
+fn foreign_stamp(context: &Context, key: &Key, watches: bool) -> Option<u64> {
+    let site = context.port.site.as_ref()?;
+    let scope = site.roles.home_of([key]).scope();
+    let tenure = site.handle.read(|view, _| view.homes.tenure(scope));
+    site.foreign_watches.stamp(key, watches, tenure)
+}
+
 /// A touch keeps the read token, so the deadline counts too. Below level 4, a read lacks it.
-async fn token_of(context: &mut Context<'_>, key: &Key) -> CommandResult<u64> {
+async fn state_of(context: &mut Context<'_>, key: &Key) -> CommandResult<u64> {
     context.counts_lookups = false;
     if !context.store.has_strings().await? {
         return Ok(context.read(key).await?.token);

@@ -138,7 +138,7 @@ impl<'a> NamedParts<'a> {
         for piece in self.pieces() {
             // If the key is evicted meanwhile, the later pieces must not pass for all of it.
             let must_exist =
-                progress.has_written() && context.port.evictable.contains(self.call.key());
+                progress.has_written() && context.port.roles.is_evictable(self.call.key());
             let count = piece.len() as u64;
             let outcome = write(context, self.call.key(), self.edit(piece)?, must_exist).await;
             match outcome.map_err(|it| progress.explain(it))? {

@@ -51,7 +51,7 @@ impl Assignment<'_> {
     /// True if an existing key may stay. In a cache, the latest SET must win, so it is always a
     /// PUT.
     fn keeps_key(self, lifetime: Lifetime, port: &PortState) -> bool {
-        matches!(lifetime, Lifetime::Millis(_)) && !port.evictable.contains(self.key)
+        matches!(lifetime, Lifetime::Millis(_)) && !port.roles.is_evictable(self.key)
     }
 
     /// Returns false if NX or XX has prevented the write.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::queries::ReplyForm;
 use super::{answers, edits};
+use crate::core::batch::BATCH_MAX;
 use crate::core::id::Key;
 use crate::core::request::{Answer, Edit, KeyQuery, MemberRange, PARTS_PER_STEP, RedisType};
 use crate::core::write::element::ElementKind;
@@ -12,6 +13,9 @@ use crate::redis::commands::context::{Context, WriteProgress};
 use crate::redis::resp::error::{CommandResult, SYNTAX};
 use crate::redis::resp::output::Aggregate;
 use crate::redis::resp::request::{Request, is_word};
+
+/// Fewer keys cost less one by one.
+const SHARED_READS_MIN: usize = 4;
 
 /// Parses the number of members that may follow the key.
 pub(crate) fn optional_count(call: Call) -> CommandResult<Option<usize>> {
@@ -74,8 +78,15 @@ pub(crate) async fn first_of(
     reply: ReplyForm,
     length: usize,
 ) -> CommandResult {
-    for (key, name) in call.keys.iter().zip(call.request.arguments(index)) {
-        if let answer @ Some(_) = answers::one(context, key, query.clone()).await? {
+    let mut may_exist = Vec::new();
+    let keys = call.keys.iter().zip(call.request.arguments(index));
+    for (place, (key, name)) in keys.enumerate() {
+        if place == 1 && call.keys.len() >= SHARED_READS_MIN {
+            may_exist = Box::pin(find_keys(context, call)).await?;
+        }
+        if may_exist.get(place) != Some(&false)
+            && let answer @ Some(_) = answers::one(context, key, query.clone()).await?
+        {
             context.out.begin(Aggregate::Array, length);
             context.out.bulk(name)?;
             reply.write(context, answer.as_ref()).await?;
@@ -84,6 +95,26 @@ pub(crate) async fn first_of(
     }
     context.out.null_array();
     Ok(())
+}
+
+/// Returns false for each of the command's keys that is absent. A worker may name a hundred queues,
+/// of which most are empty.
+async fn find_keys(context: &mut Context<'_>, call: Call<'_>) -> CommandResult<Vec<bool>> {
+    let node = context.store.handle();
+    let topology = node.topology();
+    let is_own = |key| topology.owns(topology.map.shard_of(key));
+    let blocks = call.may_wait && call.name.starts_with('B');
+    if !(blocks && call.keys.iter().all(is_own)) {
+        let outlines = answers::each(context, call.keys, &KeyQuery::Outline).await?;
+        return Ok(outlines.iter().map(Option::is_some).collect());
+    }
+    // The read of the first key has waited for the dependencies. An element that a repair brings to
+    // another key only afterwards wakes the command.
+    let mut found = Vec::with_capacity(call.keys.len());
+    for keys in call.keys.chunks(BATCH_MAX) {
+        found.extend(node.find_keys(keys.to_vec()).await?);
+    }
+    Ok(found)
 }
 
 /// Removes so many of the first or the last elements, and adds them to `progress`.

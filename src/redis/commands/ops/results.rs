@@ -40,7 +40,7 @@ pub(crate) async fn store<'m>(
         context.port.limits.body_max_bytes / 4,
     ) {
         // If the key is evicted meanwhile, the later pieces must not pass for all of it.
-        let must_exist = piece.start > 0 && context.port.evictable.contains(key);
+        let must_exist = piece.start > 0 && context.port.roles.is_evictable(key);
         let outcome = edits::write(context, key, edit(piece), must_exist).await;
         progress.record(outcome.map_err(|it| progress.explain(it))?);
     }

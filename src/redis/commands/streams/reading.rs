@@ -161,8 +161,7 @@ pub(crate) async fn xread(context: &mut Context<'_>, call: Call<'_>) -> CommandR
     for ((key, name), id) in call.keys.iter().zip(names).zip(options.ids(call.request)) {
         let greatest = greatest_id(context, key).await?.unwrap_or_default();
         let id = id?.unwrap_or(greatest);
-        // If no entry follows `id` now, every later one follows the greatest too.
-        awaited.push(id.max(greatest).to_string());
+        awaited.push(id.to_string());
         let Some(first) = id.next().filter(|_| id < greatest) else {
             continue;
         };

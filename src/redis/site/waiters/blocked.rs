@@ -1,64 +1,70 @@
 //! The blocked commands of this node's clients, and the owners at which they are listed.
 //!
-//! Invariant: after each review, every key of a command is listed over the present connection to
-//! its owner. A command with a key that no owner takes is woken once a second instead.
+//! Invariant: every key of a command is listed over the present connection to its owner, or the
+//! command is about to move there. If no owner takes a key, this node's own room polls the command.
 
-use std::collections::BTreeMap;
-use std::rc::Rc;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
-use std::time::Duration;
-
-use tokio::time::Instant;
 
 use super::outbox::Outbox;
-use crate::core::id::{Address, Scope, ShardId};
-use crate::core::wire::relay::{Condition, TicketId, WaiterMessage};
+use crate::core::compat;
+use crate::core::id::{Address, Key, Scope, ShardId};
+use crate::core::roles::KeyHome;
+use crate::core::wire::relay::{CHUNK_BYTES, Condition, TicketId, WaiterMessage, Wanted};
 use crate::redis::exec::Executor;
 use crate::redis::site::site_of;
-use crate::redis::state::key_home::KeyHome;
 use crate::redis::state::tickets::Wait;
 use crate::service::site::RelayChannel;
 
-const UNLISTED_INTERVAL: Duration = Duration::from_secs(1);
+/// After a change of an owner, the commands of this many keys move at each tick.
+const MOVED_KEYS_MAX: usize = 2_000;
 
-/// An owner, and the connection to it unless it is this node.
-struct Listing {
-    owner: Address,
+/// The most bytes that a key takes in a message, beyond its text.
+const ENCODED_KEY_BYTES: usize = 24;
+
+/// The place at which the keys of one home and one shard are listed.
+struct Choice {
+    /// `None` if no owner has a Redis port.
+    owner: Option<Address>,
+    /// `None` for this node itself.
     channel: Option<Arc<RelayChannel>>,
+    /// True while the keys are in a queue that is out of reach, so that a pop would be in vain.
+    bars_pops: bool,
 }
 
-impl PartialEq for Listing {
+impl PartialEq for Choice {
     fn eq(&self, other: &Self) -> bool {
         let [own, theirs] = [self, other].map(|it| it.channel.as_ref().map(Arc::as_ptr));
-        self.owner == other.owner && own == theirs
+        self.owner == other.owner && own == theirs && self.bars_pops == other.bars_pops
     }
 }
 
 struct BlockedCommand {
     wait: Wait,
-    /// One for each key.
-    owners: Vec<Option<Address>>,
+    /// The owners, each with a message that ends one listing.
+    listings: Vec<(Address, WaiterMessage)>,
 }
 
-pub(super) struct Blocked {
-    executor: Rc<Executor>,
-    outbox: Rc<Outbox>,
+pub(super) struct Blocked<'a> {
+    executor: &'a Executor,
+    outbox: &'a Outbox,
     commands: BTreeMap<TicketId, BlockedCommand>,
-    /// The choices under which the commands are listed, for so many shards.
-    listings: BTreeMap<(KeyHome, ShardId), Option<Listing>>,
+    /// The choices under which the commands are listed, for `shard_count` shards.
+    choices: BTreeMap<(KeyHome, ShardId), Choice>,
     shard_count: u32,
-    unlisted_woken_at: Instant,
+    /// The commands that may still be listed under earlier choices, the oldest first.
+    moving: VecDeque<TicketId>,
 }
 
-impl Blocked {
-    pub(super) fn new(executor: Rc<Executor>, outbox: Rc<Outbox>) -> Self {
+impl<'a> Blocked<'a> {
+    pub(super) fn new(executor: &'a Executor, outbox: &'a Outbox) -> Self {
         Self {
             executor,
             outbox,
             commands: BTreeMap::new(),
-            listings: BTreeMap::new(),
+            choices: BTreeMap::new(),
             shard_count: 0,
-            unlisted_woken_at: Instant::now(),
+            moving: VecDeque::new(),
         }
     }
 
@@ -68,47 +74,33 @@ impl Blocked {
 
     /// Lists a command, or lists it again in its old place.
     pub(super) fn add(&mut self, ticket: TicketId, wait: Wait) {
-        let topology = self.executor.store.handle().topology();
         if self.is_empty() {
-            self.listings.clear();
-            self.shard_count = topology.map.shard_count();
+            self.choices.clear();
+            self.shard_count = self.executor.store.handle().topology().map.shard_count();
         }
-        let waited_us = u64::try_from(wait.began.elapsed().as_micros()).unwrap_or(u64::MAX);
-        let mut earlier = self
+        let messages = self.messages_for(ticket, &wait);
+        let listings: Vec<_> = messages
+            .iter()
+            .filter_map(|(owner, it)| Some((*owner, ending_of(it)?)))
+            .collect();
+        if self
             .commands
-            .remove(&ticket)
-            .into_iter()
-            .flat_map(|it| it.owners);
-        let mut owners = Vec::with_capacity(wait.keys.len());
-        for (key, wanted) in &wait.keys {
-            let owner = self.owner_for(wait.home, topology.map.shard_of(key));
-            if let Some(former) = earlier.next().flatten().filter(|it| Some(*it) != owner) {
-                self.outbox
-                    .send(former, WaiterMessage::Leave(ticket, key.clone()));
-            }
-            if let Some(owner) = owner {
-                let message = WaiterMessage::Wait {
-                    ticket,
-                    key: key.clone(),
-                    wanted: *wanted,
-                    waited_us,
-                };
-                self.outbox.send(owner, message);
-            }
-            owners.push(owner);
+            .get(&ticket)
+            .is_some_and(|it| it.listings != listings)
+        {
+            self.remove(ticket);
+        }
+        for (owner, message) in messages {
+            self.outbox.send(owner, message);
         }
         self.commands
-            .insert(ticket, BlockedCommand { wait, owners });
+            .insert(ticket, BlockedCommand { wait, listings });
     }
 
     pub(super) fn remove(&mut self, ticket: TicketId) {
-        let Some(command) = self.commands.remove(&ticket) else {
-            return;
-        };
-        for ((key, _), owner) in command.wait.keys.into_iter().zip(command.owners) {
-            if let Some(owner) = owner {
-                self.outbox.send(owner, WaiterMessage::Leave(ticket, key));
-            }
+        let command = self.commands.remove(&ticket);
+        for (owner, ending) in command.into_iter().flat_map(|it| it.listings) {
+            self.outbox.send(owner, ending);
         }
     }
 
@@ -118,50 +110,80 @@ impl Blocked {
         }
     }
 
-    /// Lists all commands again if an owner or its connection has changed.
+    /// Begins to move all commands if a choice has changed, and moves some of them.
     pub(super) fn review(&mut self) {
         let shard_count = self.executor.store.handle().topology().map.shard_count();
-        let mut listings = self.listings.iter();
+        let mut choices = self.choices.iter();
         if shard_count != self.shard_count
-            || listings.any(|((home, shard), it)| *it != self.choose(*home, *shard))
+            || choices.any(|((home, shard), it)| *it != self.choose(*home, *shard))
         {
             self.shard_count = shard_count;
-            self.listings.clear();
-            let waits: Vec<_> = self
-                .commands
-                .iter()
-                .map(|(ticket, it)| (*ticket, it.wait.clone()))
-                .collect();
-            for (ticket, wait) in waits {
-                self.add(ticket, wait);
-            }
+            self.choices.clear();
+            self.moving = self.commands.keys().copied().collect();
         }
-        if self.listings.values().any(Option::is_none)
-            && self.unlisted_woken_at.elapsed() >= UNLISTED_INTERVAL
+        let mut moved_keys = 0;
+        while moved_keys < MOVED_KEYS_MAX
+            && let Some(ticket) = self.moving.pop_front()
         {
-            self.unlisted_woken_at = Instant::now();
-            for command in self
-                .commands
-                .values()
-                .filter(|it| it.owners.contains(&None))
-            {
-                command.wait.wake.notify_one();
+            if let Some(wait) = self.commands.get(&ticket).map(|it| it.wait.clone()) {
+                moved_keys += wait.keys.len();
+                self.add(ticket, wait);
             }
         }
     }
 
-    fn owner_for(&mut self, home: KeyHome, shard: ShardId) -> Option<Address> {
-        if !self.listings.contains_key(&(home, shard)) {
-            self.listings
-                .insert((home, shard), self.choose(home, shard));
+    /// Returns the messages that list a command, each with its receiver.
+    fn messages_for(&mut self, ticket: TicketId, wait: &Wait) -> Vec<(Address, WaiterMessage)> {
+        let topology = self.executor.store.handle().topology();
+        let waited_us = u64::try_from(wait.began.elapsed().as_micros()).unwrap_or(u64::MAX);
+        let mut by_shard: BTreeMap<ShardId, Vec<(Key, Wanted)>> = BTreeMap::new();
+        for entry in &wait.keys {
+            let keys = by_shard.entry(topology.map.shard_of(&entry.0)).or_default();
+            keys.push(entry.clone());
         }
-        self.listings[&(home, shard)].as_ref().map(|it| it.owner)
+        let mut messages = Vec::new();
+        for (shard, keys) in by_shard {
+            let choice = self.choice_for(wait.home, shard);
+            let (owner, parts) = match choice.owner {
+                _ if choice.bars_pops && !matches!(keys[0].1, Wanted::EntryAfter(_)) => continue,
+                None => (topology.own_address, vec![Vec::new()]),
+                Some(owner) if owner == topology.own_address => (owner, vec![keys]),
+                Some(owner) if compat::takes_listings(owner, &topology) => (owner, split(keys)),
+                Some(owner) => {
+                    let singles = keys.into_iter().map(|(key, wanted)| WaiterMessage::Wait {
+                        ticket,
+                        key,
+                        wanted,
+                        waited_us,
+                    });
+                    messages.extend(singles.map(|it| (owner, it)));
+                    continue;
+                }
+            };
+            for keys in parts {
+                let message = WaiterMessage::List {
+                    ticket,
+                    part: messages.len() as u64,
+                    keys,
+                    waited_us,
+                };
+                messages.push((owner, message));
+            }
+        }
+        messages
+    }
+
+    fn choice_for(&mut self, home: KeyHome, shard: ShardId) -> &Choice {
+        if !self.choices.contains_key(&(home, shard)) {
+            self.choices.insert((home, shard), self.choose(home, shard));
+        }
+        &self.choices[&(home, shard)]
     }
 
     /// Chooses the home if it is an owner, and otherwise the first owner in its site. All nodes
     /// thus choose the same, which gives their waiters one order.
-    fn choose(&self, home: KeyHome, shard: ShardId) -> Option<Listing> {
-        let site = site_of(&self.executor);
+    fn choose(&self, home: KeyHome, shard: ShardId) -> Choice {
+        let site = site_of(self.executor);
         let topology = self.executor.store.handle().topology();
         site.handle.read(|view, now| {
             let homes = &view.homes;
@@ -172,26 +194,51 @@ impl Blocked {
                     homes.report_of(node)
                 }
             };
+            let queue_site = site.queue_site(home);
             let home = match (site.site_of(home), home.scope()) {
                 (Some(name), _) => homes.home_of_other(name, now).or(homes.home(Scope::Site)),
                 (None, scope) => homes.home(scope),
             };
             let home_site = home.and_then(report_of).map(|it| &it.member.site);
-            let owners = topology.members(shard)?.into_iter().filter_map(|node| {
-                let report = report_of(node)?;
-                let is_unfit = report.seniority.condition != Condition::Healthy;
-                Some((
-                    Some(node) != home,
-                    is_unfit,
-                    Some(&report.member.site) != home_site,
-                    node,
-                ))
-            });
-            let (.., owner) = owners.min()?;
-            Some(Listing {
+            let owners = topology
+                .members(shard)
+                .into_iter()
+                .flatten()
+                .filter_map(|node| {
+                    let report = report_of(node)?;
+                    let is_unfit = report.seniority.condition != Condition::Healthy;
+                    Some((
+                        Some(node) != home,
+                        is_unfit,
+                        Some(&report.member.site) != home_site,
+                        node,
+                    ))
+                });
+            let owner = owners.min().map(|(.., owner)| owner);
+            Choice {
                 owner,
-                channel: view.channels.get(&owner).cloned(),
-            })
+                channel: owner.and_then(|it| view.channels.get(&it).cloned()),
+                bars_pops: queue_site.is_some_and(|it| homes.is_queue_out_of_reach(it, now)),
+            }
         })
+    }
+}
+
+/// Divides keys into parts that each fit into a frame.
+fn split(keys: Vec<(Key, Wanted)>) -> Vec<Vec<(Key, Wanted)>> {
+    let longest = keys.iter().map(|it| it.0.as_bytes().len()).max();
+    let count = CHUNK_BYTES / (longest.unwrap_or(0) + ENCODED_KEY_BYTES);
+    if keys.len() <= count {
+        return vec![keys];
+    }
+    keys.chunks(count).map(<[_]>::to_vec).collect()
+}
+
+/// Returns the message that ends the listing which `message` begins.
+fn ending_of(message: &WaiterMessage) -> Option<WaiterMessage> {
+    match message {
+        WaiterMessage::List { ticket, part, .. } => Some(WaiterMessage::Unlist(*ticket, *part)),
+        WaiterMessage::Wait { ticket, key, .. } => Some(WaiterMessage::Leave(*ticket, key.clone())),
+        _ => None,
     }
 }

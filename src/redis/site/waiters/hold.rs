@@ -33,7 +33,7 @@ impl<'a> PopHold<'a> {
     /// Returns once connections may close. Returns `None` if the site can have no such worker.
     pub(crate) async fn begin(site: &'a SiteState, store: &SharedClient) -> Option<Self> {
         let is_needed = async {
-            !(site.assignments.is_empty() && site.global.is_empty())
+            !(site.roles.assignments.is_empty() && site.roles.global.is_empty())
                 && store.has_level(Level::Shares).await.is_ok_and(|it| it)
                 && has_subscribers(site).await
         };

@@ -1,156 +1,172 @@
-//! The waiters of the keys that this node owns. One task for each key reads it after each change.
+//! Reads the keys for which commands wait at this owner, and sends the wake-ups.
 
-use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
 use std::future::pending;
-use std::rc::Rc;
 use std::time::Duration;
 
-use tokio::sync::Notify;
-use tokio::task::spawn_local;
+use futures::future::LocalBoxFuture;
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt};
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::time::{Instant, sleep};
 
 use super::outbox::Outbox;
+use crate::budget::Reservation;
 use crate::core::id::{Address, Key};
-use crate::core::request::{Answer, KeyQuery};
-use crate::core::waiters::{KeyWaiters, Supply, WaiterId, WakeUps};
+use crate::core::request::{Answer, KeyQuery, MemberRange, RedisType};
+use crate::core::waiters::{ListingId, Supply, WaiterId, WaitingRoom};
 use crate::core::wire::forward::KvsOperation;
 use crate::core::wire::relay::{WaiterMessage, Wanted};
 use crate::core::write::element::StreamId;
+use crate::metrics::as_gauge;
 use crate::redis::exec::Executor;
+use crate::redis::site::site_of;
 use crate::service::{Caller, ServiceError, SharedMetadata};
 
-#[derive(Default)]
-struct AwaitedKey {
-    waiters: RefCell<KeyWaiters>,
-    have_changed: Notify,
-}
+/// The most keys that are read at once.
+const READS_MAX: usize = 32;
 
-pub(super) struct WaitingRoom {
-    executor: Rc<Executor>,
-    outbox: Rc<Outbox>,
-    keys: RefCell<BTreeMap<Key, Rc<AwaitedKey>>>,
-    /// The nodes that may have waiters here.
-    nodes: RefCell<BTreeSet<Address>>,
+const LAST_ENTRY: KeyQuery = KeyQuery::Range {
+    range: MemberRange::Ranks(0, -1),
+    is_reversed: true,
+    offset: 0,
+    limit: 1,
+};
+
+type Read = (Key, Result<Option<Supply>, ServiceError>);
+
+/// The shell around a [`WaitingRoom`].
+pub(super) struct Room<'a> {
+    executor: &'a Executor,
+    outbox: &'a Outbox,
+    waiting: WaitingRoom,
+    reads: FuturesUnordered<LocalBoxFuture<'a, Read>>,
+    /// The store sends a key once after each request, which bounds the channel.
+    changes: (UnboundedSender<Key>, UnboundedReceiver<Key>),
+    memory: Reservation<'a>,
     opened_at: Instant,
 }
 
-impl WaitingRoom {
-    pub(super) fn new(executor: Rc<Executor>, outbox: Rc<Outbox>) -> Self {
+impl<'a> Room<'a> {
+    pub(super) fn new(executor: &'a Executor, outbox: &'a Outbox) -> Self {
         Self {
             executor,
             outbox,
-            keys: RefCell::default(),
-            nodes: RefCell::default(),
+            waiting: WaitingRoom::new(site_of(executor).tickets.memory.limit()),
+            reads: FuturesUnordered::new(),
+            changes: unbounded_channel(),
+            memory: executor.port.bodies.reservation(),
             opened_at: Instant::now(),
         }
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.keys.borrow().is_empty()
+        self.waiting.bytes() == 0
     }
 
-    pub(super) fn add(self: &Rc<Self>, key: Key, id: WaiterId, wanted: Wanted, waited_us: u64) {
-        self.nodes.borrow_mut().insert(id.0);
-        let mut keys = self.keys.borrow_mut();
-        let awaited = keys.entry(key).or_insert_with_key(|key| {
-            let awaited = Rc::<AwaitedKey>::default();
-            spawn_local(self.clone().follow(key.clone(), awaited.clone()));
-            awaited
-        });
-        let since = self.now().saturating_sub_unsigned(waited_us);
-        awaited.waiters.borrow_mut().add(id, wanted, since);
-        awaited.have_changed.notify_one();
+    pub(super) fn list(&mut self, id: ListingId, keys: Vec<(Key, Wanted)>, waited_us: u64) {
+        let now = self.now();
+        self.waiting
+            .list(id, keys, now.saturating_sub_unsigned(waited_us), now);
     }
 
-    pub(super) fn remove(&self, key: &Key, id: WaiterId) {
-        if let Some(awaited) = self.keys.borrow().get(key) {
-            awaited.waiters.borrow_mut().remove(id);
-            awaited.have_changed.notify_one();
+    pub(super) fn unlist(&mut self, id: ListingId) {
+        self.waiting.unlist(id);
+    }
+
+    pub(super) fn remove_node(&mut self, node: Address) {
+        self.waiting.retain_nodes(|it| it != node);
+    }
+
+    /// Removes the waiters of the peers whose connections have ended, and does the periodic work.
+    pub(super) fn tick(&mut self) {
+        let outbox = self.outbox;
+        self.waiting
+            .retain_nodes(|it| it == outbox.own_address || outbox.channel_to(it).is_some());
+        let effects = self.waiting.tick(self.now());
+        self.wake(effects.woken);
+        self.follow(Vec::new(), effects.dropped);
+        let bytes = self.waiting.bytes();
+        // The room's own limit holds even while large requests fill the budget.
+        let _ = self.memory.resize(bytes);
+        let gauges = &self.executor.store.handle().metrics().redis_waiter_bytes;
+        gauges.with_label_values(&["owner"]).set(as_gauge(bytes));
+    }
+
+    /// Begins the reads that are due, and handles the next event. It is safe to cancel.
+    pub(super) async fn step(&mut self) {
+        let count = READS_MAX - self.reads.len();
+        let due = std::iter::from_fn(|| self.waiting.begin_read()).take(count);
+        let due: Vec<_> = due.collect();
+        // The request precedes the reads, so no change falls between them.
+        self.follow(due.clone(), Vec::new());
+        let executor = self.executor;
+        self.reads.extend(due.into_iter().map(|key| {
+            let read = async move { (key.clone(), supply(executor, &key).await) };
+            read.boxed_local()
+        }));
+        let left_us = self.waiting.next_review().map(|it| it - self.now());
+        let review = async {
+            match left_us {
+                Some(us) => sleep(Duration::from_micros(us.try_into().unwrap_or(0))).await,
+                None => pending().await,
+            }
+        };
+        tokio::select! {
+            biased;
+            Some(key) = self.changes.1.recv() => self.waiting.note_change(&key),
+            Some((key, result)) = self.reads.next() => {
+                let woken = self.waiting.finish_read(&key, &result, self.now());
+                self.wake(woken);
+            }
+            () = review => self.waiting.advance(self.now()),
         }
     }
 
-    pub(super) fn remove_node(&self, node: Address) {
-        if self.nodes.borrow_mut().remove(&node) {
-            for awaited in self.keys.borrow().values() {
-                awaited.waiters.borrow_mut().remove_node(node);
-                awaited.have_changed.notify_one();
-            }
+    fn follow(&self, keys: Vec<Key>, dropped: Vec<Key>) {
+        if !(keys.is_empty() && dropped.is_empty()) {
+            let node = self.executor.store.handle();
+            node.await_changes(keys, dropped, self.changes.0.clone());
         }
     }
 
-    /// Removes the waiters of the peers whose connections have ended.
-    pub(super) fn review_nodes(&self) {
-        let nodes = self.nodes.borrow().clone();
-        for node in nodes {
-            if node != self.outbox.own_address && self.outbox.channel_to(node).is_none() {
-                self.remove_node(node);
-            }
+    fn wake(&self, waiters: Vec<WaiterId>) {
+        for (node, ticket) in waiters {
+            self.outbox.send(node, WaiterMessage::Wake(ticket));
         }
     }
 
     fn now(&self) -> i64 {
         i64::try_from(self.opened_at.elapsed().as_micros()).unwrap_or(i64::MAX)
     }
+}
 
-    /// Wakes the waiters of one key, until none is asleep.
-    async fn follow(self: Rc<Self>, key: Key, awaited: Rc<AwaitedKey>) {
-        let handle = self.executor.store.handle();
-        // The request precedes the read, so no change falls between them.
-        let mut change = handle.await_change(key.clone());
-        while awaited.waiters.borrow().has_sleepers() {
-            let WakeUps { woken, review_at } = match Box::pin(self.supply(&key)).await {
-                Ok(supply) => awaited.waiters.borrow_mut().review(supply, self.now()),
-                Err(_) => WakeUps {
-                    woken: awaited.waiters.borrow_mut().wake_all(),
-                    review_at: None,
-                },
-            };
-            for (node, ticket) in woken {
-                self.outbox.send(node, WaiterMessage::Wake(ticket));
-            }
-            if !awaited.waiters.borrow().has_sleepers() {
-                break;
-            }
-            let review = async {
-                match review_at {
-                    Some(time) => {
-                        let left_us = (time - self.now()).try_into().unwrap_or(0);
-                        sleep(Duration::from_micros(left_us)).await;
-                    }
-                    None => pending().await,
-                }
-            };
-            tokio::select! {
-                biased;
-                result = &mut change => match result {
-                    Ok(()) => change = handle.await_change(key.clone()),
-                    Err(_) => break,
-                },
-                () = awaited.have_changed.notified() => {}
-                () = review => {}
-            }
-        }
-        self.keys.borrow_mut().remove(&key);
-    }
-
-    /// Reads without a history, so it neither waits for a write nor makes any client depend on one.
-    async fn supply(&self, key: &Key) -> Result<Option<Supply>, ServiceError> {
-        let store = self.executor.store.with_history(SharedMetadata::default());
-        let query = KvsOperation::Query(key.clone(), KeyQuery::GreatestId.into());
+/// Reads without a history, so it neither waits for a write nor makes any client depend on one.
+async fn supply(executor: &Executor, key: &Key) -> Result<Option<Supply>, ServiceError> {
+    let store = executor.store.with_history(SharedMetadata::default());
+    let ask = async |query: KeyQuery| {
+        let query = KvsOperation::Query(key.clone(), query.into());
         let response = store.kvs(&query, &mut Caller::default()).await?;
-        let answer = response
-            .value
-            .and_then(|it| Answer::split(&it.value).next());
-        Ok(answer.map(|it| Supply {
-            kind: it.head.kind,
-            len: it.head.len,
-            greatest: it
-                .parts()
-                .flatten()
-                .next()
-                .map(|it| StreamId::of_label(it.label))
-                .unwrap_or_default(),
-        }))
+        Ok::<_, ServiceError>(
+            response
+                .value
+                .and_then(|it| Answer::split(&it.value).next()),
+        )
+    };
+    let Some(outline) = ask(KeyQuery::Outline).await? else {
+        return Ok(None);
+    };
+    let mut last_id = StreamId::ZERO;
+    if outline.head.kind == RedisType::Stream
+        && let Some(last) = ask(LAST_ENTRY).await?
+        && last.head.len > 0
+    {
+        // An entry that is too large for one answer may have any ID.
+        let entry = last.parts().flatten().next();
+        last_id = entry.map_or(StreamId::MAX, |it| StreamId::of_label(it.label));
     }
+    Ok(Some(Supply {
+        kind: outline.head.kind,
+        len: outline.head.len,
+        last_id,
+    }))
 }

@@ -7,7 +7,7 @@ use crate::redis::sites::{home_first, restart_home};
 use crate::support::redis::{self, Client};
 use crate::support::{Cluster, Replica, TIMEOUT, timeouts, until};
 
-fn await_blocked(node: &Replica, count: usize) {
+pub(super) fn await_blocked(node: &Replica, count: usize) {
     let mut client = Client::of(node);
     until(TIMEOUT, "the node has so many blocked clients", || {
         let info = client.call("INFO clients").to_string();
@@ -16,7 +16,7 @@ fn await_blocked(node: &Replica, count: usize) {
 }
 
 /// Sends inline commands in database 2, without reading a reply.
-fn begin(node: &Replica, commands: &str) -> Client {
+pub(super) fn begin(node: &Replica, commands: &str) -> Client {
     let mut client = Client::of(node).select(2);
     client.send(format!("{commands}\n")).unwrap();
     client
@@ -127,6 +127,124 @@ fn a_waiter_outlasts_its_home_and_gets_nil_from_its_own_stopping_node() {
         .select(2)
         .run_all(["RPUSH jobs a"]);
     surviving.expect_next("[jobs a]");
+}
+
+#[test]
+fn blocking_pops_whose_home_freezes_go_on_waiting() {
+    timeouts::detect_silence();
+    let cluster = redis::site(2, HOMES);
+    let [home, other] = home_first(&cluster).map(|it| &cluster[it]);
+    home.freeze();
+    let waiters = ["BRPOP a 0", "BLMOVE b active LEFT LEFT 0", "BZPOPMIN c 0"];
+    let waiters = waiters.map(|it| begin(other, it));
+    let mut impatient = begin(other, "BRPOP idle 0.1");
+    impatient.expect_next("nil");
+    await_blocked(other, 3);
+    home.thaw();
+    let mut producer = Client::of(other).select(2);
+    producer.run_all(["RPUSH a 1", "RPUSH b 2", "ZADD c 0 3"]);
+    for (mut waiter, reply) in waiters.into_iter().zip(["[a 1]", "2", "[c 3 0]"]) {
+        waiter.expect_next(reply);
+    }
+}
+
+#[test]
+fn a_pop_over_many_queues_takes_from_the_first_that_has_a_job() {
+    for shards in ["1", "2"] {
+        let cluster = redis::site(4, &[HOMES, &[("shard-count", shards)]].concat());
+        let [_, node] = home_first(&cluster).map(|it| &cluster[it]);
+        // The keys need several frames.
+        let keys: Vec<_> = (0..1_500).map(|it| format!("queue:{it}")).collect();
+        let pop = format!("BRPOP {} 0", keys.join(" "));
+        let mut producer = Client::of(node).select(2);
+        let mut worker = begin(node, &pop);
+        await_blocked(node, 1);
+        producer.run_all(["RPUSH queue:1499 last"]);
+        worker.expect_next("[queue:1499 last]");
+        producer.run_all([
+            "RPUSH queue:1200 b",
+            "RPUSH queue:7 a",
+            "SET queue:1300 text",
+        ]);
+        worker.expect_all(&[
+            (&pop, "[queue:7 a]"),
+            (&pop, "[queue:1200 b]"),
+            (&pop, "-WRONGTYPE"),
+        ]);
+    }
+}
+
+#[test]
+fn waiters_beyond_their_memory_are_refused_and_those_without_a_place_at_the_owner_are_served() {
+    let small = [
+        ("bodies-max-bytes", "4000000"),
+        ("body-max-bytes", "500000"),
+        ("batch-max-bytes", "500000"),
+    ];
+    let cluster = redis::site(1, &[HOMES, &small].concat());
+    let node = &cluster[0];
+    let pop = |name: &str, count| {
+        let keys: Vec<_> = (0..count).map(|it| format!("{name}{it}")).collect();
+        redis::encode(&[&["BLPOP".to_owned()], &keys[..], &["0".to_owned()]].concat())
+    };
+    let [mut first, mut second, mut refused] = [(); 3].map(|()| Client::of(node).select(2));
+    for (count, (client, name)) in (1..).zip([(&mut first, "a"), (&mut second, "b")]) {
+        client.send(pop(name, 3_500)).unwrap();
+        await_blocked(node, count);
+    }
+    refused.send(pop("c", 3_500)).unwrap();
+    let reply = refused.receive().unwrap().to_string();
+    assert!(
+        reply.starts_with("-TRYAGAIN") && reply.contains("--bodies-max-bytes"),
+        "{reply}"
+    );
+    let large = redis::incompressible(200_000);
+    refused.run_all([
+        format!("SET large {large}"),
+        "RPUSH a9 x".into(),
+        "RPUSH b9 y".into(),
+    ]);
+    first.expect_next("[a9 x]");
+    second.expect_next("[b9 y]");
+}
+
+#[test]
+fn a_reader_of_an_emptied_stream_gets_an_entry_with_a_lower_id_after_its_deletion() {
+    let cluster = redis::site(1, HOMES);
+    let node = &cluster[0];
+    let mut producer = Client::of(node).select(2);
+    for (id, rest) in [("0", "XDEL log 1-0"), ("2", "PING")] {
+        producer.run_all([
+            "DEL log",
+            "XADD log 1-0 f a",
+            "XADD log 9-0 f b",
+            "XDEL log 9-0",
+            rest,
+        ]);
+        let mut reader = begin(node, &format!("XREAD BLOCK 0 STREAMS log {id}"));
+        await_blocked(node, 1);
+        producer.run_all(["DEL log", "XADD log 3-0 f c"]);
+        reader.expect_next("[[log [[3-0 [f c]]]]]");
+    }
+}
+
+#[test]
+fn clients_of_a_cache_wait_for_a_signal_by_a_move_from_a_list_to_itself() {
+    let cluster = redis::site(2, &[("evict", "redis/2/")]);
+    let [home, other] = home_first(&cluster).map(|it| &cluster[it]);
+    let mut waiters = ["BRPOPLPUSH k k 0", "BLMOVE k k LEFT RIGHT 0"].map(|it| begin(other, it));
+    await_blocked(other, 2);
+    let mut filler = Client::of(home).select(2);
+    filler.run_all(["MULTI", "LPUSH k 1", "EXPIRE k 900", "EXEC"]);
+    for waiter in &mut waiters {
+        waiter.expect_next("1");
+    }
+    filler.expect_ttl("k", 900);
+    filler.expect_all(&[
+        ("RPOPLPUSH k k", "1"),
+        ("LLEN k", "1"),
+        ("RPOPLPUSH k other", "-UNSUPPORTED"),
+    ]);
 }
 
 #[test]

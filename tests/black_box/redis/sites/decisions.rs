@@ -2,7 +2,7 @@
 
 use std::thread;
 
-use super::{GLOBAL, clients};
+use super::{GLOBAL, clients, home_first, restart_home};
 use crate::support::files::temp_dir;
 use crate::support::redis::{self, Client, DATABASES};
 use crate::support::{Cluster, TIMEOUT, slots, until};
@@ -76,6 +76,55 @@ fn a_write_at_any_node_or_an_expiry_fails_the_transaction_that_watches_its_key()
         client.call("EXISTS k").number() == Some(0)
     });
     client.expect_all(&transaction("nil"));
+}
+
+/// Returns true if a transaction runs after its WATCH of `key`, and `meanwhile`.
+fn commits(watcher: &mut Client, key: &str, meanwhile: impl FnOnce()) -> bool {
+    watcher.expect(&format!("WATCH {key}"), "OK");
+    meanwhile();
+    let replies = watcher.pipeline(["MULTI", &format!("EXISTS {key}"), "EXEC"]);
+    assert!(replies[2].code().is_none(), "{}", replies[2]);
+    replies[2].to_string() != "nil"
+}
+
+#[test]
+fn a_change_that_was_undone_fails_a_transaction_in_any_shard() {
+    let cluster = redis::site(4, &[("shard-count", "2")]);
+    let [_, mut watcher, mut writer] = clients(&cluster);
+    let script = "redis.call('SET',ARGV[1],1)redis.call('DEL',ARGV[1])";
+    for number in 0..8 {
+        let key = format!("k{number}");
+        for (before, change, expected) in [
+            ("DEL #", "SET # 1;DEL #", false),
+            ("DEL #", "MULTI;SET # 1;DEL #;EXEC", false),
+            ("DEL #", &format!("EVAL {script} 1 # #"), false),
+            ("DEL #", &format!("EVAL {script} 0 #"), false),
+            ("HSET # f 1", "HSET # g 1;HDEL # g", false),
+            ("DEL #;SET # 1", "SETNX # 2;GET #;SET other# 1", true),
+        ] {
+            writer.run_all(before.replace('#', &key).split(';'));
+            let change = change.replace('#', &key);
+            let meanwhile = || writer.run_all(change.split(';'));
+            assert_eq!(commits(&mut watcher, &key, meanwhile), expected, "{change}");
+        }
+    }
+}
+
+#[test]
+fn a_transaction_sees_an_undone_write_by_http_and_fails_after_a_change_of_the_home() {
+    let mut cluster = redis::site(3, &[]);
+    let [home, next, last] = home_first(&cluster);
+    let mut watcher = Client::of(&cluster[last]);
+    assert!(commits(&mut watcher, "k", || Client::of(&cluster[next])
+        .expect("DEL k", "0")));
+    assert!(!commits(&mut watcher, "k", || {
+        let created = cluster[home].create("redis%2F0%2Fk", "1");
+        cluster[home]
+            .delete("redis%2F0%2Fk", &created)
+            .expect_status(200);
+    }));
+    assert!(!commits(&mut watcher, "k", || restart_home(&mut cluster)));
+    assert!(commits(&mut watcher, "k", || {}));
 }
 
 #[test]

@@ -9,6 +9,7 @@ use causet::core::home::Scope;
 use causet::core::id::{Address, Key};
 use causet::core::store::KeyPrefixes;
 use causet::redis::EmbeddedPort;
+use causet::service::ServiceError;
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 use tokio::task::LocalEnterGuard;
@@ -77,6 +78,7 @@ pub struct Deployment {
     /// The progress of the groups that take time.
     pub work: WorkLog,
     site_of: Vec<usize>,
+    route: Route,
     /// One for each node, or none unless the layout freezes.
     tasks: Vec<NodeTasks>,
     cluster: RefCell<Cluster>,
@@ -98,6 +100,7 @@ impl Deployment {
             tasks: tasks.collect(),
             settings: settings.collect(),
             site_of: layout.site_of_each_node().map(usize::from).collect(),
+            route: Route::with_round_trip_ms(layout.round_trip_ms),
             cluster: RefCell::new(cluster),
             ports: RefCell::new(vec![None; nodes]),
         }
@@ -145,7 +148,9 @@ impl Deployment {
     pub async fn stop(&self, node: usize) {
         let process = self.cluster().node(node);
         if let Some((port, process)) = self.port(node).zip(process) {
-            port.stop().await;
+            if let Some(succession) = port.stop().await {
+                process.pass_writes_on(&succession).await;
+            }
             process.stop().await;
         }
         self.crash(node, false);
@@ -173,6 +178,46 @@ impl Deployment {
     pub fn isolate(&self, node: usize) {
         let others: Vec<_> = self.nodes().filter(|it| *it != node).collect();
         self.separate(&[node], &others);
+    }
+
+    /// Limits the bandwidth between each two nodes of different sites, or lifts that limit.
+    pub fn narrow_links(&self, kbit_per_s: Option<u64>) {
+        let route = Route {
+            kbit_per_s,
+            ..self.route
+        };
+        for one in self.nodes_of(0) {
+            for other in self.nodes_of(1) {
+                self.network
+                    .set_route(self.address(one), self.address(other), route);
+            }
+        }
+    }
+
+    /// Has a running node take over the queues of a site.
+    ///
+    /// # Errors
+    /// The node's refusal.
+    ///
+    /// # Panics
+    /// If the node is down.
+    pub async fn take_over(&self, node: usize, site: usize) -> Result<(), ServiceError> {
+        let lost = self.settings[self.nodes_of(site)[0]].redis_site.as_ref();
+        let port = self.port(node).expect("the node runs");
+        port.take_over(lost.expect("each node has a site")).await
+    }
+
+    /// Returns a node's counts of the blocking pops without an answer, and of the connections that
+    /// it has closed in place of an error. Both are zero while it is down.
+    pub(super) fn outages_at(&self, node: usize) -> [u64; 2] {
+        let Some(handle) = self.cluster().handle(node) else {
+            return [0; 2];
+        };
+        let metrics = handle.metrics();
+        let closes = ["unanswered", "no_home", "no_owner", "out_of_reach"]
+            .map(|it| metrics.redis_outage_closes.with_label_values(&[it]).get());
+        let pops = metrics.redis_unanswered_pops.with_label_values::<&str>(&[]);
+        [pops.get(), closes.iter().sum()]
     }
 
     /// True if a running node fails `/ready?linked` for lack of links.

@@ -4,9 +4,10 @@ use crate::core::id::Scope;
 
 /// The home of some keys. Keys with the caller's own home go along with any others.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum KeyHome {
+pub enum KeyHome {
     /// That of the caller's site.
     Site,
+    /// That of all sites.
     Global,
     /// That of the site with this index in the node's assignments.
     Assigned(usize),
@@ -16,7 +17,7 @@ pub(crate) enum KeyHome {
 
 impl KeyHome {
     /// Returns the home of the keys of both.
-    pub(crate) fn join(self, other: Self) -> Self {
+    pub fn join(self, other: Self) -> Self {
         match (self, other) {
             (Self::Site, home) | (home, Self::Site) => home,
             _ if self == other => self,
@@ -24,7 +25,8 @@ impl KeyHome {
         }
     }
 
-    pub(crate) fn scope(self) -> Scope {
+    /// Returns the scope in which the home is chosen.
+    pub fn scope(self) -> Scope {
         match self {
             Self::Site | Self::Several => Scope::Site,
             Self::Global => Scope::Global,

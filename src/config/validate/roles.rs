@@ -1,0 +1,103 @@
+//! Checks `--redis-db`, and adds its roles to the prefixes that the other settings have given.
+
+use std::collections::BTreeMap;
+
+use super::redis::require_site;
+use super::{RawSetting, trim_value};
+use crate::config::{Settings, SettingsError};
+use crate::core::id::Zone;
+use crate::core::store::{DATABASES, KeyPrefixes, REDIS_KEY_ROOT};
+
+const EXPECTED: &str = "NUMBER=ROLE with the role cache, sessions, global or queue:SITE, \
+                        comma-separated, such as 1=cache,2=queue:east";
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+enum Role {
+    Cache,
+    Sessions,
+    Global,
+    Queue(Zone),
+}
+
+pub(super) fn apply(given: &RawSetting, settings: &mut Settings) -> Result<(), SettingsError> {
+    let mut queues = Vec::new();
+    for (database, (role, text)) in parse(given)? {
+        let prefix = format!("{REDIS_KEY_ROOT}{database}/");
+        if let Some(conflict) = conflict(&role, &prefix, settings) {
+            return Err(given.invalid(text, conflict, "only one of the two settings"));
+        }
+        if matches!(role, Role::Global | Role::Queue(_)) && settings.redis_port.is_some() {
+            require_site(given, settings, "only the nodes of sites have homes")?;
+        }
+        match role {
+            Role::Cache => add(&mut settings.evict, &prefix),
+            Role::Sessions => {
+                add(&mut settings.evict, &prefix);
+                add(&mut settings.redis_sessions, &prefix);
+            }
+            Role::Global => add(&mut settings.redis_global, &prefix),
+            Role::Queue(site) => queues.push((site, prefix)),
+        }
+    }
+    settings.redis_home = settings.redis_home.with_queues(queues);
+    Ok(())
+}
+
+fn add(prefixes: &mut KeyPrefixes, prefix: &str) {
+    *prefixes = KeyPrefixes::new(prefixes.iter().chain([prefix]));
+}
+
+/// Describes the flag that contradicts `role`, if there is one.
+fn conflict(role: &Role, prefix: &str, settings: &Settings) -> Option<&'static str> {
+    let overlaps = |other: &str| other.starts_with(prefix) || prefix.starts_with(other);
+    let mut assigned = settings.redis_home.pairs().filter(|it| overlaps(it.1));
+    match role {
+        Role::Global if assigned.next().is_some() => {
+            Some("overlaps a prefix of --redis-home, and a key has only one home")
+        }
+        Role::Queue(site) if assigned.any(|it| it.0 != site) => {
+            Some("overlaps a prefix that --redis-home assigns to another site")
+        }
+        Role::Queue(_) if settings.redis_global.iter().any(overlaps) => {
+            Some("overlaps a prefix of --redis-global, and a key has only one home")
+        }
+        Role::Queue(_) if settings.evict.iter().any(overlaps) => {
+            Some("overlaps a prefix of --evict or --redis-sessions, which would drop jobs")
+        }
+        _ => None,
+    }
+}
+
+/// Returns the role of each database, with the text that has given it.
+fn parse(given: &RawSetting) -> Result<BTreeMap<u8, (Role, &str)>, SettingsError> {
+    let mut roles = BTreeMap::new();
+    let parts = given.text.split(',').map(trim_value);
+    for part in parts.filter(|it| !it.is_empty()) {
+        let invalid = |defect| given.invalid(part, defect, EXPECTED);
+        let (database, role) = parse_pair(part).map_err(invalid)?;
+        if roles.entry(database).or_insert((role.clone(), part)).0 != role {
+            return Err(invalid("gives its database a second role"));
+        }
+    }
+    Ok(roles)
+}
+
+fn parse_pair(text: &str) -> Result<(u8, Role), &'static str> {
+    let (number, role) = text.split_once('=').ok_or("has no '='")?;
+    let database = trim_value(number).parse().ok().filter(|it| *it < DATABASES);
+    let database = database.ok_or("does not begin with the number of a database, from 0 to 15")?;
+    if role.contains('=') {
+        return Err("has several pairs without a comma");
+    }
+    let (name, site) = role.split_once(':').unwrap_or((role, ""));
+    let role = match (&*trim_value(name).to_ascii_lowercase(), trim_value(site)) {
+        ("cache", "") => Role::Cache,
+        ("sessions", "") => Role::Sessions,
+        ("global", "") => Role::Global,
+        ("queue", "") => return Err("names no site for the queue"),
+        ("queue", site) => Role::Queue(site.parse().or(Err("does not end with a site name"))?),
+        ("cache" | "sessions" | "global", _) => return Err("names a site, which only a queue has"),
+        _ => return Err("has an unknown role"),
+    };
+    Ok((database, role))
+}

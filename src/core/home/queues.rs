@@ -1,0 +1,131 @@
+//! The rules of the role `queue`, under which a site stands in for another only after an operator's
+//! *take-over* (protocol §30).
+//!
+//! A take-over is a last-writer-wins register that the nodes of one site share in their reports.
+//! Any of them ends it once it has a link to the other site.
+
+use super::{Homes, NextHop, SEEK_MS};
+use crate::core::Millis;
+use crate::core::id::{Address, Scope, Zone};
+use crate::core::roles::Assignments;
+use crate::core::wire::relay::{SiteReport, Takeover};
+
+/// The reason why a site may not take over another. Nothing was changed.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum TakeoverRefusal {
+    /// The node has no site.
+    #[error("this node has no --redis-site, or no Redis port")]
+    NoSite,
+    /// No database of the node is a queue of that site.
+    #[error("no database of this node has the role queue:{0}")]
+    NoQueue(Zone),
+    /// The node belongs to that site.
+    #[error("this node belongs to {0}; select a node of the site that is to stand in")]
+    OwnSite(Zone),
+    /// That site may be handing out its jobs itself.
+    #[error("{0} is within reach, and serves its queues itself")]
+    WithinReach(Zone),
+    /// This linked peer would ignore the take-over.
+    #[error("{0} runs a release before 0.7.0, or has other queues in its --redis-db")]
+    OtherRoles(Address),
+}
+
+impl Homes {
+    /// Gives the node the queues among `assignments`.
+    #[must_use]
+    pub fn with_queues(mut self, assignments: &Assignments) -> Self {
+        let queues = assignments.queues();
+        self.report.queues.roles = queues.map(|it| (it.0.clone(), it.1.to_owned())).collect();
+        self
+    }
+
+    /// Lets this node's site stand in for `site`, until that is within reach again.
+    ///
+    /// # Errors
+    /// If that could double jobs, or would have no effect.
+    pub fn take_over(&mut self, site: &Zone, now: Millis) -> Result<(), TakeoverRefusal> {
+        let roles = &self.report.queues.roles;
+        if roles.iter().all(|it| it.0 != *site) {
+            return Err(TakeoverRefusal::NoQueue(site.clone()));
+        }
+        if self.report.member.site == *site {
+            return Err(TakeoverRefusal::OwnSite(site.clone()));
+        }
+        if let Some((peer, _)) = self.linked().find(|it| it.1.queues.roles != *roles) {
+            return Err(TakeoverRefusal::OtherRoles(peer));
+        }
+        if self.has_link_to(site) {
+            return Err(TakeoverRefusal::WithinReach(site.clone()));
+        }
+        let takeovers = &mut self.report.queues.takeovers;
+        let earliest_ms = takeovers.get(site).map_or(0, |it| it.began_ms + 1);
+        let takeover = Takeover {
+            began_ms: earliest_ms.max(self.epoch_ms + now),
+            has_ended: false,
+        };
+        takeovers.insert(site.clone(), takeover);
+        Ok(())
+    }
+
+    /// Adopts the take-overs that a node of the same site reports.
+    pub(super) fn merge_takeovers(&mut self, peer: &SiteReport) {
+        if !self.shares(Scope::Site, peer) {
+            return;
+        }
+        for (site, theirs) in &peer.queues.takeovers {
+            let own = self.report.queues.takeovers.entry(site.clone());
+            own.and_modify(|it| *it = (*it).max(*theirs))
+                .or_insert(*theirs);
+        }
+    }
+
+    /// Ends the take-over of each site that is back.
+    pub(super) fn review_takeovers(&mut self) {
+        let returned = self.taken_over().filter(|it| self.has_link_to(it));
+        for site in returned.cloned().collect::<Vec<_>>() {
+            let takeover = self.report.queues.takeovers.entry(site);
+            takeover.and_modify(|it| it.has_ended = true);
+        }
+    }
+
+    /// Iterates over the sites for which this node's site may stand in.
+    pub fn taken_over(&self) -> impl Iterator<Item = &Zone> {
+        let takeovers = self.report.queues.takeovers.iter();
+        takeovers.filter(|it| !it.1.has_ended).map(|it| it.0)
+    }
+
+    /// True if each linked node of this site reports the same take-overs as this one.
+    pub fn are_takeovers_shared(&self) -> bool {
+        let mut peers = self.linked().filter(|it| self.shares(Scope::Site, it.1));
+        peers.all(|it| it.1.queues.takeovers == self.report.queues.takeovers)
+    }
+
+    /// True if no node may now hand out the jobs of the queues of `site`.
+    pub fn is_queue_out_of_reach(&self, site: &Zone, now: Millis) -> bool {
+        self.report.member.site != *site
+            && self.nodes_of(site, now).next().is_none()
+            && self.taken_over().all(|it| it != site)
+    }
+
+    /// Iterates over the sites whose queues [lack a home](NextHop::OutOfReach). A site may repeat.
+    pub fn queues_out_of_reach(&self, now: Millis) -> impl Iterator<Item = &Zone> {
+        let sites = self.report.queues.roles.iter().map(|it| &it.0);
+        sites.filter(move |it| self.hop_without_queue(it, now) == Some(NextHop::OutOfReach))
+    }
+
+    /// Returns the way of a command that needs the home of a queue, if `site` is out of reach. After
+    /// a start or a pause, the command waits for the first links.
+    pub fn hop_without_queue(&self, site: &Zone, now: Millis) -> Option<NextHop> {
+        let is_starting = self.started_at.is_none_or(|it| now < it + SEEK_MS);
+        let hop = if is_starting || self.awaits_other_sites(Scope::Assigned) {
+            NextHop::Unknown
+        } else {
+            NextHop::OutOfReach
+        };
+        self.is_queue_out_of_reach(site, now).then_some(hop)
+    }
+
+    fn has_link_to(&self, site: &Zone) -> bool {
+        self.linked().any(|it| it.1.member.site == *site)
+    }
+}

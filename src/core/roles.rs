@@ -1,0 +1,50 @@
+//! The *roles* of keys: whether a key is evictable, and where its Redis commands run.
+//!
+//! The prefix flags and `--redis-db` are two notations for these roles. The gate and the Redis port
+//! ask [`KeyRoles`], and so know neither notation.
+
+mod assignments;
+mod key_home;
+
+pub use self::assignments::Assignments;
+pub use self::key_home::KeyHome;
+use crate::core::id::Key;
+use crate::core::store::{KeyPrefixes, is_cache_entry};
+
+/// The roles that a node's settings give to keys. The default gives none. Cheap to clone.
+#[derive(Debug, Clone, Default)]
+pub struct KeyRoles {
+    /// The keys that a node may delete for room.
+    pub evictable: KeyPrefixes,
+    /// The keys for which each replica may decide by its own copy, if the node has no site.
+    pub local: KeyPrefixes,
+    /// The keys that have one home for all sites.
+    pub global: KeyPrefixes,
+    /// The keys that have the home of one site. None of them is global.
+    pub assignments: Assignments,
+}
+
+impl KeyRoles {
+    /// True if a node may delete `key` for room.
+    pub fn is_evictable(&self, key: &Key) -> bool {
+        self.evictable.contains(key)
+    }
+
+    /// True for an evictable key of the Redis port, whose write depends on the version that it
+    /// replaces.
+    pub fn is_cache_entry(&self, key: &Key) -> bool {
+        is_cache_entry(key, &self.evictable)
+    }
+
+    /// Returns the home of a command that names these keys.
+    pub fn home_of<'k>(&self, keys: impl IntoIterator<Item = &'k Key>) -> KeyHome {
+        let home = |key| match self.assignments.index_of(key) {
+            Some(index) => KeyHome::Assigned(index),
+            None if self.global.contains(key) => KeyHome::Global,
+            None => KeyHome::Site,
+        };
+        keys.into_iter()
+            .map(home)
+            .fold(KeyHome::Site, KeyHome::join)
+    }
+}

@@ -1,0 +1,103 @@
+//! The keys that `--redis-home` and the role `queue` assign to sites.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use crate::core::id::{Key, Zone};
+use crate::core::store::KeyPrefixes;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct Assignment {
+    site: Zone,
+    prefixes: KeyPrefixes,
+    /// True for the role `queue`, under which no other site stands in by itself.
+    is_queue: bool,
+}
+
+/// Sites with their prefixes. The queues come first. The default has none. Cheap to clone.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Assignments(Arc<[Assignment]>);
+
+impl Assignments {
+    /// No key may be under the prefixes of two sites.
+    pub fn new(pairs: impl IntoIterator<Item = (Zone, String)>) -> Self {
+        Self(by_site(pairs, false).collect())
+    }
+
+    /// Adds prefixes that have the role `queue`. That role wins for a key that has both.
+    #[must_use]
+    pub fn with_queues(&self, pairs: impl IntoIterator<Item = (Zone, String)>) -> Self {
+        Self(by_site(pairs, true).chain(self.0.iter().cloned()).collect())
+    }
+
+    /// True if no key is assigned.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Returns the number of the indexes that [`Assignments::index_of`] can return.
+    pub fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    /// Returns the index of the assignment that covers `key`.
+    pub fn index_of(&self, key: &Key) -> Option<usize> {
+        self.0.iter().position(|it| it.prefixes.contains(key))
+    }
+
+    /// Returns the site with an index from [`Assignments::index_of`].
+    pub fn site(&self, index: usize) -> &Zone {
+        &self.0[index].site
+    }
+
+    /// True if the assignment with such an index has the role `queue`.
+    pub fn is_queue(&self, index: usize) -> bool {
+        self.0[index].is_queue
+    }
+
+    /// Returns the prefixes of all sites.
+    pub fn prefixes(&self) -> KeyPrefixes {
+        KeyPrefixes::new(self.0.iter().flat_map(|it| it.prefixes.iter()))
+    }
+
+    /// Iterates over all sites and prefixes, including those of queues.
+    pub fn pairs(&self) -> impl Iterator<Item = (&Zone, &str)> {
+        self.0.iter().flat_map(Assignment::pairs)
+    }
+
+    /// Iterates over the sites and prefixes that have the role `queue`.
+    pub fn queues(&self) -> impl Iterator<Item = (&Zone, &str)> {
+        let queues = self.0.iter().filter(|it| it.is_queue);
+        queues.flat_map(Assignment::pairs)
+    }
+
+    /// Iterates over all assignments in the spelling of `--redis-home`, such as `east=redis/2/`.
+    pub fn names(&self) -> impl Iterator<Item = String> {
+        let names = self.0.iter().flat_map(|it| {
+            let prefixes = it.prefixes.names();
+            prefixes.map(|prefix| format!("{}={prefix}", it.site))
+        });
+        names.collect::<BTreeSet<_>>().into_iter()
+    }
+}
+
+impl Assignment {
+    fn pairs(&self) -> impl Iterator<Item = (&Zone, &str)> {
+        self.prefixes.iter().map(|it| (&self.site, it))
+    }
+}
+
+fn by_site(
+    pairs: impl IntoIterator<Item = (Zone, String)>,
+    is_queue: bool,
+) -> impl Iterator<Item = Assignment> {
+    let mut sites: BTreeMap<Zone, Vec<String>> = BTreeMap::new();
+    for (site, prefix) in pairs {
+        sites.entry(site).or_default().push(prefix);
+    }
+    sites.into_iter().map(move |(site, prefixes)| Assignment {
+        site,
+        prefixes: KeyPrefixes::new(prefixes),
+        is_queue,
+    })
+}

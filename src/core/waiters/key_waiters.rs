@@ -1,0 +1,221 @@
+//! Chooses the blocked commands that a change of one key wakes.
+//!
+//! Pops are woken one after the other, so the longest waiter gets the first element. Readers of a
+//! stream are all woken at once.
+
+use std::collections::VecDeque;
+
+use crate::core::request::RedisType;
+use crate::core::wire::relay::Wanted;
+use crate::core::write::element::StreamId;
+
+/// Pops are woken one after the other for this long, and then one for each element. A distant node
+/// thus limits no rate.
+const ORDER_US: i64 = 100_000;
+
+/// A woken pop keeps an element from the others for this long. Its node may have frozen.
+const PATIENCE_US: i64 = 1_000_000;
+
+/// A waiter's place in the order of wake-ups: the start of its wait, and a unique number.
+pub(super) type Place = (i64, u64);
+
+/// The parts that a key has.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Supply {
+    /// The key's type.
+    pub kind: RedisType,
+    /// The number of parts.
+    pub len: usize,
+    /// The ID of a stream's last entry; zero if there is none.
+    pub last_id: StreamId,
+}
+
+impl Supply {
+    fn serves(self, wanted: Wanted) -> bool {
+        match wanted {
+            Wanted::Element => self.kind == RedisType::List,
+            Wanted::Member => self.kind == RedisType::SortedSet,
+            Wanted::EntryAfter(id) => self.kind == RedisType::Stream && self.last_id > id,
+        }
+    }
+}
+
+/// The result of [`KeyWaiters::review`].
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct WakeUps {
+    /// The waiters to wake, in order.
+    pub(super) woken: Vec<Place>,
+    /// The time of the next review, if nothing changes before.
+    pub(super) review_at: Option<i64>,
+}
+
+/// The waiters of one key.
+#[derive(Debug, Default)]
+pub(super) struct KeyWaiters {
+    /// Sorted. Waiters mostly come at the back, and go at the front.
+    sleeping: VecDeque<(Place, Wanted)>,
+    /// The woken pops, each with the time of its wake-up.
+    woken: Vec<(Place, i64)>,
+    /// The time since which the key has had both a spare element and a sleeping pop.
+    backlog_since: Option<i64>,
+}
+
+impl KeyWaiters {
+    /// Adds a waiter, unless it is asleep here already.
+    pub(super) fn add(&mut self, place: Place, wanted: Wanted) {
+        if self.sleeping.capacity() == 0 {
+            // Most keys have one waiter.
+            self.sleeping.reserve_exact(1);
+        }
+        if self.sleeping.back().is_none_or(|it| it.0 < place) {
+            self.sleeping.push_back((place, wanted));
+        } else if let Err(index) = self.find(place) {
+            self.sleeping.insert(index, (place, wanted));
+        }
+    }
+
+    /// Removes a waiter, if it is there.
+    pub(super) fn remove(&mut self, place: Place) {
+        match self.find(place) {
+            Ok(index) => drop(self.sleeping.remove(index)),
+            Err(_) => self.woken.retain(|it| it.0 != place),
+        }
+        if self.sleeping.capacity() > 4 * self.sleeping.len().max(1) {
+            self.sleeping.shrink_to(2 * self.sleeping.len());
+        }
+    }
+
+    fn find(&self, place: Place) -> Result<usize, usize> {
+        match self.sleeping.front() {
+            Some(first) if first.0 == place => Ok(0),
+            _ => self.sleeping.binary_search_by_key(&place, |it| it.0),
+        }
+    }
+
+    /// True if a change of the key could wake a waiter.
+    pub(super) fn has_sleepers(&self) -> bool {
+        !self.sleeping.is_empty()
+    }
+
+    /// Wakes all waiters, because the state of the key is unknown.
+    pub(super) fn wake_all(&mut self) -> WakeUps {
+        WakeUps {
+            woken: std::mem::take(self)
+                .sleeping
+                .iter()
+                .map(|it| it.0)
+                .collect(),
+            review_at: None,
+        }
+    }
+
+    /// Wakes the waiters that are due. `supply` is `None` if the key is absent.
+    pub(super) fn review(&mut self, supply: Option<Supply>, now: i64) -> WakeUps {
+        self.woken.retain(|(_, at)| now < at + PATIENCE_US);
+        let began = self.backlog_since.take().unwrap_or(now);
+        let Some(supply) = supply else {
+            return WakeUps::default();
+        };
+        let spare = supply.len.saturating_sub(self.woken.len());
+        let count = match supply.kind {
+            RedisType::Stream => usize::MAX,
+            _ if now >= began + ORDER_US => spare,
+            _ => spare.min(self.woken.is_empty().into()),
+        };
+        let served = self.sleeping.iter().filter(|it| supply.serves(it.1));
+        let woken: Vec<_> = served.take(count).map(|it| it.0).collect();
+        for place in &woken {
+            if let Ok(index) = self.find(*place) {
+                self.sleeping.remove(index);
+            }
+        }
+        if supply.kind != RedisType::Stream {
+            self.woken.extend(woken.iter().map(|it| (*it, now)));
+        }
+        let review_at = if !self.sleeping.iter().any(|it| supply.serves(it.1)) {
+            None
+        } else if spare > woken.len() {
+            self.backlog_since = Some(began);
+            Some(began + ORDER_US)
+        } else {
+            self.woken.iter().map(|it| it.1 + PATIENCE_US).min()
+        };
+        WakeUps { woken, review_at }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn id(number: u8) -> Place {
+        (number.into(), number.into())
+    }
+
+    fn supply(kind: RedisType, len: usize, ms: u64) -> Supply {
+        let last_id = StreamId { ms, sequence: 0 };
+        Supply { kind, len, last_id }
+    }
+
+    fn list(len: usize) -> Supply {
+        supply(RedisType::List, len, 0)
+    }
+
+    fn three_pops() -> KeyWaiters {
+        let mut waiters = KeyWaiters::default();
+        for ticket in [2, 3, 1] {
+            waiters.add(id(ticket), Wanted::Element);
+        }
+        waiters
+    }
+
+    #[test]
+    fn pops_are_woken_one_after_the_other_and_keep_their_places() {
+        let mut waiters = three_pops();
+        assert_eq!(waiters.review(None, 10), WakeUps::default());
+        assert_eq!(waiters.review(Some(list(3)), 10).woken, [id(1)]);
+        assert_eq!(waiters.review(Some(list(3)), 11).woken, []);
+        waiters.remove(id(1));
+        waiters.add(id(1), Wanted::Element);
+        assert_eq!(waiters.review(Some(list(2)), 12).woken, [id(1)]);
+        waiters.remove(id(1));
+        assert_eq!(waiters.review(Some(list(1)), 13).woken, [id(2)]);
+    }
+
+    #[test]
+    fn a_slow_waiter_holds_up_spare_elements_briefly_and_its_own_for_longer() {
+        let mut waiters = three_pops();
+        let first = waiters.review(Some(list(2)), 0);
+        assert_eq!(
+            (first.woken, first.review_at),
+            (vec![id(1)], Some(ORDER_US))
+        );
+        let second = waiters.review(Some(list(2)), ORDER_US);
+        assert_eq!(
+            (second.woken, second.review_at),
+            (vec![id(2)], Some(PATIENCE_US))
+        );
+        waiters.remove(id(2));
+        assert_eq!(waiters.review(Some(list(1)), PATIENCE_US - 1).woken, []);
+        assert_eq!(waiters.review(Some(list(1)), PATIENCE_US).woken, [id(3)]);
+    }
+
+    #[test]
+    fn a_key_wakes_only_the_waiters_that_it_can_serve() {
+        let mut waiters = three_pops();
+        for (ticket, ms) in [(4, 5), (5, 6), (6, 7)] {
+            waiters.add(id(ticket), Wanted::EntryAfter(StreamId { ms, sequence: 0 }));
+        }
+        assert_eq!(
+            waiters.review(Some(supply(RedisType::SortedSet, 5, 0)), 0),
+            WakeUps::default()
+        );
+        waiters.remove(id(4));
+        assert_eq!(
+            waiters
+                .review(Some(supply(RedisType::Stream, 1, 7)), 0)
+                .woken,
+            [id(5)]
+        );
+    }
+}

@@ -1,0 +1,78 @@
+//! The failures for which a connection to a queue closes in place of an error (protocol §30).
+//!
+//! Workers reconnect after a closed connection, and exit at an error that Redis never sends.
+
+use super::error::CommandError;
+use crate::core::request::ClientRefusal;
+use crate::service::ServiceError;
+
+/// The way in which a command has missed its home, or an owner of its keys.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Outage {
+    /// The command may have run.
+    Unanswered,
+    /// No home has taken the command.
+    NoHome,
+    /// No owner of a key serves, or has the writes on which the command depends.
+    NoOwner,
+    /// The queue's site is out of reach, and nobody has taken it over.
+    OutOfReach,
+}
+
+impl Outage {
+    pub(crate) const ALL: [Self; 4] = [
+        Self::Unanswered,
+        Self::NoHome,
+        Self::NoOwner,
+        Self::OutOfReach,
+    ];
+
+    /// Returns `None` for any other error, such as that of a limit.
+    pub(crate) fn of(error: &CommandError) -> Option<Self> {
+        match error {
+            CommandError::Unanswered | CommandError::AppliedAfterPause => Some(Self::Unanswered),
+            CommandError::Service(error) if error.may_have_applied() => Some(Self::Unanswered),
+            CommandError::Partial(cause) => Self::of(cause).map(|_| Self::Unanswered),
+            CommandError::NoHome | CommandError::AtHome("TRYAGAIN", _) => Some(Self::NoHome),
+            CommandError::Service(
+                ServiceError::NoOwnerAvailable
+                | ServiceError::Refused(
+                    ClientRefusal::UnmetDependencies { .. }
+                    | ClientRefusal::Starting
+                    | ClientRefusal::Stopping
+                    | ClientRefusal::Paused
+                    | ClientRefusal::Moved
+                    | ClientRefusal::DiskHung,
+                ),
+            ) => Some(Self::NoOwner),
+            CommandError::QueueOutOfReach => Some(Self::OutOfReach),
+            _ => None,
+        }
+    }
+
+    /// Returns the name in the metrics, and between nodes.
+    pub(crate) fn label(self) -> &'static str {
+        match self {
+            Self::Unanswered => "unanswered",
+            Self::NoHome => "no_home",
+            Self::NoOwner => "no_owner",
+            Self::OutOfReach => "out_of_reach",
+        }
+    }
+
+    /// Reverses [`Outage::label`]. After an unknown cause, the command may have run.
+    pub(crate) fn of_label(label: &str) -> Self {
+        let known = Self::ALL.into_iter().find(|it| it.label() == label);
+        known.unwrap_or(Self::Unanswered)
+    }
+
+    /// Returns the reason for the log.
+    pub(crate) fn describe(self) -> &'static str {
+        match self {
+            Self::Unanswered => "its command got no answer, and may have been applied",
+            Self::NoHome => "no home has taken its command",
+            Self::NoOwner => "no owner of its keys serves",
+            Self::OutOfReach => "the queue's site is out of reach; see `causet take-over --help`",
+        }
+    }
+}

@@ -1,0 +1,109 @@
+//! Keeps a node of a site running until another owner of its shard has its writes (protocol §27).
+//!
+//! Redis clients skip the writes of a node that is down. If the link to the next owner has a backlog,
+//! a planned stop would otherwise hide the site's own writes, and so repeat counts and jobs.
+
+use std::cell::Cell;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep, timeout_at};
+
+use super::handle::NodeHandle;
+use super::site::SiteHandle;
+use crate::core::id::timestamp::Timestamp;
+use crate::core::id::writer::Member;
+use crate::messages::causality::ClusterCondition;
+
+/// An owner that gets the latest writes within this time and a round trip is not far behind.
+/// Commands then wait for its last writes without an error.
+const LAG_MAX: Duration = Duration::from_secs(1);
+
+/// After a heal, the links come up within this time.
+const REDIAL_TIME: Duration = Duration::from_secs(3);
+
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The passing on of a stopping node's writes.
+#[derive(Debug)]
+pub struct Succession {
+    node: NodeHandle,
+    site: SiteHandle,
+    /// The last time at which another owner was within reach, or else the beginning of the stop.
+    reached_at: Cell<Instant>,
+    deadline: Instant,
+}
+
+impl Succession {
+    /// Beyond the `deadline`, the stop counts as a crash.
+    pub(crate) fn new(node: NodeHandle, site: SiteHandle, deadline: Instant) -> Self {
+        Self {
+            node,
+            site,
+            reached_at: Cell::new(Instant::now()),
+            deadline,
+        }
+    }
+
+    /// Waits until another owner lacks only the latest writes. The node serves meanwhile.
+    pub(crate) async fn await_short_lag(&self) {
+        let distance = self.node.topology().longest_distance();
+        let lag_max = LAG_MAX + Duration::from_millis(distance.round_trip_ms());
+        loop {
+            let began_at = Instant::now();
+            let written = self.site.read(|view, _| view.homes.last_written());
+            if !self.await_writes(written).await || began_at.elapsed() <= lag_max {
+                return;
+            }
+        }
+    }
+
+    /// Waits until another owner has all writes. The node must take no further ones.
+    pub(crate) async fn finish(&self) {
+        if !self.await_writes(Timestamp::MAX).await && self.has_staying_peer() {
+            log::warn!(
+                "no other owner has this node's latest writes, so the stop counts as a crash: Redis \
+                 clients miss them until the node returns with its directory"
+            );
+        }
+    }
+
+    /// Returns false if the writes up to `time` cannot be passed on, or need not be.
+    async fn await_writes(&self, time: Timestamp) -> bool {
+        let passed_on = self
+            .node
+            .await_condition(ClusterCondition::WritesPassedOn(time));
+        let is_futile = async {
+            let mut log_at = Some(Instant::now() + LAG_MAX);
+            loop {
+                sleep(POLL_INTERVAL).await;
+                let now = Instant::now();
+                if self.has_other_owner() {
+                    self.reached_at.set(now);
+                }
+                if now >= self.reached_at.get() + REDIAL_TIME || !self.has_staying_peer() {
+                    return;
+                }
+                if log_at.take_if(|it| *it <= now).is_some() {
+                    log::info!("waiting until another owner has this node's writes");
+                }
+            }
+        };
+        tokio::select! {
+            biased;
+            result = timeout_at(self.deadline, passed_on) => result.is_ok_and(|it| it.is_ok()),
+            () = is_futile => false,
+        }
+    }
+
+    fn has_staying_peer(&self) -> bool {
+        self.site.read(|view, _| view.homes.has_staying_peer())
+    }
+
+    fn has_other_owner(&self) -> bool {
+        let topology = self.node.topology();
+        let range = topology.map.range_of(Member::new(topology.own_address));
+        let owners = range.and_then(|it| topology.members(it.shard()));
+        let mut owners = owners.into_iter().flatten();
+        owners.any(|it| it != topology.own_address && topology.is_reachable(it))
+    }
+}

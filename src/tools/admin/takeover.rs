@@ -1,0 +1,45 @@
+//! Lets a node's site stand in for the queues of a lost one.
+
+use hyper::Method;
+use serde::Deserialize;
+use serde_json::json;
+
+use super::AdminClient;
+use super::endpoint::Endpoint;
+use super::error::AdminError;
+use super::level::lacks_route;
+use crate::core::id::Zone;
+
+/// The response of `PUT /redis/take-over`.
+#[derive(Debug, Deserialize)]
+#[serde(untagged)]
+pub(crate) enum TakeoverOutcome {
+    /// This site now stands in.
+    Done {
+        by: Zone,
+    },
+    Refused {
+        detail: String,
+    },
+}
+
+impl AdminClient {
+    pub(crate) async fn take_over(
+        &self,
+        node: &Endpoint,
+        lost: &Zone,
+    ) -> Result<TakeoverOutcome, AdminError> {
+        let body = Some(json!({ "site": lost }).to_string());
+        let client = self.without_timeout();
+        let response = client
+            .call(Method::PUT, node, "/redis/take-over", body)
+            .await?;
+        match (response.status, serde_json::from_str(&response.body)) {
+            (200 | 409, Ok(outcome)) => Ok(outcome),
+            _ if lacks_route(&response) => Ok(TakeoverOutcome::Refused {
+                detail: "this node runs a release before 0.7.0".to_owned(),
+            }),
+            _ => Err(AdminError::unexpected(node, response)),
+        }
+    }
+}
