@@ -104,6 +104,33 @@ fn the_job_of_a_pop_that_outlives_its_node_is_traced() {
 }
 
 #[test]
+fn a_planned_stop_in_a_backlog_hides_no_write_of_its_site() {
+    let batch = run_plans(|it| HomesPlan::from_seed(it).varied(), 1..5);
+    assert_occur(&batch, &["stop in a backlog: site numbers"]);
+}
+
+/// The sites are 5 ms apart, and the link between their homes is broken.
+#[test]
+fn no_command_waits_for_a_write_of_a_near_site_that_a_broken_link_withholds() {
+    run_plans(|it| HomesPlan::from_seed(it).varied(), [129]);
+}
+
+/// A backlog holds up the handover, and afterwards the node's last writes.
+#[test]
+fn a_node_that_passes_its_writes_on_closes_its_connections_without_an_error() {
+    run_plans(|it| HomesPlan::from_seed(it).varied(), [150]);
+}
+
+#[test]
+fn under_the_role_queue_no_cut_doubles_a_job_and_no_worker_gets_an_error() {
+    let batch = run_plans(|it| HomesPlan::with_queues(it).varied(), 1..9);
+    assert_occur(
+        &batch,
+        &["cut: excused closed connection", "cut: take-overs"],
+    );
+}
+
+#[test]
 fn long_groups_stay_whole_and_disturb_nothing() {
     assert_occur(
         &run_plans(HomesPlan::with_long_groups, [1, 3, 8, 9, 14]),

@@ -83,7 +83,7 @@ struct Arguments {
 
 impl Arguments {
     fn homes_plan(&self, seed: u64) -> HomesPlan {
-        if self.groups {
+        let plan = if self.groups {
             HomesPlan::with_groups(seed)
         } else if self.counts {
             HomesPlan::with_counts(seed)
@@ -93,7 +93,8 @@ impl Arguments {
             HomesPlan::with_long_groups(seed)
         } else {
             HomesPlan::from_seed(seed)
-        }
+        };
+        plan.varied()
     }
 
     fn plan(&self, seed: u64) -> Plan {

@@ -33,7 +33,7 @@ pub use self::deployment::{Deployment, GLOBAL_PREFIX, Layout};
 use self::groups::Groups;
 use self::judge::Judge;
 use self::long_groups::{Episode, LongGroups};
-use self::operator::{HomeFault, Operator, Phase};
+use self::operator::{Backlog, HomeFault, Operator, Phase};
 use self::pool::Pool;
 use self::queues::Queues;
 pub use self::work::{GroupRun, WorkLog, WorkStep};
@@ -66,6 +66,8 @@ pub struct HomesPlan {
     /// These replace the phases in a run with long groups.
     episodes: Vec<Episode>,
     workload: Workload,
+    /// True if the queues are databases with the role `queue`.
+    has_queue_roles: bool,
 }
 
 impl HomesPlan {
@@ -85,6 +87,7 @@ impl HomesPlan {
             phases,
             episodes: Vec::new(),
             workload: Workload::Decisions,
+            has_queue_roles: false,
         }
     }
 
@@ -157,10 +160,30 @@ impl HomesPlan {
         plan
     }
 
+    /// Also draws near sites, a planned stop while the link between the sites has a backlog, and the
+    /// role `queue`. A plan without these keeps the history that its seed has in the tests.
+    #[must_use]
+    pub fn varied(mut self) -> Self {
+        let rng = &mut ChaCha8Rng::seed_from_u64(self.seed ^ 0x7A21);
+        self.has_queue_roles = self.workload == Workload::Queues && rng.random_bool(0.6);
+        if self.layout.sites.len() == 1 {
+            return self;
+        }
+        if rng.random_bool(0.25) {
+            self.layout.round_trip_ms = rng.random_range(0..30);
+        }
+        let has_room = !matches!(self.phases.last(), Some(Phase::FullStore));
+        if self.workload != Workload::LongGroups && has_room && rng.random_bool(0.5) {
+            let stop = Phase::StopInBacklog(Backlog::draw(rng));
+            self.phases.insert(0, stop);
+        }
+        self
+    }
+
     fn deploy(&self) -> Deployment {
         let mut deployment = Deployment::new(&self.layout, self.seed);
         if self.workload == Workload::Queues {
-            queues::assign(&mut deployment);
+            queues::assign(&mut deployment, self.has_queue_roles);
             deployment.network.collect_relayed_replies();
         }
         for settings in deployment
@@ -211,7 +234,8 @@ impl HomesPlan {
     async fn execute(&self, deployment: &Deployment, judge: &Judge) -> Result<(), Violation> {
         let rng = &mut ChaCha8Rng::seed_from_u64(self.seed);
         let records = Records::default();
-        let operator = Operator::new(deployment, judge, rng.random());
+        let mut operator = Operator::new(deployment, judge, rng.random());
+        operator.takes_over = self.has_queue_roles && rng.random();
         if self.workload == Workload::LongGroups {
             let groups = LongGroups::new(deployment, judge, &operator, &self.layout);
             return groups.run(&self.episodes, rng).await;
@@ -219,7 +243,13 @@ impl HomesPlan {
         let groups = Groups::new(deployment, judge);
         let pool = |number| Pool::new(deployment, judge, number % self.layout.sites.len());
         let counts = Counts::new(judge);
-        let queues = Queues::new(judge, self.layout.sites.len(), !self.seed.is_multiple_of(4));
+        let has_visits = !self.seed.is_multiple_of(4);
+        let queues = Queues::new(
+            judge,
+            self.layout.sites.len(),
+            has_visits,
+            self.has_queue_roles,
+        );
         let pace = &operator.pace;
         let work = async |number, seed| match self.workload {
             Workload::Decisions => {

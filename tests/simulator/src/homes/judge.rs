@@ -48,6 +48,8 @@ pub(super) struct Excuse {
     pub(super) began_ms: u64,
     /// True if a whole site has crashed, so that only the other hands out jobs.
     pub(super) is_site_lost: bool,
+    /// True once an operator has let one site stand in for the queues of the other.
+    pub(super) is_taken_over: bool,
     /// The sites that need not behave like one Redis. Global keys never need to in a fault.
     pub(super) sites: Vec<usize>,
     /// The nodes at which even plain commands may fail.
@@ -124,6 +126,12 @@ impl Judge {
 
     pub(super) fn begin_fault(&self, excuse: Excuse) {
         self.faults.borrow_mut().push((excuse, None));
+    }
+
+    pub(super) fn record_takeover(&self) {
+        if let Some((excuse, _)) = self.faults.borrow_mut().last_mut() {
+            excuse.is_taken_over = true;
+        }
     }
 
     pub(super) fn record_crash(&self) {
@@ -217,6 +225,7 @@ mod tests {
         judge.begin_fault(Excuse {
             began_ms: 0,
             is_site_lost: false,
+            is_taken_over: false,
             spared_from_ms: Vec::new(),
             distant: Vec::new(),
             sites: vec![0],

@@ -1,5 +1,7 @@
 //! Takes a deployment through planned changes and faults, and states the excuse for each fault.
 
+mod backlog;
+
 use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
@@ -10,6 +12,7 @@ use rand::{RngExt, SeedableRng};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
+pub(super) use self::backlog::Backlog;
 use super::judge::{Excuse, Judge, Keyspace};
 use super::{Deployment, Layout, sleep_ms};
 use crate::plan::DiskState;
@@ -24,7 +27,8 @@ const MENDING_MS: u64 = 5_000;
 const LATE_BREAK_MS: u64 = 500;
 /// A node avoids a home, or skips the writes of a backlog, for this long after the cause has ended.
 const AFTERMATH_MS: u64 = 3_000;
-/// A longer wait for the cluster is a violation.
+/// The other site has noticed an outage after this time, and may take over.
+const TAKEOVER_MS: u64 = 2_500;
 const PATIENCE: Duration = Duration::from_secs(20);
 const POLL_MS: u64 = 200;
 
@@ -36,6 +40,7 @@ pub(super) enum Phase {
     Reshard,
     /// All stores are full for a while.
     FullStore,
+    StopInBacklog(Backlog),
     Fault {
         fault: HomeFault,
         lasts_ms: u64,
@@ -59,6 +64,13 @@ pub(super) enum HomeFault {
     LostSite,
     /// Like a pause, it holds back messages and clients, but no node can tell that from a cut.
     FrozenSite,
+}
+
+impl HomeFault {
+    /// True if a whole site is out of the other's reach.
+    fn is_outage(self) -> bool {
+        matches!(self, Self::Cut | Self::LostSite | Self::FrozenSite)
+    }
 }
 
 impl Phase {
@@ -102,6 +114,7 @@ impl Phase {
             Self::RollingRestart => "rolling restart",
             Self::Reshard => "reshard",
             Self::FullStore => "full store",
+            Self::StopInBacklog(_) => "stop in a backlog",
             Self::Fault { fault, .. } => match fault {
                 HomeFault::Crash { .. } => "crash",
                 HomeFault::Pause => "pause",
@@ -154,6 +167,10 @@ impl Pace {
 #[derive(Debug)]
 pub(super) struct Operator<'a> {
     pub(super) pace: Pace,
+    /// True if a site takes over the other's queues in each long outage.
+    pub(super) takes_over: bool,
+    /// A longer wait for the cluster is a violation.
+    patience: Cell<Duration>,
     deployment: &'a Deployment,
     judge: &'a Judge,
     rng: RefCell<ChaCha8Rng>,
@@ -163,6 +180,8 @@ impl<'a> Operator<'a> {
     pub(super) fn new(deployment: &'a Deployment, judge: &'a Judge, seed: u64) -> Self {
         Self {
             pace: Pace::default(),
+            takes_over: false,
+            patience: Cell::new(PATIENCE),
             deployment,
             judge,
             rng: RefCell::new(ChaCha8Rng::seed_from_u64(seed)),
@@ -178,6 +197,7 @@ impl<'a> Operator<'a> {
                 Phase::RollingRestart => self.restart_all().await?,
                 Phase::Reshard => self.reshard().await?,
                 Phase::FullStore => self.fill_stores().await,
+                Phase::StopInBacklog(backlog) => self.stop_in_backlog(backlog).await?,
                 Phase::Fault { fault, lasts_ms } => self.suffer(fault, lasts_ms).await?,
             }
             self.check_health().await?;
@@ -305,6 +325,12 @@ impl<'a> Operator<'a> {
             sleep_ms(MENDING_MS).await;
             self.require_mended_site(excuse, lasts_ms - MENDING_MS)
                 .await;
+        } else if self.takes_over && fault.is_outage() && lasts_ms > 2 * TAKEOVER_MS {
+            sleep_ms(TAKEOVER_MS).await;
+            self.take_over(deployment.site_of(node)).await?;
+            self.pace.burst().await;
+            sleep_ms(lasts_ms - TAKEOVER_MS).await;
+            self.pace.burst().await;
         } else {
             sleep_ms(lasts_ms).await;
             self.pace.burst().await;
@@ -325,12 +351,33 @@ impl<'a> Operator<'a> {
             }
             HomeFault::HungDisk => deployment.cluster().end_disk_hangs(),
         }
+        self.recover().await
+    }
+
+    /// Has a node of the other site take over the queues of `lost`.
+    async fn take_over(&self, lost: usize) -> Result<(), Violation> {
+        let mut nodes = self.shuffled_nodes().into_iter();
+        let node = nodes.find(|it| self.deployment.site_of(*it) != lost);
+        let node = node.expect("an outage needs two sites");
+        log::warn!("{} ms: n{node} takes over", self.judge.now_ms());
+        self.judge.record_takeover();
+        self.judge.count("take-overs");
+        let result = self.deployment.take_over(node, lost).await;
+        result.map_err(|it| self.judge.violation("no take-over", &it.to_string()))
+    }
+
+    /// Waits until the cluster has recovered from a fault that has just ended.
+    async fn recover(&self) -> Result<(), Violation> {
+        let deployment = self.deployment;
         sleep_ms(LATE_BREAK_MS).await;
         self.pace.burst().await;
         self.until("steady links", async || deployment.has_steady_links())
             .await?;
         sleep_ms(AFTERMATH_MS).await;
         self.settle().await?;
+        if self.takes_over && self.has_lost_queues() {
+            return Err(self.judge.violation("take-over outlasts the outage", ""));
+        }
         self.judge.end_fault();
         self.judge.enter("recovered");
         Ok(())
@@ -428,8 +475,15 @@ impl<'a> Operator<'a> {
             nodes: failing,
             began_ms: self.judge.now_ms(),
             noticed_ms: self.judge.now_ms() + NOTICE_MS,
+            is_taken_over: false,
             is_site_lost: matches!(fault, HomeFault::LostSite),
         }
+    }
+
+    fn has_lost_queues(&self) -> bool {
+        let cluster = self.deployment.cluster();
+        let mut texts = cluster.running().map(|it| it.1.handle().metrics_text());
+        texts.any(|it| it.contains("causet_redis_lost_queues{"))
     }
 
     fn is_home(&self, node: usize) -> bool {
@@ -485,13 +539,15 @@ impl<'a> Operator<'a> {
         goal: &str,
         work: impl Future<Output = T>,
     ) -> Result<T, Violation> {
-        timeout(PATIENCE, Box::pin(work)).await.map_err(|_| {
-            let homes_at =
-                |node| [Scope::Site, Scope::Global].map(|it| self.deployment.home(node, it));
-            let homes: Vec<_> = self.deployment.nodes().map(homes_at).collect();
-            let text = format!("the nodes' homes are {homes:?}");
-            self.judge.violation(&format!("no {goal}"), &text)
-        })
+        timeout(self.patience.get(), Box::pin(work))
+            .await
+            .map_err(|_| {
+                let homes_at =
+                    |node| [Scope::Site, Scope::Global].map(|it| self.deployment.home(node, it));
+                let homes: Vec<_> = self.deployment.nodes().map(homes_at).collect();
+                let text = format!("the nodes' homes are {homes:?}");
+                self.judge.violation(&format!("no {goal}"), &text)
+            })
     }
 
     fn shuffled_nodes(&self) -> Vec<usize> {

@@ -68,6 +68,12 @@ impl<'a> Pool<'a> {
         self.nodes.rotate_left(1);
     }
 
+    /// Returns the [counts of outages](Deployment::outages_at) of the next call's node, or of the
+    /// last call's.
+    pub(super) fn outages(&self, is_next: bool) -> [u64; 2] {
+        self.deployment.outages_at(self.nodes[usize::from(is_next)])
+    }
+
     /// Makes the next call skip its node if that is paused, as a balancer soon would.
     pub(super) fn avoid_paused_node(&mut self) {
         let next = self.deployment.address(self.nodes[1]);

@@ -5,11 +5,14 @@
 //! only if a node crashed right after its pop, or if both pops fall into one fault of their home. A
 //! cut is no such fault for the workers of the queue's own site, and a job that was drained from a
 //! lost site never comes out again.
+//!
+//! Under the role `queue`, a cut is no such fault for any worker, unless an operator takes a site
+//! over. No command may then get an error, and only a fault may close a connection in its place.
 
 use std::cell::RefCell;
 use std::ops::Range;
 
-use causet::core::home::Assignments;
+use causet::core::roles::Assignments;
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 
@@ -34,13 +37,22 @@ const POPS: [&str; 6] = [
     "BLMOVE $ $:done LEFT RIGHT 0.1",
 ];
 
-/// Assigns the keys of each site's queues to that site.
-pub(super) fn assign(deployment: &mut Deployment) {
+/// Assigns the keys of each site's queues to that site. With roles, site 0 has database 1.
+pub(super) fn assign(deployment: &mut Deployment, has_roles: bool) {
     let pairs = deployment.nodes().filter_map(|node| {
-        let site = deployment.settings[node].redis_site.clone()?;
-        Some((site, format!("redis/0/queue{}:", deployment.site_of(node))))
+        let site = deployment.site_of(node);
+        let prefix = if has_roles {
+            format!("redis/{}/", site + 1)
+        } else {
+            format!("redis/0/queue{site}:")
+        };
+        Some((deployment.settings[node].redis_site.clone()?, prefix))
     });
-    let assignments = Assignments::new(pairs);
+    let assignments = if has_roles {
+        Assignments::default().with_queues(pairs)
+    } else {
+        Assignments::new(pairs)
+    };
     for settings in &mut deployment.settings {
         settings.redis_home = assignments.clone();
     }
@@ -110,17 +122,19 @@ pub(super) struct Queues<'a> {
     sites: usize,
     /// True if applications also use the other site's queues, which drains those in an outage.
     has_visits: bool,
+    has_roles: bool,
     jobs: RefCell<Vec<Job>>,
     empty_pops: RefCell<Vec<Call>>,
     unanswered_pops: RefCell<Vec<Call>>,
 }
 
 impl<'a> Queues<'a> {
-    pub(super) fn new(judge: &'a Judge, sites: usize, has_visits: bool) -> Self {
+    pub(super) fn new(judge: &'a Judge, sites: usize, has_visits: bool, has_roles: bool) -> Self {
         Self {
             judge,
             sites,
             has_visits,
+            has_roles,
             jobs: RefCell::default(),
             empty_pops: RefCell::default(),
             unanswered_pops: RefCell::default(),
@@ -163,16 +177,55 @@ impl<'a> Queues<'a> {
         template: &str,
     ) -> (Call, Result<String, Interruption>) {
         let sent_ms = self.judge.now_ms();
-        let result = pool
-            .call_untimed(&template.replace('$', &queue.key()))
-            .await;
+        let command = template.replace('$', &queue.key());
+        let [unanswered, _] = pool.outages(true);
+        let result = if self.has_roles {
+            self.call_in_database(pool, queue.site + 1, &command).await
+        } else {
+            pool.call_untimed(&command).await
+        };
         let call = Call {
             queue,
             site: pool.site,
             is_move: template.contains("MOVE"),
             time_ms: sent_ms..self.judge.now_ms(),
         };
+        // A blocking pop that gets no answer goes on waiting. Only its node counts that.
+        if command.starts_with('B') && pool.outages(false)[0] > unanswered {
+            self.judge.count("pops that went on waiting");
+            self.unanswered_pops.borrow_mut().push(call.clone());
+            let faults = self.judge.faults_in(Keyspace::Global, call.time_ms.clone());
+            if faults.is_empty() {
+                let violation = self.judge.violation("unanswered pop", &format!("{call:?}"));
+                return (call, Err(violation.into()));
+            }
+        }
         (call, result)
+    }
+
+    async fn call_in_database(
+        &self,
+        pool: &mut Pool<'_>,
+        database: usize,
+        command: &str,
+    ) -> Result<String, Interruption> {
+        let period = self.judge.period(Keyspace::Global);
+        let [_, closes] = pool.outages(true);
+        match pool
+            .call_unjudged(&format!("SELECT {database}; {command}"))
+            .await
+        {
+            Ok(replies) if replies.contains('-') => {
+                let text = format!("`{command}` got `{replies}`");
+                Err(self.judge.violation("error for a worker", &text).into())
+            }
+            Ok(replies) => Ok(replies.trim_start_matches("OK; ").to_owned()),
+            Err(Interruption::Closed) if pool.outages(false)[1] > closes => {
+                self.judge.anomaly(period, "closed connection", command)?;
+                Err(Interruption::InDoubt)
+            }
+            Err(interruption) => Err(interruption),
+        }
     }
 
     async fn push(&self, pool: &mut Pool<'_>, queue: Queue) -> Result<(), Interruption> {
@@ -283,6 +336,10 @@ impl<'a> Queues<'a> {
         let during_second = self.judge.faults_in(keyspace, second.time_ms.clone());
         let mut faults = self.judge.faults_in(keyspace, first.spreading_ms());
         faults.retain(|fault| {
+            // No site stands in by itself, so only a fault of the queue's own site counts.
+            if self.has_roles && !fault.is_taken_over && !fault.sites.contains(&first.queue.site) {
+                return false;
+            }
             let is_drained =
                 fault.is_site_lost && first.time_ms.start > fault.began_ms && first.is_visit();
             !is_drained && during_second.iter().any(|it| it.began_ms == fault.began_ms)
