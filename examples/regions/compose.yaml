@@ -13,8 +13,7 @@ x-settings: &settings
   CAUSET_DATA_DIR: /data
   CAUSET_SYNC: background
   CAUSET_REDIS_PORT: "6379"
-  CAUSET_EVICT: redis/1/
-  CAUSET_REDIS_HOME: east=redis/2/,west=redis/3/
+  CAUSET_REDIS_DB: 1=cache,2=queue:east,3=queue:west
 
 x-example: &example
   image: causet-regions
