@@ -18,18 +18,20 @@ LARAVEL_JOB_BYTES = 700
 PROGRAM_TIMEOUT = 5 * TIMEOUT
 
 
-def run(directory: Path, ports: Sequence[int], *command: str | Path) -> None:
+def run(directory: Path, ports: Sequence[int], *command: str | Path, **variables: str) -> None:
     program = Application(directory / "program", ports)
-    process = program.spawn(EAST, *command, REDIS_DATABASE=str(DATABASES[EAST]), PYTHONPATH=str(PACKAGES))
+    variables.update(REDIS_DATABASE=str(DATABASES[EAST]), PYTHONPATH=str(PACKAGES))
+    process = program.spawn(EAST, *command, **variables)
     assert process.wait(PROGRAM_TIMEOUT) == 0, program.log.read_text()[-2500:]
 
 
 def start_laravel(directory: Path, ports: Sequence[int], count: int) -> Queue:
     """Starts a worker once all nodes have the backlog. Its first pop migrates all jobs."""
-    run(directory, ports, "php", FOLDER / "laravel_queue.php", "backlog", str(count), str(LARAVEL_JOB_BYTES))
+    arguments = ["backlog", str(count), str(LARAVEL_JOB_BYTES)]
+    run(directory, ports, "php", FOLDER / "laravel_queue.php", *arguments, CLIENT="predis")
     perform("converge")
     # After a broken BLPOP, phpredis 5 reconnects to database 0, at Redis too.
-    return Queue(directory / "laravel-queue", ports, [EAST], CLIENT="predis")
+    return Queue(directory / "laravel-predis", ports, [EAST])
 
 
 def await_jobs(queue: Queue, count: int) -> None:

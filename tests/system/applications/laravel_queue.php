@@ -1,5 +1,5 @@
 <?php
-// Laravel's queue with phpredis, or with the library in CLIENT. queues.py describes the interface.
+// Laravel's queue with the Redis library in CLIENT. queues.py describes the interface.
 
 require 'Illuminate/autoload.php';
 require 'Predis/autoload.php';
@@ -13,14 +13,16 @@ class Record
     }
 }
 
+// Each library has a queue of its name, so that both can run at once.
+$client = getenv('CLIENT');
 $app = new Illuminate\Foundation\Application(getcwd());
 $app->instance('config', new Illuminate\Config\Repository([
     'database' => ['redis' => [
-        'client' => getenv('CLIENT') ?: 'phpredis',
+        'client' => $client,
         'jobs' => ['host' => '127.0.0.1', 'port' => getenv('REDIS_PORT'), 'database' => getenv('REDIS_DATABASE')],
     ]],
     'queue' => ['default' => 'redis', 'connections' => [
-        'redis' => ['driver' => 'redis', 'connection' => 'jobs', 'queue' => 'default', 'retry_after' => 20, 'block_for' => 2],
+        'redis' => ['driver' => 'redis', 'connection' => 'jobs', 'queue' => $client, 'retry_after' => 20, 'block_for' => 2],
     ]],
     'logging' => ['default' => 'errorlog', 'channels' => ['errorlog' => ['driver' => 'errorlog']]],
 ]));
@@ -42,7 +44,7 @@ if (PHP_SAPI === 'cli' && $argv[1] === 'backlog') {
 }
 
 if (PHP_SAPI === 'cli') {
-    exit($app['queue.worker']->daemon('redis', 'default', new Illuminate\Queue\WorkerOptions(sleep: 0, maxTries: 3)));
+    exit($app['queue.worker']->daemon('redis', $client, new Illuminate\Queue\WorkerOptions(sleep: 0, maxTries: 3)));
 }
 
 // PHP would otherwise answer an uncaught exception with the status 200.

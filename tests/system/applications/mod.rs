@@ -5,12 +5,14 @@
 //! runs in a [`Wan`], so no application can reach a real network.
 //!
 //! `move.py` takes two of the applications from redis-server to the sites and back. `crashes.py`
-//! counts the jobs that crashes lose or repeat, also at Redis with Sentinel. `backlogs.py` gives
+//! takes job workers through crashes and freezes, also at Redis with Sentinel. `backlogs.py` gives
 //! Laravel and huey thousands of due jobs at once.
 //!
 //! `scripts/redis-libraries` also runs the ignored tests.
 
 mod backlogs;
+mod crashes;
+mod forwarder;
 mod sentinel;
 
 use std::convert::identity;
@@ -18,7 +20,6 @@ use std::io::{self, BufRead, BufReader, Write};
 use std::net::SocketAddr;
 use std::process::Command;
 
-use self::sentinel::RedisWithSentinel;
 use crate::rigs::haproxy::{self, Haproxy};
 use crate::rigs::wan::{Path, Wan};
 use crate::support::files::{TempDir, path_in, temp_dir};
@@ -37,10 +38,12 @@ const CASHEWS_AND_RSPAMD: &[&str] = &["cashews", "rspamd"];
 const QUEUES: &[&str] = &[
     "celery",
     "rq",
+    "arq",
     "dramatiq",
     "bullmq",
     "sidekiq",
-    "laravel-queue",
+    "laravel-phpredis",
+    "laravel-predis",
 ];
 const OTHERS: &[&str] = &[
     "symfony-phpredis",
@@ -129,7 +132,6 @@ impl Deployment {
             }
             "restart-east" => self.restart_home(SITES[0]),
             "restart-west" => self.restart_home(SITES[1]),
-            "crash-east" => self.crash_home(SITES[0]),
             _ => panic!("unknown event: {event}"),
         }
     }
@@ -138,15 +140,6 @@ impl Deployment {
     fn restart_home(&mut self, nodes: [usize; 2]) {
         let home = redis::await_home_among(&self.cluster, &nodes, "site");
         self.cluster[home].stop();
-        self.cluster[home].rejoin();
-        self.await_service();
-    }
-
-    fn crash_home(&mut self, nodes: [usize; 2]) {
-        let home = redis::await_home_among(&self.cluster, &nodes, "site");
-        self.cluster[home].kill();
-        let others: Vec<_> = nodes.into_iter().filter(|it| *it != home).collect();
-        redis::await_home_among(&self.cluster, &others, "site");
         self.cluster[home].rejoin();
         self.await_service();
     }
@@ -213,7 +206,7 @@ fn check_two_sites(applications: &[&str]) {
 
 /// Returns `None` if the test must be skipped.
 fn deploy_for_queues(settings: &[(&str, &str)]) -> Option<Deployment> {
-    let settings = [settings, &[("redis-home", "east=redis/3/,west=redis/4/")]].concat();
+    let settings = [settings, &[("redis-db", "3=queue:east,4=queue:west")]].concat();
     network().map(|it| Deployment::start_with(it, true, &settings))
 }
 
@@ -256,7 +249,7 @@ fn laravel_django_and_flask_work_with_redis() {
 
 #[test]
 fn celery_and_laravels_queue_work_at_two_sites() {
-    check_queues("scenario.py", &["celery", "laravel-queue"], &[]);
+    check_queues("scenario.py", &["celery", "laravel-phpredis"], &[]);
 }
 
 #[test]
@@ -307,22 +300,4 @@ fn job_queues_work_at_two_sites() {
 #[ignore = "needs the packages of scripts/redis-libraries"]
 fn job_queues_work_at_two_sites_with_shards() {
     check_queues("scenario.py", QUEUES, &[("shard-count", "2")]);
-}
-
-#[test]
-#[ignore = "needs the packages of scripts/redis-libraries"]
-fn workers_recover_from_crashes_of_their_home() {
-    check_queues("crashes.py", QUEUES, &[]);
-}
-
-#[test]
-#[ignore = "needs the packages of scripts/redis-libraries"]
-fn workers_recover_from_crashes_of_redis_with_sentinel() {
-    let Some(_wan) = network() else {
-        return;
-    };
-    let mut redis = RedisWithSentinel::start();
-    run_scenario("crashes.py", QUEUES, [redis.address; 2], |_| {
-        redis.crash_master();
-    });
 }

@@ -13,24 +13,33 @@ from pathlib import Path
 from application import EAST, FOLDER, SITES, Application, until
 from behaviours import Behaviour, expect
 
-FRAMEWORKS = ("celery", "rq", "dramatiq", "bullmq", "sidekiq", "laravel-queue")
+FRAMEWORKS = ("celery", "rq", "arq", "dramatiq", "bullmq", "sidekiq", "laravel-phpredis", "laravel-predis")
 # mod.rs assigns these databases to east and west.
 DATABASES = (3, 4)
 # scripts/redis-libraries installs them. Celery is among the web tools.
 PACKAGES = FOLDER.parents[2] / "target/redis-queues"
+ARQ_PACKAGES = FOLDER.parents[2] / "target/redis-arq"
 BATCH = 30
+# Shell commands that run a worker. Some workers exit when their connection closes.
+SUPERVISED = 'while :; do "$@" work; sleep 1; done'
+UNSUPERVISED = 'exec "$@" work >worker.log 2>&1'
 
 
 class Queue(Application):
-    def __init__(self, directory: Path, redis_ports: Sequence[int], sites: Sequence[int] = SITES, **settings: str) -> None:
+    def __init__(
+        self, directory: Path, redis_ports: Sequence[int], sites: Sequence[int] = SITES, launcher: str = SUPERVISED
+    ) -> None:
         super().__init__(directory, redis_ports)
         self.done = directory / "done"
         self.done.touch()
+        self.workers = {}
+        packages = ARQ_PACKAGES if directory.name == "arq" else PACKAGES
         for site in sites:
-            variables = {"REDIS_DATABASE": str(DATABASES[site]), "PYTHONPATH": f"{PACKAGES}:{FOLDER}", **settings}
+            variables = {"REDIS_DATABASE": str(DATABASES[site]), "PYTHONPATH": f"{packages}:{FOLDER}"}
             program: list[str | Path]
             match directory.name:
-                case "laravel-queue":
+                case "laravel-phpredis" | "laravel-predis":
+                    variables["CLIENT"] = directory.name.removeprefix("laravel-")
                     program = ["php", FOLDER / "laravel_queue.php"]
                     server = ["php", "-q", "-S", f"127.0.0.1:{self.ports[site]}", *program[1:]]
                 case "sidekiq":
@@ -38,8 +47,7 @@ class Queue(Application):
                 case name:
                     program = server = [sys.executable, "-B", FOLDER / "queues_app.py", name]
             self.serve_at(site, *server, **variables)
-            # Some workers exit when their connection closes, so they need a supervisor.
-            self.spawn(site, "sh", "-c", 'while :; do "$@" work; sleep 1; done', "sh", *program, **variables)
+            self.workers[site] = self.spawn(site, "sh", "-c", launcher, "sh", *program, **variables)
 
     def runs(self) -> Counter[str]:
         return Counter(self.done.read_text().split())

@@ -1,4 +1,4 @@
-"""Celery, RQ, Dramatiq or BullMQ, as the first argument says. queues.py describes the interface."""
+"""Celery, RQ, arq, Dramatiq or BullMQ, as the first argument says. queues.py has the interface."""
 
 # mypy: disable-error-code="import-not-found, import-untyped"
 
@@ -12,10 +12,13 @@ from datetime import timedelta
 from typing import Any
 
 from flask import Flask
+from redis.backoff import ConstantBackoff
 
 import redis
 
 URL = f"redis://127.0.0.1:{os.environ['REDIS_PORT']}/{os.environ['REDIS_DATABASE']}"
+BACKOFF = ConstantBackoff(1)
+RETRIES = 60
 
 # A function that pushes a job with a delay in seconds, and one that runs a worker.
 Framework = tuple[Callable[[str, int], object], Callable[[], object]]
@@ -38,9 +41,11 @@ def with_celery() -> Framework:
 
 
 def with_rq() -> Framework:
+    from redis.retry import Retry
     from rq import Queue, SimpleWorker
 
-    queue = Queue(connection=redis.from_url(URL))
+    # Without retries, the worker exits if its connection closes during a job, at Redis too.
+    queue = Queue(connection=redis.from_url(URL, retry=Retry(BACKOFF, RETRIES)))
 
     def push(name: str, seconds: int) -> object:
         if seconds:
@@ -51,6 +56,40 @@ def with_rq() -> Framework:
         return SimpleWorker([queue], connection=queue.connection).work(with_scheduler=True, logging_level="WARNING")
 
     return push, work
+
+
+def with_arq() -> Framework:
+    from arq import Worker, create_pool, func
+    from arq.connections import RedisSettings
+    from redis.asyncio.retry import Retry
+
+    settings = RedisSettings.from_dsn(URL)
+
+    class ReconnectingWorker(Worker):  # type: ignore[misc]
+        """arq's own exits if its connection closes between WATCH and MULTI, at Redis too."""
+
+        async def start_jobs(self, job_ids: list[bytes]) -> None:
+            try:
+                await super().start_jobs(job_ids)
+            except redis.WatchError:
+                self._release_sem_dec_counter_on_complete()
+
+    async def push(name: str, seconds: int) -> None:
+        pool = await create_pool(settings)
+        job = await pool.enqueue_job("record", name, _defer_by=seconds or None)
+        await pool.aclose()
+        assert job, "the transaction has failed, or its connection has closed"
+
+    async def process(_context: object, name: str) -> None:
+        record(name)
+
+    def work() -> None:
+        # Without retries, the worker exits if its connection closes during a command, at Redis too.
+        settings.retry = Retry(BACKOFF, RETRIES)
+        settings.retry_on_error = [redis.ConnectionError]
+        ReconnectingWorker([func(process, name="record")], redis_settings=settings).run()
+
+    return lambda name, seconds: asyncio.run(push(name, seconds)), work
 
 
 def with_dramatiq() -> Framework:
@@ -85,7 +124,7 @@ def with_bullmq() -> Framework:
 
 
 def main() -> None:
-    frameworks = {"celery": with_celery, "rq": with_rq, "dramatiq": with_dramatiq, "bullmq": with_bullmq}
+    frameworks = {"celery": with_celery, "rq": with_rq, "arq": with_arq, "dramatiq": with_dramatiq, "bullmq": with_bullmq}
     push, work = frameworks[sys.argv[1]]()
     if sys.argv[2:] == ["work"]:
         work()

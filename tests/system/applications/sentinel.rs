@@ -1,26 +1,16 @@
-//! The control for crashes: a Redis master and its replica on disk, a sentinel, and a balancer.
+//! The control for crashes: a Redis master and its replica on disk, and a sentinel.
 
-use std::convert::identity;
 use std::fs;
 use std::net::SocketAddr;
 use std::process::Command;
 
 use super::connect;
-use crate::rigs::haproxy::Haproxy;
+use super::crashes::System;
+use super::forwarder::Forwarder;
 use crate::support::files::{TempDir, path_in, temp_dir};
+use crate::support::process::Signal;
 use crate::support::{Process, TIMEOUT, ports, until};
 
-const BALANCER: &str = r"
-listen redis
-    timeout connect 2s
-    timeout check 2s
-    timeout client 1h
-    timeout server 1h
-    option tcp-check
-    tcp-check send INFO\ replication\r\n
-    tcp-check expect string role:master
-    default-server check inter 250ms fall 2 rise 1 on-marked-down shutdown-sessions
-";
 const ON_DISK: &str = "appendonly yes\nrepl-diskless-sync-delay 0\n";
 
 struct Server {
@@ -47,6 +37,10 @@ impl Server {
         self.process = Some(Process::spawn(command));
     }
 
+    fn signal(&self, signal: Signal) {
+        self.process.as_ref().unwrap().signal(signal);
+    }
+
     fn await_reply(&self, command: &str, part: &str) {
         let words: Vec<_> = command.split(' ').collect();
         until(4 * TIMEOUT, part, || {
@@ -57,17 +51,15 @@ impl Server {
 }
 
 pub(super) struct RedisWithSentinel {
-    /// Leads to the master.
-    pub(super) address: SocketAddr,
+    /// Leads to the master that the sentinel names, as a Sentinel client would.
+    forwarder: Forwarder,
     master: Server,
     replica: Server,
     sentinel: Server,
-    _balancer: Haproxy,
 }
 
 impl RedisWithSentinel {
     pub(super) fn start() -> Self {
-        let address = ports::loopback(ports::take());
         let [mut master, replica, mut sentinel] = [(); 3].map(|()| Server::new());
         master.start(ON_DISK, &[]);
         master.await_reply("ROLE", "master");
@@ -78,35 +70,62 @@ impl RedisWithSentinel {
             master.address.port()
         );
         sentinel.start(&settings, &["--sentinel"]);
-        let recipe = format!(
-            "{BALANCER}bind {address}\nserver first {}\nserver second {}\n",
-            master.address, replica.address
-        );
         let mut redis = Self {
-            address,
+            forwarder: Forwarder::start(master.address),
             master,
             replica,
             sentinel,
-            _balancer: Haproxy::spawn(&recipe, identity),
         };
         redis.start_replica();
         redis
     }
 
-    /// Kills the master, and restarts it as a replica after the failover.
-    pub(super) fn crash_master(&mut self) {
-        self.master.process = None;
+    /// Waits until the sentinel has promoted the replica, and sends new connections there.
+    fn await_failover(&mut self) {
         std::mem::swap(&mut self.master, &mut self.replica);
         let port = format!(" port {} ", self.master.address.port());
         self.sentinel.await_reply("SENTINEL MASTER east", &port);
-        self.start_replica();
+        self.forwarder.point_at(self.master.address);
     }
 
     fn start_replica(&mut self) {
         let port = self.master.address.port();
         self.replica
             .start(&format!("{ON_DISK}replicaof 127.0.0.1 {port}\n"), &[]);
+        self.await_replica();
+    }
+
+    fn await_replica(&self) {
+        self.replica
+            .await_reply("INFO replication", "master_link_status:up");
         self.sentinel
             .await_reply("SENTINEL REPLICAS east", "master-link-status ok");
+    }
+}
+
+impl System for RedisWithSentinel {
+    fn address(&self) -> SocketAddr {
+        self.forwarder.address
+    }
+
+    fn crash(&mut self) {
+        self.master.process = None;
+        self.await_failover();
+        self.start_replica();
+    }
+
+    fn freeze(&mut self) {
+        self.master.signal(Signal::STOP);
+        self.await_failover();
+        self.forwarder.close_connections();
+        self.replica.signal(Signal::CONT);
+        // The sentinel would do this too, but only after 8 s.
+        let command = format!("REPLICAOF 127.0.0.1 {}", self.master.address.port());
+        self.replica.await_reply(&command, "OK");
+        self.await_replica();
+    }
+
+    fn reconnect_clients(&mut self) {
+        self.forwarder.close_connections();
     }
 }
