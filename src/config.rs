@@ -872,7 +872,7 @@ mod tests {
             .collect();
         let effective = SETTINGS.iter().filter(|setting| !setting.is_obsolete());
         let flags = effective.map(|setting| setting.flag.to_owned());
-        let texts = ["socket-address", "view"];
+        let texts = ["socket-address", "view", "redis-db"];
         let flags: BTreeSet<String> = flags
             .filter(|flag| !texts.contains(&flag.as_str()))
             .collect();

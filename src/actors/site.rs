@@ -322,7 +322,7 @@ impl Handler<Mail<TakeOver>> for Site {
         let TakeOver { site: lost, reply } = mail.open();
         let mut result = Ok(());
         self.step(context, |site, now| {
-            result = site.homes.take_over(&lost, now)
+            result = site.homes.take_over(&lost, now);
         });
         let _ = reply.send(result);
     }

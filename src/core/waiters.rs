@@ -115,12 +115,11 @@ impl WaitingRoom {
         self.bytes += LISTING_BYTES;
         for (key, wanted) in &keys {
             self.bytes += ENTRY_BYTES + key.as_bytes().len();
-            let awaited = match self.keys.get_mut(key) {
-                Some(awaited) => awaited,
-                None => {
-                    self.bytes += KEY_BYTES + key.as_bytes().len();
-                    self.keys.entry(key.clone()).or_default()
-                }
+            let awaited = if let Some(awaited) = self.keys.get_mut(key) {
+                awaited
+            } else {
+                self.bytes += KEY_BYTES + key.as_bytes().len();
+                self.keys.entry(key.clone()).or_default()
             };
             awaited.listed += 1;
             awaited.waiters.add(place, *wanted);
@@ -144,6 +143,9 @@ impl WaitingRoom {
     }
 
     /// Removes a listing, if it is there.
+    ///
+    /// # Panics
+    /// If one of its keys has no entry, which is a bug.
     pub fn unlist(&mut self, id: ListingId) {
         let Some(Listing { place, keys }) = self.listings.remove(&id) else {
             return;

@@ -314,7 +314,6 @@ impl Executor {
         if let Some(elsewhere) = divert(&turn) {
             return Ok(elsewhere);
         }
-        let written = context.caller.written.highest();
         let single = |outcome| Answered { count: 1, outcome };
         let result = match unit {
             Unit::Command(command) => self
@@ -331,7 +330,6 @@ impl Executor {
                     .map(single)
             }
         };
-        context.end_watches(command::written_keys(unit.commands()), written);
         result.map(Execution::Done)
     }
 

@@ -28,8 +28,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 pub struct Succession {
     node: NodeHandle,
     site: SiteHandle,
-    /// The last time at which another owner was within reach, or else the beginning of the stop.
-    reached_at: Cell<Instant>,
+    /// The end of the wait for a link to another owner. It is `None` once there has been one, so a
+    /// short break of that link ends no wait.
+    redial_deadline: Cell<Option<Instant>>,
     deadline: Instant,
 }
 
@@ -39,7 +40,7 @@ impl Succession {
         Self {
             node,
             site,
-            reached_at: Cell::new(Instant::now()),
+            redial_deadline: Cell::new(Some(Instant::now() + REDIAL_TIME)),
             deadline,
         }
     }
@@ -78,9 +79,10 @@ impl Succession {
                 sleep(POLL_INTERVAL).await;
                 let now = Instant::now();
                 if self.has_other_owner() {
-                    self.reached_at.set(now);
+                    self.redial_deadline.set(None);
                 }
-                if now >= self.reached_at.get() + REDIAL_TIME || !self.has_staying_peer() {
+                let is_cut_off = self.redial_deadline.get().is_some_and(|it| it <= now);
+                if is_cut_off || !self.has_staying_peer() {
                     return;
                 }
                 if log_at.take_if(|it| *it <= now).is_some() {

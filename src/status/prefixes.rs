@@ -61,15 +61,20 @@ pub(super) fn differing_queues(cluster: &ClusterSnapshot) -> Option<Finding> {
     ))
 }
 
-/// Warns of keys that are assigned to a site without a node. A silent node may belong to any site.
+/// True if no node belongs to `site`. A silent node may belong to any site.
+pub(super) fn is_unknown_site(cluster: &ClusterSnapshot, site: &str) -> bool {
+    let mut nodes = cluster.replicas.iter().map(|it| &it.gauges);
+    nodes.all(|it| !it.is_empty() && it.redis_site.as_deref() != Some(site))
+}
+
+/// Warns of keys that are assigned to a site without a node.
 pub(super) fn unknown_sites(cluster: &ClusterSnapshot) -> Option<Finding> {
     let nodes = || cluster.replicas.iter().map(|it| &it.gauges);
     let assignments = nodes().flat_map(|it| &it.redis_assignments);
     let mut unknown: BTreeSet<&str> = assignments
         .filter_map(|it| Some(it.split_once('=')?.0))
         .collect();
-    unknown
-        .retain(|site| nodes().all(|it| !it.is_empty() && it.redis_site.as_deref() != Some(site)));
+    unknown.retain(|site| is_unknown_site(cluster, site));
     let sites: Vec<String> = unknown.into_iter().map(String::from).collect();
     let mut queues = nodes().flat_map(|it| &it.redis_queues);
     let (flag, consequence) = if queues.any(|it| sites.iter().any(|site| is_of(it, site))) {

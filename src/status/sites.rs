@@ -11,6 +11,7 @@ use super::finding::Finding;
 use super::home_groups::groups_of;
 pub(crate) use super::home_groups::{HomeGroup, HomeScope};
 use super::links::LinkState;
+use super::prefixes::is_unknown_site;
 use super::snapshot::{ClusterSnapshot, ReplicaSnapshot, shards};
 use crate::core::id::Address;
 use crate::prose::{pluralize, short_list};
@@ -91,6 +92,7 @@ fn lost_queues(cluster: &ClusterSnapshot, site: &str, nodes: &[Address]) -> Vec<
     let states: BTreeSet<_> = replicas
         .filter(|it| nodes.contains(&it.address))
         .flat_map(|it| &it.gauges.redis_lost_queues)
+        .filter(|(lost, state)| *state == "taken over" || !is_unknown_site(cluster, lost))
         .collect();
     let finding = |(lost, state): (&String, &String)| match state.as_str() {
         "taken over" => Finding::new(

@@ -9,17 +9,15 @@ use bytes::Bytes;
 use causet::actors::site::{Site, SiteParts};
 use causet::budget::ResponseBudget;
 use causet::core::clock::Clock;
-use causet::core::home::TakeoverRefusal;
-use causet::core::home::{HANDOVER_MS, Homes, NextHop, TICK_MS};
-use causet::core::id::Scope;
+use causet::core::home::{HANDOVER_MS, Homes, NextHop, TICK_MS, TakeoverRefusal};
+use causet::core::id::{Scope, Zone};
 use causet::core::replica::ReplicaHealth;
 use causet::core::roles::Assignments;
 use causet::core::sharding::map::ShardMap;
 use causet::core::sharding::routing::Topology;
-use causet::core::wire::relay::QueueReport;
 use causet::core::wire::relay::{
-    Chunk, Condition, HomeRole, RelayFrame, RelayedHistory, Seniority, SiteMember, SiteReport,
-    WaiterMessage, encode_head,
+    Chunk, Condition, HomeRole, QueueReport, RelayFrame, RelayedHistory, Seniority, SiteMember,
+    SiteReport, Takeover, WaiterMessage, encode_head,
 };
 use causet::messages::causality::ReadHealth;
 use causet::messages::lifecycle::Halt;
@@ -376,6 +374,44 @@ fn a_take_over_needs_a_lost_site_and_peers_with_the_role_and_ends_at_the_sites_r
         drop(returned);
         pass(1_000).await;
         assert_eq!(hop(), Some(NextHop::OutOfReach));
+    });
+}
+
+#[test]
+fn of_two_sites_within_reach_only_the_first_takes_over() {
+    in_virtual_time(async {
+        let [east, north] = ["east", "north"].map(|it| SiteMember {
+            site: it.parse().unwrap(),
+            assigns_keys: true,
+            ..site_member()
+        });
+        let lost: Zone = "west".parse().unwrap();
+        let queues = Assignments::default().with_queues([(lost.clone(), "redis/3/".to_owned())]);
+        let homes = Homes::new(address(1), east, LINK_BREAK_MS).with_queues(&queues);
+        let roles = homes.report().queues.clone();
+        let rig = Rig::start_with(homes);
+        let take_over = async || {
+            let site = lost.clone();
+            rig.site.ask(|reply| TakeOver { site, reply }).await
+        };
+        pass(20_000).await;
+        assert_eq!(take_over().await, Ok(()));
+
+        let third = rig.open(north.clone());
+        third.send([RelayFrame::AssignsKeys]).await;
+        for (began_ms, kept) in [(u64::MAX, 1), (0, 0)] {
+            let mut queues = roles.clone();
+            let permission = Takeover {
+                began_ms,
+                has_ended: false,
+            };
+            queues.takeovers.insert(lost.clone(), permission);
+            third.send([RelayFrame::Queues(queues.into())]).await;
+            third.report(Condition::Healthy, HomeRole::Home).await;
+            pass(200).await;
+            assert_eq!(rig.view.get().homes.taken_over().count(), kept);
+        }
+        assert_eq!(take_over().await, Err(TakeoverRefusal::TakenBy(north.site)));
     });
 }
 

@@ -2,7 +2,8 @@
 //! *take-over* (protocol §30).
 //!
 //! A take-over is a last-writer-wins register that the nodes of one site share in their reports.
-//! Any of them ends it once it has a link to the other site.
+//! Any of them ends it once it has a link to the other site, or to a third site with an earlier
+//! take-over.
 
 use super::{Homes, NextHop, SEEK_MS};
 use crate::core::Millis;
@@ -25,6 +26,9 @@ pub enum TakeoverRefusal {
     /// That site may be handing out its jobs itself.
     #[error("{0} is within reach, and serves its queues itself")]
     WithinReach(Zone),
+    /// This third site already stands in.
+    #[error("{0} has already taken over these queues; run their workers there")]
+    TakenBy(Zone),
     /// This linked peer would ignore the take-over.
     #[error("{0} runs a release before 0.7.0, or has other queues in its --redis-db")]
     OtherRoles(Address),
@@ -57,6 +61,9 @@ impl Homes {
         if self.has_link_to(site) {
             return Err(TakeoverRefusal::WithinReach(site.clone()));
         }
+        if let Some((_, third)) = self.first_other_takeover(site) {
+            return Err(TakeoverRefusal::TakenBy(third.clone()));
+        }
         let takeovers = &mut self.report.queues.takeovers;
         let earliest_ms = takeovers.get(site).map_or(0, |it| it.began_ms + 1);
         let takeover = Takeover {
@@ -79,10 +86,16 @@ impl Homes {
         }
     }
 
-    /// Ends the take-over of each site that is back.
+    /// Ends the take-over of each site that is back, or that a third site took over first.
     pub(super) fn review_takeovers(&mut self) {
-        let returned = self.taken_over().filter(|it| self.has_link_to(it));
-        for site in returned.cloned().collect::<Vec<_>>() {
+        let ending = self.taken_over().filter(|site| {
+            let own = (
+                self.report.queues.takeovers[*site],
+                &self.report.member.site,
+            );
+            self.has_link_to(site) || self.first_other_takeover(site).is_some_and(|it| it < own)
+        });
+        for site in ending.cloned().collect::<Vec<_>>() {
             let takeover = self.report.queues.takeovers.entry(site);
             takeover.and_modify(|it| it.has_ended = true);
         }
@@ -123,6 +136,15 @@ impl Homes {
             NextHop::OutOfReach
         };
         self.is_queue_out_of_reach(site, now).then_some(hop)
+    }
+
+    /// Returns the earliest running take-over of `lost` by another site within reach, and that site.
+    fn first_other_takeover(&self, lost: &Zone) -> Option<(Takeover, &Zone)> {
+        let others = self.linked().filter(|it| !self.shares(Scope::Site, it.1));
+        others
+            .filter_map(|(_, it)| Some((*it.queues.takeovers.get(lost)?, &it.member.site)))
+            .filter(|it| !it.0.has_ended)
+            .min()
     }
 
     fn has_link_to(&self, site: &Zone) -> bool {

@@ -17,6 +17,7 @@ pub enum KeyHome {
 
 impl KeyHome {
     /// Returns the home of the keys of both.
+    #[must_use]
     pub fn join(self, other: Self) -> Self {
         match (self, other) {
             (Self::Site, home) | (home, Self::Site) => home,

@@ -104,7 +104,7 @@ pub struct QueueReport {
 pub struct Takeover {
     /// The wall time of the permission, raised above that of the previous one.
     pub began_ms: u64,
-    /// True once a node has had a link to that site again.
+    /// True once a node has had a link to that site again, or has seen an earlier take-over.
     pub has_ended: bool,
 }
 

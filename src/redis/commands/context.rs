@@ -8,7 +8,6 @@ use super::call::Call;
 use super::signature::Signature;
 use crate::core::batch::BATCH_MAX;
 use crate::core::id::Key;
-use crate::core::id::timestamp::Timestamp;
 use crate::core::request::{ClientRefusal, ClientWrite, KeyOutcome};
 use crate::core::roles::KeyHome;
 use crate::core::sharding::placement::key_hash;
@@ -23,6 +22,7 @@ use crate::redis::resp::error::{CommandError, CommandResult};
 use crate::redis::resp::output::Output;
 use crate::redis::state::PortState;
 use crate::redis::state::client::ClientState;
+use crate::redis::state::foreign_watches::ForeignWatches;
 use crate::redis::state::home_link::HomeLink;
 use crate::redis::state::listings::Listings;
 use crate::redis::state::pace::Pace;
@@ -125,14 +125,10 @@ impl<'a> Context<'a> {
         self.may_close && site.is_some_and(|it| it.is_queue(self.client.database))
     }
 
-    /// Ends the watches of `keys` in other shards, if the caller has written after `before`. The
-    /// caller must still have their turn.
-    pub(crate) fn end_watches<'k>(&self, keys: impl Iterator<Item = &'k Key>, before: Timestamp) {
-        if let Some(site) = &self.port.site
-            && self.caller.written.highest() > before
-        {
-            site.foreign_watches.note_changes(keys);
-        }
+    /// Returns the watches that the caller's writes must end. A trial ends none.
+    pub(crate) fn foreign_watches(&self) -> Option<&'a ForeignWatches> {
+        let site = self.port.site.as_ref()?;
+        (!self.caller.is_on_trial()).then_some(&site.foreign_watches)
     }
 
     /// True for a subscriber in RESP 2, which could not tell a reply from a message.
@@ -316,10 +312,19 @@ impl<'a> Context<'a> {
         Ok(())
     }
 
+    /// Makes a write, with any outcome.
+    pub(crate) async fn submit(&mut self, write: ClientWrite) -> Result<KvsResponse, ServiceError> {
+        let operation = KvsOperation::Write(write);
+        let result = self.store.kvs(&operation, &mut self.caller).await;
+        if let (Some(watches), Some(key)) = (self.foreign_watches(), operation.key()) {
+            watches.note_write(key, result.as_ref().map(|it| it.outcome));
+        }
+        result
+    }
+
     /// Makes a write. Its outcome may be [`KeyOutcome::Absent`], but no other failure.
     pub(crate) async fn try_write(&mut self, write: ClientWrite) -> CommandResult<KvsResponse> {
-        let operation = KvsOperation::Write(write);
-        let response = self.store.kvs(&operation, &mut self.caller).await?;
+        let response = self.submit(write).await?;
         match response.outcome {
             KeyOutcome::Conflict => Err(CommandError::Changed),
             KeyOutcome::Rejected(error) => Err(error.into()),
@@ -353,11 +358,16 @@ impl<'a> Context<'a> {
                 room = room.saturating_sub(write.weight());
                 batch.push(write);
             }
-            let result = Box::pin(
-                self.store
-                    .write_all(batch, &mut self.caller, |it| progress.record(it)),
-            )
-            .await;
+            let watches = self.foreign_watches();
+            let on_result = |key: &Key, result: Result<KeyOutcome, &ServiceError>| {
+                if let Some(watches) = watches {
+                    watches.note_write(key, result);
+                }
+                if let Ok(outcome) = result {
+                    progress.record(outcome);
+                }
+            };
+            let result = Box::pin(self.store.write_all(batch, &mut self.caller, on_result)).await;
             result.map_err(|error| progress.explain(error.into()))?;
         }
         Ok(())

@@ -15,7 +15,6 @@ use crate::core::request::{
     Addition, AnswerPart, ClientWrite, Edit, KeyOutcome, RedisType, ScoreOptions,
 };
 use crate::core::wire::Level;
-use crate::core::wire::forward::KvsOperation;
 use crate::core::write::boxes::integer;
 use crate::core::write::decimal::{Decimal, NUMBER_BYTES_MAX};
 use crate::core::write::patch::PatchError;
@@ -61,13 +60,8 @@ async fn add_share(
         amount,
         is_integer,
     });
-    let operation = KvsOperation::Write(ClientWrite::edit(key.clone(), edit));
-    match context
-        .store
-        .kvs(&operation, &mut context.caller)
-        .await?
-        .outcome
-    {
+    let write = ClientWrite::edit(key.clone(), edit);
+    match context.submit(write).await?.outcome {
         KeyOutcome::Added(sum) => Ok(Some(sum)),
         KeyOutcome::Rejected(PatchError::Overflow) => Ok(None),
         KeyOutcome::Rejected(error) => Err(error.into()),

@@ -20,7 +20,8 @@ pub(crate) const LATER: &str = "causet has only the commands of Redis 7.0";
 pub(crate) const CONSUMER_GROUPS: &str =
     "causet has only plain streams, without consumer groups; use XREAD, or a list";
 pub(crate) const SEVERAL_HOMES: &str = "the keys have different homes by --redis-home or \
-     --redis-global; read at one home and write at the other, in separate commands";
+     --redis-global, or by the roles of --redis-db; read at one home and write at the other, in \
+     separate commands";
 pub(crate) const CHANNELS: &str = "channels need --redis-site";
 pub(crate) const OTHER_CHANNELS: &str =
     "a site has only plain channels; follow keys with GET /watch over HTTP";

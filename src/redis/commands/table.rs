@@ -132,9 +132,9 @@ const KEYS: &[CommandSpec] = &[
     command("PEXPIRE", -3, First, Write, awaited!(expiry::expire, Millis)).with(Flags::ADDS)
         .with_options(expiry::usage).with(Flags::TOUCHES)
         .sharing(Sharing::Write(SingleWrite::Expire(Millis))),
-    command("EXPIREAT", -3, First, Write, awaited!(expiry::expire, UnixSeconds)).with(Flags::ADDS)
+    command("EXPIREAT", -3, First, Write, awaited!(expiry::expire, UnixSeconds))
         .with_options(expiry::usage).with(Flags::TOUCHES),
-    command("PEXPIREAT", -3, First, Write, awaited!(expiry::expire, UnixMillis)).with(Flags::ADDS)
+    command("PEXPIREAT", -3, First, Write, awaited!(expiry::expire, UnixMillis))
         .with_options(expiry::usage).with(Flags::TOUCHES),
     command("PERSIST", 2, First, Update, awaited!(expiry::persist)).with(Flags::TOUCHES),
     command("TTL", 2, First, Read, fact!(KeyFact::TimeLeft(1_000))),

@@ -59,7 +59,11 @@ impl Command {
         });
         let mut route = site.map(|it| {
             let home = home_of(it, row.spec, &keys, database);
-            Route::new(home, usage, only_adds(row.spec, &request))
+            if it.queue_site(home).is_some() {
+                Route::in_queue(home, usage, only_adds(row.spec, &request))
+            } else {
+                Route::new(home, usage)
+            }
         });
         if route.take_if(|it| it.home == KeyHome::Several).is_some() {
             defect = Some(CommandError::unsupported(reasons::SEVERAL_HOMES).into());

@@ -5,7 +5,7 @@
 
 use std::cell::Cell;
 
-use super::command::{self, Command};
+use super::command::Command;
 use super::origin::Origin;
 use super::seating::GroupScripts;
 use super::turns::Turn;
@@ -111,9 +111,7 @@ pub(super) async fn execute(
         };
         context.caller.group = Some(Box::new(Group::new(plan)));
         let start = context.out.mark();
-        let written = context.caller.written.highest();
         let mut result = perform(executor, context, unit, origin, &run).await;
-        context.end_watches(command::written_keys(unit.commands()), written);
         drop(run.seat);
         if result.is_ok() && may_have_lost_home(context) {
             context.out.rewind(start);

@@ -10,8 +10,6 @@ pub(crate) struct Route {
     pub(crate) home: KeyHome,
     pub(crate) is_decision: bool,
     pub(crate) writes: bool,
-    /// True if it only reads or adds, so that any site may run it on its own copy of a queue.
-    pub(crate) is_additive: bool,
 }
 
 impl Route {
@@ -20,18 +18,23 @@ impl Route {
         home: KeyHome::Site,
         is_decision: false,
         writes: false,
-        is_additive: true,
     };
 
-    /// A command that `only_adds` is still not additive as a decision or an increment.
-    pub(crate) fn new(home: KeyHome, usage: Usage, only_adds: bool) -> Self {
+    pub(crate) fn new(home: KeyHome, usage: Usage) -> Self {
         Self {
             home,
             is_decision: usage.is_decision() || usage == Usage::Add && home == KeyHome::Global,
             writes: usage.writes(),
-            is_additive: (only_adds || !usage.writes())
-                && !usage.is_decision()
-                && usage != Usage::Add,
+        }
+    }
+
+    /// Returns the route of a command under the role `queue`. There, each write is a decision,
+    /// unless it `only_adds` and is no increment.
+    pub(crate) fn in_queue(home: KeyHome, usage: Usage, only_adds: bool) -> Self {
+        Self {
+            home,
+            is_decision: usage.is_decision() || usage == Usage::Add || usage.writes() && !only_adds,
+            writes: usage.writes(),
         }
     }
 
@@ -41,7 +44,6 @@ impl Route {
             home: self.home.join(other.home),
             is_decision: self.is_decision || other.is_decision,
             writes: self.writes || other.writes,
-            is_additive: self.is_additive && other.is_additive,
         }
     }
 

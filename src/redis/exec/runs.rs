@@ -70,7 +70,7 @@ impl<'a> Run<'a> {
                 |route: &Route| site.is_some_and(|it| it.queue_site(route.home).is_some());
             (
                 it.home(),
-                it.route.filter(is_in_queue).map(|it| it.is_additive),
+                it.route.filter(is_in_queue).map(|it| it.is_decision),
             )
         };
         let is_alike = |it: &&Command| {
@@ -185,6 +185,9 @@ impl<'a> Run<'a> {
             .await;
         let count = results.len();
         for ((command, form), result) in forms.zip(results) {
+            if let Some(watches) = context.foreign_watches() {
+                watches.note_write(&command.keys[0], result.as_ref().copied());
+            }
             let result = result.map_err(CommandError::from);
             if let Err(error) = result.and_then(|it| form.reply(it, &mut context.out)) {
                 report::reply(context, Some(command), error);

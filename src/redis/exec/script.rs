@@ -266,9 +266,7 @@ impl Evaluation<'_> {
                 room::judge(self.executor, context, several, adds).await?;
             }
         }
-        let written = context.caller.written.highest();
         let result = Box::pin(self.executor.call(context, command, Within::Steps)).await;
-        context.end_watches(command.keys.iter(), written);
         result.map(drop)
     }
 

@@ -165,7 +165,6 @@ impl Transaction<'_> {
             home: context.port.site.as_ref()?.roles.home_of(watches.keys()),
             is_decision: !watches.is_empty(),
             writes: false,
-            is_additive: watches.is_empty(),
         }))
     }
 

@@ -169,13 +169,10 @@ pub(super) async fn delegate(
         result = exchange => result,
         never = serving => match never {},
     };
-    if result == Err(CommandError::Unanswered) {
-        context
-            .site()?
-            .foreign_watches
-            .note_changes(command::written_keys(keyed));
+    if result == Err(CommandError::Unanswered) || context.caller.written.highest() > written {
+        let watches = &context.site()?.foreign_watches;
+        watches.note_changes(command::written_keys(keyed));
     }
-    context.end_watches(command::written_keys(keyed), written);
     if cause != DiversionCause::Queued && running.is_slow() {
         let port = context.port;
         port.long_groups.record_end(port.uptime.now());

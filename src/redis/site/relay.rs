@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::core::Millis;
 use crate::core::home::{NextHop, Scope};
-use crate::core::id::{Address, Zone};
+use crate::core::id::Address;
 use crate::core::roles::KeyHome;
 use crate::core::wire::relay::{
     CLOSED, DELAYED, RelayRequest as RequestHead, RelayResponse, RelayedHistory, decode_head,
@@ -88,12 +88,11 @@ fn admit(
     route: Route,
     now: Millis,
 ) -> Result<HomePermit, NextHop> {
-    if let Some(hop) =
-        needed_queue(site, route).and_then(|it| view.homes.hop_without_queue(it, now))
-    {
+    let needed_queue = site.queue_site(route.home).filter(|_| route.is_decision);
+    if let Some(hop) = needed_queue.and_then(|it| view.homes.hop_without_queue(it, now)) {
         return Err(hop);
     }
-    let is_decision = needs_home(site, route, scope);
+    let is_decision = route.is_decision_in(scope);
     match site
         .site_of(route.home)
         .filter(|_| scope == Scope::Assigned)
@@ -101,18 +100,6 @@ fn admit(
         Some(name) => view.admit_assigned(name, is_decision, now),
         None => view.admit(scope, is_decision, now),
     }
-}
-
-/// Returns the site of the command's queue, unless any copy of that can serve the command.
-fn needed_queue(site: &SiteState, route: Route) -> Option<&Zone> {
-    site.queue_site(route.home).filter(|_| !route.is_additive)
-}
-
-/// True if only the home of `scope` may run the command. Within a queue's own site, plain commands
-/// fall back as usual.
-fn needs_home(site: &SiteState, route: Route, scope: Scope) -> bool {
-    route.is_decision_in(scope)
-        || scope == Scope::Assigned && needed_queue(site, route).is_some_and(|it| it != site.name())
 }
 
 fn awaits_handover(site: &SiteState, scope: Scope) -> bool {
@@ -276,7 +263,7 @@ impl<'r> RelayRequest<'r> {
         context: &mut Context<'_>,
         deadline: Instant,
     ) -> CommandResult<Passage> {
-        let is_decision = needs_home(site, self.first, scope);
+        let is_decision = self.first.is_decision_in(scope);
         let admit = |view: &SiteView, now| admit(site, view, scope, self.first, now);
         let may_pass_on = self
             .relayed_in

@@ -1,13 +1,15 @@
 //! The stamps of the watched keys that this home does not own. Its store has those of the others.
 //!
-//! A home sees all writes of its site, but only as commands. It therefore takes each key that a
-//! command may write for changed, once that command has written anything.
+//! A home knows the outcome of each write that it makes. Of a group that it delegates, it learns
+//! only whether that has written. It then takes each key that the group may write for changed.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use crate::core::home::Tenure;
 use crate::core::id::Key;
+use crate::core::request::KeyOutcome;
 use crate::core::store::WatchStamps;
+use crate::service::ServiceError;
 
 #[derive(Debug)]
 pub(crate) struct ForeignWatches {
@@ -39,6 +41,17 @@ impl ForeignWatches {
         let mut stamps = self.lock();
         if !stamps.is_empty() {
             keys.for_each(|it| stamps.note_change(it));
+        }
+    }
+
+    /// Records a write of `key`, unless its `result` shows that nothing has changed. The writer
+    /// must still have the key's turn.
+    pub(crate) fn note_write(&self, key: &Key, result: Result<KeyOutcome, &ServiceError>) {
+        let may_have_changed = result.map_or_else(ServiceError::may_have_applied, |it| {
+            it.is_write() && it != KeyOutcome::DeletedAbsent
+        });
+        if may_have_changed {
+            self.note_changes([key].into_iter());
         }
     }
 

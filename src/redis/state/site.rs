@@ -87,6 +87,15 @@ impl SiteState {
         self.queue_site(self.home_of_database(database)).is_some()
     }
 
+    /// True if `database` is a queue whose jobs this node must not remove now.
+    pub(crate) fn is_out_of_reach(&self, database: Database) -> bool {
+        self.queue_site(self.home_of_database(database))
+            .is_some_and(|site| {
+                self.handle
+                    .read(|view, now| view.homes.is_queue_out_of_reach(site, now))
+            })
+    }
+
     /// Returns the site whose queue the keys belong to, if they have that role.
     pub(crate) fn queue_site(&self, home: KeyHome) -> Option<&Zone> {
         let assignments = &self.roles.assignments;

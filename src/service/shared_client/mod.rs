@@ -90,7 +90,7 @@ impl Caller {
         self.group.as_ref()?.span()
     }
 
-    fn is_on_trial(&self) -> bool {
+    pub(crate) fn is_on_trial(&self) -> bool {
         self.group.as_ref().is_some_and(|it| it.trial.is_some())
     }
 
@@ -480,27 +480,27 @@ impl SharedClient {
         .await
     }
 
-    /// Makes unconditional writes of distinct keys in any order, and passes the outcome of each to
-    /// `on_written`. After an error, the other writes may have been made only if the error says so.
+    /// Makes unconditional writes of distinct keys in any order, and passes each key and its result
+    /// to `on_result`. After an error, the other writes may have been made only if the error says so.
     pub(crate) async fn write_all(
         &self,
         writes: Vec<ClientWrite>,
         caller: &mut Caller,
-        mut on_written: impl FnMut(KeyOutcome),
+        mut on_result: impl FnMut(&Key, Result<KeyOutcome, &ServiceError>),
     ) -> Result<(), ServiceError> {
         let mut batch = Batch {
             writes,
             is_ordered: false,
             write_concern: self.router.write_concern(None, None),
         };
-        let result = self.write_rest(&mut batch, caller, &mut on_written).await;
+        let result = self.write_rest(&mut batch, caller, &mut on_result).await;
         if !must_repeat(result.as_ref().err(), &batch.writes, caller) {
             return result;
         }
         if let Some(group) = &mut caller.group {
             batch.writes.iter().for_each(|it| group.note_repeat(it, 0));
         }
-        let repeated = Box::pin(self.write_rest(&mut batch, caller, &mut on_written)).await;
+        let repeated = Box::pin(self.write_rest(&mut batch, caller, &mut on_result)).await;
         repeated.or(result)
     }
 
@@ -509,11 +509,16 @@ impl SharedClient {
         &self,
         batch: &mut Batch,
         caller: &mut Caller,
-        on_written: &mut impl FnMut(KeyOutcome),
+        on_result: &mut impl FnMut(&Key, Result<KeyOutcome, &ServiceError>),
     ) -> Result<(), ServiceError> {
         self.retry(caller, async |context, caller| {
-            let results = self.write_batch_in_group(batch, context, caller).await?;
-            results.iter().flatten().for_each(|it| on_written(*it));
+            let results = self.write_batch_in_group(batch, context, caller).await;
+            let keys = || batch.writes.iter().map(|it| &it.key);
+            let results =
+                results.inspect_err(|error| keys().for_each(|it| on_result(it, Err(error))))?;
+            for (key, result) in keys().zip(&results) {
+                on_result(key, result.as_ref().copied());
+            }
             let mut each = results.iter();
             batch
                 .writes

@@ -253,7 +253,7 @@ fn an_awaited_key_signals_its_next_local_write_push_or_repair_and_no_other() {
             &repair,
         ];
         for (cause, ms) in causes.into_iter().zip(10..) {
-            let (changes, mut changed) = tokio::sync::mpsc::unbounded_channel();
+            let (changes, mut reported) = tokio::sync::mpsc::unbounded_channel();
             for (keys, dropped) in [
                 (vec!["jobs", "other"], vec![]),
                 (vec!["jobs"], vec!["other"]),
@@ -266,11 +266,11 @@ fn an_awaited_key_signals_its_next_local_write_push_or_repair_and_no_other() {
             }
             store.apply([put("other", ms)]);
             pass(1).await;
-            assert!(changed.is_empty());
+            assert!(reported.is_empty());
             cause();
             pass(1).await;
-            assert_eq!(changed.try_recv(), Ok(key("jobs")));
-            assert!(changed.is_empty());
+            assert_eq!(reported.try_recv(), Ok(key("jobs")));
+            assert!(reported.is_empty());
         }
     });
 }

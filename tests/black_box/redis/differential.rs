@@ -393,7 +393,10 @@ fn compare_in_site(protocol: u64, nodes: usize, settings: &[(&str, &str)]) {
         return;
     };
     let names = commands_of(&cluster[0]);
-    let mut generator = generator_for(&cluster[0], protocol, &names);
+    // A change of the home fails the next EXEC after a WATCH, which Redis would run.
+    let mut without_watch = names.clone();
+    without_watch.remove("watch");
+    let mut generator = generator_for(&cluster[0], protocol, &without_watch);
     for restarts in 0..=nodes {
         let [_, relaying] = home_first(&cluster);
         pair.causet = Client::of(&cluster[relaying]);
@@ -410,7 +413,7 @@ fn compare_in_site(protocol: u64, nodes: usize, settings: &[(&str, &str)]) {
             });
         }
     }
-    compare_to_the_end(pair, generator, &names);
+    compare_to_the_end(pair, generator_for(&cluster[0], protocol, &names), &names);
 }
 
 /// Compares commands and scripts at the node after the home, and messages at the first two nodes.

@@ -95,7 +95,7 @@ fn a_waiting_pop_follows_its_home_to_the_successor() {
 #[test]
 fn the_job_of_a_pop_that_outlives_its_node_is_traced() {
     assert_occur(
-        &run_plans(HomesPlan::with_queues, [47_000_267, 49_000_042]),
+        &run_plans(|it| HomesPlan::with_queues(it).varied(), [11, 33]),
         &[
             "audit: jobs moved without an answer",
             "audit: jobs in a reply that did not arrive",
@@ -107,6 +107,12 @@ fn the_job_of_a_pop_that_outlives_its_node_is_traced() {
 fn a_planned_stop_in_a_backlog_hides_no_write_of_its_site() {
     let batch = run_plans(|it| HomesPlan::from_seed(it).varied(), 1..5);
     assert_occur(&batch, &["stop in a backlog: site numbers"]);
+}
+
+#[test]
+fn a_short_break_of_the_link_does_not_end_the_wait_of_a_planned_stop() {
+    let batch = run_plans(|it| HomesPlan::from_seed(it).varied(), [47, 53]);
+    assert_occur(&batch, &["stop in a backlog: breaks within a stop"]);
 }
 
 /// The sites are 5 ms apart, and the link between their homes is broken.
@@ -123,7 +129,7 @@ fn a_node_that_passes_its_writes_on_closes_its_connections_without_an_error() {
 
 #[test]
 fn under_the_role_queue_no_cut_doubles_a_job_and_no_worker_gets_an_error() {
-    let batch = run_plans(|it| HomesPlan::with_queues(it).varied(), 1..9);
+    let batch = run_plans(|it| HomesPlan::with_queues(it).varied(), [3, 4, 21, 23, 55]);
     assert_occur(
         &batch,
         &["cut: excused closed connection", "cut: take-overs"],

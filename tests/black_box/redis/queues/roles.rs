@@ -1,5 +1,7 @@
 //! The role `queue` of `--redis-db`, and `causet take-over`.
 
+use std::time::Duration;
+
 use super::HOMES;
 use super::blocking::{await_blocked, begin};
 use crate::redis::sites::{home_first, two_sites_with};
@@ -86,7 +88,9 @@ fn a_site_that_is_cut_off_from_a_queue_reads_it_and_adds_to_it_but_takes_nothing
         "LREM jobs 0 a",
         "DEL jobs",
         "EXPIRE jobs 0",
+        "EXPIREAT jobs 1",
         "FLUSHDB",
+        "FLUSHALL",
         "INCR id",
         "HINCRBY counts f 1",
         "ZADD due INCR 1 m",
@@ -105,7 +109,12 @@ fn a_site_that_is_cut_off_from_a_queue_reads_it_and_adds_to_it_but_takes_nothing
         "MULTI\nRPUSH jobs never\nINCR id\nEXEC",
         &["OK", "QUEUED", "QUEUED"],
     );
-    Client::of(node).expect("COPY k k DB 2", "-TRYAGAIN");
+    Client::of(node).expect_all(&[
+        ("SET k 1", "OK"),
+        ("COPY k k DB 2", "-TRYAGAIN"),
+        ("FLUSHALL", "-TRYAGAIN"),
+        ("GET k", "1"),
+    ]);
     west.expect_all(&[
         ("BLPOP jobs 0.01", "nil"),
         ("XREAD BLOCK 0 STREAMS log 0", "[[log [[1-0 [f v]]]]]"),
@@ -185,6 +194,33 @@ fn a_take_over_drains_a_lost_site_outlasts_a_restart_and_ends_when_the_site_is_b
 }
 
 #[test]
+fn a_returning_site_repeats_no_count_and_no_removal_of_a_take_over() {
+    let sites = two_sites_with(ROLES);
+    let [mut east, mut west] = sites.clients(2);
+    east.run_all(["SET id 1", "ZADD due 1 a", "HSET held a 1", "SET lock 1"]);
+    let commands = [
+        ("INCR id", "2", "3"),
+        ("ZREM due a", "1", "0"),
+        ("HDEL held a", "1", "0"),
+        ("DEL lock", "1", "0"),
+    ];
+    let mut clients = commands.map(|_| Client::of(&sites.cluster[0]).select(2));
+    sites.cluster.await_convergence(TIMEOUT);
+    sites.cluster[0].freeze();
+    await_warning(&sites.cluster[1], "run causet take-over east");
+    take_over(&sites.cluster[1], "east").expect_code(0);
+    for (client, (command, first, _)) in clients.iter_mut().zip(commands) {
+        west.expect(command, first);
+        client.send(format!("{command}\n")).unwrap();
+    }
+    sites.proxy.delay(Duration::from_millis(50));
+    sites.cluster[0].thaw();
+    for (client, (_, _, second)) in clients.iter_mut().zip(commands) {
+        client.expect_next(second);
+    }
+}
+
+#[test]
 fn a_peer_without_the_role_gets_a_warning_and_prevents_a_take_over() {
     let nodes = [ROLES, HOMES].map(|it| redis::site_node("west", it));
     let cluster = redis::site_of(nodes);
@@ -194,4 +230,13 @@ fn a_peer_without_the_role_gets_a_warning_and_prevents_a_take_over() {
     );
     let stderr = take_over(&cluster[0], "east").expect_code(1).stderr;
     assert!(stderr.contains(&cluster[1].name()), "{stderr}");
+}
+
+#[test]
+fn the_status_advises_no_take_over_of_a_misspelled_site() {
+    let cluster = redis::site(1, &[("redis-db", "2=queue:esat")]);
+    let node = &cluster[0];
+    expect_close(node, "LPOP jobs", &[]);
+    await_warning(node, "--redis-db names a site that no node has (esat)");
+    assert!(!node.cli(&["status"]).stdout.contains("take-over"));
 }

@@ -100,7 +100,10 @@ fn a_change_that_was_undone_fails_a_transaction_in_any_shard() {
             ("DEL #", &format!("EVAL {script} 1 # #"), false),
             ("DEL #", &format!("EVAL {script} 0 #"), false),
             ("HSET # f 1", "HSET # g 1;HDEL # g", false),
+            ("SET # 1", "INCR #;DECR #", false),
+            ("DEL #", "MSET # 1 other# 1;DEL # other#", false),
             ("DEL #;SET # 1", "SETNX # 2;GET #;SET other# 1", true),
+            ("DEL #;SET other# 1", "DEL #;DEL other#", true),
         ] {
             writer.run_all(before.replace('#', &key).split(';'));
             let change = change.replace('#', &key);

@@ -15,6 +15,7 @@ use std::cell::{Cell, RefCell};
 use std::ops::Range;
 use std::rc::Rc;
 
+use causet::core::id::Scope;
 use causet::core::span::LONG_SPAN_US;
 use futures::future::{try_join, try_join_all, try_join3};
 use rand::RngExt;
@@ -194,6 +195,7 @@ impl<'a> LongGroups<'a> {
             return pool.call_same_node(period, &group.script()).await.map(drop);
         }
         let watch = format!("WATCH {}; {}", group.source(), group.source_read());
+        let homes = self.homes_in(pool.site);
         let replies = pool.call_same_node(period, &watch).await?;
         let found = number_in(replies.trim_start_matches("OK; "));
         let found = found.filter(|it| group.task == Task::Raise || *it == group.items());
@@ -205,7 +207,11 @@ impl<'a> LongGroups<'a> {
         }
         // The rivals begin only once the group has run, so this can only be a later attempt.
         if self.deployment.work.runs_of(group.number).is_empty() {
-            self.judge.anomaly(period, "needless abort", &watch)?;
+            if self.homes_in(pool.site) == homes {
+                self.judge.anomaly(period, "needless abort", &watch)?;
+            } else {
+                self.judge.count("aborts after a change of the home");
+            }
         }
         Err(Interruption::Refused)
     }
@@ -298,6 +304,14 @@ impl<'a> LongGroups<'a> {
         });
         let left_ms = joined.map(|it| it.until_ms).fold(time_ms.end, u64::max);
         self.judge.had_crash(time_ms.start..left_ms + SPREAD_MS)
+    }
+
+    /// Returns the home that each node of `site` has chosen.
+    fn homes_in(&self, site: usize) -> Vec<Option<usize>> {
+        let nodes = self.deployment.nodes_of(site).into_iter();
+        nodes
+            .map(|it| self.deployment.home(it, Scope::Site))
+            .collect()
     }
 
     fn pool(&self, site: usize) -> Pool<'a> {

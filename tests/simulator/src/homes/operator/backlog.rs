@@ -2,6 +2,8 @@
 //!
 //! The backlog is a fault like a cut. The stop excuses nothing, and must end within its 30 s.
 
+use std::convert::Infallible;
+use std::future::pending;
 use std::time::Duration;
 
 use rand::RngExt;
@@ -20,6 +22,10 @@ const VALUE_BYTES: usize = 10_000;
 /// Beyond this time, a stop would count as a crash.
 const STOP_TIME: Duration = Duration::from_secs(30);
 
+/// A break begins after the stopping node has had time for a link to another owner.
+const BREAK_AFTER_MS: u64 = 3_000;
+const BREAK_MS: u64 = 6_000;
+
 #[derive(Debug, Clone, Copy)]
 pub(in crate::homes) struct Backlog {
     /// The length of the cut in which the backlog arises; `None` if the links stay up.
@@ -28,6 +34,8 @@ pub(in crate::homes) struct Backlog {
     values: usize,
     /// The time from the heal, or from the last of those writes, to the stop.
     delay_ms: u64,
+    /// True if the links between the sites break once more while the stop lasts.
+    has_break: bool,
 }
 
 impl Backlog {
@@ -37,6 +45,7 @@ impl Backlog {
             cut_ms: rng.random_bool(0.7).then(|| rng.random_range(1_500..8_000)),
             values: [0, 30, 120][rng.random_range(0..3)],
             delay_ms: rng.random_range(0..delay_max_ms),
+            has_break: rng.random_bool(0.3),
         }
     }
 }
@@ -61,7 +70,12 @@ impl Operator<'_> {
         self.pace.burst().await;
         log::warn!("{} ms: n{node} stops", self.judge.now_ms());
         self.patience.set(STOP_TIME);
-        self.within_patience("stop", deployment.stop(node)).await?;
+        tokio::select! {
+            biased;
+            result = self.within_patience("stop", deployment.stop(node)) => result?,
+            never = self.break_links_once(), if backlog.has_break => match never {},
+        }
+        deployment.network.heal();
         log::warn!("{} ms: n{node} has stopped", self.judge.now_ms());
         self.pace.burst().await;
         sleep_ms(backlog.delay_ms).await;
@@ -74,6 +88,16 @@ impl Operator<'_> {
         deployment.narrow_links(None);
         self.patience.set(PATIENCE);
         self.recover().await
+    }
+
+    async fn break_links_once(&self) -> Infallible {
+        let deployment = self.deployment;
+        sleep_ms(BREAK_AFTER_MS).await;
+        deployment.separate(&deployment.nodes_of(0), &deployment.nodes_of(1));
+        sleep_ms(BREAK_MS).await;
+        deployment.network.heal();
+        self.judge.count("breaks within a stop");
+        pending().await
     }
 
     /// Writes at each site those of `count` values whose shards have an owner there.
