@@ -116,6 +116,11 @@ impl EmbeddedPort {
         succession
     }
 
+    /// True once a stop has ended its first wait for another owner, during which the node serves.
+    pub fn is_handing_over(&self) -> bool {
+        self.port.state.shutdown.is_finishing_groups()
+    }
+
     /// Lets the node's site stand in for the queues of `lost`, as `causet take-over` does.
     ///
     /// # Errors

@@ -225,6 +225,11 @@ impl Deployment {
         self.port(node).is_some_and(|it| it.is_cut_off())
     }
 
+    /// See [`EmbeddedPort::is_handing_over`].
+    pub fn is_handing_over(&self, node: usize) -> bool {
+        self.port(node).is_some_and(|it| it.is_handing_over())
+    }
+
     /// Connects to a node, unless it is down or refuses connections.
     pub fn connect(&self, node: usize) -> Option<RedisConnection> {
         let _inside = self.enter(node);

@@ -73,7 +73,7 @@ impl Operator<'_> {
         tokio::select! {
             biased;
             result = self.within_patience("stop", deployment.stop(node)) => result?,
-            never = self.break_links_once(), if backlog.has_break => match never {},
+            never = self.break_links_once(node), if backlog.has_break => match never {},
         }
         deployment.network.heal();
         log::warn!("{} ms: n{node} has stopped", self.judge.now_ms());
@@ -90,13 +90,16 @@ impl Operator<'_> {
         self.recover().await
     }
 
-    async fn break_links_once(&self) -> Infallible {
+    /// Breaks the links only while `node` still serves. Later, its site may lack an owner.
+    async fn break_links_once(&self, node: usize) -> Infallible {
         let deployment = self.deployment;
         sleep_ms(BREAK_AFTER_MS).await;
-        deployment.separate(&deployment.nodes_of(0), &deployment.nodes_of(1));
-        sleep_ms(BREAK_MS).await;
-        deployment.network.heal();
-        self.judge.count("breaks within a stop");
+        if !deployment.is_handing_over(node) {
+            deployment.separate(&deployment.nodes_of(0), &deployment.nodes_of(1));
+            sleep_ms(BREAK_MS).await;
+            deployment.network.heal();
+            self.judge.count("breaks within a stop");
+        }
         pending().await
     }
 
