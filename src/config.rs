@@ -349,9 +349,8 @@ pub struct Limits {
     /// The maximum number of open connections from clients and peers. Further connections wait to
     /// be accepted.
     pub connections_max: usize,
-    /// The number of connections that the actors' thread serves itself. `None` selects a number
-    /// that suits the machine.
-    pub inline_connections: Option<u64>,
+    /// The number of connections that the actors' thread serves itself (ADR 21).
+    pub inline_connections: usize,
     /// The longest key in a client's request, in Unicode scalar values. A longer one gets 400.
     /// Stored and replicated keys may be longer.
     pub key_max_chars: usize,
@@ -414,21 +413,13 @@ impl Limits {
         const CEILING: usize = 2 << 30;
         self.bodies_max_bytes.clamp(WHOLE_BYTES_MAX, CEILING)
     }
-
-    /// Returns the number of connections that the actors' thread serves itself (ADR 21). With more
-    /// than two cores, workers add enough throughput to be worth their cost much sooner.
-    pub fn inline_connections(&self, cores: usize) -> usize {
-        let default = if cores <= 2 { 128 } else { 8 };
-        let given = self.inline_connections.and_then(|it| it.try_into().ok());
-        given.unwrap_or(default)
-    }
 }
 
 impl Default for Limits {
     fn default() -> Self {
         Self {
             connections_max: 4_096,
-            inline_connections: None,
+            inline_connections: 128,
             key_max_chars: 50,
             body_max_bytes: 8 << 20,
             bodies_max_bytes: 512 << 20,

@@ -181,10 +181,6 @@ impl Setting {
             SettingKind::Number(_) if self.flag == "wait-default-ms" => {
                 format!("for arriving writes, up to {SHORT_WAIT_MAX_MS}")
             }
-            SettingKind::Number(_) if self.flag == "inline-connections" => {
-                let on = |cores| defaults().limits.inline_connections(cores);
-                format!("{} on one or two cores, else {}", on(2), on(3))
-            }
             SettingKind::Number(number) => number.get(&defaults()).to_string(),
         }
     }
@@ -307,7 +303,7 @@ pub static SETTINGS: &[Setting] = &[
     number!("members-max", "MEMBERS_MAX", Count("members"), 1..=10_000, Usize membership.members_max, "Most members and removal marks that are kept; a request to add one more is refused"),
 
     number!("connections-max", "CONNECTIONS_MAX", Count("connections"), 1..=MILLION, Usize limits.connections_max, "Most open connections of clients; further clients wait, and peers have slots of their own"),
-    number!("inline-connections", "INLINE_CONNECTIONS", Count("connections"), 0..=1_024, OptionalU64 limits.inline_connections, "Most connections that the actors' thread serves itself, which saves CPU; worker threads serve the others"),
+    number!("inline-connections", "INLINE_CONNECTIONS", Count("connections"), 0..=1_024, Usize limits.inline_connections, "Most connections that the actors' thread serves itself, which saves CPU; worker threads serve the others"),
     number!("key-max-chars", "KEY_MAX_CHARS", Count("characters"), 1..=Key::MAX_CHARS as u64, Usize limits.key_max_chars, "Longest key in a request to this replica; a longer one gets 400. Longer keys that are already stored are kept, replicated, listed and exported"),
     number!("body-max-bytes", "BODY_MAX_BYTES", Bytes, 1..=1 << 30, Usize limits.body_max_bytes, "Largest request body; a larger one gets 413"),
     number!("bodies-max-bytes", "BODIES_MAX_BYTES", Bytes, 1..=1 << 40, Usize limits.bodies_max_bytes, "Most bytes of clients' request bodies held at once, with equal budgets for peers and for unread responses; further requests get 503"),

@@ -110,7 +110,7 @@ impl FileBudget {
             waiting: share(full.waiting),
             overflow: share(full.overflow),
             workers,
-            inline: settings.limits.inline_connections(cores),
+            inline: settings.limits.inline_connections,
         };
         // Descriptors beyond all shares let the pools of a large cluster keep their connections.
         let surplus = limit - reserved - SHARES - available;
@@ -156,7 +156,7 @@ mod tests {
         let divide = |limit| FileBudget::divide(limit, OPEN, 4, &settings(3)).unwrap();
         let wanted = divide(1_024).wanted;
         let full = ConnectionLimits {
-            inline: 8,
+            inline: 128,
             ..ConnectionLimits::new(4_096, 4)
         };
         assert_eq!(divide(wanted).inbound, full);
