@@ -14,7 +14,7 @@ use std::borrow::Cow;
 use crate::core::id::Address;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::metadata::GroupRole;
-use crate::core::request::{ClientWrite, WriteOptions};
+use crate::core::request::{Change, ClientWrite, WriteOptions};
 use crate::core::sharding::routing::{OwnerChoice, Topology};
 use crate::core::snapshot::{Snapshot, SnapshotRead};
 use crate::core::store::{Examination, KeyOrder, PartEntry, Selection};
@@ -49,6 +49,11 @@ pub fn all_check_room(topology: &Topology) -> bool {
 /// True if all peers understand the [role](GroupRole) of a write.
 pub fn all_know_groups(topology: &Topology) -> bool {
     topology.versions.values().all(|it| *it >= SPAN_VERSION)
+}
+
+/// True if all peers apply the [`WriteOptions::expire`] of an edit.
+pub fn all_take_edits_with_expiry(topology: &Topology) -> bool {
+    topology.versions.values().all(|it| *it >= QUEUE_VERSION)
 }
 
 /// True if `peer` sends relayed commands again, without a deadline, that a long span has delayed.
@@ -100,6 +105,9 @@ pub fn is_outdated(owner: Address, operation: &ForwardedOperation, topology: &To
         }
     } else if matches!(operation, ForwardedOperation::ShrinkCache(..)) {
         CACHE_VERSION
+    } else if writes().any(|it| matches!(it.change, Change::Edit(_)) && it.options.expire.is_some())
+    {
+        QUEUE_VERSION
     } else if writes().any(|write| write.change.patches_elements()) {
         SPAN_VERSION
     } else if is_read_of_level_4(operation) || writes().any(ClientWrite::needs_strings) {

@@ -23,6 +23,7 @@
 //! - Work with a state of its own has its own type: [`PartReader`], [`Resume`], [`KeyCensus`],
 //!   [`ServedPages`], [`StoreSnapshot`] and [`StoreReplay`].
 
+mod busy_keys;
 mod cells;
 mod changed_keys;
 mod changes;
@@ -105,6 +106,7 @@ pub use self::merge_cache::MergeStats;
 pub use self::meter::{JobPace, WorkMeter};
 pub use self::page::{PageLimits, PageQuery, Paging, RepairPage, RepairPart};
 pub use self::part::{MergedEntry, PartEntry, PartReader, ReadError, Selection, Versions};
+use self::patched_key::PatchedKey;
 pub use self::prefixes::KeyPrefixes;
 pub use self::presumed_expiry::PresumedExpiry;
 use self::pruning::PruningPass;
@@ -186,9 +188,27 @@ impl Store {
 
     /// Unpacks the key of a patch once, for both its check and its write.
     pub fn prepare_for(&mut self, write: &ClientWrite) {
-        if write.change.writes_cells() {
+        let is_packed = |it: &PatchedKey| it.packed_len() > 0 && it.as_lone_string().is_none();
+        if write.change.writes_cells() && self.contents().patched(&write.key).is_some_and(is_packed)
+        {
             self.keyspace.make_busy(&write.key);
         }
+    }
+
+    /// Ages the cache of unpacked keys, and gives it a part of the store's `free_bytes`. Returns
+    /// true if some keys are due for [`Store::pack_busy_keys`].
+    pub fn tick_busy_keys(&mut self, free_bytes: u64) -> bool {
+        self.keyspace.tick_busy_keys(free_bytes)
+    }
+
+    /// Packs the keys that are due, as far as the step's budget allows.
+    pub fn pack_busy_keys(&mut self) {
+        while !self.meter().is_spent() && self.keyspace.pack_oldest_key(0) {}
+    }
+
+    /// Returns an upper bound of the memory that the cache of unpacked keys takes.
+    pub fn busy_key_bytes(&self) -> u64 {
+        self.keyspace.busy_key_bytes()
     }
 
     /// Checks a write against the state of its key at `now`.
@@ -561,6 +581,7 @@ mod tests {
     mod list;
     mod lives;
     mod pruning;
+    mod shortcuts;
     mod steps;
     mod table;
 

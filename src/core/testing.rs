@@ -291,10 +291,10 @@ fn write_in(
     let version = Arc::new(Version {
         id,
         deps: Arc::new(deps),
-        content: match (plan.chosen.clone(), plan.patch.deadline) {
-            (Some(Change::Put(value)), Some(deadline)) => Content::Expiring(value, deadline),
-            (Some(Change::Put(value)), None) => Content::Value(value),
-            (Some(Change::Delete), _) => Content::Tombstone,
+        content: match (change.clone(), plan.patch.deadline) {
+            (Change::Put(value), Some(deadline)) => Content::Expiring(value, deadline),
+            (Change::Put(value), None) => Content::Value(value),
+            (Change::Delete, _) => Content::Tombstone,
             _ => Content::Patch(plan.patch.changes(patch, id)),
         },
     });

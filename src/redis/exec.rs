@@ -4,6 +4,7 @@
 //! transaction, takes the turn at its keys, and runs it. A script is one command, whose calls pass
 //! [`Executor::call`] like those of a transaction. Both run as a [`group`].
 
+mod carried_expiry;
 pub(crate) mod command;
 mod group;
 mod listed;
@@ -35,7 +36,7 @@ use self::runs::Run;
 use self::transaction::Transaction;
 use self::turns::{KeyTurns, Turn, TurnKind};
 use super::commands::call::{Call, Outcome};
-use super::commands::context::Context;
+use super::commands::context::{Context, NextExpiry};
 use super::commands::increments;
 use super::commands::signature::Signature;
 use super::commands::spec::Handler;
@@ -132,7 +133,8 @@ pub(crate) enum Execution {
 /// The commands that share one turn.
 #[derive(Debug, Clone, Copy)]
 enum Unit<'u> {
-    Command(&'u Command),
+    /// With the next command of its pipeline, which may share its write.
+    Command(&'u Command, Option<&'u Command>),
     Run(Run<'u>),
     /// With its EXEC.
     Transaction(&'u Transaction<'u>, &'u Command),
@@ -141,7 +143,7 @@ enum Unit<'u> {
 impl<'u> Unit<'u> {
     fn commands(self) -> &'u [Command] {
         match self {
-            Self::Command(command) => std::slice::from_ref(command),
+            Self::Command(command, _) => std::slice::from_ref(command),
             Self::Run(run) => run.commands,
             Self::Transaction(transaction, _) => transaction.commands(),
         }
@@ -238,6 +240,7 @@ impl Executor {
             subscriber: None,
             messages: None,
             home: None,
+            next_expiry: NextExpiry::None,
             has_patient_sender: false,
             may_close: true,
             was_delayed: Rc::default(),
@@ -257,8 +260,10 @@ impl Executor {
         loop {
             let unit = match transaction {
                 Some(transaction) => Unit::Transaction(transaction, queue.first()),
-                None => Run::at_start_of(queue.together(), context)
-                    .map_or(Unit::Command(queue.first()), Unit::Run),
+                None => Run::at_start_of(queue.together(), context).map_or(
+                    Unit::Command(queue.first(), queue.together().get(1)),
+                    Unit::Run,
+                ),
             };
             context.caller.may_start_again = true;
             let result = self.execute_unit(context, unit, origin, diversion).await;
@@ -285,7 +290,7 @@ impl Executor {
             Unit::Transaction(transaction, exec) => transaction
                 .check(context)
                 .inspect_err(|_| self.count(exec))?,
-            Unit::Command(_) | Unit::Run(_) => {
+            Unit::Command(..) | Unit::Run(_) => {
                 for command in unit.commands() {
                     command.check(context).await?;
                 }
@@ -316,10 +321,13 @@ impl Executor {
         }
         let single = |outcome| Answered { count: 1, outcome };
         let result = match unit {
-            Unit::Command(command) => self
-                .call(context, command, Within::Nothing)
-                .await
-                .map(single),
+            Unit::Command(command, next) => {
+                let result = carried_expiry::call(self, context, command, next, Within::Nothing);
+                result.await.map(|(outcome, has_carried)| Answered {
+                    count: 1 + usize::from(has_carried),
+                    outcome,
+                })
+            }
             Unit::Run(run) => Box::pin(run.execute(self, context))
                 .await
                 .map(Answered::replies),
@@ -336,7 +344,9 @@ impl Executor {
     fn join_turn(&self, context: &Context, unit: Unit) -> Turn<'_> {
         let turns = &self.turns;
         let (keys, is_exclusive) = match unit {
-            Unit::Command(command) => (turns.hashes(&command.keys), command.is_exclusive(context)),
+            Unit::Command(command, _) => {
+                (turns.hashes(&command.keys), command.is_exclusive(context))
+            }
             Unit::Run(run) => (turns.hashes(run.keys()), run.is_exclusive(context)),
             Unit::Transaction(..) => (turns.hashes(unit.keys(context)), true),
         };

@@ -29,6 +29,8 @@ const DEADLINE_MS: u64 = 1_000_000;
 /// The cleanup that a store has had before it is measured.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Stage {
+    /// The small keys are all in the cache of unpacked keys, whose bytes count too.
+    Busy,
     Written,
     Pruned,
     Expired,
@@ -202,6 +204,7 @@ impl Shape {
         let end = Timestamp::from_ms(DEADLINE_MS);
         store.expire(end);
         store.collect_tombstones(end);
+        store.tick_busy_keys(u64::MAX);
         let before = ALLOCATED.current_usage();
         for name in &names[..names.len().min(4 * KEYS / self.cells())] {
             self.write(&mut store, name);
@@ -209,17 +212,23 @@ impl Shape {
         let stable: Watermark = (0..100).map(|it| (writer(it).member, end)).collect();
         let measure = |stage| {
             match stage {
-                Stage::Written => {}
+                Stage::Busy => {}
+                Stage::Written => {
+                    store.tick_busy_keys(0);
+                    store.pack_busy_keys();
+                    // This tick frees the room of the cache's queue.
+                    store.tick_busy_keys(0);
+                }
                 Stage::Pruned => store.prune_dependencies(end, &stable),
                 Stage::Expired => store.expire(end),
             }
             (
                 stage,
-                store.summary().bytes,
+                store.summary().bytes + store.busy_key_bytes(),
                 (ALLOCATED.current_usage() - before) as u64,
             )
         };
-        [Stage::Written, Stage::Pruned, Stage::Expired]
+        [Stage::Busy, Stage::Written, Stage::Pruned, Stage::Expired]
             .map(measure)
             .into()
     }
@@ -288,7 +297,13 @@ fn the_account_is_within_a_quarter_of_the_allocated_bytes() {
                     "key of {key_bytes} bytes, {shape:?}, {stage:?}: {} % of {allocated} bytes",
                     100 * counted / allocated
                 );
-                if counted.abs_diff(allocated) > allocated / 4 {
+                // The account has a busy key in both of its forms.
+                let excess_max = if stage == Stage::Busy {
+                    allocated
+                } else {
+                    allocated / 4
+                };
+                if !(allocated - allocated / 4..=allocated + excess_max).contains(&counted) {
                     wrong.push((key_bytes, shape, stage, counted, allocated));
                 }
             }

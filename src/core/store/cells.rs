@@ -59,6 +59,7 @@ mod time_bounds;
 mod version_parts;
 mod visits;
 
+use std::hint::black_box;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
@@ -140,7 +141,7 @@ impl KeyCells {
             }
         }
         if visible_from.is_some() {
-            self.deps.merge(deps);
+            self.deps.merge_for(changes, deps);
         }
         visible_from
     }
@@ -322,6 +323,16 @@ impl KeyCells {
     /// Returns the number of cells, including leases.
     pub(super) fn len(&self) -> usize {
         self.lives.cell_count() + self.parts.as_ref().map_or(0, |it| it.cells().len())
+    }
+
+    /// Brings the cells of a small key into the CPU's cache.
+    pub(super) fn preload(&self) {
+        if self.is_small() {
+            black_box((self.live_until(), self.working_weight()));
+            for cell in self.stored_cells() {
+                black_box(cell.id());
+            }
+        }
     }
 
     /// Returns the names and IDs of all cells.
@@ -526,8 +537,19 @@ impl KeyCells {
     pub(super) fn is_small(&self) -> bool {
         match &self.parts {
             Some(parts) => parts.is_small(),
-            None => self.lives.lone_string().is_some(),
+            None => self.is_lone_string(),
         }
+    }
+
+    /// True if the key has one string and nothing else.
+    pub(super) fn is_lone_string(&self) -> bool {
+        self.parts.is_none() && self.lives.lone_string().is_some()
+    }
+
+    /// Returns the memory of the parts and of the fixed structures, in the working form.
+    pub(super) fn working_weight(&self) -> usize {
+        let parts = self.parts.as_deref().map_or(0, Parts::weight);
+        weights::KEY_CELLS + parts + self.lives.structure_weight()
     }
 
     /// Returns the memory of the parts and of the fixed structures, in the form at rest.
@@ -535,15 +557,11 @@ impl KeyCells {
         if let Some(weight) = LoneString::weight_for(self) {
             return weight;
         }
-        let own = match &self.parts {
-            Some(parts) if parts.is_small() => {
-                let lives = usize::from(!self.lives.is_empty()) * weights::PACKED_LIVES;
-                weights::PACKED_KEY + lives + parts.packed_weight()
-            }
-            Some(parts) => weights::KEY_CELLS + parts.weight(),
-            None => weights::KEY_CELLS,
+        let Some(parts) = self.parts.as_ref().filter(|it| it.is_small()) else {
+            return self.working_weight();
         };
-        own + self.lives.structure_weight()
+        let lives = usize::from(!self.lives.is_empty()) * weights::PACKED_LIVES;
+        weights::PACKED_KEY + lives + parts.packed_weight() + self.lives.structure_weight()
     }
 
     /// Returns the dependencies of the patches and touches, apart from those that every owner has.

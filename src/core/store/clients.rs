@@ -10,6 +10,7 @@ use super::claims::CLAIM_BYTES_MAX;
 use super::conflicts::is_cache_entry;
 use super::contents::Contents;
 use super::keyspace::Keyspace;
+use super::patched_key::PatchedKey;
 use super::table::{KeyHash, Row};
 use super::{ApplyOutcome, weights};
 use crate::core::id::Key;
@@ -103,19 +104,28 @@ pub(super) fn check_write(
         }
         Change::Save(value) => Ok(plan_save(contents, key, value, query)),
         Change::Edit(edit) => {
+            // The edit may end one of several lives, which a touch behind it would not extend.
+            let with_one_life = |plan: WritePlan| match plan.patch.leases.len() {
+                2.. if options.expire.is_some() => {
+                    Err(failure(KeyOutcome::Conflict, Detail::Outline))
+                }
+                _ => Ok(plan),
+            };
             if let Edit::Add(addition) = &**edit {
                 let plan = plan_addition(contents, key, addition, query);
-                return plan.map_err(|it| failure(KeyOutcome::Rejected(it), Detail::Outline));
+                let plan = plan.map_err(|it| failure(KeyOutcome::Rejected(it), Detail::Outline))?;
+                return with_one_life(plan);
             }
             let view = contents.view_of(key, contents.cells_or_none(key), now);
             let resolved = KeyView::resolve(view.as_ref(), key, edit, now);
             let resolved = resolved.map_err(|it| failure(it, Detail::Outline))?;
-            let chosen = if resolved.leaves_empty_version {
+            let mut chosen = if resolved.leaves_empty_version {
                 ClientWrite::delete(key.clone())
             } else {
                 resolved.patch
             };
-            let plan = check_write(contents, &chosen, context, now)?;
+            chosen.options.expire = chosen.options.expire.or(options.expire);
+            let plan = with_one_life(check_write(contents, &chosen, context, now)?)?;
             Ok(WritePlan {
                 outcome: Some(KeyOutcome::Edited(resolved.count)),
                 // A move frees as much as it adds, and a stream's mark is smaller than an entry.
@@ -364,11 +374,10 @@ fn apply_local_patch(keyspace: &mut Keyspace, write: Write, now: Timestamp) -> V
     let id = write.id();
     keyspace.apply(write);
     let contents = keyspace.contents();
-    contents.merged(
-        &key,
-        &contents.cells_or_none(&key),
-        id,
-        now,
-        Detail::Outline,
-    )
+    let patched = contents.patched(&key);
+    if let Some(state) = patched.and_then(|it| contents.read_lone_string(it, now)) {
+        return state;
+    }
+    let cells = patched.map_or_else(|| contents.cells_or_none(&key), PatchedKey::cells);
+    contents.merged(&key, &cells, id, now, Detail::Outline)
 }

@@ -90,12 +90,18 @@ impl Contents {
         let Some(patched) = self.patched(key) else {
             return self.version(key);
         };
-        if let Some(state) = patched.as_lone_string().and_then(|it| it.read(key, now)) {
-            self.meter.count_keys(1);
-            return Some(self.after_collections(state));
+        if let Some(state) = self.read_lone_string(patched, now) {
+            return Some(state);
         }
         let cells = self.cells_of(patched);
         Some(self.merged(key, &cells, cells.newest()?, now, detail))
+    }
+
+    /// Like [`Contents::read`], without unpacking. Returns `None` unless the key is a live string.
+    pub(super) fn read_lone_string(&self, patched: &PatchedKey, now: Timestamp) -> Option<Version> {
+        let state = patched.as_lone_string()?.read(patched.key(), now)?;
+        self.meter.count_keys(1);
+        Some(self.after_collections(state))
     }
 
     /// Returns the key's current version, without its patches.
@@ -291,6 +297,21 @@ impl Contents {
                 value.preload();
             }
         }
+        if self.ledger.summary.cells > 0 {
+            self.preload_cells(hashes);
+        }
+    }
+
+    /// Each pass follows one more pointer of all keys, so that their cache misses overlap.
+    fn preload_cells(&self, hashes: &[KeyHash]) {
+        let mut keys = [None; PRELOAD_COUNT];
+        for (patched, hash) in keys.iter_mut().zip(hashes) {
+            *patched = self.slot(hash.slot()).cells.candidate(*hash);
+        }
+        for patched in keys.into_iter().flatten() {
+            black_box((patched.key().as_bytes().first().copied(), patched.len()));
+        }
+        keys.into_iter().flatten().for_each(PatchedKey::preload);
     }
 
     fn table(&self, hash: KeyHash) -> &VersionTable {

@@ -37,6 +37,7 @@ pub(crate) enum Job {
     Expire,
     Collect,
     Prune,
+    PackKeys,
     Evict,
     EvictConflicts,
     MoveDigestCutoff,
@@ -53,6 +54,7 @@ impl Job {
             Self::Expire => "the removal of expired values",
             Self::Collect => "the collection of tombstones",
             Self::Prune => "the pruning of dependencies",
+            Self::PackKeys => "the packing of small keys",
             Self::Evict => "the choice of keys to evict",
             Self::EvictConflicts => "the eviction of conflicting cache entries",
             Self::MoveDigestCutoff => "the digest",
@@ -167,7 +169,10 @@ impl Jobs {
         store.keyspace.retain_staged(&bounds.repair_numbers);
         self.footprint.tick();
         store.keyspace.set_owned_slots(&bounds.owned_slots);
-        store.keyspace.pack_busy_keys(0);
+        let free_bytes = self.limits.bytes.saturating_sub(store.summary().bytes);
+        if store.tick_busy_keys(if store.is_memory_short { 0 } else { free_bytes }) {
+            self.add(Job::PackKeys);
+        }
         store.conflicts.race_ms = bounds.race_ms;
         store.is_collection_held_back = bounds.is_held_back;
         self.eviction
@@ -193,7 +198,8 @@ impl Jobs {
     /// Takes a measurement of the process, and starts the jobs that free memory.
     pub(crate) fn note_memory(&mut self, store: &mut Store, memory: MemoryUse) {
         store.is_memory_short = memory.pressure >= MemoryPressure::RefuseGrowth;
-        if self.footprint.measure(memory, store.summary().bytes) {
+        let bytes = store.summary().bytes + store.busy_key_bytes();
+        if self.footprint.measure(memory, bytes) {
             self.add(Job::Defragment);
         }
     }
@@ -344,6 +350,7 @@ impl Jobs {
                 let bounds = self.garbage.as_ref()?;
                 store.prune_dependencies(bounds.gc_horizon, &bounds.stable_watermark);
             }
+            Job::PackKeys => store.pack_busy_keys(),
             // The earlier victims are still on their way.
             Job::Evict | Job::EvictConflicts if self.awaits_evictions => {}
             Job::Evict => {

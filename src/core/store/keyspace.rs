@@ -20,9 +20,10 @@
 //! under its lease, or those of the leading string. Counts, digests and lists therefore treat it
 //! like any other record. The cells keep the version's own content, for repairs and the log.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use super::busy_keys::{self, BusyKeys};
 use super::cells::{Garbage, KeyCells, SMALL_CELLS_MAX};
 use super::changed_keys::ChangedKeys;
 use super::changes::compaction::LogUsage;
@@ -40,7 +41,7 @@ use super::sorted_keys::{KeySource, SortedKeys};
 use super::staging::{Staging, StagingStep};
 use super::stored_deps::StoredDeps;
 use super::summary::StoreSummary;
-use super::table::{KeyHash, VersionTable};
+use super::table::{KeyHash, SharedParts, VersionTable};
 use super::{ApplyOutcome, digest};
 use crate::core::clock::Clock;
 use crate::core::clock::watermark::Watermark;
@@ -53,8 +54,6 @@ use crate::core::sharding::slots::SlotSet;
 use crate::core::write::cell::{CellChange, CellName};
 use crate::core::write::{Content, Write};
 
-/// So many small keys stay in their working form after a change, in case another follows.
-const BUSY_KEYS_MAX: usize = 256;
 /// A late write removes so many cells at a time, because their names take more memory than they do.
 const REMOVED_AT_ONCE: usize = 1_000;
 /// Freeing a key with more cells would exceed a step.
@@ -70,8 +69,7 @@ pub(super) struct Keyspace {
     changed_keys: ChangedKeys,
     /// The changes that are not persisted yet; `None` unless persistence is enabled.
     change_log: Option<ChangeLog>,
-    /// Has each key that [awaits packing](PatchedKey::awaits_packing), oldest first.
-    busy_keys: VecDeque<(Slot, Key)>,
+    busy_keys: BusyKeys,
     staging: Staging,
     /// `None` unless a caller takes these.
     erased: Option<ErasedCells>,
@@ -335,7 +333,9 @@ impl Keyspace {
             let replaced = changes.iter().map(old).collect();
             self.journal.record_patch(write, replaced);
         }
-        let applied = self.change_cells(key, |cells| cells.apply(changes, &write.version.deps));
+        let applied = self.change_patched(key, |patched, shared| {
+            patched.apply(changes, &write.version.deps, shared)
+        });
         let Some(visible_from) = applied else {
             return ApplyOutcome::Superseded;
         };
@@ -405,8 +405,16 @@ impl Keyspace {
         self.contents.meter.count_keys(recounted.max(freed));
     }
 
-    /// Runs `change` on the cells of a key, and updates its record, the ledger and the index.
     fn change_cells<T>(&mut self, key: &Key, change: impl FnOnce(&mut KeyCells) -> T) -> T {
+        self.change_patched(key, |patched, _| patched.edit(change))
+    }
+
+    /// Runs `change` on a key with cells, and updates its record, the ledger and the index.
+    fn change_patched<T>(
+        &mut self,
+        key: &Key,
+        change: impl FnOnce(&mut PatchedKey, &mut SharedParts) -> T,
+    ) -> T {
         let hash = KeyHash::of(key);
         let slot = hash.slot();
         let found = self.contents.slot(slot).cells.position(key);
@@ -418,20 +426,18 @@ impl Keyspace {
             data.cells.insert(PatchedKey::new(shared.clone(), cells))
         });
         let patched = &mut data.cells.entries_mut()[index];
-        let was_busy = patched.awaits_packing();
-        let edit = |it: &mut PatchedKey| it.edit(change);
+        let charged = found.map_or(0, |_| patched.busy_weight());
+        let edit = |it: &mut PatchedKey| change(it, &mut self.contents.shared);
         let result = (self.contents.ledger).change_cells(slot, &mut data.summary, patched, edit);
-        if !was_busy && patched.awaits_packing() {
-            self.busy_keys.push_back((slot, patched.key().clone()));
-        }
         data.newest = data.newest.max(patched.newest().unwrap_or_default());
         data.has_unpruned_cells |= patched.has_unpruned();
         let is_gone = patched.len() == 0;
         // The times include that of the version, which the record takes over if no cell is left.
         self.contents.ledger.schedule(slot, *patched.due());
+        // A change in place concerns a key without a version.
         let outdated = patched
-            .cells()
-            .record_content()
+            .as_working()
+            .and_then(KeyCells::record_content)
             .and_then(|(value, deadline)| {
                 let row = data.versions.find(hash, key)?;
                 let has_value = match (row.value(), value) {
@@ -448,6 +454,12 @@ impl Keyspace {
                 Some(position)
             });
         }
+        let patched = &mut data.cells.entries_mut()[index];
+        patched.pack_if_string(&mut self.contents.shared);
+        let growth = patched.busy_weight().saturating_sub(charged);
+        if growth > 0 {
+            self.busy_keys.charge(slot, patched.key(), growth);
+        }
         if is_gone {
             data.cells.remove(index);
             self.contents.merge_cache.get_mut().forget(key);
@@ -455,7 +467,9 @@ impl Keyspace {
         if found.is_none() != is_gone && data.versions.find(hash, key).is_none() {
             self.update_index(key);
         }
-        self.pack_busy_keys(BUSY_KEYS_MAX);
+        if growth > 0 {
+            self.make_room_for_busy_key();
+        }
         result
     }
 
@@ -468,21 +482,38 @@ impl Keyspace {
             && patched.packed_len() > 0
         {
             patched.unpack();
-            self.busy_keys.push_back((slot, key.clone()));
-            self.pack_busy_keys(BUSY_KEYS_MAX);
+            self.busy_keys.charge(slot, key, patched.busy_weight());
+            self.make_room_for_busy_key();
         }
     }
 
-    /// Packs all busy keys except the `spared` latest ones.
-    pub(super) fn pack_busy_keys(&mut self, spared: usize) {
-        while self.busy_keys.len() > spared
-            && let Some((slot, key)) = self.busy_keys.pop_front()
-        {
-            let data = &mut self.contents.slots[usize::from(slot)];
-            if let Some(index) = data.cells.position(&key) {
-                Arc::make_mut(data).cells.entries_mut()[index].pack(&mut self.contents.shared);
-            }
+    /// Packs up to two keys for a new one. A job packs any further excess.
+    fn make_room_for_busy_key(&mut self) {
+        if self.pack_oldest_key(busy_keys::ENTRIES_MIN) {
+            self.pack_oldest_key(busy_keys::ENTRIES_MIN);
         }
+    }
+
+    /// Packs the oldest busy key, if it is due and not among the `spared` latest ones.
+    pub(super) fn pack_oldest_key(&mut self, spared: usize) -> bool {
+        let Some((slot, key)) = self.busy_keys.pop_due(spared) else {
+            return false;
+        };
+        self.contents.meter.count_keys(1);
+        let data = &mut self.contents.slots[usize::from(slot)];
+        if let Some(index) = data.cells.position(&key) {
+            Arc::make_mut(data).cells.entries_mut()[index].pack(&mut self.contents.shared);
+        }
+        true
+    }
+
+    pub(super) fn tick_busy_keys(&mut self, free_bytes: u64) -> bool {
+        self.busy_keys.tick(free_bytes);
+        self.busy_keys.has_due(0)
+    }
+
+    pub(super) fn busy_key_bytes(&self) -> u64 {
+        self.busy_keys.bytes()
     }
 
     fn update_index(&mut self, key: &Key) {
@@ -523,7 +554,7 @@ impl Keyspace {
 
     /// Moves the contents of `other` into this store. No slot may have keys in both stores.
     pub(super) fn absorb(&mut self, other: Self) {
-        self.busy_keys.extend(other.busy_keys);
+        self.busy_keys.absorb(other.busy_keys);
         for (ours, theirs) in self.contents.slots.iter_mut().zip(other.contents.slots) {
             if !theirs.is_empty() {
                 *ours = theirs;

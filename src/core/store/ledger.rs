@@ -106,7 +106,10 @@ impl Ledger {
         patched: &mut PatchedKey,
         change: impl FnOnce(&mut PatchedKey) -> T,
     ) -> T {
-        patched.unpack();
+        // The summary would otherwise unpack a copy.
+        if patched.as_lone_string().is_none() {
+            patched.unpack();
+        }
         let before = self.summary_of_cells(slot, patched);
         self.subtract(slot, summary, before);
         self.count_cells(slot, patched, &before, -1);

@@ -8,13 +8,14 @@
 use std::borrow::Cow;
 
 use super::cells::{KeyCells, LoneString, PackedCells};
-use super::schedule::ByCleanup;
+use super::schedule::{ByCleanup, Cleanup};
 use super::summary::StoreSummary;
 use super::table::SharedParts;
 use crate::core::clock::watermark::Watermark;
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
-use crate::core::write::{Content, Write};
+use crate::core::write::cell::CellChange;
+use crate::core::write::{Content, Dependencies, Write};
 
 #[derive(Debug, Clone)]
 enum Form {
@@ -54,6 +55,22 @@ impl PatchedKey {
         result
     }
 
+    /// See [`KeyCells::apply`]. A session's save or touch needs no unpacking.
+    pub(super) fn apply(
+        &mut self,
+        changes: &[CellChange],
+        deps: &Dependencies,
+        shared: &mut SharedParts,
+    ) -> Option<Timestamp> {
+        if let Form::String(string) = &mut self.form
+            && let Some(visible_from) = string.apply(changes, deps, |it| shared.writer(it))
+        {
+            self.due[Cleanup::Expire] = string.live_until();
+            return Some(visible_from);
+        }
+        self.edit(|cells| cells.apply(changes, deps))
+    }
+
     pub(super) fn unpack(&mut self) {
         if let Cow::Owned(cells) = self.cells() {
             self.form = Form::Working(Box::new(cells));
@@ -69,6 +86,13 @@ impl PatchedKey {
             self.form = Form::String(string);
         } else if let Some(packed) = PackedCells::of(cells) {
             self.form = Form::Packed(Box::new(packed));
+        }
+    }
+
+    /// Packs a key that has only a string. That form takes the next save, so it needs no cache.
+    pub(super) fn pack_if_string(&mut self, shared: &mut SharedParts) {
+        if self.as_working().is_some_and(KeyCells::is_lone_string) {
+            self.pack(shared);
         }
     }
 
@@ -119,6 +143,15 @@ impl PatchedKey {
         }
     }
 
+    /// Brings the allocations that a change will need into the CPU's cache.
+    pub(super) fn preload(&self) {
+        match &self.form {
+            Form::Working(cells) => cells.preload(),
+            Form::Packed(_) => {}
+            Form::String(string) => string.preload(),
+        }
+    }
+
     /// Returns the string of a key that is at rest, and has nothing else.
     pub(super) fn as_lone_string(&self) -> Option<&LoneString> {
         match &self.form {
@@ -127,9 +160,17 @@ impl PatchedKey {
         }
     }
 
-    /// True for a small key in the working form.
-    pub(super) fn awaits_packing(&self) -> bool {
-        matches!(&self.form, Form::Working(cells) if cells.is_small())
+    pub(super) fn as_working(&self) -> Option<&KeyCells> {
+        match &self.form {
+            Form::Working(cells) => Some(cells),
+            Form::Packed(_) | Form::String(_) => None,
+        }
+    }
+
+    /// Returns the memory of the working form if the key is small and has that form, or else zero.
+    pub(super) fn busy_weight(&self) -> usize {
+        let busy = self.as_working().filter(|it| it.is_small());
+        busy.map_or(0, KeyCells::working_weight)
     }
 
     pub(super) fn key(&self) -> &Key {
@@ -188,7 +229,10 @@ impl PatchedKey {
 
     /// Returns the cells' part of their slot's summary, whose digest has this `cutoff`.
     pub(super) fn summary(&self, cutoff: Timestamp) -> StoreSummary {
-        self.cells().summary(&self.key, cutoff)
+        let of_string = self
+            .as_lone_string()
+            .and_then(|it| it.summary(&self.key, cutoff));
+        of_string.unwrap_or_else(|| self.cells().summary(&self.key, cutoff))
     }
 
     /// Returns the writes that recreate all cells. Each is small, because a member takes far more

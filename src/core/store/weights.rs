@@ -27,7 +27,7 @@ pub(super) const LEASE: usize = 2 * 96;
 /// The sums of a key with cells other than leases, and the entry of such a key in the key index.
 pub(super) const PARTS: usize = 448;
 /// A packed key without its cells, and its entries in the slot and in the key index.
-pub(super) const PACKED_KEY: usize = 224;
+pub(super) const PACKED_KEY: usize = 208;
 /// The version and the first lease of a packed key, if it has either.
 pub(super) const PACKED_LIVES: usize = 160;
 /// A packed cell, without its name and value.

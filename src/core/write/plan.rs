@@ -25,6 +25,8 @@ pub struct PatchPlan {
     pub life: PlannedLife,
     /// The lives that a touch extends. That of the version has a copy of its value.
     pub leases: Vec<(Life, Option<Value>)>,
+    /// True if the life that the patch begins gets a lease too.
+    pub leases_new_life: bool,
     /// The writer's total that an increment without an ID continues.
     pub total: Option<RunningTotal>,
     /// The writer's stable totals that the increment turns into one.
@@ -109,7 +111,8 @@ impl PatchPlan {
         let lease = |(life, copy): &(Life, Option<Value>)| {
             CellChange::Set(cells.make(CellName::Lease(*life), CellContent::Lease(copy.clone())))
         };
-        let leases = self.leases.iter().map(lease);
+        let of_new_life = self.leases_new_life.then(|| (Life::begun_by(id), None));
+        let leases = self.leases.iter().chain(&of_new_life).map(lease);
         let end = |name: &CellName| cells.change(name.clone(), CellContent::Removed);
         let shares = self.shares.iter().map(|it| cells.share(it));
         let others = leases.chain(self.ended.iter().map(end)).chain(shares);

@@ -8,7 +8,7 @@ use super::call::Call;
 use super::signature::Signature;
 use crate::core::batch::BATCH_MAX;
 use crate::core::id::Key;
-use crate::core::request::{ClientRefusal, ClientWrite, KeyOutcome};
+use crate::core::request::{ClientRefusal, ClientWrite, Expire, KeyOutcome};
 use crate::core::roles::KeyHome;
 use crate::core::sharding::placement::key_hash;
 use crate::core::snapshot::Snapshot;
@@ -77,6 +77,16 @@ impl ScriptState {
     }
 }
 
+/// The state of an EXPIRE that the running command's write may carry (ADR 64).
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum NextExpiry {
+    #[default]
+    None,
+    /// Only the command's first write may take it.
+    Offered(Expire),
+    Applied,
+}
+
 /// The part of a connection that its commands use.
 #[derive(Debug)]
 pub(crate) struct Context<'a> {
@@ -105,6 +115,7 @@ pub(crate) struct Context<'a> {
     pub(crate) messages: Option<Box<DeferredMessages<'a>>>,
     /// `None` unless a home has delegated the commands.
     pub(crate) home: Option<HomeLink>,
+    pub(crate) next_expiry: NextExpiry,
     /// True if a peer has relayed the commands, and sends them again after a wait for a span.
     pub(crate) has_patient_sender: bool,
     /// False if a peer has relayed the commands, and has no queues.
@@ -313,9 +324,29 @@ impl<'a> Context<'a> {
     }
 
     /// Makes a write, with any outcome.
-    pub(crate) async fn submit(&mut self, write: ClientWrite) -> Result<KvsResponse, ServiceError> {
-        let operation = KvsOperation::Write(write);
-        let result = self.store.kvs(&operation, &mut self.caller).await;
+    pub(crate) async fn submit(
+        &mut self,
+        mut write: ClientWrite,
+    ) -> Result<KvsResponse, ServiceError> {
+        let offered = match self.next_expiry {
+            NextExpiry::Offered(expire) if write.options.expire.is_none() => Some(expire),
+            _ => None,
+        };
+        write.options.expire = write.options.expire.or(offered);
+        let mut operation = KvsOperation::Write(write);
+        let mut result = self.store.kvs(&operation, &mut self.caller).await;
+        self.next_expiry = NextExpiry::None;
+        if let (Some(_), KvsOperation::Write(write)) = (offered, &mut operation) {
+            match result.as_ref().map(|it| it.outcome) {
+                Ok(outcome) if outcome.is_write() => self.next_expiry = NextExpiry::Applied,
+                // The store may take the write alone. If it is full, the expiry has its reserve.
+                Ok(KeyOutcome::Conflict) | Err(ServiceError::Refused(ClientRefusal::StoreFull)) => {
+                    write.options.expire = None;
+                    result = Box::pin(self.store.kvs(&operation, &mut self.caller)).await;
+                }
+                _ => {}
+            }
+        }
         if let (Some(watches), Some(key)) = (self.foreign_watches(), operation.key()) {
             watches.note_write(key, result.as_ref().map(|it| it.outcome));
         }

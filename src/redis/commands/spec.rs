@@ -107,6 +107,8 @@ impl Flags {
     pub(crate) const ADDS: Self = Self(1 << 27);
     /// It empties the selected database.
     pub(crate) const FLUSHES: Self = Self(1 << 28);
+    /// It adds to one key, and its write may carry an EXPIRE that follows it.
+    pub(crate) const CARRIES_EXPIRY: Self = Self(1 << 29);
 
     pub(crate) fn has(self, flag: Self) -> bool {
         self.0 & flag.0 != 0

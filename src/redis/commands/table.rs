@@ -95,10 +95,14 @@ const STRINGS: &[CommandSpec] = &[
     command("STRLEN", 2, First, Read, awaited!(strings::strlen)),
     command("GETRANGE", 4, First, Read, awaited!(strings::getrange)),
     command("SUBSTR", 4, First, Read, awaited!(strings::getrange)),
-    command("INCR", 2, First, Count, awaited!(strings::incr, 1)),
-    command("DECR", 2, First, Count, awaited!(strings::incr, -1)),
-    command("INCRBY", 3, First, Count, awaited!(strings::incrby, 1)),
-    command("DECRBY", 3, First, Count, awaited!(strings::incrby, -1)),
+    command("INCR", 2, First, Count, awaited!(strings::incr, 1))
+        .with(Flags::CARRIES_EXPIRY),
+    command("DECR", 2, First, Count, awaited!(strings::incr, -1))
+        .with(Flags::CARRIES_EXPIRY),
+    command("INCRBY", 3, First, Count, awaited!(strings::incrby, 1))
+        .with(Flags::CARRIES_EXPIRY),
+    command("DECRBY", 3, First, Count, awaited!(strings::incrby, -1))
+        .with(Flags::CARRIES_EXPIRY),
     command("SETNX", 3, First, LocalReplace, awaited!(set::setnx)),
     command("GETSET", 3, First, LocalUpdate, awaited!(set::getset)),
     command("GETDEL", 2, First, LocalUpdate, awaited!(strings::getdel)).with(Flags::REMOVES),
@@ -164,8 +168,10 @@ const KEYS: &[CommandSpec] = &[
 
 #[rustfmt::skip]
 const HASHES: &[CommandSpec] = &[
-    command("HSET", -4, First, Update, Edit(EditCommand::Hset)).with(Flags::ADDS),
-    command("HMSET", -4, First, Replace, Edit(EditCommand::Hmset)).with(Flags::ADDS),
+    command("HSET", -4, First, Update, Edit(EditCommand::Hset)).with(Flags::ADDS)
+        .with(Flags::CARRIES_EXPIRY),
+    command("HMSET", -4, First, Replace, Edit(EditCommand::Hmset)).with(Flags::ADDS)
+        .with(Flags::CARRIES_EXPIRY),
     command("HDEL", -3, First, Update, Edit(EditCommand::Remove(Hash))).with(Flags::REMOVES),
     command("HGET", 3, First, Read, Ask(|call| Ok(Query::for_part(call, Hash, Content))))
         .with(Flags::VALUES),
@@ -182,7 +188,8 @@ const HASHES: &[CommandSpec] = &[
         .with(Flags::VALUES),
     command("HSETNX", 4, First, LocalUpdate, awaited!(hashes::hsetnx))
         .only_in_site(reasons::DECISIONS),
-    command("HINCRBY", 4, First, Add, awaited!(increments::hincrby)),
+    command("HINCRBY", 4, First, Add, awaited!(increments::hincrby))
+        .with(Flags::CARRIES_EXPIRY),
     level_5("HINCRBYFLOAT", 4, First, Add, awaited!(increments::hincrbyfloat)),
     level_5("HRANDFIELD", -2, First, Read, Ask(|call| Query::for_sample(call, Hash, Some("WITHVALUES")))),
     refused("HEXPIRE", reasons::LATER),
@@ -195,7 +202,8 @@ const HASHES: &[CommandSpec] = &[
 
 #[rustfmt::skip]
 const SETS: &[CommandSpec] = &[
-    command("SADD", -3, First, Update, Edit(EditCommand::Sadd)).with(Flags::ADDS),
+    command("SADD", -3, First, Update, Edit(EditCommand::Sadd)).with(Flags::ADDS)
+        .with(Flags::CARRIES_EXPIRY),
     command("SREM", -3, First, Update, Edit(EditCommand::Remove(Set))).with(Flags::REMOVES),
     command("SMEMBERS", 2, First, Read, Ask(|_| Ok(Query::for_all(Set, Name)))).with(Flags::LISTS),
     command("SISMEMBER", 3, First, Read, Ask(|call| Ok(Query::for_part(call, Set, Presence)))),
@@ -225,7 +233,7 @@ const SETS: &[CommandSpec] = &[
 #[rustfmt::skip]
 const SORTED_SETS: &[CommandSpec] = &[
     command("ZADD", -4, First, Update, Edit(EditCommand::Zadd))
-        .with(Flags::ADDS).with_options(edits::zadd_usage),
+        .with(Flags::ADDS).with_options(edits::zadd_usage).with(Flags::CARRIES_EXPIRY),
     command("ZREM", -3, First, Update, Edit(EditCommand::Remove(SortedSet))).with(Flags::REMOVES),
     command("ZREMRANGEBYSCORE", 4, First, Update, awaited!(sorted_sets::remove_range, RangeBy::Score)).with(Flags::REMOVES).with(Flags::SWEEPS),
     command("ZREMRANGEBYRANK", 4, First, Update, awaited!(sorted_sets::remove_range, RangeBy::Rank)).with(Flags::REMOVES).with(Flags::SWEEPS),

@@ -11,7 +11,7 @@ use super::group::{self, GroupRun};
 use super::origin::{Origin, SendTimer};
 use super::queue::CommandQueue;
 use super::route::Route;
-use super::{Executor, Within, report, room};
+use super::{Executor, Within, carried_expiry, report, room};
 use crate::budget::Reservation;
 use crate::core::roles::KeyHome;
 use crate::core::write::boxes::integer;
@@ -220,16 +220,15 @@ impl Transaction<'_> {
         context.out.begin(Aggregate::Array, self.commands.len());
         let mut outcome = Outcome::Replied;
         let mut timer = SendTimer::default();
-        for command in &self.commands {
-            if let Err(error) = step(
-                executor,
-                context,
-                command,
-                within,
-                outcome == Outcome::Stopped,
-            )
-            .await
-            {
+        let mut commands = self.commands.iter();
+        while let Some(command) = commands.next() {
+            let has_stopped = outcome == Outcome::Stopped;
+            let next = commands.as_slice().first();
+            let result = step(executor, context, command, next, within, has_stopped).await;
+            if result == Ok(true) {
+                commands.next();
+            }
+            if let Err(error) = result {
                 let is_repeatable = outcome == Outcome::Replied && !context.has_had_effect();
                 if is_repeatable
                     && (error.is_restart()
@@ -259,13 +258,15 @@ impl Transaction<'_> {
     }
 }
 
+/// Runs `command`. Returns true if its write has carried `next`, which then has its reply too.
 async fn step(
     executor: &Executor,
     context: &mut Context<'_>,
     command: &Command,
+    next: Option<&Command>,
     within: Within<'_>,
     has_stopped: bool,
-) -> CommandResult<Outcome> {
+) -> CommandResult<bool> {
     context.pace.spend(command.request.size()).await;
     command.check_again(context).await?;
     // The client relies on its connection's database, even after a failure.
@@ -273,10 +274,14 @@ async fn step(
         return Err(CommandError::Skipped);
     }
     let start = context.out.mark();
-    let outcome = executor.call(context, command, within).await?;
+    let (_, has_carried) = carried_expiry::call(executor, context, command, next, within).await?;
     // The command has finished, so its doubt does not stop the transaction.
     if let Err(doubt) = group::check_reply(context, start) {
         report::reply(context, Some(command), doubt);
+        // The doubt has replaced both replies.
+        if has_carried {
+            context.out.flag(true);
+        }
     }
-    Ok(outcome)
+    Ok(has_carried)
 }

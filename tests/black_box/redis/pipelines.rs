@@ -1,8 +1,9 @@
 //! The commands of a pipeline travel together, and each still gets its own reply.
 
 use super::name_in;
-use crate::support::TIMEOUT;
+use super::sites::clients;
 use crate::support::redis::{self, Client, incompressible};
+use crate::support::{Replica, TIMEOUT};
 
 #[test]
 fn an_error_within_a_run_affects_no_other_command() {
@@ -73,4 +74,86 @@ fn a_pipeline_may_write_and_read_more_than_one_request_holds() {
         .map(|(key, it)| (format!("HSET {key} f {it}"), "1"));
     let reads = numbered.map(|(key, it)| (format!("HGET {key} f"), it.as_str()));
     client.expect_all(&writes.chain(reads).collect::<Vec<_>>());
+}
+
+#[test]
+fn a_write_carries_the_expire_behind_it_and_both_get_their_replies() {
+    let cluster = redis::site(2, &[]);
+    let writes_accepted = || {
+        let count = |it: &Replica| it.metrics().value("causet_writes_accepted_total").unwrap();
+        cluster.iter().map(count).sum::<f64>()
+    };
+    let [mut at_home, mut relaying] = clients(&cluster);
+    for (number, command, first, second) in [
+        (0, "HSET # f 1", "1", "0"),
+        (1, "HMSET # f 1", "OK", "OK"),
+        (2, "HINCRBY # f 2", "2", "4"),
+        (3, "INCR #", "1", "2"),
+        (4, "DECRBY # 2", "-2", "-4"),
+        (5, "SADD # m", "1", "0"),
+    ] {
+        let key = format!("k{number}");
+        let command = command.replace('#', &key);
+        let before = writes_accepted();
+        let transaction = [
+            "MULTI",
+            &command,
+            &format!("EXPIRE {key} 500"),
+            "PING",
+            "EXEC",
+        ];
+        let replies = relaying.pipeline(transaction);
+        assert_eq!(replies[4].to_string(), format!("[{first} 1 PONG]"));
+        assert_eq!(Some(writes_accepted() - before), Some(1.0), "{command}");
+        at_home.expect_ttl(&key, 500);
+        let replies = at_home.pipeline([command, format!("PEXPIRE {key} 900000")]);
+        assert_eq!(replies[0].to_string(), second);
+        assert_eq!(replies[1].number(), Some(1));
+        relaying.expect_ttl(&key, 900);
+    }
+}
+
+#[test]
+fn an_expire_runs_by_itself_after_a_command_that_cannot_carry_it() {
+    let cluster = redis::site(1, &[]);
+    let mut client = Client::of(&cluster[0]);
+    client.expect_all(&[
+        ("SET text a", "OK"),
+        ("HSET text f 1", "-WRONGTYPE"),
+        ("EXPIRE text 500", "1"),
+        ("ZADD absent XX 1 m", "0"),
+        ("EXPIRE absent 500", "0"),
+        ("HSET a f 1", "1"),
+        ("EXPIRE b 500", "0"),
+        ("HSET a f 2", "0"),
+        ("EXPIRE a 500 XX", "0"),
+        ("HSET a f 3", "0"),
+        ("EXPIRE a soon", "-ERR"),
+        ("HSET a f 4", "0"),
+        ("EXPIRE a", "-ERR"),
+        ("TTL a", "-1"),
+        ("HSET a f 5", "0"),
+        ("EXPIRE a 0", "1"),
+        ("EXISTS a absent", "0"),
+    ]);
+    client.expect_ttl("text", 500);
+}
+
+#[test]
+fn a_full_store_renews_all_counters_that_it_has_taken_with_their_expire() {
+    let cluster = redis::site(
+        1,
+        &[("store-max-bytes", "300000"), ("body-max-bytes", "100000")],
+    );
+    let mut client = Client::of(&cluster[0]);
+    let mut count = |key, seconds| {
+        let commands = [format!("INCR k{key}"), format!("EXPIRE k{key} {seconds}")];
+        client
+            .pipeline(commands)
+            .iter()
+            .all(|it| it.code().is_none())
+    };
+    let keys = (0..5_000).take_while(|it| count(*it, 1_000)).count();
+    assert!((100..5_000).contains(&keys), "{keys}");
+    assert!((0..keys).all(|it| count(it, 2_000)));
 }

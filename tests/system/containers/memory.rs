@@ -188,6 +188,30 @@ fn a_stalled_export_ends_while_all_keys_are_replaced() {
 }
 
 #[test]
+fn every_key_of_a_store_that_fills_with_small_objects_stays_active() {
+    let Some((cluster, loader)) = start(2, &[DISK], "active") else {
+        return;
+    };
+    let patch_all = |numbers: Range<usize>, round: usize| {
+        for first in numbers.step_by(1_000) {
+            loader.write(&joined(1_000, |at| {
+                let fields = joined(8, |it| format!(r#""field{it}":{round}"#));
+                format!(r#"{{"key":"key{}","fields":{{{fields}}}}}"#, first + at)
+            }));
+        }
+    };
+    let limit = loader.gauge(r#"causet_limit{name="store-max-bytes"}"#);
+    let mut keys = 0;
+    while loader.gauge("causet_store_bytes") < limit / 100 * 95 {
+        patch_all(keys..keys + 2_000, 0);
+        keys += 2_000;
+    }
+    patch_all(0..keys, 1);
+    assert_survival(&cluster);
+    assert_eq!(loader.gauge("causet_keys"), keys);
+}
+
+#[test]
 fn the_values_of_a_full_store_shrink_and_grow() {
     let Some((cluster, loader)) = start(2, &[], "resized") else {
         return;

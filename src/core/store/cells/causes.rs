@@ -8,6 +8,7 @@ use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::WriteId;
 use crate::core::store::weights;
 use crate::core::write::Dependencies;
+use crate::core::write::cell::CellChange;
 
 /// [`Dependencies`] in a compact form.
 #[derive(Debug, Clone, Default)]
@@ -18,10 +19,18 @@ pub(super) struct Causes {
 }
 
 impl Causes {
-    pub(super) fn merge(&mut self, other: &Dependencies) {
-        self.base = self.base.max(other.base);
-        if !other.clock.is_empty() {
-            self.clock_mut().merge(&other.clock);
+    /// Adds the dependencies of a write that has made these `changes`.
+    ///
+    /// A reader depends on the IDs of the key's cells, and an ID implies its writer's earlier
+    /// writes. A write that depends only on those therefore needs no clock.
+    pub(super) fn merge_for(&mut self, changes: &[CellChange], deps: &Dependencies) {
+        self.base = self.base.max(deps.base);
+        let is_implied = |(writer, upto)| {
+            let mut ids = changes.iter().map(|it| it.cell().map(|cell| cell.id));
+            ids.all(|id| id.is_some_and(|it| it.writer == writer && it.timestamp >= upto))
+        };
+        if !deps.clock.iter().all(is_implied) {
+            self.clock_mut().merge(&deps.clock);
         }
     }
 

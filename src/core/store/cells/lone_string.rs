@@ -1,6 +1,7 @@
 //! The form at rest of a key that has one string and nothing else, as nearly every session has.
 //!
-//! Invariant: unpacking gives back exactly the state that was packed.
+//! Invariant: unpacking gives back exactly the state that was packed. A save or a touch in place
+//! gives the state that the working form would have, which a property test checks.
 
 use std::sync::Arc;
 
@@ -13,8 +14,8 @@ use crate::core::clock::watermark::Watermark;
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{WriteId, Writer};
-use crate::core::store::weights;
-use crate::core::write::cell::{Cell, CellContent, CellName};
+use crate::core::store::{StoreSummary, weights};
+use crate::core::write::cell::{Cell, CellChange, CellContent, CellName};
 use crate::core::write::life::Life;
 use crate::core::write::{Content, Dependencies, Merged, Value, Version, fingerprint};
 
@@ -133,6 +134,62 @@ impl LoneString {
         }
     }
 
+    /// Like [`KeyCells::apply`], for a save or a touch that has a deadline, continues this string's
+    /// life, and is later than its cells. Returns `None` and changes nothing for any other write.
+    pub(in crate::core::store) fn apply(
+        &mut self,
+        changes: &[CellChange],
+        deps: &Dependencies,
+        share: impl FnOnce(Writer) -> Arc<Writer>,
+    ) -> Option<Timestamp> {
+        let (value, lease) = self.continuation(changes)?;
+        let deadline = lease.deadline.filter(|it| *it < Timestamp::MAX)?;
+        let old_deadline = self.deadline();
+        let record = &mut *self.record;
+        let id = SharedId {
+            timestamp: lease.id.timestamp,
+            writer: share(lease.id.writer),
+        };
+        self.has_lease = true;
+        record.deps.merge_for(changes, deps);
+        if let Some(value) = value {
+            record.value = value.clone();
+            record.save = id;
+            record.deadline = deadline;
+            record.touch = None;
+            return Some(Timestamp::ZERO);
+        }
+        record.touch = Some(Box::new((id, deadline)));
+        Some(if deadline == old_deadline {
+            Timestamp::MAX
+        } else {
+            deadline.min(old_deadline)
+        })
+    }
+
+    /// Returns the new value, if any, and the lease of a write that [`LoneString::apply`] takes.
+    fn continuation<'c>(&self, changes: &'c [CellChange]) -> Option<(Option<&'c Value>, &'c Cell)> {
+        let origin = self.record.origin.get();
+        let (value, lease) = match changes {
+            [CellChange::Set(lease)] => (None, lease),
+            [string, CellChange::Set(lease)] => {
+                let string = string.cell().filter(|it| {
+                    it.name == CellName::String(origin)
+                        && it.id == lease.id
+                        && it.deadline == lease.deadline
+                })?;
+                (Some(string.value()?), lease)
+            }
+            _ => return None,
+        };
+        let is_continued = self.is_session()
+            && lease.name == CellName::Lease(Life::begun_by(origin))
+            && lease.content == CellContent::Lease(None)
+            && lease.id > self.record.save.get()
+            && self.touch().is_none_or(|(id, _)| lease.id > id.get());
+        is_continued.then_some((value, lease))
+    }
+
     /// See [`KeyCells::prune`].
     pub(in crate::core::store) fn prune(
         &mut self,
@@ -180,6 +237,35 @@ impl LoneString {
         })
     }
 
+    /// Returns `None` unless the string [is a session](LoneString::is_session).
+    pub(in crate::core::store) fn summary(
+        &self,
+        key: &Key,
+        cutoff: Timestamp,
+    ) -> Option<StoreSummary> {
+        if !self.is_session() {
+            return None;
+        }
+        let record = &self.record;
+        let bytes = weights::LONE_STRING
+            + record.touch.as_ref().map_or(0, |_| weights::SEPARATE_TOUCH)
+            + weights::text(key.as_bytes().len())
+            + record.deps.weight()
+            + weights::allocation(record.value.size());
+        let hash = (self.deadline() >= cutoff).then(|| fingerprint(key, Some(record.save.get())));
+        Some(StoreSummary {
+            keys: 1,
+            cells: self.len() as u64,
+            bytes: bytes as u64,
+            expiring_hash: hash.unwrap_or(0),
+            ..StoreSummary::default()
+        })
+    }
+
+    pub(in crate::core::store) fn preload(&self) {
+        self.record.value.preload();
+    }
+
     pub(in crate::core::store) fn len(&self) -> usize {
         1 + usize::from(self.touch().is_some())
     }
@@ -207,6 +293,11 @@ impl LoneString {
     pub(in crate::core::store) fn unleased_content(&self) -> Option<Content> {
         self.is_rewrite
             .then(|| Content::Expired(self.record.origin.timestamp))
+    }
+
+    /// True if the string has a value and a deadline, and its key has no version.
+    fn is_session(&self) -> bool {
+        !self.is_rewrite && !self.is_removed && self.deadline() < Timestamp::MAX
     }
 
     fn touch(&self) -> Option<(&SharedId, Timestamp)> {

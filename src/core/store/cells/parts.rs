@@ -450,15 +450,12 @@ impl Parts {
     }
 
     fn packed_cells_weight(&self) -> usize {
-        let totals = self
-            .cells
-            .iter()
-            .filter(|it| matches!(it.shared.name, CellName::Total(_)));
-        let shares = self.cells.iter().filter(|it| it.is_share());
-        self.bytes
-            - shares.count() * (SHARE_BYTES - weights::PACKED_SHARE)
-            - self.cells.len() * (FIXED_BYTES - weights::PACKED_CELL)
-            - totals.count() * (WRITE_ID_BYTES - weights::PACKED_TOTAL)
+        let saved = self.cells.iter().map(|cell| match cell.shared.name {
+            CellName::Total(_) => WRITE_ID_BYTES - weights::PACKED_TOTAL,
+            _ if cell.is_share() => SHARE_BYTES - weights::PACKED_SHARE,
+            _ => 0,
+        });
+        self.bytes - saved.sum::<usize>() - self.cells.len() * (FIXED_BYTES - weights::PACKED_CELL)
     }
 }
 

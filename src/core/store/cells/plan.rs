@@ -108,6 +108,7 @@ impl<'a> Planner<'a> {
         if addition.label.is_some() {
             self.rejoin_life(&mut plan);
         }
+        self.lease_new_life(&mut plan);
         let bytes = FIXED_BYTES + SHARE_BYTES + addition.label.as_deref().map_or(0, str::len);
         addition.plan(self.cells, self.query.context, self.query.now, &mut plan);
         let room = self.room_for_cells(1, bytes, &self.parts());
@@ -121,12 +122,13 @@ impl<'a> Planner<'a> {
             .map_or_else(|| Cow::Owned(Parts::over(self.lives)), Cow::Borrowed)
     }
 
-    /// Makes the refill of an emptied collection take its unexpired life again, without a deadline.
-    /// In an outage, a tag would otherwise keep one lease for each of its invalidations.
+    /// Makes the refill of an emptied collection take its unexpired life again, with no deadline
+    /// but that of its own expiry. In an outage, a tag would otherwise keep one lease for each of
+    /// its invalidations.
     fn rejoin_life(&self, plan: &mut PatchPlan) {
         let leases = self.lives.leases();
         if plan.life == PlannedLife::New
-            && plan.deadline.is_none()
+            && (plan.deadline.is_none() || self.query.options.expire.is_some())
             && self.query.context.has_shares
             && let Some(latest) = leases
                 .written_since(leases.len().saturating_sub(1), None)
@@ -140,6 +142,15 @@ impl<'a> Planner<'a> {
             });
             plan.leases = vec![(latest.life, None)];
         }
+    }
+
+    /// Gives a new life the lease that a touch behind the write would give it (ADR 64). A full
+    /// store then needs no room for the key's next expiry.
+    fn lease_new_life(&self, plan: &mut PatchPlan) {
+        plan.leases_new_life = plan.life == PlannedLife::New
+            && self.query.options.expire.is_some()
+            && self.query.context.has_strings
+            && is_redis_key(self.key);
     }
 
     fn with_room(&self, plan: PatchPlan, for_cells: usize) -> (PatchPlan, usize) {
@@ -172,6 +183,7 @@ impl<'a> Planner<'a> {
         }
         let mut plan = self.begin();
         self.plan_patch(patch, LiveParts::at(now, &parts, self.lives), &mut plan)?;
+        self.lease_new_life(&mut plan);
         let room = self.room_for(patch, &parts, &plan);
         Ok(self.with_room(plan, room))
     }
@@ -381,7 +393,7 @@ fn patch_box(string: &Value, patch: &Patch, is_renamed: bool) -> Result<Value, P
 /// Returns the room for the leases of `plan`. A copy shares the version's value.
 fn room_for_leases(plan: &PatchPlan) -> usize {
     let clock = weights::CLOCK + plan.causes.len() * weights::CLOCK_ENTRY;
-    plan.leases.len() * (weights::LEASE + clock)
+    (plan.leases.len() + usize::from(plan.leases_new_life)) * (weights::LEASE + clock)
 }
 
 /// Returns the visible bytes that a patch of fields or members adds, and those that it frees.

@@ -257,7 +257,8 @@ fn packed_and_unpacked_keys_behave_alike() {
                     .prune_cells(slot, Timestamp::from_ms(ms - 5), &stable);
             }
             let [(packed, _), (unpacked, _)] = &mut runs;
-            packed.keyspace.pack_busy_keys(0);
+            packed.pack_busy_keys();
+            (0..KEYS).for_each(|it| unpacked.keyspace.make_busy(&key(it)));
             assert_eq!(state(packed), state(unpacked), "seed {seed} at {ms}");
             let read = |it: &Store| it.read(&key(0), Timestamp::from_ms(ms), Detail::Value);
             assert_eq!(read(packed), read(unpacked), "seed {seed} at {ms}");

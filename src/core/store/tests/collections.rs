@@ -215,7 +215,7 @@ fn check_history(seed: u64, bulk: u32) {
         unsent.extend(write);
         match rng.random_range(0..4) {
             0 => site.expire(id.timestamp),
-            1 => site.keyspace.pack_busy_keys(0),
+            1 => site.pack_busy_keys(),
             _ => {}
         }
         if bulk == 0 {

@@ -201,3 +201,15 @@ fn a_new_script_that_shows_an_addition_needs_half_of_the_reserve() {
     let removal = "redis.call('PERSIST', 'f') return redis.call('DEL', 'f')";
     assert_eq!(client.eval(removal, "0").number(), Some(1));
 }
+
+#[test]
+fn a_full_store_takes_a_write_in_place_and_the_expire_behind_it() {
+    let (_cluster, mut client) = full_site(1, &[]);
+    client.expect_all(&[
+        ("HSET a field new", "0"),
+        ("EXPIRE a 500", "1"),
+        ("HSET b other new", "-OOM"),
+        ("EXPIRE b 500", "1"),
+    ]);
+    client.expect_ttl("a", 500);
+}

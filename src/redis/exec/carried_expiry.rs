@@ -1,0 +1,66 @@
+//! Lets the write of a command carry the EXPIRE that follows it (ADR 64).
+//!
+//! Session stores and rate limiters send HSET or INCR, and then EXPIRE for the same key. One write
+//! for both costs each replica little more than the first alone. If the first command writes
+//! nothing or fails, the EXPIRE runs as usual.
+
+use super::command::Command;
+use super::{Executor, Within};
+use crate::core::compat;
+use crate::core::request::Expire;
+use crate::redis::commands::call::Outcome;
+use crate::redis::commands::context::{Context, NextExpiry};
+use crate::redis::commands::keys::expiry;
+use crate::redis::commands::sharing::{Sharing, SingleWrite};
+use crate::redis::commands::spec::Flags;
+use crate::redis::resp::error::CommandResult;
+use crate::redis::resp::input::FREE_WEIGHT;
+
+/// Calls `command` like [`Executor::call`]. Also returns true if its write has carried `next`,
+/// whose reply then follows its own.
+pub(super) async fn call(
+    executor: &Executor,
+    context: &mut Context<'_>,
+    command: &Command,
+    next: Option<&Command>,
+    within: Within<'_>,
+) -> CommandResult<(Outcome, bool)> {
+    let next =
+        next.filter(|it| command.spec().has(Flags::CARRIES_EXPIRY) && it.keys == command.keys);
+    if let Some(next) = next
+        && let Some(expire) = expiry_of(next, context)
+        && is_one_local_write(command, context)
+        && context.store.has_strings().await == Ok(true)
+        && next.check(context).await.is_ok()
+    {
+        context.next_expiry = NextExpiry::Offered(expire);
+    }
+    let result = executor.call(context, command, within).await;
+    let was_carried = std::mem::take(&mut context.next_expiry) == NextExpiry::Applied;
+    let outcome = result?;
+    if let Some(next) = next.filter(|_| was_carried) {
+        executor.count(next);
+        context.out.flag(true);
+    }
+    Ok((outcome, was_carried))
+}
+
+/// Returns `None` unless `command` only sets a time to live, and that time is positive.
+fn expiry_of(command: &Command, context: &Context) -> Option<Expire> {
+    let Some(Sharing::Write(SingleWrite::Expire(unit))) = command.spec().sharing else {
+        return None;
+    };
+    expiry::to_write(command.call(context), unit)?
+        .options
+        .expire
+}
+
+/// The write goes to another owner only while this one is behind. No such owner may then ignore
+/// the expiry, as an earlier release would.
+fn is_one_local_write(command: &Command, context: &Context) -> bool {
+    let topology = context.store.handle().topology();
+    let is_owned = |key| topology.owns(topology.map.shard_of(key));
+    command.request.weight() <= FREE_WEIGHT
+        && compat::all_take_edits_with_expiry(&topology)
+        && command.keys.iter().all(is_owned)
+}
