@@ -70,6 +70,7 @@ from . import (
     subjects,
     visibility,
     waiters,
+    write_builds,
 )
 from .plan import Plan, progress
 from .results import SECTIONS, Results, Section
@@ -111,6 +112,8 @@ def parse_arguments() -> argparse.Namespace:
     )
     parser.add_argument("--instructions", action="store_true", help="with --against, count instructions; needs valgrind")
     parser.add_argument("--scripts", action="store_true", help="with --against, compare a limiter's script and long scripts")
+    parser.add_argument("--writes", action="store_true", help="with --against, compare the writes of a deployed site")
+    parser.add_argument("--idle-keys", type=int, default=0, metavar="N", help="with --writes, first store N sessions that stay idle")
     parser.add_argument("--waiters", action="store_true", help="only print the rows of `deployed` on BRPOP; allows --against")
     parser.add_argument(
         "--strings",
@@ -137,7 +140,11 @@ def parse_arguments() -> argparse.Namespace:
         parser.error("--strings cannot be combined with --only, --render, --instructions or --output")
     if options.collections is not None and (options.strings is not None or options.output):
         parser.error("--collections cannot be combined with --strings or --output")
-    other_modes = options.only, options.render, options.instructions, options.scripts, options.output, options.quick
+    if options.writes and (not options.against or options.instructions or options.scripts or options.strings is not None):
+        parser.error("--writes needs --against, and cannot be combined with --instructions, --scripts or --strings")
+    if options.idle_keys < 0 or (options.idle_keys and not options.writes):
+        parser.error("--idle-keys needs --writes, and cannot be negative")
+    other_modes = options.only, options.render, options.instructions, options.scripts, options.writes, options.output, options.quick
     if options.waiters and (any(other_modes) or options.strings is not None or options.collections is not None):
         parser.error("--waiters can be combined only with --binary and --against")
     if options.quick and not (options.output or options.against or options.strings is not None or options.collections is not None):
@@ -219,6 +226,9 @@ def benchmark() -> None:
     if options.collections is not None:
         rows = collection_costs.select(options.collections)
         print_rows(collection_costs.measure(planner(options)("collections"), rows), "collections")
+        return
+    if options.writes:
+        print_rows(write_builds.against(planner(options)("deployed"), binary(options.against).resolve(), options.idle_keys), "deployed")
         return
     if options.scripts:
         print_rows(script_builds.against(planner(options)("scripting"), binary(options.against).resolve()), "scripting")

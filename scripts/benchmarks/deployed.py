@@ -6,6 +6,7 @@ The README's headline comes from this section.
 # mypy: allow-untyped-calls
 
 import contextlib
+import itertools
 import statistics
 import time
 from collections.abc import Callable, Iterator
@@ -15,7 +16,7 @@ from pathlib import Path
 
 from local_cluster import Cluster
 
-from . import results, sites, strings, subjects, waiters
+from . import regions, results, sites, strings, subjects, waiters
 from .deployed_load import (
     CONNECTIONS,
     KEYS,
@@ -30,13 +31,15 @@ from .processes import Servers, resident_bytes
 from .results import REDIS, VALKEY, Section
 from .rows import ROUNDS, Figures, Load, has_programs, isolated, section_of
 from .scripting import LIMITER
-from .string_load import RANDOM, TTL_SECONDS, Commands, scaled
+from .string_load import RANDOM, TTL_SECONDS, Commands, scaled, store
 from .string_servers import with_cache
 from .strings import SESSION_230, Starter
 
 # The README calls causet ahead or behind by some rows, so their medians need more rounds.
 CPU_ROUNDS = 5
 WINDOWS = 3_000
+# The memory of a session is the slope between these two numbers of keys.
+SESSION_COUNTS = (200_000, 1_000_000)
 
 SESSION, COUNTER = "session:{key:022}", "limit:{key:024}"
 SAVES = Commands("SET", SESSION_230, 30_000, CONNECTIONS, KEYS)
@@ -45,7 +48,7 @@ LIMITER_ROWS: dict[str, Load] = {
     "CPU of a limiter's script, with disks": ScriptCalls(LIMITER, f"1 limit:{RANDOM} 3600", 20_000),
     "CPU of that script on one hot key": ScriptCalls(LIMITER, "1 limit 3600", 15_000),
 }
-CPU_ROWS: dict[str, Load] = {
+WRITE_ROWS: dict[str, Load] = {
     results.SESSION_CPU: SAVES,
     "CPU of HSET and EXPIRE of a session": Exchanges(
         f"HSET {SESSION} user {{key}} created 1700000000000 accessed 0 data {'x' * 150}",
@@ -61,13 +64,12 @@ CPU_ROWS: dict[str, Load] = {
     ),
     "CPU of an INCR of one hot key": INCREMENTS,
     **LIMITER_ROWS,
-    results.PAGE_CPU: strings.PAGE_READS,
 }
+CPU_ROWS: dict[str, Load] = WRITE_ROWS | {results.PAGE_CPU: strings.PAGE_READS}
 DISK_ROWS: dict[str, Load] = {
     "Disk writes of an INCR": INCREMENTS,
     "Disk writes of an INCR, 1 connection": replace(INCREMENTS, requests=5_000, connections=1),
 }
-MEMORY_ROWS = [strings.SESSION_MEMORY, strings.PAGE_MEMORY]
 WINDOW_MEMORY = "Memory of a sliding window's member"
 CAPACITY_ROWS: dict[str, Load] = {
     "Reads of a session a second": replace(SAVES, verb="GET", requests=100_000),
@@ -146,27 +148,46 @@ def measure_costs(plan: Plan) -> Figures:
         yield from take_turns(plan, deployments, DISK_ROWS, disk_bytes, ROUNDS)
 
 
-def measure_memory(plan: Plan) -> Figures:
+def measure_sessions(plan: Plan) -> Figures:
+    """Each session is saved twice. The fixed part is the memory at which the line through both sizes begins."""
+    few, many = (scaled(it, plan.scale) for it in SESSION_COUNTS)
+    with beside_redis(plan) as deployments:
+        sizes = []
+        for numbers in (range(few), range(few, many)):
+            for it, revision in itertools.product(deployments, range(2)):
+                store(it.entry(), SESSION_230, numbers, revision)
+            sizes.append(settled_sizes(deployments))
+        for deployment, small, large in zip(deployments, *sizes):
+            slope = (large - small) / (many - few)
+            yield deployment.name, results.SESSION_MEMORY, slope
+            yield deployment.name, results.FIXED_MEMORY, (small - few * slope) / 1e6
+
+
+def settled_sizes(deployments: list[Deployment]) -> list[float]:
+    time.sleep(SETTLE_SECONDS)
+    return [statistics.mean(map(resident_bytes, it.entry().pids)) for it in deployments]
+
+
+def measure_pages(plan: Plan) -> Figures:
     @contextlib.contextmanager
     def at_home() -> Iterator[Servers]:
         with running_site(plan) as site:
             yield site.entry()
 
-    return strings.measure_memory(plan, peers(plan) | {"causet": at_home}, MEMORY_ROWS)
+    return strings.measure_memory(plan, peers(plan) | {"causet": at_home}, [strings.PAGE_MEMORY])
 
 
 def measure_windows(plan: Plan) -> Figures:
-    def settled_sizes(numbers: range) -> list[float]:
+    def sizes_with(numbers: range) -> list[float]:
         for it in deployments:
             fill_windows(it.entry(), numbers)
-        time.sleep(SETTLE_SECONDS)
-        return [statistics.mean(map(resident_bytes, it.entry().pids)) for it in deployments]
+        return settled_sizes(deployments)
 
     windows = scaled(WINDOWS, plan.scale)
     with beside_redis(plan) as deployments:
         # The first windows load the program's pages, and fill its buffers and Redis' backlog.
-        before = settled_sizes(range(windows, windows + windows // 3))
-        for deployment, old, new in zip(deployments, before, settled_sizes(range(windows))):
+        before = sizes_with(range(windows, windows + windows // 3))
+        for deployment, old, new in zip(deployments, before, sizes_with(range(windows))):
             yield deployment.name, WINDOW_MEMORY, (new - old) / (windows * WINDOW_MEMBERS)
 
 
@@ -177,16 +198,17 @@ def measure_capacity(plan: Plan) -> Figures:
 
 
 def measure(plan: Plan) -> Section:
-    memory_titles = [it.title for it in MEMORY_ROWS]
-
     def figures() -> Figures:
         yield from isolated(plan, CPU_ROWS | DISK_ROWS, measure_costs(plan))
-        yield from isolated(plan, memory_titles, measure_memory(plan))
+        yield from isolated(plan, [results.SESSION_MEMORY, results.FIXED_MEMORY], measure_sessions(plan))
+        yield from isolated(plan, [results.PAGE_MEMORY], measure_pages(plan))
         yield from isolated(plan, [WINDOW_MEMORY], measure_windows(plan))
         yield from isolated(plan, CAPACITY_ROWS, measure_capacity(plan))
+        yield from regions.figures(plan)
         yield from waiters.figures(plan, {"causet": plan.causet})
 
-    sizes = [*DISK_ROWS, *memory_titles, WINDOW_MEMORY]
-    units = dict.fromkeys(CPU_ROWS, "µs") | dict.fromkeys(sizes, "bytes") | dict.fromkeys(CAPACITY_ROWS, "")
-    measurable = {title: unit for title, unit in (units | waiters.UNITS).items() if has_programs(plan, title)}
+    sizes = [*DISK_ROWS, results.PAGE_MEMORY, WINDOW_MEMORY, results.SESSION_MEMORY]
+    units = dict.fromkeys(CPU_ROWS, "µs") | dict.fromkeys(sizes, "bytes") | {results.FIXED_MEMORY: "MB"}
+    units |= dict.fromkeys(CAPACITY_ROWS, "") | regions.UNITS | waiters.UNITS
+    measurable = {title: unit for title, unit in units.items() if has_programs(plan, title)}
     return section_of(plan, measurable, figures() if measurable else iter(()))

@@ -13,7 +13,6 @@ from dataclasses import dataclass
 from local_cluster import VALUE
 
 from . import redis, subjects
-from .footprint import SETTLE_SECONDS
 from .load import chunks, write_batches
 from .plan import Plan
 from .processes import free_addresses, resident_bytes
@@ -21,6 +20,8 @@ from .results import Run, Section, record
 
 SESSION, TOUCHED, MEMBER = "a session", "a touched session", "a member of a set"
 SESSIONS, TTL_SECONDS = 500_000, 3_600
+# By then, the store has packed the small keys that it has kept unpacked.
+SETTLE_SECONDS = 40
 SETS, MEMBERS, MEMBERS_IN_ADD = 100, 9_000, 900
 
 

@@ -15,7 +15,7 @@ from .markdown import (
     replace_block,
     table,
 )
-from .results import SECTIONS, SESSION_TRAFFIC, Results, Run, Section
+from .results import FIXED_MEMORY, SECTIONS, SESSION_TRAFFIC, Results, Run, Section
 
 PAGE, README, CHART = "docs/reference/performance.md", "README.md", "docs/images/benchmark.svg"
 
@@ -38,7 +38,9 @@ def transposed_table(run: Run, units: dict[str, str]) -> str:
 
     def ratio(subject: str, column: str) -> str:
         each = figures.ratios(run, subject, column)
-        return f"× {statistics.median(each):.2f}" + (f" ({min(each):.2f} to {max(each):.2f})" if len(each) > 1 else "")
+        digits = 4 if 0 < max(each) < 0.01 else 2
+        spread = f" ({min(each):.{digits}f} to {max(each):.{digits}f})" if len(each) > 1 else ""
+        return f"× {statistics.median(each):.{digits}f}{spread}"
 
     def row(column: str, unit: str) -> list[str]:
         absolute = (f"{number(statistics.median(it[column]))} {unit}".strip() for it in run.values())
@@ -115,7 +117,7 @@ def render(results: Results, page: str, readme: str) -> dict[str, str]:
     # A section lacks the rows whose tools are not installed.
     strings, deployed = (results[it]["units"] if it in results else {} for it in ("strings", "deployed"))
     has_headline = deployed.keys() >= summaries.HEADLINE_ROWS.keys()
-    if has_headline and SESSION_TRAFFIC in strings and results.keys() >= summaries.SIZING_SECTIONS:
+    if has_headline and FIXED_MEMORY in deployed and SESSION_TRAFFIC in strings and results.keys() >= summaries.SIZING_SECTIONS:
         page = replace_block(page, "sizing", summaries.sizing(results))
     if results.keys() >= set(SECTIONS):
         page = replace_block(page, "noise", summaries.noise(results))

@@ -13,6 +13,8 @@ PUT_RATE = "PUTs a second"
 COUNTER_WITH_TTL = "counter with a TTL"
 SESSION_CPU, PAGE_CPU = "CPU of a changed save of 230 bytes", "CPU of a GET of 100 KB, a page"
 SESSION_MEMORY, PAGE_MEMORY = "Memory of a changed session of 230 bytes", "Memory of a page"
+FIXED_MEMORY = "Memory of a server apart from its sessions"
+REMOTE_SAVE_TIME = "Time of a save in the second region, 80 ms from the first"
 SESSION_TRAFFIC, PAGE_TRAFFIC = "Traffic of a changed save of 230 bytes", "traffic of a page, for each replica"
 
 # The reason in `Setup.missing` for a row that should have had figures.

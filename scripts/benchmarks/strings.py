@@ -85,7 +85,6 @@ large = partial(Commands, connections=8, keys=200)
 
 # The section `deployed` repeats these with disks and a site.
 PAGE_READS = large("GET", PAGE_100K, 4_000)
-SESSION_MEMORY = Memory(results.SESSION_MEMORY, SESSION_230, 60_000, saves=2)
 PAGE_MEMORY = Memory(results.PAGE_MEMORY, PAGES, 3_000)
 
 
@@ -96,7 +95,6 @@ def small_sets(is_cached: bool, has_ttl: bool) -> Commands:
 BESIDE_REDIS: dict[str, Row] = {
     "memory-20k": Memory("Memory of a changed session of 20 KB", SESSION_20K, 6_000, saves=2),
     "memory-20k-random": Memory("Memory of a changed session of 20 KB, random bytes", RANDOM_20K, 6_000, saves=2),
-    "memory-230": SESSION_MEMORY,
     "memory-page": PAGE_MEMORY,
     "memory-pickled": Memory("Memory of a pickled page", PICKLED_PAGES, 3_000),
     "capacity": Capacity("Pickled pages in 256 MiB (more is better)", PICKLED_PAGES),

@@ -7,6 +7,7 @@ from .markdown import blocks, number, paragraph, table
 from .results import (
     CAUSET,
     COUNTER_WITH_TTL,
+    FIXED_MEMORY,
     PAGE_CPU,
     PAGE_MEMORY,
     PAGE_TRAFFIC,
@@ -73,6 +74,7 @@ def sizing(results: Results) -> str:
         return f"{number(of_causet(results[section], column) * megabits)} Mbit/s for each remote owner"
 
     rows = [
+        ["The process itself", f"{of_causet(results['deployed'], FIXED_MEMORY):.0f} MB for each node"],
         ["A million sessions of 230 bytes", memory("deployed", SESSION_MEMORY)],
         ["A million counters", memory("small-keys", COUNTER_WITH_TTL)],
         ["A million pages of 20 to 100 KB", memory("deployed", PAGE_MEMORY)],

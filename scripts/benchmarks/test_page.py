@@ -29,7 +29,7 @@ from .results import (
 )
 
 PAGE = (Path(__file__).parents[2] / page.PAGE).read_text(encoding="utf-8")
-SUMMARIZED = (*summaries.HEADLINE_ROWS, results.COUNTER_WITH_TTL, results.PAGE_TRAFFIC, results.SESSION_TRAFFIC)
+SUMMARIZED = (*summaries.HEADLINE_ROWS, results.FIXED_MEMORY, results.COUNTER_WITH_TTL, results.PAGE_TRAFFIC, results.SESSION_TRAFFIC)
 README = "before\n<!-- benchmark: headline -->\nstale\n<!-- /benchmark -->\nafter\n"
 
 
