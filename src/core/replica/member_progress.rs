@@ -98,31 +98,32 @@ pub(super) fn is_replicated_everywhere(peers: &Peers, slots: &HeldSlots) -> bool
 }
 
 /// True if another owner has reported this node's writes up to `time`, or if there is no other. An
-/// owner that is down counts only if all are.
+/// owner that is down or away counts only if all are.
 pub(super) fn is_passed_on(peers: &Peers, slots: &HeldSlots, time: Timestamp) -> bool {
-    let has_writes = |theirs: &[RangeState]| {
-        slots.assigned().iter().all(|own| {
-            let shared = || theirs.iter().filter(|it| it.slots.intersects(&own.slots));
-            own.unstable_writes().all(|write| {
-                let timestamp = write.timestamp.min(time);
-                let write = WriteId { timestamp, ..write };
-                shared().next().is_some()
-                    && shared().all(|it| it.bootstrapped && !it.coverage.awaits(&write))
-            })
-        })
+    let has_writes = |owner: Member| {
+        let theirs = (peers.reports(owner)).map_or(&[][..], |it| &it.latest.report.range_states);
+        let mut own = slots.assigned().iter();
+        own.all(|own| has_writes_until(theirs, own, time))
     };
-    let is_any_up = peers.other_owners().any(|it| peers.is_up(it));
-    let mut owners = peers
-        .other_owners()
-        .filter(|it| peers.is_up(*it) || !is_any_up);
-    peers.other_owners().next().is_none()
-        || owners.any(|it| {
-            has_writes(
-                peers
-                    .reports(it)
-                    .map_or(&[], |it| &it.latest.report.range_states),
-            )
-        })
+    let owners: Vec<Member> = peers.other_owners().chain(peers.away_owners()).collect();
+    let is_any_up = owners.iter().any(|it| peers.is_up(*it));
+    let mut candidates = owners.iter().filter(|it| peers.is_up(**it) || !is_any_up);
+    owners.is_empty() || candidates.any(|it| has_writes(*it))
+}
+
+/// True if the range states `theirs` include the writes of `own` up to `time`.
+fn has_writes_until(theirs: &[RangeState], own: &RangeState, time: Timestamp) -> bool {
+    let has_writes = |other: &RangeState| {
+        // Writes become stable without a node that is away, so it lacks them after its return.
+        let has_stable = other.coverage.watermark.dominates(&own.gc_horizon);
+        let has_unstable = own.unstable_writes().all(|write| {
+            let timestamp = write.timestamp.min(time);
+            !other.coverage.awaits(&WriteId { timestamp, ..write })
+        });
+        other.bootstrapped && has_stable && has_unstable
+    };
+    let shared = || theirs.iter().filter(|it| it.slots.intersects(&own.slots));
+    own.coverage.clock.is_empty() || shared().next().is_some() && shared().all(has_writes)
 }
 
 /// Returns the silent members for which this node's copy or the pending shard map waits.
@@ -184,10 +185,12 @@ pub(super) fn of_all(
 
 #[cfg(test)]
 mod tests {
-    use super::ClusterCondition;
     use std::sync::Arc;
 
-    use crate::core::membership::cluster::ClusterState;
+    use super::{ClusterCondition, has_writes_until};
+    use crate::core::clock::range_state::Coverage;
+    use crate::core::id::timestamp::Timestamp;
+    use crate::core::membership::cluster::{ClusterState, ForgetDecision};
     use crate::core::replica::Replica;
     use crate::core::replica::tests::bootstrapped;
     use crate::core::sharding::map::MapOrigin;
@@ -214,6 +217,38 @@ mod tests {
         peer.deliver(push);
         replica.receive_heartbeat(heartbeat(&peer, 10), 10);
         assert!(replica.holds(ClusterCondition::WritesReplicated, 0));
+    }
+
+    #[test]
+    fn a_stopping_node_waits_for_an_owner_that_is_away_but_not_for_one_that_an_operator_forgot() {
+        for by_operator in [false, true] {
+            let mut replica = bootstrapped(1, &[2]);
+            replica.deliver(batch(0, vec![write_after(2, 5, &[])]));
+            let mut cluster = ClusterState::clone(replica.cluster());
+            let decision = ForgetDecision {
+                decided_at: Timestamp::from_ms(10),
+                decided_by: member(1),
+                by_operator,
+            };
+            cluster.forget(member(2), decision);
+            replica.set_cluster(Arc::new(cluster), [member(1)].into(), 10);
+            let passed_on = ClusterCondition::WritesPassedOn(Timestamp::MAX);
+            assert_eq!(replica.holds(passed_on, 0), by_operator);
+        }
+    }
+
+    #[test]
+    fn a_returning_owner_lacks_the_writes_that_became_stable_without_it() {
+        let mut replica = bootstrapped(1, &[2]);
+        replica.deliver(batch(0, vec![write_after(2, 5, &[])]));
+        let mut own = replica.slots.assigned().iter().next().unwrap().clone();
+        let horizon = [1, 2].map(|n| (member(n), Timestamp::from_ms(50)));
+        own.gc_horizon = horizon.into_iter().collect();
+        let mut theirs = own.clone();
+        theirs.coverage = Coverage::default();
+        assert!(!has_writes_until(&[theirs.clone()], &own, Timestamp::MAX));
+        theirs.coverage.watermark = own.gc_horizon.clone();
+        assert!(has_writes_until(&[theirs], &own, Timestamp::MAX));
     }
 
     #[test]

@@ -161,11 +161,19 @@ impl Peers {
 
     /// Returns the other members that own this node's shard under the active map.
     pub(super) fn other_owners(&self) -> impl Iterator<Item = Member> {
+        self.others().filter(self.owns_same_shard())
+    }
+
+    /// Returns the owners of this node's shard that were forgotten automatically, and may return.
+    pub(super) fn away_owners(&self) -> impl Iterator<Item = Member> {
+        let others = self.cluster.away_members().filter(|it| *it != self.own());
+        others.filter(self.owns_same_shard())
+    }
+
+    fn owns_same_shard(&self) -> impl Fn(&Member) -> bool {
         let map = self.cluster.active_map();
         let range = map.range_of(self.own());
-        let is_owner =
-            move |it: &Member| range.is_some_and(|range| map.is_owner(*it, range.shard()));
-        self.others().filter(is_owner)
+        move |it| range.is_some_and(|range| map.is_owner(*it, range.shard()))
     }
 
     /// Returns the slots that the active shard map assigns to this node.
