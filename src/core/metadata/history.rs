@@ -3,7 +3,7 @@
 use crate::core::Millis;
 use crate::core::clock::Clock;
 use crate::core::id::timestamp::Timestamp;
-use crate::core::id::writer::{ShardRange, Writer};
+use crate::core::id::writer::{ShardRange, WriteId, Writer};
 use crate::core::id::{Address, Scope};
 use crate::core::metadata::Metadata;
 use crate::core::metadata::overdue::{OverdueWriters, UnadoptedWrites};
@@ -117,6 +117,16 @@ impl ClientHistory {
         let is_fit = |writer: Writer| fit.contains(&writer.member.address());
         let best = in_shard.max_by_key(|it| (self.is_stand_in(&it.writer), is_fit(it.writer), *it));
         best.map(|it| it.writer)
+    }
+
+    /// Returns the one of `owners` that has made the latest write in `shard` on which the client
+    /// depends. It had the earlier ones then, even if another history, such as the global one, wrote.
+    pub(crate) fn latest_author(&self, shard: ShardRange, owners: &[Address]) -> Option<Address> {
+        let writes = self.metadata.deps.clock.write_ids();
+        let author = |write: WriteId| write.writer.member.address();
+        let in_shard =
+            writes.filter(|it| it.writer.range == shard && owners.contains(&author(*it)));
+        in_shard.max().map(author)
     }
 
     /// True if `writer` has taken a write of the client that the nearest owners lack in some slots.

@@ -206,7 +206,7 @@ impl Topology {
 
     /// True if this node has a site, and `node` has not reported the same. Right after a start,
     /// every peer seems near and has no site.
-    fn is_outside_site(&self, node: Address) -> bool {
+    pub fn is_outside_site(&self, node: Address) -> bool {
         let own = self.sites.get(&self.own_address);
         own.is_some() && own != self.sites.get(&node)
     }

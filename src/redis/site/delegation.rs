@@ -57,7 +57,7 @@ pub(super) fn owner_for(
     }
 }
 
-/// Prefers the owner that has the site's writes, unless a fit one is nearer.
+/// Prefers the owner that has the site's dependencies, unless a fit one is nearer.
 fn owner_of_group(context: &Context, shard: ShardId) -> Option<Address> {
     let site = &context.port.site.as_ref()?.handle;
     let topology = context.store.handle().topology();
@@ -66,9 +66,18 @@ fn owner_of_group(context: &Context, shard: ShardId) -> Option<Address> {
     }
     let range = ShardRange::new(shard, topology.map.shard_count())?;
     let fit = fit_owners(site, &topology, shard);
-    let best = context.store.history().best_owner(range, &fit);
-    let slow = context.port.metadata.slow_owners.lock().clone();
+    let history = context.store.history();
+    let mut best = history.best_owner(range, &fit);
     let mut owners = topology.candidates(shard, OwnerChoice::Nearest);
+    let mut in_site = owners.clone();
+    in_site.retain(|it| !topology.is_outside_site(*it));
+    if best.is_none_or(|it| in_site.contains(&it)) {
+        let latest = context.port.metadata.latest_owners.of(shard);
+        best = (latest.filter(|it| in_site.contains(it)))
+            .or_else(|| history.latest_author(range, &in_site))
+            .or(best);
+    }
+    let slow = context.port.metadata.slow_owners.lock().clone();
     site.read(|view, _| {
         let serves = |owner| {
             view.homes
@@ -79,7 +88,8 @@ fn owner_of_group(context: &Context, shard: ShardId) -> Option<Address> {
         let nearest = *owners.iter().min_by_key(|it| slow.contains(it))?;
         let is_as_good =
             |it: &Address| !fit.contains(&nearest) || topology.is_as_near(*it, nearest);
-        best.filter(|it| owners.contains(it) && !slow.contains(it) && is_as_good(it))
+        let is_as_quick = |it: &Address| !slow.contains(it) || slow.contains(&nearest);
+        best.filter(|it| owners.contains(it) && is_as_quick(it) && is_as_good(it))
             .or(Some(nearest))
     })
 }
@@ -179,6 +189,9 @@ pub(super) async fn delegate(
     }
     if result.as_ref().is_ok_and(|it| *it > 0) {
         scripts.record_delegation(context);
+        if let DiversionCause::Group(shard) = cause {
+            context.port.metadata.latest_owners.record(shard, owner);
+        }
     }
     match result {
         // A group that the owner has refused whole must not run in steps.

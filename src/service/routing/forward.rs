@@ -18,7 +18,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::time::{Instant, sleep};
 
-use super::policy::{RoutingPolicy, SlowOwners};
+use super::policy::{LatestOwners, RoutingPolicy, SlowOwners};
 use crate::core::id::Address;
 use crate::core::request::ClientRefusal;
 use crate::core::sharding::map::ShardMap;
@@ -119,6 +119,7 @@ pub(in crate::service) struct Forwarder {
     pub(in crate::service) policy: RoutingPolicy,
     /// The owners that are tried last.
     pub(in crate::service) slow_owners: Option<SlowOwners>,
+    pub(in crate::service) latest_owners: Option<LatestOwners>,
 }
 
 impl Forwarder {
@@ -128,6 +129,7 @@ impl Forwarder {
             transport,
             policy: RoutingPolicy::OWN_METADATA,
             slow_owners: None,
+            latest_owners: None,
         }
     }
 
@@ -328,12 +330,24 @@ impl Forwarder {
                 Attempt::Responded(ForwardResponse::NotServing | ForwardResponse::NotOwner)
                 | Attempt::Overloaded
                 | Attempt::NotDelivered => {}
-                Attempt::Responded(response) => return Ok(response),
+                Attempt::Responded(response) => {
+                    self.record_answer(owner, operation, &topology);
+                    return Ok(response);
+                }
                 Attempt::Unknown if operation.is_repeatable() => {}
                 Attempt::Unknown => return Err(ServiceError::ForwardUnanswered),
             }
         }
         first_refusal.ok_or(ServiceError::NoOwnerAvailable)
+    }
+
+    fn record_answer(&self, owner: Address, operation: &ForwardedOperation, topology: &Topology) {
+        use ForwardedOperation::{Kvs, ReadPart, WriteRun};
+        if let (Some(latest), Kvs(_) | ReadPart(_) | WriteRun(_)) = (&self.latest_owners, operation)
+            && let Some(shard) = operation.shard(&topology.map)
+        {
+            latest.record(shard, owner);
+        }
     }
 
     /// Passes a newer shard map to the `View` actor, and waits until that map is active. Waits no

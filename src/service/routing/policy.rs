@@ -2,9 +2,10 @@
 //!
 //! A site's home routes a relayed command like one of its own clients.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use crate::core::id::Address;
+use crate::core::id::{Address, ShardId};
 use crate::core::sharding::routing::{Distance, OwnerChoice};
 use crate::core::wire::forward::ForwardedOperation;
 
@@ -73,6 +74,25 @@ pub(crate) struct SlowOwners(Arc<Mutex<Vec<Address>>>);
 
 impl SlowOwners {
     pub(crate) fn lock(&self) -> MutexGuard<'_, Vec<Address>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// For each shard, the owner that has answered the Redis port's latest request. It had the port's
+/// dependencies, which another owner may lack while one of its links is broken.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct LatestOwners(Arc<Mutex<BTreeMap<ShardId, Address>>>);
+
+impl LatestOwners {
+    pub(crate) fn record(&self, shard: ShardId, owner: Address) {
+        self.lock().insert(shard, owner);
+    }
+
+    pub(crate) fn of(&self, shard: ShardId) -> Option<Address> {
+        self.lock().get(&shard).copied()
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<ShardId, Address>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -130,6 +130,7 @@ impl SharedClient {
     pub(crate) fn new(mut router: Router, shared: SharedMetadata) -> Self {
         router.forwarder.policy = RoutingPolicy::SHARED_METADATA;
         router.forwarder.slow_owners = Some(shared.slow_owners.clone());
+        router.forwarder.latest_owners = Some(shared.latest_owners.clone());
         Self {
             router,
             shared,

@@ -10,13 +10,14 @@ use crate::core::id::{Address, Scope};
 use crate::core::metadata::Metadata;
 use crate::core::metadata::history::ClientHistory;
 use crate::core::wire::relay::RelayedHistory;
-use crate::service::routing::policy::SlowOwners;
+use crate::service::routing::policy::{LatestOwners, SlowOwners};
 
 /// Clones refer to the same state.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct SharedMetadata {
     history: Arc<Mutex<ClientHistory>>,
     pub(crate) slow_owners: SlowOwners,
+    pub(crate) latest_owners: LatestOwners,
 }
 
 impl SharedMetadata {
@@ -79,6 +80,11 @@ impl SharedMetadata {
     /// Returns the node that is most likely to have all the callers' writes in `shard`.
     pub(crate) fn best_owner(&self, shard: ShardRange, fit: &[Address]) -> Option<Address> {
         Some(self.lock().best_writer(shard, fit)?.member.address())
+    }
+
+    /// Returns the one of `owners` that has made the callers' latest dependency in `shard`.
+    pub(crate) fn latest_author(&self, shard: ShardRange, owners: &[Address]) -> Option<Address> {
+        self.lock().latest_author(shard, owners)
     }
 
     /// Adds the metadata with which a home has responded to `sent`, and the commands' writes.

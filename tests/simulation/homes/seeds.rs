@@ -121,6 +121,16 @@ fn no_command_waits_for_a_write_of_a_near_site_that_a_broken_link_withholds() {
     run_plans(|it| HomesPlan::from_seed(it).varied(), [129]);
 }
 
+/// An owner of the site has a broken link. In turn: both owners count as slow, a global write has
+/// gone to the other one, the link leads to the other site, and only the lacking owner is fit.
+#[test]
+fn a_group_goes_to_the_owner_that_has_its_dependencies() {
+    run_plans(
+        |it| HomesPlan::from_seed(it).varied(),
+        [124_500_007, 124_500_426, 124_600_303, 124_600_631],
+    );
+}
+
 /// A backlog holds up the handover, and afterwards the node's last writes.
 #[test]
 fn a_node_that_passes_its_writes_on_closes_its_connections_without_an_error() {
