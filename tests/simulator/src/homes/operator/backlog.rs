@@ -25,6 +25,8 @@ const STOP_TIME: Duration = Duration::from_secs(30);
 /// A break begins after the stopping node has had time for a link to another owner.
 const BREAK_AFTER_MS: u64 = 3_000;
 const BREAK_MS: u64 = 6_000;
+/// No node notices a break within this time.
+const CONFIRMATION_MS: u64 = 300;
 
 #[derive(Debug, Clone, Copy)]
 pub(in crate::homes) struct Backlog {
@@ -96,9 +98,13 @@ impl Operator<'_> {
         sleep_ms(BREAK_AFTER_MS).await;
         if !deployment.is_handing_over(node) {
             deployment.separate(&deployment.nodes_of(0), &deployment.nodes_of(1));
-            sleep_ms(BREAK_MS).await;
+            // A confirmation that has already arrived may still end the node's wait.
+            sleep_ms(CONFIRMATION_MS).await;
+            if !deployment.is_handing_over(node) {
+                sleep_ms(BREAK_MS - CONFIRMATION_MS).await;
+                self.judge.count("breaks within a stop");
+            }
             deployment.network.heal();
-            self.judge.count("breaks within a stop");
         }
         pending().await
     }
