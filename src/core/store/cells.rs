@@ -59,7 +59,6 @@ mod time_bounds;
 mod version_parts;
 mod visits;
 
-use std::hint::black_box;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
@@ -323,16 +322,6 @@ impl KeyCells {
     /// Returns the number of cells, including leases.
     pub(super) fn len(&self) -> usize {
         self.lives.cell_count() + self.parts.as_ref().map_or(0, |it| it.cells().len())
-    }
-
-    /// Brings the cells of a small key into the CPU's cache.
-    pub(super) fn preload(&self) {
-        if self.is_small() {
-            black_box((self.live_until(), self.working_weight()));
-            for cell in self.stored_cells() {
-                black_box(cell.id());
-            }
-        }
     }
 
     /// Returns the names and IDs of all cells.

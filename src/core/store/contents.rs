@@ -297,21 +297,6 @@ impl Contents {
                 value.preload();
             }
         }
-        if self.ledger.summary.cells > 0 {
-            self.preload_cells(hashes);
-        }
-    }
-
-    /// Each pass follows one more pointer of all keys, so that their cache misses overlap.
-    fn preload_cells(&self, hashes: &[KeyHash]) {
-        let mut keys = [None; PRELOAD_COUNT];
-        for (patched, hash) in keys.iter_mut().zip(hashes) {
-            *patched = self.slot(hash.slot()).cells.candidate(*hash);
-        }
-        for patched in keys.into_iter().flatten() {
-            black_box((patched.key().as_bytes().first().copied(), patched.len()));
-        }
-        keys.into_iter().flatten().for_each(PatchedKey::preload);
     }
 
     fn table(&self, hash: KeyHash) -> &VersionTable {

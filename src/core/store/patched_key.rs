@@ -143,15 +143,6 @@ impl PatchedKey {
         }
     }
 
-    /// Brings the allocations that a change will need into the CPU's cache.
-    pub(super) fn preload(&self) {
-        match &self.form {
-            Form::Working(cells) => cells.preload(),
-            Form::Packed(_) => {}
-            Form::String(string) => string.preload(),
-        }
-    }
-
     /// Returns the string of a key that is at rest, and has nothing else.
     pub(super) fn as_lone_string(&self) -> Option<&LoneString> {
         match &self.form {

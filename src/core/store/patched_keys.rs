@@ -76,13 +76,6 @@ impl PatchedKeys {
         self.indexes_of(hash).map(|index| self.entries[index].key())
     }
 
-    /// Returns the first entry that may have this hash, without reading it.
-    pub(super) fn candidate(&self, hash: KeyHash) -> Option<&PatchedKey> {
-        self.indexes_of(hash)
-            .next()
-            .map(|index| &self.entries[index])
-    }
-
     fn indexes_of(&self, hash: KeyHash) -> impl Iterator<Item = usize> {
         let tag = hash.tag();
         let has_tag =

@@ -262,10 +262,6 @@ impl LoneString {
         })
     }
 
-    pub(in crate::core::store) fn preload(&self) {
-        self.record.value.preload();
-    }
-
     pub(in crate::core::store) fn len(&self) -> usize {
         1 + usize::from(self.touch().is_some())
     }
