@@ -7,7 +7,10 @@
 //! - `openssl x509 -req` issues version 1, before OpenSSL 3.2.
 //! - Both name the server only in the subject's common name.
 //!
-//! Such a certificate still needs valid dates, a trusted issuer, and proof of its key.
+//! Such a certificate still needs proof of its key, and a chain to a trusted root in which each
+//! certificate passes the checks of OpenSSL.
+
+mod constraints;
 
 use std::sync::Arc;
 
@@ -25,11 +28,8 @@ use rustls::{
 };
 use x509_cert::der::oid::ObjectIdentifier;
 use x509_cert::der::oid::db::rfc4519::COMMON_NAME;
-use x509_cert::der::oid::db::rfc5280::{
-    ID_CE_NAME_CONSTRAINTS, ID_CE_SUBJECT_ALT_NAME, ID_KP_SERVER_AUTH,
-};
+use x509_cert::der::oid::db::rfc5280::{ID_CE_NAME_CONSTRAINTS, ID_CE_SUBJECT_ALT_NAME};
 use x509_cert::der::{Decode, Encode, Reader, SliceReader};
-use x509_cert::ext::pkix::{BasicConstraints, ExtendedKeyUsage};
 use x509_cert::spki::AlgorithmIdentifierOwned;
 use x509_cert::{Certificate, Version};
 
@@ -114,7 +114,7 @@ impl Verifier {
     /// True if rustls may refuse the certificate for its form alone.
     fn is_irregular(&self, certificate: &Certificate) -> bool {
         certificate.tbs_certificate.version == Version::V1
-            || authority_constraints(certificate).is_some()
+            || constraints::of_authority(certificate).is_some()
             || self.trusted.contains(certificate)
     }
 
@@ -124,25 +124,23 @@ impl Verifier {
         intermediates: &[Certificate],
         now: UnixTime,
     ) -> Result<(), CertificateError> {
-        match own.tbs_certificate.get::<ExtendedKeyUsage>() {
-            Ok(None) => {}
-            Ok(Some((_, purposes))) if purposes.0.contains(&ID_KP_SERVER_AUTH) => {}
-            _ => return Err(CertificateError::InvalidPurpose),
-        }
+        constraints::check_server(own, now)?;
         let mut subject = own;
         for depth in 0..=INTERMEDIATES_MAX {
-            check_dates(subject, now)?;
-            let is_issuer = |it: &Certificate| self.has_issued(it, subject);
-            if self.trusted.contains(subject) || self.trusted.iter().any(is_issuer) {
+            let fields = &subject.tbs_certificate;
+            if fields.issuer == fields.subject && self.trusted.contains(subject) {
                 return Ok(());
             }
-            let may_issue = |it: &Certificate| {
-                authority_constraints(it)
-                    .is_some_and(|it| it.path_len_constraint.is_none_or(|max| depth <= max))
-            };
-            let mut issuers = intermediates.iter().filter(|it| may_issue(it));
-            let issuer = issuers.find(|it| is_issuer(it));
-            subject = issuer.ok_or(CertificateError::UnknownIssuer)?;
+            if self.has_issued(subject, subject) {
+                break;
+            }
+            // A renewed authority may be listed beside its expired predecessor.
+            let candidates = self.trusted.iter().chain(intermediates);
+            let checked = candidates
+                .filter(|it| self.has_issued(it, subject))
+                .map(|it| constraints::check_issuer(it, depth, now).map(|()| it));
+            let first_valid = checked.min_by_key(Result::is_err);
+            subject = first_valid.unwrap_or(Err(CertificateError::UnknownIssuer))?;
         }
         Err(CertificateError::UnknownIssuer)
     }
@@ -152,6 +150,7 @@ impl Verifier {
         let fields = &subject.tbs_certificate;
         if fields.issuer != issuer.tbs_certificate.subject
             || has_extension(issuer, ID_CE_NAME_CONSTRAINTS)
+            || constraints::names_another_issuer(subject, issuer)
         {
             return false;
         }
@@ -254,13 +253,17 @@ impl ServerCertVerifier for Verifier {
 }
 
 /// Returns the certificates of a file, without the trust settings that OpenSSL may append to each.
+/// Omits those that these settings do not trust for servers.
 fn certificates_in(file: &TextFile) -> Result<Vec<CertificateDer<'static>>, FileError> {
     let blocks = pem::blocks(file)?;
     let mut certificates = Vec::new();
     for block in blocks.iter().filter(|it| it.label.ends_with("CERTIFICATE")) {
         let bytes = block.decode()?;
         let first = SliceReader::new(&bytes).and_then(|mut it| it.tlv_bytes());
-        certificates.extend(first.ok().map(|it| CertificateDer::from(it.to_vec())));
+        let first = first
+            .ok()
+            .filter(|it| constraints::trusts_servers(&bytes[it.len()..]));
+        certificates.extend(first.map(|it| CertificateDer::from(it.to_vec())));
     }
     Ok(certificates)
 }
@@ -275,29 +278,9 @@ fn of_version_1(certificate: &CertificateDer<'_>) -> Option<Certificate> {
     parsed.filter(|it| it.tbs_certificate.version == Version::V1)
 }
 
-/// Returns `None` unless the certificate may sign others.
-fn authority_constraints(certificate: &Certificate) -> Option<BasicConstraints> {
-    let (_, constraints) = certificate
-        .tbs_certificate
-        .get::<BasicConstraints>()
-        .ok()??;
-    constraints.ca.then_some(constraints)
-}
-
 fn has_extension(certificate: &Certificate, id: ObjectIdentifier) -> bool {
     let mut extensions = certificate.tbs_certificate.extensions.iter().flatten();
     extensions.any(|it| it.extn_id == id)
-}
-
-fn check_dates(certificate: &Certificate, now: UnixTime) -> Result<(), CertificateError> {
-    let validity = &certificate.tbs_certificate.validity;
-    if now.as_secs() > validity.not_after.to_unix_duration().as_secs() {
-        Err(CertificateError::Expired)
-    } else if now.as_secs() < validity.not_before.to_unix_duration().as_secs() {
-        Err(CertificateError::NotValidYet)
-    } else {
-        Ok(())
-    }
 }
 
 fn has_signed(
@@ -324,7 +307,10 @@ mod tests {
     use std::path::Path;
     use std::time::Duration;
 
-    use rcgen::{CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
+    use rcgen::{
+        CertificateParams, CertifiedIssuer, CustomExtension, DnType, ExtendedKeyUsagePurpose, IsCa,
+        KeyPair, KeyUsagePurpose,
+    };
 
     use super::*;
     use crate::security::file::FileSource;
@@ -333,12 +319,22 @@ mod tests {
 
     /// Returns a certificate that has only a common name, and expires in 2100.
     fn issue(name: &str, is_authority: bool, issuer: Option<&Issued>) -> Issued {
+        issue_with(name, is_authority, issuer, |_| {})
+    }
+
+    fn issue_with(
+        name: &str,
+        is_authority: bool,
+        issuer: Option<&Issued>,
+        change: impl Fn(&mut CertificateParams),
+    ) -> Issued {
         let mut params = CertificateParams::default();
         params.distinguished_name.push(DnType::CommonName, name);
         params.not_after = rcgen::date_time_ymd(2100, 1, 1);
         if is_authority {
             params.is_ca = IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
         }
+        change(&mut params);
         let key = KeyPair::generate().unwrap();
         match issuer {
             Some(issuer) => CertifiedIssuer::signed_by(params, key, issuer).unwrap(),
@@ -365,6 +361,50 @@ mod tests {
             assert!(verify(&own, &[&own], "old", 2110).is_err());
             let namesake = issue("old", is_authority, None);
             assert!(verify(&own, &[&namesake, &namesake], "old", 2030).is_err());
+        }
+    }
+
+    #[test]
+    fn a_defect_at_any_place_of_an_irregular_chain_is_refused() {
+        let defects: [fn(&mut CertificateParams); 4] = [
+            |it| it.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth],
+            |it| it.key_usages = vec![KeyUsagePurpose::CrlSign],
+            |it| it.not_after = rcgen::date_time_ymd(2020, 1, 1),
+            |it| {
+                let mut unknown = CustomExtension::from_oid_content(&[1, 2, 3], vec![5, 0]);
+                unknown.set_criticality(true);
+                it.custom_extensions = vec![unknown];
+            },
+        ];
+        for (number, defect) in defects.into_iter().enumerate() {
+            // The fourth place is none, so that chain is sound.
+            for place in 0..4 {
+                let at = |own| {
+                    move |it: &mut _| {
+                        if own == place {
+                            defect(it)
+                        }
+                    }
+                };
+                let root = issue_with("root", true, None, at(0));
+                let middle = issue_with("middle", true, Some(&root), at(1));
+                let own = issue_with("old", true, Some(&middle), at(2));
+                let result = verify(&root, &[&own, &middle], "old", 2030);
+                assert_eq!(result.is_ok(), place == 3, "{number} at {place}");
+            }
+        }
+    }
+
+    #[test]
+    fn an_irregular_chain_must_end_at_a_root_that_allows_its_length() {
+        let root = issue_with("root", true, None, |it| {
+            it.is_ca = IsCa::Ca(rcgen::BasicConstraints::Constrained(0));
+        });
+        let middle = issue("middle", true, Some(&root));
+        let own = issue("old", true, Some(&middle));
+        assert_eq!(verify(&root, &[&middle], "middle", 2030), Ok(()));
+        for trusted in [&root, &middle, &own] {
+            assert!(verify(trusted, &[&own, &middle], "old", 2030).is_err());
         }
     }
 
