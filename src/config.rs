@@ -1,18 +1,26 @@
 //! The settings of a node, with their defaults and their validation.
 //!
-//! The operator's flags and environment variables arrive as text ([`RawSetting`]). Validation turns
-//! them into consistent [`Settings`], or into one [`SettingsError`]. The table [`SETTINGS`] lists
-//! each setting once; flags, variables, help and validation are all derived from it. This module
-//! does no I/O and does not read the environment.
+//! The operator's flags, environment variables and [file](ConfigFile) arrive as text
+//! ([`RawSetting`]). Validation turns them into consistent [`Settings`], or into one
+//! [`SettingsError`]. The table [`SETTINGS`] lists each setting once; flags, variables, the file's
+//! names, help and validation are all derived from it. This module does no I/O and does not read
+//! the environment.
 
+mod credentials;
 mod error;
+mod file;
 mod memory;
+mod regions;
 mod security;
 mod size;
 mod table;
 mod validate;
 
+pub use credentials::NODE_FILES;
+pub(crate) use error::closest_name;
 pub use error::{SettingSource, SettingsError};
+pub use file::{ConfigFile, ConfigFileError};
+pub use regions::Regions;
 pub use security::{PlainHttp, SecuritySettings, TOKEN_PREFIX, resembles_credential};
 pub(crate) use size::{SIZE_EXAMPLES, parse_size};
 pub use table::{NumberSetting, SETTINGS, Setting, SettingKind, Unit};
@@ -90,6 +98,8 @@ pub struct Settings {
     pub log: String,
     /// The form of the log's lines.
     pub log_format: LogFormat,
+    /// The likely mistakes in the operator's settings, which the status shows.
+    pub warnings: Vec<String>,
 }
 
 impl Settings {
@@ -122,6 +132,7 @@ impl Settings {
             allowed_origins: Vec::new(),
             log: "warn,actix_http=off,causet=info".to_owned(),
             log_format: LogFormat::default(),
+            warnings: Vec::new(),
         }
     }
 
@@ -825,6 +836,7 @@ mod tests {
             // The value of a file setting may be a pasted key, so the error does not quote it.
             let value = match setting.kind {
                 SettingKind::File(_) => "the value",
+                _ if setting.flag == "credentials" => "the value",
                 _ => "\"a\\u{7}b",
             };
             assert!(
@@ -851,7 +863,13 @@ mod tests {
             "storage",
             "security",
         ];
-        let without_flag = ["small-cluster-max", "job-pace", "budget", "pause-ms"];
+        let without_flag = [
+            "small-cluster-max",
+            "job-pace",
+            "budget",
+            "pause-ms",
+            "warnings",
+        ];
         let fields = printed
             .lines()
             .filter_map(|line| line.trim().split_once(": "));
@@ -863,7 +881,7 @@ mod tests {
             .collect();
         let effective = SETTINGS.iter().filter(|setting| !setting.is_obsolete());
         let flags = effective.map(|setting| setting.flag.to_owned());
-        let texts = ["socket-address", "view", "redis-db"];
+        let texts = ["socket-address", "view", "redis-db", "credentials"];
         let flags: BTreeSet<String> = flags
             .filter(|flag| !texts.contains(&flag.as_str()))
             .collect();

@@ -103,6 +103,8 @@ families! {
     zone: IntGaugeVec("causet_zone", &["zone"]);
     /// The limits in force, by the name of their setting and in its unit.
     limit: IntGaugeVec("causet_limit", &["name"]);
+    /// 1 for each likely mistake in this node's settings, which the label describes.
+    setting_warning: IntGaugeVec("causet_setting_warning", &["text"]);
     /// Open connections that hold a slot, by kind: client, peer, or waiting for a client slot.
     connections: IntGaugeVec("causet_connections", &["kind"]);
     /// Connections that were closed unserved because all slots and the waiting room were taken.
@@ -113,6 +115,8 @@ families! {
     credentials_outdated: IntGaugeVec("causet_credentials_outdated", &["kind"]);
     /// Always 1; the label lists the entries of the secret file that is in use, as key IDs.
     secrets: IntGaugeVec("causet_secrets_info", &["entries"]);
+    /// Always 1; the label is a checksum of the tokens and grants in use. Absent without tokens.
+    tokens: IntGaugeVec("causet_tokens_info", &["checksum"]);
     /// Inbound connections that were refused because of their TLS handshake or secret, by reason.
     handshakes_failed: IntCounterVec("causet_handshakes_failed_total", &["reason"]);
     /// HTTP responses sent, by route, method and status.
@@ -141,6 +145,12 @@ families! {
     redis_command_shares: IntCounterVec("causet_redis_command_microseconds_total", &["command"]);
     /// Error replies to this node's Redis clients, by command and code.
     redis_error_replies: IntCounterVec("causet_redis_error_replies_total", &["command", "code"]);
+    /// Those of them that a correct client causes too, as when it probes for a feature.
+    redis_expected_errors: IntCounterVec("causet_redis_expected_errors_total", &["command", "code"]);
+    /// Unix time at which a RENAME or LTRIM last took counts or elements of another site, with its key.
+    redis_hazard: IntGaugeVec("causet_redis_hazard_timestamp_seconds", &["command", "key"]);
+    /// 1 while a client subscribes to keyspace notifications, which no node sends.
+    redis_keyspace_subscription: IntGaugeVec("causet_redis_keyspace_subscription", &[]);
     /// Entries that the slow log of the Redis port has gained.
     redis_slow_commands: IntCounterVec("causet_redis_slow_commands_total", &[]);
     /// Unix time at which the Redis port last refused a command as unsupported, by name.

@@ -17,6 +17,7 @@
 //! | `json` | the result as JSON |
 
 pub(crate) mod capacity;
+pub(crate) mod databases;
 pub(crate) mod diagnosis;
 pub(crate) mod digest;
 mod evidence;
@@ -33,6 +34,7 @@ mod redis;
 pub(crate) mod report;
 mod samples;
 pub(crate) mod security;
+mod settings;
 pub(crate) mod sites;
 pub(crate) mod slot_clocks;
 pub(crate) mod snapshot;

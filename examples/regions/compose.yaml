@@ -6,14 +6,7 @@ x-node: &node
   image: causet
   pull_policy: never # the image is built locally and is in no registry
   stop_grace_period: 45s # Running Redis scripts finish first.
-
-x-settings: &settings
-  # Each node has its own port, by which the link tells them apart.
-  VIEW: east-1:8091,east-2:8092,west-1:8093,west-2:8094
-  CAUSET_DATA_DIR: /data
-  CAUSET_SYNC: background
-  CAUSET_REDIS_PORT: "6379"
-  CAUSET_REDIS_DB: 1=cache,2=queue:east,3=queue:west
+  command: [replica, --config, /etc/causet/causet.toml]
 
 x-example: &example
   image: causet-regions
@@ -25,26 +18,18 @@ services:
     <<: *node
     build: ../..
     depends_on: [link]
-    environment:
-      <<: *settings
-      SOCKET_ADDRESS: east-1:8091
-      CAUSET_NODE: http://east-1:8091
-      CAUSET_ZONE: east
-      CAUSET_REDIS_SITE: east
+    hostname: east-1
+    environment: {CAUSET_NODE: "http://east-1:8091"}
     networks: {east: {aliases: [real-east-1]}}
     ports: ["127.0.0.1:8091:8091", "127.0.0.1:6391:6379"]
-    volumes: ["east-1:/data"]
+    volumes: ["east-1:/data", "./causet.toml:/etc/causet/causet.toml:ro"]
   east-2:
     <<: *node
     depends_on: [east-1] # east-1 builds the image
-    environment:
-      <<: *settings
-      SOCKET_ADDRESS: east-2:8092
-      CAUSET_NODE: http://east-2:8092
-      CAUSET_ZONE: east
-      CAUSET_REDIS_SITE: east
+    hostname: east-2
+    environment: {CAUSET_NODE: "http://east-2:8092"}
     networks: {east: {aliases: [real-east-2]}}
-    volumes: ["east-2:/data"]
+    volumes: ["east-2:/data", "./causet.toml:/etc/causet/causet.toml:ro"]
   east-app:
     <<: *example
     depends_on: [east-1, east-2]
@@ -61,26 +46,18 @@ services:
   west-1:
     <<: *node
     depends_on: [east-1]
-    environment:
-      <<: *settings
-      SOCKET_ADDRESS: west-1:8093
-      CAUSET_NODE: http://west-1:8093
-      CAUSET_ZONE: west
-      CAUSET_REDIS_SITE: west
+    hostname: west-1
+    environment: {CAUSET_NODE: "http://west-1:8093"}
     networks: {west: {aliases: [real-west-1]}}
     ports: ["127.0.0.1:8093:8093", "127.0.0.1:6393:6379"]
-    volumes: ["west-1:/data"]
+    volumes: ["west-1:/data", "./causet.toml:/etc/causet/causet.toml:ro"]
   west-2:
     <<: *node
     depends_on: [east-1]
-    environment:
-      <<: *settings
-      SOCKET_ADDRESS: west-2:8094
-      CAUSET_NODE: http://west-2:8094
-      CAUSET_ZONE: west
-      CAUSET_REDIS_SITE: west
+    hostname: west-2
+    environment: {CAUSET_NODE: "http://west-2:8094"}
     networks: {west: {aliases: [real-west-2]}}
-    volumes: ["west-2:/data"]
+    volumes: ["west-2:/data", "./causet.toml:/etc/causet/causet.toml:ro"]
   west-app:
     <<: *example
     depends_on: [west-1, west-2]

@@ -8,11 +8,14 @@ use causet_client::{Session, TlsConnector, TokenSource};
 
 use super::variables::Variables;
 use crate::config::resembles_credential;
+use crate::security::directory::CredentialsDirectory;
+use crate::security::file::FileSource;
 use crate::tools::admin::{Credentials, Endpoint};
 
 const TOKEN_VARIABLE: &str = "CAUSET_TOKEN";
 const TOKEN_FILE_VARIABLE: &str = "CAUSET_TOKEN_FILE";
 const CA_FILE_VARIABLE: &str = "CAUSET_CA_FILE";
+pub(super) const DIRECTORY_VARIABLE: &str = "CAUSET_CREDENTIALS";
 
 /// The message for the flag `--token`.
 pub(super) const NO_TOKEN_FLAG: &str = "there is no --token, because other users can read a \
@@ -20,6 +23,13 @@ pub(super) const NO_TOKEN_FLAG: &str = "there is no --token, because other users
 
 #[derive(Debug, Clone, Default, clap::Args)]
 pub(super) struct CredentialArgs {
+    #[arg(
+        long,
+        value_name = "DIR",
+        global = true,
+        help = "Directory from `causet credentials` or `causet init`; stands for its files admin-token and ca.pem [env: CAUSET_CREDENTIALS]"
+    )]
+    credentials: Option<PathBuf>,
     #[arg(
         long,
         value_name = "FILE",
@@ -41,15 +51,14 @@ pub(super) struct CredentialArgs {
 pub(super) struct CredentialSettings<'a> {
     token: Option<TokenSetting<'a>>,
     /// `None` for the system's certificates, and if no node uses TLS.
-    ca_file: Option<&'a Path>,
+    ca_file: Option<PathBuf>,
     /// The first named node that would get the token over plain HTTP on another machine.
     pub(super) exposed_to: Option<String>,
 }
 
-#[derive(Clone, Copy)]
 enum TokenSetting<'a> {
     Text(&'a str),
-    File(&'a Path),
+    File(PathBuf),
 }
 
 impl CredentialArgs {
@@ -60,16 +69,29 @@ impl CredentialArgs {
         variables: &'a Variables,
         nodes: &[Endpoint],
     ) -> Result<CredentialSettings<'a>, String> {
-        let token = self.token(variables)?;
-        let ca_file = match &self.ca_file {
-            Some(path) => Some(checked_path("--ca-file", path)?),
-            None => path_in(variables, CA_FILE_VARIABLE)?,
+        let of_flag = DirectoryFiles::of_flag(self.credentials.as_deref())?;
+        let of_variable = path_in(variables, DIRECTORY_VARIABLE)?.map(DirectoryFiles::find);
+        let of_variable = of_variable.unwrap_or_default();
+        let token = match (&self.token_file, of_flag.token) {
+            (Some(path), _) => Some(TokenSetting::File(
+                checked_path("--token-file", path)?.into(),
+            )),
+            (None, Some(path)) => Some(TokenSetting::File(path)),
+            (None, None) => token_in(variables)?.or(of_variable.token.map(TokenSetting::File)),
+        };
+        let ca_file = match (&self.ca_file, of_flag.authority) {
+            (Some(path), _) => Some(checked_path("--ca-file", path)?.into()),
+            (None, Some(path)) => Some(path),
+            (None, None) => {
+                (path_in(variables, CA_FILE_VARIABLE)?.map(PathBuf::from)).or(of_variable.authority)
+            }
         };
         let uses_tls = nodes.iter().any(Endpoint::uses_tls);
-        let mut plain = nodes.iter().filter(|it| token.is_some() && !it.uses_tls());
+        let has_token = token.is_some();
+        let mut plain = nodes.iter().filter(|it| has_token && !it.uses_tls());
         // A forgotten scheme must not cost the token. The variable of the CA file is no such sign
         // of intent, because a profile may set it for all clusters.
-        if (uses_tls || self.ca_file.is_some())
+        if (uses_tls || self.ca_file.is_some() || self.has_directory(variables))
             && let Some(node) = plain.next()
         {
             return Err(format!(
@@ -83,23 +105,60 @@ impl CredentialArgs {
         })
     }
 
-    fn token<'a>(&'a self, variables: &'a Variables) -> Result<Option<TokenSetting<'a>>, String> {
-        if let Some(path) = &self.token_file {
-            let path = checked_path("--token-file", path)?;
-            return Ok(Some(TokenSetting::File(path)));
+    /// True if a directory of credentials is set. Its nodes require TLS.
+    pub(super) fn has_directory(&self, variables: &Variables) -> bool {
+        self.credentials.is_some() || variables.text(DIRECTORY_VARIABLE).is_some()
+    }
+}
+
+/// The client's files in a directory of credentials. A node's copy of the directory lacks them.
+#[derive(Default)]
+struct DirectoryFiles {
+    token: Option<PathBuf>,
+    authority: Option<PathBuf>,
+}
+
+impl DirectoryFiles {
+    fn find(directory: &Path) -> Self {
+        let files = CredentialsDirectory::at(directory);
+        // A file that this user may not see must cause an error later.
+        let existing = |file: FileSource| {
+            let may_exist = file.path().try_exists().unwrap_or(true);
+            may_exist.then(|| file.path().to_owned())
+        };
+        Self {
+            token: existing(files.admin_token),
+            authority: existing(files.authority),
         }
-        let file = path_in(variables, TOKEN_FILE_VARIABLE)?;
-        match (variables.text(TOKEN_VARIABLE), file) {
-            // Either order of precedence would sometimes use more grants than the user intends.
-            (Some(_), Some(_)) => Err(format!(
-                "both {TOKEN_VARIABLE} and {TOKEN_FILE_VARIABLE} are set; unset one of them"
-            )),
-            (Some(text), None) if Path::new(text).is_file() => Err(format!(
-                "{TOKEN_VARIABLE} holds the path of a file; set {TOKEN_FILE_VARIABLE} instead"
-            )),
-            (Some(text), None) => Ok(Some(TokenSetting::Text(text))),
-            (None, file) => Ok(file.map(TokenSetting::File)),
+    }
+
+    fn of_flag(directory: Option<&Path>) -> Result<Self, String> {
+        let Some(directory) = directory else {
+            return Ok(Self::default());
+        };
+        let files = Self::find(checked_path("--credentials", directory)?);
+        if files.token.is_none() && files.authority.is_none() {
+            return Err(format!(
+                "--credentials: {} is no directory with the files admin-token and ca.pem",
+                directory.display()
+            ));
         }
+        Ok(files)
+    }
+}
+
+fn token_in(variables: &Variables) -> Result<Option<TokenSetting<'_>>, String> {
+    let file = path_in(variables, TOKEN_FILE_VARIABLE)?;
+    match (variables.text(TOKEN_VARIABLE), file) {
+        // Either order of precedence would sometimes use more grants than the user intends.
+        (Some(_), Some(_)) => Err(format!(
+            "both {TOKEN_VARIABLE} and {TOKEN_FILE_VARIABLE} are set; unset one of them"
+        )),
+        (Some(text), None) if Path::new(text).is_file() => Err(format!(
+            "{TOKEN_VARIABLE} holds the path of a file; set {TOKEN_FILE_VARIABLE} instead"
+        )),
+        (Some(text), None) => Ok(Some(TokenSetting::Text(text))),
+        (None, file) => Ok(file.map(|it| TokenSetting::File(it.into()))),
     }
 }
 
@@ -122,14 +181,15 @@ fn checked_path<'a>(setting: &str, path: &'a Path) -> Result<&'a Path, String> {
 impl CredentialSettings<'_> {
     /// Returns the variable or file that holds the token, or `None` if there is no token.
     pub(super) fn token_origin(&self) -> Option<String> {
-        self.token.map(TokenSetting::origin)
+        self.token.as_ref().map(TokenSetting::origin)
     }
 
     /// Reads the files, for the admin client. An error is a usage error.
     pub(super) fn load(&self) -> Result<Credentials, String> {
-        let trust = TlsConnector::new(self.ca_file).map_err(|error| error.to_string())?;
+        let trust =
+            TlsConnector::new(self.ca_file.as_deref()).map_err(|error| error.to_string())?;
         let mut credentials = Credentials::default().with_trust(trust);
-        if let Some(token) = self.token {
+        if let Some(token) = &self.token {
             credentials = credentials.with_token(token.open()?, &token.origin());
         }
         if let Some(node) = &self.exposed_to {
@@ -141,16 +201,16 @@ impl CredentialSettings<'_> {
     /// Reads the files, for a session of the key commands. An error is a usage error.
     pub(super) fn session(&self, nodes: &[&str]) -> Result<Session, String> {
         let mut builder = Session::builder(nodes);
-        match self.token {
+        match &self.token {
             Some(token @ TokenSetting::Text(text)) => {
                 // The library's own error would not name the variable.
                 token.open()?;
-                builder = builder.token(text);
+                builder = builder.token(*text);
             }
             Some(TokenSetting::File(path)) => builder = builder.token_file(path),
             None => {}
         }
-        if let Some(path) = self.ca_file {
+        if let Some(path) = &self.ca_file {
             builder = builder.ca_file(path);
         }
         builder.build().map_err(|error| error.to_string())
@@ -158,14 +218,14 @@ impl CredentialSettings<'_> {
 }
 
 impl TokenSetting<'_> {
-    fn origin(self) -> String {
+    fn origin(&self) -> String {
         match self {
             Self::Text(_) => TOKEN_VARIABLE.to_owned(),
             Self::File(path) => path.display().to_string(),
         }
     }
 
-    fn open(self) -> Result<TokenSource, String> {
+    fn open(&self) -> Result<TokenSource, String> {
         match self {
             Self::Text(text) => {
                 TokenSource::fixed(text).map_err(|error| format!("{TOKEN_VARIABLE}: {error}"))
@@ -198,7 +258,7 @@ mod tests {
         let both = "CAUSET_TOKEN=t\0CAUSET_TOKEN_FILE=f\0";
         let flag = CredentialArgs {
             token_file: Some("flag".into()),
-            ca_file: None,
+            ..CredentialArgs::default()
         };
         assert_eq!(resolve(&flag, both, node).unwrap(), "flag");
         assert!(resolve(&no_flags, both, node).unwrap_err().contains("both"));
@@ -211,8 +271,8 @@ mod tests {
         let no_flags = CredentialArgs::default();
         let token = "CAUSET_TOKEN=t\0";
         let ca_flag = CredentialArgs {
-            token_file: None,
             ca_file: Some("ca.pem".into()),
+            ..CredentialArgs::default()
         };
         for (args, nodes) in [(&no_flags, "https://a:1,b:1"), (&ca_flag, "b:1")] {
             let error = resolve(args, token, nodes).unwrap_err();

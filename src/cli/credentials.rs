@@ -53,8 +53,15 @@ fn prepare(args: &CredentialsArgs) -> Result<String, DirectoryError> {
     let hosts = hosts.join(", ");
     let days = left / 86_400;
     let files = describe_files(&directory);
+    let directory = args.directory.display();
+    let next_step = if args.renew {
+        "Copy cert.pem and key.pem to every node, which reloads them without a restart.\n"
+    } else {
+        ""
+    };
     Ok(format!(
-        "{files}The certificate is valid for {days} more days, for {hosts}.\n"
+        "{files}For either, --credentials {directory} stands for these flags.\n\
+         The certificate is valid for {days} more days, for {hosts}.\n{next_step}"
     ))
 }
 

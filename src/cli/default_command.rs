@@ -10,11 +10,8 @@ use std::path::Path;
 use clap::{Arg, CommandFactory};
 
 use super::Cli;
-use super::variables::Variables;
+use super::variables::{ALONE_VARIABLE, CONFIG_VARIABLE, Variables};
 use crate::config::SETTINGS;
-
-/// The variable of the flag `--alone-at`.
-pub(super) const ALONE_VARIABLE: &str = "CAUSET_ALONE_AT";
 
 /// `causet cluster` creates this subdirectory of its data directory. A replica never does.
 const FIRST_REPLICA_DIRECTORY: &str = "replica-1";
@@ -42,6 +39,8 @@ fn choose(flags: &Flags<'_>, variables: &Variables) -> &'static str {
     let settings = SETTINGS.iter();
     let mut placement = settings.filter(|setting| !setting.variable.starts_with("CAUSET_"));
     let is_replica = placement.any(|setting| is_given(setting.flag, setting.variable))
+        || is_given("config", CONFIG_VARIABLE)
+        || flags.value("check").is_some()
         || is_given("alone-at", ALONE_VARIABLE)
             && !has_flag_of_cluster_only(flags)
             && !has_data_of_cluster(flags, variables);
@@ -124,6 +123,8 @@ mod tests {
         assert_default("", "SOCKET_ADDRESS=a:1\0", "replica");
         assert_default("--log warn", "SHARD_COUNT=2\0", "replica");
         assert_default("--log warn --view=a:1", "", "replica");
+        assert_default("--config causet.toml", "", "replica");
+        assert_default("", "CAUSET_CONFIG=causet.toml\0", "replica");
         assert_default("--alone-at 127.0.0.1:1", "", "replica");
     }
 

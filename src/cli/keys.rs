@@ -24,7 +24,7 @@ use serde_json::value::RawValue;
 use self::invocation::{Invocation, KeyError};
 use self::session_file::SessionFile;
 use super::credential_args::CredentialArgs;
-use super::node_args::{DEFAULT_NODE, NODE_VARIABLE};
+use super::node_args::unnamed_nodes;
 use super::output::print;
 use super::variables::Variables;
 use super::{FAILED, USAGE_ERROR, block_on, exit_after, fail};
@@ -252,7 +252,7 @@ pub(super) fn delete(args: &DeleteArgs, variables: &Variables) -> ExitCode {
 impl CommonArgs {
     /// Returns a new session, and the variable or file of its token. An error is a usage error.
     fn session(&self, variables: &Variables) -> Result<(Session, Option<String>), String> {
-        let named = variables.text(NODE_VARIABLE).unwrap_or(DEFAULT_NODE);
+        let named = unnamed_nodes(&self.credentials, variables);
         let nodes: Vec<&str> = match &*self.nodes {
             [] => named
                 .split(',')

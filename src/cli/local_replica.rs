@@ -34,16 +34,20 @@ fn replica_settings(proc_dir: &Path, variables: &Variables) -> io::Result<Option
     let process_variables = Variables::from_block(&fs::read(proc_dir.join("environ"))?);
     let address = variables.text("SOCKET_ADDRESS");
     let matches = address.is_none() || address == process_variables.text("SOCKET_ADDRESS");
-    Ok(settings(&arguments, &process_variables).filter(|_| matches))
+    let settings = settings(&arguments, &process_variables, &proc_dir.join("cwd"));
+    Ok(settings.filter(|_| matches))
 }
 
 /// Parses a command line in the format of `/proc/PID/cmdline`. Returns the replica's settings, or
 /// `None` if the command does not start a replica.
-fn settings(arguments: &[u8], variables: &Variables) -> Option<Settings> {
+fn settings(arguments: &[u8], variables: &Variables, working_directory: &Path) -> Option<Settings> {
     let arguments = arguments.strip_suffix(b"\0")?.split(|byte| *byte == 0);
     let arguments = arguments.map(|text| OsString::from_vec(text.to_vec()));
     match parse(arguments.collect(), variables).ok()?.command {
-        Command::Replica(args) => args.settings(variables).ok(),
+        Command::Replica(args) => {
+            let given = args.gather(variables, working_directory).ok()?;
+            given.validated(variables).ok()
+        }
         _ => None,
     }
 }
@@ -61,7 +65,7 @@ mod tests {
                 .collect::<String>()
         };
         let variables = Variables::from_block(block(variables).as_bytes());
-        let settings = settings(block(arguments).as_bytes(), &variables)?;
+        let settings = settings(block(arguments).as_bytes(), &variables, Path::new(""))?;
         let ip = settings
             .listen
             .map_or("all".to_owned(), |ip| ip.to_string());

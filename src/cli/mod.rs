@@ -1,7 +1,8 @@
 //! The command line: parses arguments, runs a command, and prints its result.
 //!
-//! Every setting has a flag and an environment variable, and the flag takes precedence. The exit
-//! code is 0 for success, 1 for failure, and 2 for a usage error. A usage error starts nothing.
+//! Every setting has a flag, an environment variable and a name in the configuration file, which
+//! take precedence in that order. The exit code is 0 for success, 1 for failure, and 2 for a usage
+//! error. A usage error starts nothing.
 //! Commands on keys also use 3 for an absent key, 4 for a failed `--if-unchanged` check, and 5 for a
 //! patch that does not fit its key.
 
@@ -12,10 +13,11 @@ mod credentials;
 mod default_command;
 mod dismiss;
 mod export;
-mod exposure;
 mod forget;
 mod health;
+mod help;
 mod import;
+mod init;
 mod keys;
 mod level;
 mod local_replica;
@@ -24,7 +26,6 @@ mod manual;
 mod memory;
 mod node_args;
 mod output;
-mod prefixes;
 mod redact;
 mod replica;
 mod reshard;
@@ -46,7 +47,7 @@ use std::pin::Pin;
 use std::process::ExitCode;
 
 use clap::error::{ContextKind, ErrorKind};
-use clap::{CommandFactory, Parser, Subcommand};
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use self::output::OutputError;
 use self::variables::Variables;
@@ -57,11 +58,11 @@ const FAILED: u8 = 1;
 /// The exit code for invalid arguments or settings.
 const USAGE_ERROR: u8 = 2;
 
-/// A causally consistent, replicated key-value store.
+/// A causally consistent, replicated key-value store for HTTP and Redis clients.
 ///
-/// With no command, causet runs `replica` if `SOCKET_ADDRESS`, `VIEW` or `SHARD_COUNT` is set or
-/// given as a flag, and `cluster` otherwise. In the container image, flags without a command mean
-/// one replica.
+/// With no command, causet runs `replica` if `SOCKET_ADDRESS`, `VIEW`, `SHARD_COUNT` or
+/// `CAUSET_CONFIG` is set or given as a flag, and `cluster` otherwise. In the container image,
+/// flags without a command mean one replica.
 #[derive(Debug, Parser)]
 #[command(name = "causet", version, max_term_width = 110)]
 struct Cli {
@@ -77,6 +78,7 @@ enum Command {
     /// Run a trial cluster on this machine until Ctrl-C
     Cluster(Box<cluster::ClusterArgs>),
     Demo(cluster::DemoArgs),
+    Init(init::InitArgs),
     /// Check whether the replica on this machine is alive; the exit code is the result
     Health(health::HealthArgs),
     /// Print a new cluster secret, for the file that --cluster-secret-file names
@@ -127,6 +129,7 @@ pub fn run() -> ExitCode {
         Command::Replica(args) => replica::run(&args, &variables),
         Command::Cluster(args) => cluster::run(&args, &variables),
         Command::Health(args) => health::run(&args, &variables),
+        Command::Init(args) => init::run(&args),
         Command::Secret => succeed(&(crate::security::secret::generate() + "\n")),
         Command::Credentials(args) => credentials::run(&args),
         Command::Get(args) => keys::get(&args, &variables),
@@ -164,7 +167,9 @@ pub fn run() -> ExitCode {
 /// Parses `arguments`, which start with the program's name. If they name no command, the
 /// environment `variables` help to choose between `replica` and `cluster`.
 fn parse(arguments: Vec<OsString>, variables: &Variables) -> Result<Cli, clap::Error> {
-    Cli::try_parse_from(default_command::insert(arguments, variables))
+    let command = help::with_groups(Cli::command());
+    let matches = command.try_get_matches_from(default_command::insert(arguments, variables))?;
+    Cli::from_arg_matches(&matches)
 }
 
 /// Prints a clap error as one line. Clap also reports `--help` and `--version` as errors; those are

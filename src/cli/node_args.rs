@@ -10,7 +10,8 @@ use crate::terminal::eprint_line;
 use crate::tools::admin::{AdminClient, Credentials, Endpoint, Target};
 
 /// The default URL of the first replica of `causet cluster`.
-pub(super) const DEFAULT_NODE: &str = "http://127.0.0.1:8090";
+const DEFAULT_NODE: &str = "http://127.0.0.1:8090";
+const DEFAULT_SECURED_NODE: &str = "https://127.0.0.1:8090";
 pub(super) const NODE_VARIABLE: &str = "CAUSET_NODE";
 
 /// The timeout of the health check that chooses among several nodes. A slower node is skipped. The
@@ -37,7 +38,7 @@ impl NodeArgs {
     /// error is a usage error.
     pub(super) fn candidates(&self, variables: &Variables) -> Result<Candidates, String> {
         let nodes = if self.nodes.is_empty() {
-            parse_node_variable(variables.text(NODE_VARIABLE).unwrap_or(DEFAULT_NODE))?
+            parse_node_variable(unnamed_nodes(&self.credentials, variables))?
         } else {
             self.nodes.clone()
         };
@@ -82,6 +83,15 @@ impl Candidates {
             }
         }
         target(&self.nodes[0])
+    }
+}
+
+/// Returns the nodes of a command without `--node`, comma-separated.
+pub(super) fn unnamed_nodes<'a>(credentials: &CredentialArgs, variables: &'a Variables) -> &'a str {
+    match variables.text(NODE_VARIABLE) {
+        Some(nodes) => nodes,
+        None if credentials.has_directory(variables) => DEFAULT_SECURED_NODE,
+        None => DEFAULT_NODE,
     }
 }
 

@@ -3,21 +3,30 @@
 //! The process may be PID 1 of a container, where the kernel ignores signals that have no handler.
 //! The handlers for SIGTERM and SIGINT are therefore installed before the node starts.
 
+mod args;
+mod check;
+mod exposure;
+mod mistakes;
+mod own_node;
+mod placement;
+mod prefixes;
+mod review;
+
 use std::fmt::Display;
 use std::io::Write;
+use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use log::{Level, info, warn};
+use log::{Level, info};
 use tokio::sync::oneshot;
 
-use super::default_command::ALONE_VARIABLE;
-use super::settings::SettingsArgs;
+pub(super) use self::args::ReplicaArgs;
+use self::review::Review;
 use super::signals::{self, Signals};
 use super::variables::Variables;
-use super::{FAILED, USAGE_ERROR, block_on, exposure, logging, memory, prefixes};
-use crate::config::{LogFormat, RawSetting, SettingSource, Settings, SettingsError};
-use crate::core::id::Address;
+use super::{FAILED, USAGE_ERROR, block_on, logging, memory, succeed};
+use crate::config::{LogFormat, RawSetting, Settings};
 use crate::node::{self, ServeError};
 use crate::security::Security;
 
@@ -26,70 +35,35 @@ use crate::security::Security;
 /// does not count.
 const STOP_TIMEOUT: Duration = Duration::from_secs(8);
 
-#[derive(Debug, clap::Args)]
-#[command(
-    after_help = "A SIZE may have a unit, in any case: kb, mb, gb and tb, or Ki, MiB and the like, are powers of 1024; k, m, g and t are powers of 1000."
-)]
-pub(super) struct ReplicaArgs {
-    #[command(flatten)]
-    settings: SettingsArgs,
-    #[arg(
-        long,
-        value_name = "IP:PORT",
-        help = "Address to use if neither SOCKET_ADDRESS nor VIEW is set; the replica then runs alone [env: CAUSET_ALONE_AT]"
-    )]
-    alone_at: Option<Address>,
-    /// Stop when standard input ends, so that the replica never outlives its parent process.
-    #[arg(long, hide = true)]
-    stop_on_stdin_eof: bool,
-}
-
-/// Marks an address as coming from `--alone-at`, so that error messages name that flag.
-const ALONE: SettingSource = SettingSource::Flag("alone-at");
-
-impl ReplicaArgs {
-    /// Returns the unparsed settings from flags and variables. `--alone-at` supplies the address if
-    /// neither an address nor a view is set.
-    fn raw(&self, variables: &Variables) -> Vec<RawSetting> {
-        let mut raw = self.settings.with_variables(variables);
-        let named = |raw: &RawSetting| matches!(raw.flag, "socket-address" | "view");
-        if !raw.iter().any(named) {
-            let flag = self.alone_at.map(|address| address.to_string());
-            let flag = flag.map(|address| RawSetting::new("socket-address", ALONE, &address));
-            raw.extend(variables.flag_or(flag.as_ref(), "socket-address", ALONE_VARIABLE));
-        }
-        raw
-    }
-
-    /// Returns the validated settings. A flag takes precedence over its variable.
-    pub(super) fn settings(&self, variables: &Variables) -> Result<Settings, SettingsError> {
-        let raw = self.raw(variables);
-        let mut settings = Settings::validated(&raw)?;
-        // Other programs also read `RUST_LOG`, so its value is not validated.
-        if let Some(filter) = variables.text("RUST_LOG")
-            && raw.iter().all(|raw| raw.flag != "log")
-        {
-            filter.clone_into(&mut settings.log);
-        }
-        Ok(settings)
-    }
-}
-
-/// Settings that only have an effect with a data directory.
-const DISK_SETTINGS: [&str; 2] = ["sync", "sync-interval-ms"];
-
 /// Runs the replica until a signal arrives (or standard input ends, if that was requested), and
 /// then stops it gracefully.
 pub(super) fn run(args: &ReplicaArgs, variables: &Variables) -> ExitCode {
-    let raw = args.raw(variables);
-    let settings = match args.settings(variables) {
+    let given = match args.gather(variables, Path::new("")) {
+        Ok(given) => given,
+        Err(error) => {
+            let raw = args.settings.with_variables(variables);
+            return fail_without_log(USAGE_ERROR, &raw, &error);
+        }
+    };
+    let raw = given.raw.clone();
+    let mut settings = match given.validated(variables) {
         Ok(settings) => settings,
-        Err(error) => return fail_without_log(USAGE_ERROR, &raw, &error),
+        Err(error) => {
+            // A misspelled variable may be the cause of a missing setting.
+            let causes = std::iter::once(error.to_string());
+            let causes = causes.chain(mistakes::in_variables(variables, &raw));
+            return fail_without_log(USAGE_ERROR, &raw, &causes.collect::<Vec<_>>().join("; "));
+        }
     };
     let (security, reloader) = match Security::load(&settings.security) {
         Ok(loaded) => loaded,
         Err(error) => return fail_without_log(USAGE_ERROR, &raw, &error),
     };
+    let memory = memory::usable();
+    let review = Review::of(&mut settings, &given, variables, &security, memory);
+    if args.check {
+        return succeed(&check::report(&settings, &given, &review));
+    }
     let format = settings.log_format;
     let log = match logging::start(&settings.log, format) {
         Ok(log) => log,
@@ -98,7 +72,7 @@ pub(super) fn run(args: &ReplicaArgs, variables: &Variables) -> ExitCode {
     let stop_on_stdin_eof = args.stop_on_stdin_eof;
     let serving = async move {
         let _reloading = reloader.start().map_err(RunError::Reloader)?;
-        serve(settings, security, &raw, stop_on_stdin_eof).await
+        serve(settings, security, memory, &review, stop_on_stdin_eof).await
     };
     // A runtime polls its main future whenever any task wakes, and a task only when it wakes itself.
     let served = block_on(async { actix_rt::spawn(serving).await });
@@ -117,59 +91,6 @@ fn fail_without_log(code: u8, raw: &[RawSetting], error: &dyn Display) -> ExitCo
     // If standard error is closed, the exit code still reports the failure.
     let _ = std::io::stderr().write_all(line.as_bytes());
     ExitCode::from(code)
-}
-
-/// Logs the settings that have no effect, and those whose absence may surprise the operator.
-fn log_surprises(settings: &Settings, raw: &[RawSetting]) {
-    if settings.view.len() == 1 && settings.storage.data_dir.is_none() {
-        info!("running alone: for a cluster, set SOCKET_ADDRESS and VIEW at each replica");
-    }
-    for raw in raw.iter().filter(|raw| raw.is_obsolete()) {
-        warn!("{} has no effect any more", raw.source);
-    }
-    if settings.security.tls_cert_file.is_none() {
-        for raw in raw.iter().filter(|raw| raw.flag == "plain-http") {
-            warn!("{} has no effect without --tls-cert-file", raw.source);
-        }
-    }
-    if settings.redis_port.is_none() && !settings.redis_local.is_empty() {
-        warn!("--redis-local has no effect without --redis-port");
-    }
-    if settings.redis_site.is_some() {
-        if settings.redis_port.is_none() {
-            warn!("--redis-site has no effect without --redis-port");
-        } else if !settings.redis_local.is_empty() {
-            warn!("--redis-local has no effect with --redis-site");
-        }
-    }
-    if let Some(warning) = siteless_warning(settings) {
-        warn!("{warning}");
-    }
-    for warning in prefixes::warnings(settings, raw) {
-        warn!("{warning}");
-    }
-    if settings.storage.data_dir.is_none() {
-        info!("no --data-dir: all data is kept in memory and is lost when this process ends");
-        for raw in raw.iter().filter(|raw| DISK_SETTINGS.contains(&raw.flag)) {
-            warn!("{} has no effect without --data-dir", raw.source);
-        }
-    }
-}
-
-/// Describes what a Redis port without a site refuses.
-fn siteless_warning(settings: &Settings) -> Option<String> {
-    let exception = if settings.redis_local.is_empty() {
-        ""
-    } else {
-        " outside --redis-local"
-    };
-    (settings.redis_port.is_some() && settings.redis_site.is_none()).then(|| {
-        format!(
-            "without --redis-site, the Redis port rejects scripts, WATCH, publishing, job queues, \
-             and SET NX, SETNX and similar decisions{exception}; most frameworks need some of \
-             these, so add --redis-site NAME, with one name for each region"
-        )
-    })
 }
 
 /// The reason why a replica ended without a graceful stop.
@@ -192,21 +113,15 @@ enum RunError {
 }
 
 async fn serve(
-    mut settings: Settings,
+    settings: Settings,
     security: Security,
-    raw: &[RawSetting],
+    memory: Option<u64>,
+    review: &Review,
     stop_on_stdin_eof: bool,
 ) -> Result<(), RunError> {
     let mut requests = StopRequests::listen(stop_on_stdin_eof)?;
     signals::survive_others().map_err(RunError::Signals)?;
-    log_surprises(&settings, raw);
-    let memory = memory::usable();
-    if let Some(memory) = memory {
-        fit_limits_to_memory(&mut settings, memory, raw);
-    }
-    if let Some(warning) = exposure::warning(&settings, &security) {
-        warn!("{warning}");
-    }
+    review.log();
     let (begin_stop, stop) = oneshot::channel::<()>();
     let stop = async {
         // The sender lives until the stop has begun, so only its message ends the wait.
@@ -304,22 +219,6 @@ fn watch_stdin() -> Result<oneshot::Receiver<()>, RunError> {
     let thread = std::thread::Builder::new().name("stdin".to_owned());
     thread.spawn(read_to_end).map_err(RunError::Stdin)?;
     Ok(end)
-}
-
-/// Fits the default limits to `memory` bytes, and logs the changes. Never changes a
-/// limit that the operator set, but logs a warning if the limits are still too large.
-fn fit_limits_to_memory(settings: &mut Settings, memory: u64, raw: &[RawSetting]) {
-    let lowered = settings.fit_to_memory(memory, raw);
-    if !lowered.is_empty() {
-        let lowered = lowered
-            .iter()
-            .map(|(flag, value)| format!("{flag} = {value}"));
-        let lowered = lowered.collect::<Vec<_>>().join(", ");
-        info!("limits fitted to {} MiB of memory: {lowered}", memory >> 20);
-    }
-    if let Some(reason) = settings.memory_warning(memory, raw) {
-        warn!("{reason}");
-    }
 }
 
 #[cfg(test)]

@@ -11,6 +11,22 @@ use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
 use super::variables::Variables;
 use crate::config::{RawSetting, SETTINGS, Setting, SettingKind, SettingSource, Unit};
 
+/// The settings that `causet replica -h` lists.
+const COMMON_SETTINGS: [&str; 12] = [
+    "socket-address",
+    "view",
+    "shard-count",
+    "zone",
+    "redis-port",
+    "redis-site",
+    "redis-db",
+    "log",
+    "data-dir",
+    "cluster-name",
+    "credentials",
+    "store-max-bytes",
+];
+
 /// A clap value parser that accepts any string. It returns the string together with the flag's
 /// name.
 #[derive(Debug, Clone, Copy)]
@@ -47,7 +63,8 @@ impl SettingsArgs {
 
 impl Args for SettingsArgs {
     fn augment_args(command: Command) -> Command {
-        command.args(SETTINGS.iter().map(argument))
+        let is_rare = |setting: &Setting| !COMMON_SETTINGS.contains(&setting.flag);
+        command.args((SETTINGS.iter()).map(|it| argument(it).hide_short_help(is_rare(it))))
     }
 
     fn augment_args_for_update(command: Command) -> Command {
@@ -165,7 +182,7 @@ fn value_name(kind: &SettingKind) -> &'static str {
         SettingKind::RedisPort | SettingKind::RedisSentinelPort => "PORT",
         SettingKind::Log => "FILTER",
         SettingKind::LogFormat => "text|json",
-        SettingKind::Directory => "DIR",
+        SettingKind::Directory | SettingKind::Credentials => "DIR",
         SettingKind::File(_) => "FILE",
         SettingKind::PlainHttp => "refuse|allow",
         SettingKind::Zone | SettingKind::RedisSite | SettingKind::ClusterName => "NAME",

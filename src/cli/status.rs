@@ -123,6 +123,7 @@ mod tests {
     mod level;
     mod links;
     mod security;
+    mod settings;
     mod sites;
     mod zones;
 

@@ -4,16 +4,18 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::os::fd::AsFd;
 use std::os::unix::fs::MetadataExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use serde::Serialize;
 use serde_json::json;
 
+use super::credential_args::DIRECTORY_VARIABLE;
 use super::output::{Colours, OutputError, Table, Tone};
 use super::variables::Variables;
 use super::{FAILED, USAGE_ERROR, fail, succeed};
 use crate::config::{RawSetting, SettingSource};
+use crate::security::directory::CredentialsDirectory;
 use crate::security::file::FileSource;
 use crate::security::tokens::{self, Grant, Grants, Token, Tokens};
 use crate::terminal::{eprint_line, escape};
@@ -31,6 +33,10 @@ pub(super) struct TokenArgs {
     #[arg(long, global = true, value_name = "FILE", value_hint = clap::ValueHint::FilePath)]
     #[expect(clippy::doc_markdown, reason = "clap prints this comment as it is")]
     tokens_file: Option<String>,
+    /// The directory whose file tokens the nodes read [env: CAUSET_CREDENTIALS]
+    #[arg(long, global = true, value_name = "DIR", value_hint = clap::ValueHint::DirPath)]
+    #[expect(clippy::doc_markdown, reason = "clap prints this comment as it is")]
+    credentials: Option<PathBuf>,
 }
 
 #[derive(Debug, clap::Subcommand)]
@@ -130,7 +136,16 @@ impl TokenArgs {
         let from_flag =
             from_flag.map(|text| RawSetting::new(FILE_FLAG, SettingSource::Flag(FILE_FLAG), text));
         let setting = variables.flag_or(from_flag.as_ref(), FILE_FLAG, FILE_VARIABLE);
-        let setting = setting.ok_or("name the file with --tokens-file or CAUSET_TOKENS_FILE")?;
+        let directory = match (&self.tokens_file, &self.credentials, &setting) {
+            (None, Some(directory), _) => Some(directory.as_path()),
+            (_, _, None) => variables.text(DIRECTORY_VARIABLE).map(Path::new),
+            _ => None,
+        };
+        if let Some(directory) = directory {
+            return Ok(CredentialsDirectory::at(directory).tokens);
+        }
+        let setting = setting
+            .ok_or("name the file with --credentials, --tokens-file or CAUSET_TOKENS_FILE")?;
         let path = setting.credential_path().map_err(|it| it.to_string())?;
         Ok(FileSource::new(name, &path))
     }
@@ -225,6 +240,10 @@ fn print_token(mut output: &File, token: &str) -> Result<(), OutputError> {
 fn note_on(prefix: &str) -> Option<&'static str> {
     if prefix.ends_with('*') {
         Some("matches only keys that contain the * itself; a prefix needs no wildcard")
+    } else if prefix.contains([',', ';']) || prefix.contains(char::is_whitespace) {
+        Some("is taken for one prefix; repeat the flag for each further one")
+    } else if prefix == "redis/1" {
+        Some("also covers the databases 10 to 15; for database 1, use redis/1/")
     } else if prefix.to_uppercase().contains("%2F") || prefix.starts_with("/kvs/") {
         Some("looks like part of a URL, but is compared with the decoded key")
     } else {

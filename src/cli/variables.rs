@@ -1,12 +1,29 @@
 //! Environment variables, of this process or of another one. No other module reads the environment.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 
 use crate::config::{RawSetting, SETTINGS, SettingSource, trim_value};
 
+/// The variable of the flag `--alone-at`.
+pub(super) const ALONE_VARIABLE: &str = "CAUSET_ALONE_AT";
+/// The variable of the flag `--config`.
+pub(super) const CONFIG_VARIABLE: &str = "CAUSET_CONFIG";
+
+/// The variables of the other commands, which a node's environment may have too.
+pub(super) const CLIENT_VARIABLES: [&str; 8] = [
+    "CAUSET_BASE_PORT",
+    "CAUSET_CA_FILE",
+    "CAUSET_HEALTH_PORT",
+    "CAUSET_NODE",
+    "CAUSET_NODES",
+    "CAUSET_SESSION",
+    "CAUSET_TOKEN",
+    "CAUSET_TOKEN_FILE",
+];
+
 /// A copy of a process's environment variables.
 #[derive(Debug)]
-pub(super) struct Variables(HashMap<String, String>);
+pub(super) struct Variables(BTreeMap<String, String>);
 
 impl Variables {
     /// Reads this process's environment, and replaces invalid UTF-8 with U+FFFD. Validation can
@@ -37,6 +54,12 @@ impl Variables {
     pub(super) fn text(&self, name: &str) -> Option<&str> {
         let text = trim_value(self.0.get(name)?);
         (!text.is_empty()).then_some(text)
+    }
+
+    /// Iterates over the sorted names of the variables that are not empty.
+    pub(super) fn names(&self) -> impl Iterator<Item = &str> {
+        let names = self.0.keys().map(String::as_str);
+        names.filter(|it| self.text(it).is_some())
     }
 
     /// Like [`Self::text`], for a password, whose blanks and quotes count.

@@ -2,13 +2,31 @@
 
 use std::fmt;
 
-/// The flag or environment variable from which a value came.
+/// The flag, environment variable or line of the configuration file from which a value came.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SettingSource {
     /// A flag. The name is stored without the leading dashes, and printed with them.
     Flag(&'static str),
     /// An environment variable.
     Variable(&'static str),
+    /// An entry of the configuration file.
+    File {
+        /// The name of the setting or table.
+        name: &'static str,
+        /// The number of its line, from 1.
+        line: usize,
+    },
+}
+
+impl SettingSource {
+    /// Of two values for one setting, the one whose source has the lower number wins.
+    pub fn precedence(self) -> u8 {
+        match self {
+            Self::Flag(_) => 0,
+            Self::Variable(_) => 1,
+            Self::File { .. } => 2,
+        }
+    }
 }
 
 impl fmt::Display for SettingSource {
@@ -16,6 +34,9 @@ impl fmt::Display for SettingSource {
         match self {
             Self::Flag(name) => write!(f, "--{name}"),
             Self::Variable(name) => f.write_str(name),
+            Self::File { name, line } => {
+                write!(f, "{name} in line {line} of the configuration file")
+            }
         }
     }
 }
@@ -86,4 +107,15 @@ pub(super) fn quoted(text: &str) -> String {
     let start: String = text.chars().take(CHARS_MAX).collect();
     let ellipsis = if start.len() < text.len() { "…" } else { "" };
     format!("{start:?}{ellipsis}")
+}
+
+/// Returns the one of `names` that an operator has probably meant by `name`.
+pub(crate) fn closest_name<'a>(
+    name: &str,
+    names: impl Iterator<Item = &'a str>,
+) -> Option<&'a str> {
+    const SIMILARITY_MIN: f64 = 0.8;
+    let scored = names.map(|it| (strsim::jaro(name, it), it));
+    let (similarity, closest) = scored.max_by(|a, b| a.0.total_cmp(&b.0))?;
+    (similarity >= SIMILARITY_MIN).then_some(closest)
 }

@@ -67,6 +67,8 @@ pub enum SettingKind {
     ClusterName,
     /// The name of a [`SyncMode`](super::SyncMode).
     Sync,
+    /// The path of a directory, which stands for all settings of the kind [`File`](Self::File).
+    Credentials,
     /// The path of a file with credentials. The function selects the field that holds it.
     File(fn(&mut SecuritySettings) -> &mut Option<PathBuf>),
     /// The name of a [`PlainHttp`](super::PlainHttp).
@@ -152,6 +154,14 @@ impl Setting {
         matches!(self.kind, SettingKind::Obsolete(..))
     }
 
+    /// True if the value is the path of a file or a directory.
+    pub fn is_path(&self) -> bool {
+        matches!(
+            self.kind,
+            SettingKind::Directory | SettingKind::Credentials | SettingKind::File(_)
+        )
+    }
+
     /// Returns the setting's default value, formatted for `--help`.
     pub fn default_text(&self) -> String {
         match &self.kind {
@@ -169,6 +179,7 @@ impl Setting {
             | SettingKind::RedisHome
             | SettingKind::RedisRoles
             | SettingKind::ClusterName
+            | SettingKind::Credentials
             | SettingKind::File(_)
             | SettingKind::Obsolete(..) => "none".to_owned(),
             SettingKind::Directory => "none, data is kept in memory only".to_owned(),
@@ -276,6 +287,7 @@ pub static SETTINGS: &[Setting] = &[
     text!("sync", "CAUSET_SYNC", Sync, "When writes are synced to disk: always (before the response), interval (within the sync interval), background (likewise, but writes pass a running sync for up to 2 s), never (left to the operating system)"),
     number!("sync-interval-ms", "SYNC_INTERVAL_MS", Millis, 1..=DAY_MS, U64 storage.sync_interval_ms, "Time between syncs with sync = interval or background; a power failure may lose the writes of this period"),
 
+    text!("credentials", "CAUSET_CREDENTIALS", Credentials, "Directory from `causet credentials` or `causet init`; stands for its files cluster-secret, cert.pem, key.pem and tokens"),
     file!("cluster-secret-file", "CLUSTER_SECRET_FILE", cluster_secret_file, "File with the secret from `causet secret`, which authenticates and encrypts all traffic between nodes; reloaded when it changes"),
     file!("tls-cert-file", "TLS_CERT_FILE", tls_cert_file, "PEM file with the certificate chain for HTTPS, which clients then use on the same port; reloaded when it changes"),
     file!("tls-key-file", "TLS_KEY_FILE", tls_key_file, "PEM file with the private key of that certificate; reloaded when it changes"),

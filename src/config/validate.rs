@@ -8,6 +8,7 @@ use std::net::IpAddr;
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
 
+pub(super) use self::roles::check_role;
 use super::error::quoted;
 use super::size::{SIZE_EXAMPLES, parse_size};
 use super::{
@@ -181,6 +182,7 @@ impl Settings {
     /// Returns an error for the first invalid value, in the order of [`SETTINGS`]. If all values
     /// are valid, returns an error for the first pair of settings that conflict.
     pub fn validated(given: &[RawSetting]) -> Result<Self, SettingsError> {
+        let given = &security::expand_directory(given)?;
         let address = match find(given, "socket-address") {
             Some(text) => text.address(&text.text)?,
             None => return Err(no_address(given)),
@@ -225,15 +227,18 @@ fn no_address(given: &[RawSetting]) -> SettingsError {
     }
 }
 
-/// Parses one value and stores it in `settings`. Skips the address, the view and the roles of
-/// databases, which the caller sets.
+/// Parses one value and stores it in `settings`. Skips the address, the view, the roles of
+/// databases and the directory of credentials, which the caller handles.
 fn apply(
     settings: &mut Settings,
     setting: &Setting,
     given: &RawSetting,
 ) -> Result<(), SettingsError> {
     match &setting.kind {
-        SettingKind::Address | SettingKind::View | SettingKind::RedisRoles => {}
+        SettingKind::Address
+        | SettingKind::View
+        | SettingKind::RedisRoles
+        | SettingKind::Credentials => {}
         SettingKind::ShardCount => settings.shard_count = Some(shard_count(given, settings)?),
         SettingKind::Zone => settings.zone = zone(given)?,
         SettingKind::Listen => settings.listen = Some(listen(given, settings)?),
@@ -451,7 +456,7 @@ static RULES: &[Rule] = &[
     rule("outbox-max-bytes", "body-max-bytes", |outbox, body| body <= outbox, "an outbox that holds the largest write"),
     rule("buffer-max-bytes", "body-max-bytes", |buffer, body| body <= buffer, "a buffer that holds the largest write"),
     rule("body-max-bytes", "bodies-max-bytes", at_most, "a budget that holds the largest body"),
-    rule("body-max-bytes", "store-max-bytes", at_most, "a store that holds the largest write"),
+    rule("body-max-bytes", "store-max-bytes", at_most, "a store that holds the largest write; a size without a unit is in bytes"),
     rule("wait-max-ms", "wait-default-ms", |max, default| default <= max, "--wait-default-ms of at most --wait-max-ms"),
 ];
 

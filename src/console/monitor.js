@@ -26,7 +26,8 @@ import { onTabRank, tabRank } from "./tabs.js";
  * @typedef {{well: boolean, summary: string | null, problems: Finding[], warnings: Finding[],
  *   notes: Finding[], level: number, asked: string, "time-ms": number, "shard-count": number,
  *   "stable-age-seconds": number | null, reshard: Reshard | null, replicas: Replica[],
- *   "redis-homes"?: HomeGroup[]}} Status
+ *   "redis-homes"?: HomeGroup[],
+ *   "redis-databases"?: Array<{database: number, role: string}>}} Status
  * @typedef {{id: string | null, replicas: Replica[]}} Shard
  */
 

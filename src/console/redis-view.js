@@ -68,13 +68,23 @@ function sites() {
   });
 }
 
+function databases() {
+  const rows = (monitor.status?.["redis-databases"] ?? []).map(({ database, role }) =>
+    ({ key: database, cells: [database, role] }));
+  return tableCard({
+    id: "redis-databases", title: "Databases", hint: "the others merge, and are never evicted",
+    columns: ["Number", "Role"], rows,
+    empty: monitor.status ? "No database has a role by --redis-db." : "Asking the cluster…",
+  });
+}
+
 /** @param {Activity} activity @param {Report} report */
 function queues({ queues: { found, isForbidden } }, report) {
   const rows = (found ?? []).map(({ key, type, length }) =>
     ({ key, cells: [keyLink(key), type, count(length)] }));
   let empty = found ? "No jobs are waiting." : "Searching…";
   if (isForbidden) empty = "This token may not read the queues.";
-  if (report["queue-prefixes"].length === 0) empty = "Queues need --redis-home or --redis-global.";
+  if (report["queue-prefixes"].length === 0) empty = "Queues need a role by --redis-db.";
   return tableCard({
     id: "redis-queues", title: "Queues", columns: ["Key", "Type", "Length"], rows, empty,
   });
@@ -167,6 +177,7 @@ export function redisView() {
       h("div.wide", {}, notice("warn", `${activity.failure.text}. Reconnecting…`)),
     summary(activity, report),
     sites(),
+    databases(),
     queues(activity, report),
     commands(activity),
     errors(report),

@@ -127,7 +127,7 @@ use crate::core::clock::Clock;
 use crate::core::clock::watermark::Watermark;
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
-use crate::core::id::writer::Writer;
+use crate::core::id::writer::{Member, Writer};
 use crate::core::request::{ClientRefusal, ClientWrite, KeyOutcome, KeyQuery, KeyResult};
 use crate::core::sharding::placement::Slot;
 use crate::core::sharding::slots::SlotSet;
@@ -538,6 +538,14 @@ impl Store {
             Some(patched) => patched.live_until() > Timestamp::ZERO,
             None => contents.row(key).is_some_and(|it| it.value().is_some()),
         }
+    }
+
+    /// Returns members that have written counts or list elements of `key`. For a large key, some
+    /// may be missing.
+    pub fn contributors(&self, key: &Key) -> BTreeSet<Member> {
+        let contents = self.keyspace.contents();
+        let cells = contents.patched(key).map(|it| contents.cells_of(it));
+        cells.map(|it| it.contributors()).unwrap_or_default()
     }
 
     /// Returns the changed keys that the feeds have not taken yet.

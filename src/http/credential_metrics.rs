@@ -22,6 +22,13 @@ pub(super) fn report(security: &Security, metrics: &Metrics) {
         let gauge = metrics.certificate_expiry.with_label_values(&[] as &[&str]);
         gauge.set(as_gauge(certificate.current().expiry()));
     }
+    if let Some(tokens) = tokens {
+        let checksum = [tokens.current().checksum().to_owned()];
+        if metrics.tokens.with_label_values(&checksum).get() == 0 {
+            metrics.tokens.reset();
+            metrics.tokens.with_label_values(&checksum).set(1);
+        }
+    }
     let secrets = security.secrets.current();
     let entries = [secrets.summary()];
     if secrets.is_from_file() && metrics.secrets.with_label_values(&entries).get() == 0 {

@@ -177,6 +177,7 @@ impl HandlerWrapper {
             reservation,
             router,
             shared,
+            warning: OnceCell::new(),
         })
         .await
     }

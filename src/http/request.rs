@@ -2,6 +2,7 @@
 //! several routes share.
 
 use std::borrow::Cow;
+use std::cell::OnceCell;
 use std::net::IpAddr;
 
 use actix_web::http::StatusCode;
@@ -37,6 +38,8 @@ pub(super) struct Request<'a> {
     pub(super) reservation: Reservation<'a>,
     pub(super) router: &'a Router,
     pub(super) shared: &'a SharedState,
+    /// Describes a member of the body that was ignored, but looks like a known one.
+    pub(super) warning: OnceCell<Box<str>>,
 }
 
 impl Request<'_> {
@@ -65,6 +68,35 @@ impl Request<'_> {
     /// True if the request has a `Causal-Metadata` header. The response then gets one too.
     pub(super) fn has_metadata_header(&self) -> bool {
         self.http.headers().contains_key(CAUSAL_METADATA)
+    }
+
+    /// Splits the body into its members. The error explains why it is not a JSON object.
+    ///
+    /// A client that misspells a name loses a guarantee without an error. Contract §2 ignores
+    /// unknown members, so the log and the response only warn.
+    pub(super) fn client_body(&self) -> Result<ClientBody<'_>, String> {
+        let body = ClientBody::parse(&self.body)?;
+        if !body.unknown_names.is_empty()
+            && let Some((wrong, right)) = body.misspelling(self.has_metadata_header())
+        {
+            if self.shared.misspelled_metadata_log.allows(self.sender()) {
+                let sender = self.sender_name();
+                log::warn!(
+                    "a request from {sender} has {wrong:?} instead of {right:?}; ignoring it"
+                );
+            }
+            let warning = format!("the member {wrong:?} was ignored; did you mean {right:?}?");
+            let _ = self.warning.set(warning.into());
+        }
+        Ok(body)
+    }
+
+    /// Appends the member `warning` to an open JSON object, if the request has caused one.
+    pub(super) fn push_warning(&self, body: &mut String) {
+        if let Some(warning) = self.warning.get() {
+            body.push_str(r#","warning":"#);
+            response::push_string(body, warning);
+        }
     }
 
     /// Gives `response` a `Causal-Metadata` header with this text, if the request has one.
@@ -187,8 +219,8 @@ fn preference(headers: &HeaderMap, wanted: &str) -> Option<u64> {
 
 pub(super) const METADATA_MEMBER: &str = "causal-metadata";
 
-/// The largest edit distance at which a field name counts as a misspelling of `causal-metadata`.
-const TYPOS_MAX: usize = 2;
+/// A misspelled name has at most one edit for this many characters.
+const CHARS_PER_TYPO: usize = 6;
 
 /// The fields of a `/kvs` request body, as unparsed JSON text. A missing field is `None`.
 #[derive(Debug)]
@@ -205,7 +237,7 @@ pub(super) struct ClientBody<'a> {
 
 impl<'a> ClientBody<'a> {
     /// Splits a body into its fields. The error explains why the body is not a JSON object.
-    pub(super) fn parse(body: &'a Bytes) -> Result<Self, String> {
+    fn parse(body: &'a Bytes) -> Result<Self, String> {
         let members = json::members(
             body,
             ["value", METADATA_MEMBER, "ttl", "if-unchanged", "force"],
@@ -222,15 +254,26 @@ impl<'a> ClientBody<'a> {
         })
     }
 
-    /// If the body has no `causal-metadata`, returns a field name that is probably a typo for it.
-    pub(super) fn misspelled_metadata(&self) -> Option<&str> {
-        if self.metadata.is_some() {
-            return None;
-        }
-        let mut names = self.unknown_names.iter().map(AsRef::as_ref);
-        names.find(|name: &&str| {
-            name.len().abs_diff(METADATA_MEMBER.len()) <= TYPOS_MAX
-                && strsim::osa_distance(&name.to_lowercase(), METADATA_MEMBER) <= TYPOS_MAX
+    /// Returns an unknown name that is probably a typo for an absent member, and that member.
+    fn misspelling(&self, has_metadata_header: bool) -> Option<(&str, &'static str)> {
+        let members = [
+            (
+                METADATA_MEMBER,
+                self.metadata.is_some() || has_metadata_header,
+            ),
+            ("if-unchanged", self.if_unchanged.is_some()),
+            ("ttl", self.ttl.is_some()),
+            ("force", self.force.is_some()),
+        ];
+        let mut absent = members.into_iter().filter(|(_, is_present)| !is_present);
+        absent.find_map(|(member, _)| {
+            let typos_max = member.len() / CHARS_PER_TYPO;
+            let mut names = self.unknown_names.iter().map(AsRef::as_ref);
+            let name = names.find(|name: &&str| {
+                name.len().abs_diff(member.len()) <= typos_max
+                    && strsim::osa_distance(&name.to_lowercase(), member) <= typos_max
+            });
+            Some((name?, member))
         })
     }
 }

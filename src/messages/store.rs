@@ -3,6 +3,7 @@
 //! `Causality` sends all reads and writes to `Store`, and they arrive in order. A read therefore sees
 //! every write that `Causality` had recorded as applied before it sent the read.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use tokio::sync::mpsc;
@@ -13,7 +14,7 @@ use crate::core::Millis;
 use crate::core::gate::WriteCheck;
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
-use crate::core::id::writer::ShardRange;
+use crate::core::id::writer::{Member, ShardRange};
 use crate::core::replica::{DroppedTombstones, ReplicaCheckpoint};
 use crate::core::request::{KeyOutcome, KeyQuery, KeyResult};
 use crate::core::sharding::slots::SlotSet;
@@ -160,6 +161,16 @@ pub struct FindKeys {
     pub keys: Vec<Key>,
     /// Receives false for each key that is absent.
     pub reply: Reply<Vec<bool>>,
+}
+
+/// Service → `Store`: asks for the [contributors](crate::core::store::Store::contributors) of a key.
+/// The answer is a hint, which waits for no dependency.
+#[derive(Debug)]
+pub struct ReadContributors {
+    /// The key.
+    pub key: Key,
+    /// Receives no member if this node does not store the key.
+    pub reply: Reply<BTreeSet<Member>>,
 }
 
 /// Service → `Store`: returns the [stamp](crate::core::store::WatchStamps) of a key.

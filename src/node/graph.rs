@@ -98,6 +98,7 @@ impl Graph {
             poll_feeds: self.to_store(),
             await_changes: self.to_store(),
             find_keys: self.to_store(),
+            read_contributors: self.to_store(),
             read_watch_stamp: self.to_store(),
             examine: self.to_store(),
             shrink_cache: self.to_store(),

@@ -307,6 +307,9 @@ fn start_server_metrics(
     memory: Option<u64>,
 ) {
     http::start_request_series(metrics);
+    for warning in &settings.warnings {
+        metrics.setting_warning.with_label_values(&[warning]).set(1);
+    }
     if let Some(port) = settings.redis_port {
         redis::start_series(metrics, port);
         metrics.set_limit(

@@ -12,6 +12,7 @@ mod client;
 mod connections;
 pub(crate) mod context;
 mod hashes;
+mod hazards;
 pub(crate) mod increments;
 pub(crate) mod keys;
 mod lists;

@@ -454,6 +454,19 @@ impl Executor {
         if let Some(counter) = &self.counters[command.row.number] {
             counter.inc();
         }
+        if command.spec().signature.name == "LRANGE"
+            && let (Some(site), Some(key)) = (&self.port.site, command.keys.first())
+        {
+            let bound = |index| {
+                str::from_utf8(command.request.argument(index))
+                    .ok()?
+                    .parse()
+                    .ok()
+            };
+            if let (Some(first), Some(last)) = (bound(2), bound(3)) {
+                site.hazards.record_range(key, [first, last]);
+            }
+        }
     }
 
     /// Records the time for which a client of this node has waited for a command, and the

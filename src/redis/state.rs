@@ -5,6 +5,7 @@ pub(crate) mod clients;
 pub(crate) mod command_totals;
 mod delegated;
 pub(crate) mod foreign_watches;
+pub(crate) mod hazards;
 pub(crate) mod home_link;
 pub(crate) mod listings;
 pub(crate) mod long_groups;

@@ -16,6 +16,7 @@ use super::certificate::{Authority, Certificate, IssueError};
 use super::file::{FileError, FileSource};
 use super::secret;
 use super::tokens::{self, Grants};
+use crate::config::NODE_FILES;
 use crate::time::{SystemClock, WallClock};
 
 /// Every certificate is valid for these hosts, so that it works through a published port.
@@ -60,6 +61,7 @@ pub enum DirectoryError {
 /// # Errors
 /// A description of the valid values.
 pub fn parse_host(text: &str) -> Result<String, &'static str> {
+    let text = text.trim();
     match ServerName::try_from(text.strip_prefix("*.").unwrap_or(text)) {
         Ok(ServerName::DnsName(_)) => Ok(text.trim_end_matches('.').to_ascii_lowercase()),
         Ok(ip) if !text.starts_with('*') => Ok(ip.to_str().into_owned()),
@@ -71,12 +73,13 @@ impl CredentialsDirectory {
     /// Returns the files in the directory at `path`, which need not exist.
     pub fn at(path: &Path) -> Self {
         let file = |role, name| FileSource::new(role, &path.join(name));
+        let [secret, certificate, key, tokens] = NODE_FILES.map(|(_, name)| name);
         Self {
             path: path.to_owned(),
-            secret: file("the secret", "cluster-secret"),
-            certificate: file("the certificate", "cert.pem"),
-            key: file("the key", "key.pem"),
-            tokens: file("the tokens", "tokens"),
+            secret: file("the secret", secret),
+            certificate: file("the certificate", certificate),
+            key: file("the key", key),
+            tokens: file("the tokens", tokens),
             authority: file("the CA certificate", "ca.pem"),
             authority_key: file("the CA key", "ca-key.pem"),
             admin_token: file("the admin token", "admin-token"),

@@ -54,6 +54,7 @@ impl Token {
 #[derive(Debug, Default)]
 pub struct Tokens {
     by_hash: HashMap<TokenHash, Arc<Token>>,
+    checksum: String,
 }
 
 impl Tokens {
@@ -76,7 +77,18 @@ impl Tokens {
                 return Err(file.error_at(number, cause));
             }
         }
+        let mut entries = Vec::new();
+        for token in tokens.sorted() {
+            entries.extend(token.hash);
+            entries.extend(token.grants.to_string().bytes());
+        }
+        tokens.checksum = hex::encode(&crypto::sha256(&entries)[..4]);
         Ok(tokens)
+    }
+
+    /// Returns a short text that is equal for files with the same tokens and grants.
+    pub fn checksum(&self) -> &str {
+        &self.checksum
     }
 
     /// Returns the entry for the text that a client has presented. Text without [the form of a

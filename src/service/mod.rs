@@ -242,6 +242,7 @@ mod tests {
             export_snapshot: stub(actors, |_, _| {}),
             await_changes: stub(actors, |_, _| {}),
             find_keys: stub(actors, |_, _| {}),
+            read_contributors: stub(actors, |_, _| {}),
             read_watch_stamp: stub(actors, |_, _| {}),
             examine: stub(actors, |_, _| {}),
             read_member_progress: stub(actors, |_, _| {}),

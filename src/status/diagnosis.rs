@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::finding::Finding;
 use super::snapshot::{ClusterSnapshot, ReplicaSnapshot, ReplicaState, shards};
 use super::zones::confined_shards;
-use super::{evidence, outages, prefixes, redis, security, sites};
+use super::{evidence, outages, prefixes, redis, security, settings, sites};
 use crate::core::id::Address;
 use crate::core::sharding::map::REPLICAS_MIN;
 use crate::core::wire::envelope::RejectionReason;
@@ -50,6 +50,7 @@ impl Diagnosis {
             problems.extend(evidence::standstill(cluster));
         }
         let mut warnings = security::warnings(cluster);
+        warnings.extend(settings::warnings(cluster));
         warnings.extend(outages::dropped_deletes(cluster));
         warnings.extend(outages::dropped_expired_keys(cluster));
         warnings.extend(outages::lost_data(cluster));
@@ -63,6 +64,8 @@ impl Diagnosis {
         warnings.extend(prefixes::unknown_sites(cluster));
         warnings.extend(sites::warnings(cluster));
         warnings.extend(redis::refused_commands(cluster));
+        warnings.extend(redis::hazards(cluster));
+        warnings.extend(redis::keyspace_subscriptions(cluster));
         warnings.extend(redis::near_limits(cluster));
         warnings.extend(replicas.iter().filter_map(large_clock));
         Self { problems, warnings }

@@ -31,6 +31,8 @@ pub(crate) struct Gauges {
     /// `None` for a release without levels.
     pub(super) level: Option<u64>,
     pub(super) zone: Option<String>,
+    /// The likely mistakes in the node's settings.
+    pub(super) setting_warnings: Vec<String>,
     /// The number of requests for keys and lists, and of Redis commands, since the node started.
     pub(super) key_requests: Option<u64>,
     pub(super) memory_bytes: Option<u64>,
@@ -91,6 +93,9 @@ pub(crate) struct Gauges {
     pub(super) certificate_expiry_s: Option<u64>,
     /// The kinds of credential files whose current contents are invalid.
     pub(super) outdated_credentials: Vec<String>,
+    /// Releases before 0.7.0 report this only in their text.
+    pub(super) has_tokens: Option<bool>,
+    pub(super) tokens_checksum: Option<String>,
 
     pub(crate) redis_port: Option<u64>,
     pub(crate) redis_site: Option<String>,
@@ -115,6 +120,9 @@ pub(crate) struct Gauges {
     pub(super) redis_subscription_bytes: Option<(u64, u64)>,
     /// The Unix time, in seconds, at which the Redis port last refused each command.
     pub(super) redis_refused_s: BTreeMap<String, u64>,
+    /// The key and the Unix time, in seconds, of each command that took another site's writes.
+    pub(super) redis_hazards: BTreeMap<String, (String, u64)>,
+    pub(super) has_keyspace_subscription: bool,
     /// The same state for readers of version 0.1.
     #[serde(skip)]
     pub(super) text: String,
@@ -164,6 +172,7 @@ impl Gauges {
             version: info("causet_build_info", "version"),
             level: count("causet_level"),
             zone: info("causet_zone", "zone"),
+            setting_warnings: samples.labels("causet_setting_warning", "text"),
             key_requests: (!samples.is_empty()).then(|| key_requests(samples)),
             memory_bytes: count("process_resident_memory_bytes"),
             memory_limit: setting("memory-max-bytes"),
@@ -208,6 +217,10 @@ impl Gauges {
             refusals: refusals(samples),
             certificate_expiry_s: count("causet_certificate_expiry_timestamp_seconds"),
             outdated_credentials: samples.labels("causet_credentials_outdated", "kind"),
+            has_tokens: (!samples.is_empty()).then(|| {
+                by_label(samples, "causet_credentials_outdated", "kind").contains_key("tokens")
+            }),
+            tokens_checksum: info("causet_tokens_info", "checksum"),
             redis_port: count("causet_redis_port"),
             redis_site: info("causet_redis_site", "site"),
             redis_session_prefixes: samples.labels("causet_redis_session_prefix", "prefix"),
@@ -225,6 +238,8 @@ impl Gauges {
                 .remove("subscriptions")
                 .zip(setting("redis-subscriptions-max-bytes")),
             redis_refused_s: by_label(samples, "causet_redis_refused_timestamp_seconds", "command"),
+            redis_hazards: hazards(samples),
+            has_keyspace_subscription: is_set("causet_redis_keyspace_subscription"),
             text,
         }
     }
@@ -291,6 +306,13 @@ fn lost_queues(samples: &Samples<'_>) -> BTreeMap<String, String> {
     states.collect_map()
 }
 
+fn hazards(samples: &Samples<'_>) -> BTreeMap<String, (String, u64)> {
+    let series = samples.raised("causet_redis_hazard_timestamp_seconds");
+    let hazards =
+        series.filter_map(|it| it.label("command").zip(it.label("key").zip(it.integer())));
+    hazards.collect_map()
+}
+
 fn missed_since_s(samples: &Samples<'_>) -> BTreeMap<Address, u64> {
     let series = samples.raised("causet_member_missed_timestamp_seconds");
     let times = series.filter_map(|it| it.label("member").zip(it.integer()));
@@ -340,6 +362,7 @@ pub(super) mod in_both_forms {
         let Fields::<Gauges, String> { gauges, metrics } = Fields::deserialize(from)?;
         Ok(match gauges {
             Some(gauges) => Gauges {
+                has_tokens: (gauges.has_tokens).or_else(|| Gauges::of_text(&metrics).has_tokens),
                 text: metrics,
                 ..gauges
             },

@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 
+use super::databases;
 use super::diagnosis::Diagnosis;
 use super::digest::Digest;
 use super::finding::Finding;
@@ -39,6 +40,8 @@ pub(crate) fn as_json(cluster: &ClusterSnapshot, diagnosis: &Diagnosis) -> Value
     let replicas: Vec<_> = replicas
         .map(|it| replica_json(it, cluster.now_ms))
         .collect();
+    let roles = databases::roles(cluster).into_iter();
+    let roles = roles.map(|(database, role)| json!({"database": database, "role": role}));
     json!({
         "well": diagnosis.is_well(),
         "summary": diagnosis.is_well().then(|| cluster.summary()),
@@ -53,6 +56,7 @@ pub(crate) fn as_json(cluster: &ClusterSnapshot, diagnosis: &Diagnosis) -> Value
         "settled": cluster.copy_progress.is_none(),
         "stable-age-seconds": cluster.stable_age_s,
         "redis-homes": homes_json(cluster),
+        "redis-databases": roles.collect::<Value>(),
         "replicas": replicas,
     })
 }

@@ -1,5 +1,6 @@
 //! Reports the commands that Redis ports have refused, because many libraries hide such errors.
-//! Also warns before a port refuses clients or subscriptions.
+//! Also warns of commands that succeed but work otherwise than with one Redis, and before a port
+//! refuses clients or subscriptions.
 
 use std::collections::BTreeSet;
 
@@ -27,6 +28,49 @@ pub(super) fn refused_commands(cluster: &ClusterSnapshot) -> Option<Finding> {
         Finding::new(
             format!("the Redis port of {nodes} has refused commands in the last hour ({commands})"),
             "the log names the client and the reason; its library may hide the error",
+        )
+    })
+}
+
+/// Reports the latest key from which each command has taken the writes of another site.
+pub(super) fn hazards(cluster: &ClusterSnapshot) -> Vec<Finding> {
+    let since_s = (cluster.now_ms / 1_000).saturating_sub(REPORTED_FOR_S);
+    let all = || (cluster.replicas.iter()).flat_map(|it| &it.gauges.redis_hazards);
+    let effects = [
+        (
+            "RENAME",
+            "collected",
+            "which loses those that are under way",
+        ),
+        (
+            "LTRIM",
+            "taken a batch from",
+            "which loses or doubles elements",
+        ),
+    ];
+    let findings = effects.into_iter().filter_map(|(command, verb, effect)| {
+        let recent = all().filter(|it| it.0 == command && it.1.1 >= since_s);
+        let (key, _) = recent.map(|it| it.1).max_by_key(|it| it.1)?;
+        Some(Finding::new(
+            format!("in the last hour, {command} has {verb} {key:?} with writes of another site, {effect}"),
+            "give such keys one home, in a database with the role queue or global, or by \
+             --redis-global",
+        ))
+    });
+    findings.collect()
+}
+
+pub(super) fn keyspace_subscriptions(cluster: &ClusterSnapshot) -> Option<Finding> {
+    let nodes = cluster.flagged(|it| it.has_keyspace_subscription);
+    let nodes = short_list(nodes.map(|it| it.address));
+    (!nodes.is_empty()).then(|| {
+        Finding::new(
+            format!(
+                "a Redis client of {nodes} subscribes to keyspace notifications (__keyspace@ or \
+                 __keyevent@), which no node sends"
+            ),
+            "CLIENT LIST shows the subscribers; let the application poll, or watch its keys over \
+             HTTP",
         )
     })
 }

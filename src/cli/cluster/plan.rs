@@ -45,7 +45,7 @@ const PORTS_TRIED: u16 = 300;
 
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "All variables of `causet replica` apply to every replica, except SOCKET_ADDRESS, VIEW and CAUSET_LISTEN. For TLS and tokens, use --secure instead of their variables."
+    after_help = "All variables of `causet replica` apply to every replica, except SOCKET_ADDRESS, VIEW, CAUSET_LISTEN and CAUSET_CONFIG. For TLS and tokens, use --secure instead of their variables."
 )]
 pub(crate) struct ClusterArgs {
     #[arg(long, value_name = "NUMBER", value_parser = RawParser("nodes"), help = "Number of replicas, 1 to 12 [env: CAUSET_NODES] [default: as many as --data-dir has, else 2 for each of several sites, else 3]")]

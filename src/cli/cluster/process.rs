@@ -10,6 +10,7 @@ use super::logs::LogMerger;
 use super::plan::{self, ClusterPlan};
 use super::secure::Credentials;
 use super::walkthrough::shell_word;
+use crate::cli::variables::{CLIENT_VARIABLES, CONFIG_VARIABLE};
 use crate::config::{LogFormat, SETTINGS};
 use crate::core::id::Address;
 
@@ -120,6 +121,13 @@ fn command(plan: &ClusterPlan, address: Address) -> std::io::Result<Command> {
         .stderr(Stdio::piped())
         .process_group(0)
         .kill_on_drop(true);
+    // A file describes other nodes, and a client's token would cause a warning.
+    for variable in [CONFIG_VARIABLE, "CAUSET_CREDENTIALS"]
+        .iter()
+        .chain(&CLIENT_VARIABLES)
+    {
+        command.env_remove(variable);
+    }
     if plan.is_demo {
         let variables = SETTINGS.iter().map(|setting| setting.variable);
         for variable in variables.chain(["RUST_LOG"]) {

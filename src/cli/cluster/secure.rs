@@ -44,9 +44,13 @@ pub(super) enum CredentialsError {
 /// Returns a variable that would make the replicas demand TLS or a token. This command would then
 /// lack the authority or the token with which to reach them. A cluster secret does no such harm.
 pub(super) fn client_facing_variable(variables: &Variables) -> Option<SettingSource> {
-    let is_client_facing = |flag| flag != "cluster-secret-file" && SETTINGS.contains(&flag);
+    let is_client_facing = |flag| flag != "cluster-secret-file" && names_credentials(flag);
     let found = variables.settings().find(|it| is_client_facing(it.flag));
     found.map(|it| it.source)
+}
+
+fn names_credentials(flag: &str) -> bool {
+    flag == "credentials" || SETTINGS.contains(&flag)
 }
 
 /// Returns a note about each credential that the user has supplied and that this run does not use.
@@ -56,9 +60,7 @@ pub(super) fn notes(
     variables: &Variables,
 ) -> Vec<String> {
     if is_secure {
-        let ignored = variables
-            .settings()
-            .filter(|it| SETTINGS.contains(&it.flag));
+        let ignored = variables.settings().filter(|it| names_credentials(it.flag));
         let note = |source| format!("{source} is ignored: --secure uses credentials of its own");
         return ignored.map(|it| note(it.source)).collect();
     }

@@ -17,7 +17,7 @@ const KEY: &str = "lunch";
 /// Returns the text that `causet cluster` prints once it is ready. `pids` holds the replicas'
 /// process IDs, in the order of `plan.addresses`.
 pub(super) fn text(plan: &ClusterPlan, status: &ClusterStatus, pids: &[u32]) -> String {
-    let mut text = String::from("\nA causet cluster on this machine:\n");
+    let mut text = redis_urls(plan) + "\nA causet cluster on this machine:\n";
     let mut owners = Vec::new();
     let count = status.shard_count;
     let mut ranges = (0..count).filter_map(|shard| ShardRange::new(ShardId(shard), count));
@@ -48,6 +48,23 @@ pub(super) fn text(plan: &ClusterPlan, status: &ClusterStatus, pids: &[u32]) -> 
     text += &redis_commands(plan).unwrap_or_default();
     text += "\nCtrl-C ends the cluster.\n\n";
     text
+}
+
+/// Lists the URLs of the Redis ports, if there are any.
+fn redis_urls(plan: &ClusterPlan) -> String {
+    if plan.redis_ports.is_empty() {
+        return String::new();
+    }
+    let start = match plan.credentials {
+        Some(_) => "rediss://default:TOKEN@",
+        None => "redis://",
+    };
+    let lines = plan.redis_ports.iter().enumerate().map(|(index, port)| {
+        let site = plan.redis_sites.get(index);
+        let site = site.map(|it| format!("  (site {it})")).unwrap_or_default();
+        format!("  {start}127.0.0.1:{port}{site}")
+    });
+    format!("\nRedis URLs:\n{}\n", lines.collect::<Vec<_>>().join("\n"))
 }
 
 /// Returns commands that use the first and the last Redis port, if there are any.

@@ -6,6 +6,7 @@ use std::fmt::Write;
 
 use crate::cli::output::{Colours, Table, Tone};
 use crate::prose::{and_list, format_bytes, format_duration};
+use crate::status::databases;
 use crate::status::diagnosis::Diagnosis;
 use crate::status::finding::Finding;
 use crate::status::json::FIGURES;
@@ -49,7 +50,8 @@ pub(super) fn as_text(
     }
     text.push('\n');
     text += &table(cluster).text(colours);
-    let homes = home_lines(cluster);
+    let mut homes = home_lines(cluster);
+    homes.extend(database_line(cluster));
     if !homes.is_empty() {
         let _ = writeln!(text, "\n{}", homes.join("\n"));
     }
@@ -92,6 +94,14 @@ fn home_lines(cluster: &ClusterSnapshot) -> Vec<String> {
         escape::line(&format!("Redis home of {scope}: {homes}"))
     });
     lines.collect()
+}
+
+fn database_line(cluster: &ClusterSnapshot) -> Option<String> {
+    let roles = databases::roles(cluster).into_iter();
+    let roles: Vec<_> = roles
+        .map(|(number, role)| format!("{number}={role}"))
+        .collect();
+    (!roles.is_empty()).then(|| escape::line(&format!("Redis databases: {}", roles.join(", "))))
 }
 
 fn table(cluster: &ClusterSnapshot) -> Table {

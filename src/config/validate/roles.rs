@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::redis::require_site;
 use super::{RawSetting, trim_value};
+use crate::config::error::quoted;
 use crate::config::{Settings, SettingsError};
 use crate::core::id::Zone;
 use crate::core::store::{DATABASES, KeyPrefixes, REDIS_KEY_ROOT};
@@ -41,6 +42,13 @@ pub(super) fn apply(given: &RawSetting, settings: &mut Settings) -> Result<(), S
     }
     settings.redis_home = settings.redis_home.with_queues(queues);
     Ok(())
+}
+
+/// Checks one entry of the table `[redis-db]`, in the form `NUMBER=ROLE`.
+pub(crate) fn check_role(pair: &str) -> Result<(), String> {
+    let expected = r#"a line such as 1 = "cache", or with sessions, global or queue:REGION"#;
+    let describe = |defect| format!("{} {defect}; expected {expected}", quoted(pair));
+    parse_pair(pair).map(drop).map_err(describe)
 }
 
 fn add(prefixes: &mut KeyPrefixes, prefix: &str) {

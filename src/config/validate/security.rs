@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use super::{RawSetting, find};
+use crate::config::credentials::NODE_FILES;
 use crate::config::{Settings, SettingsError, resembles_credential};
 
 impl RawSetting {
@@ -19,6 +20,25 @@ impl RawSetting {
         }
         Ok(PathBuf::from(&self.text))
     }
+}
+
+/// Returns `given` with a setting for each file of `--credentials`. A file's own setting wins,
+/// unless it comes from a weaker source than the directory.
+pub(super) fn expand_directory(given: &[RawSetting]) -> Result<Vec<RawSetting>, SettingsError> {
+    let mut all = given.to_vec();
+    let Some(credentials) = given.iter().find(|it| it.flag == "credentials") else {
+        return Ok(all);
+    };
+    let directory = credentials.credential_path()?;
+    for (flag, name) in NODE_FILES {
+        all.push(RawSetting {
+            flag,
+            source: credentials.source,
+            text: directory.join(name).to_string_lossy().into(),
+        });
+    }
+    all.sort_by_key(|it| it.source.precedence());
+    Ok(all)
 }
 
 /// Checks that no given setting lacks another one that it needs.

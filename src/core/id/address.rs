@@ -37,6 +37,13 @@ impl Address {
         Some(SocketAddr::new(ip, self.port()))
     }
 
+    /// Returns the host name or the IP address, without brackets.
+    pub fn host(self) -> String {
+        let text = self.to_string();
+        let (host, _) = text.rsplit_once(':').unwrap_or_default();
+        host.trim_matches(['[', ']']).to_owned()
+    }
+
     /// Returns the port, which is never zero.
     pub fn port(self) -> u16 {
         self.port.get()
@@ -73,7 +80,7 @@ impl Address {
             Some(parts) => Self::parse_numeric_host(parts).ok_or_else(error)?,
             None => Self::parse(text, HostId::from_name)?,
         };
-        let is_known = parsed.host().is_some_and(|host| host.name().is_some());
+        let is_known = parsed.host_id().is_some_and(|host| host.name().is_some());
         let is_canonical = prints_as(&parsed, text) || parsed.socket().is_none() && !is_known;
         is_canonical.then_some(parsed).ok_or_else(error)
     }
@@ -101,7 +108,7 @@ impl Address {
         parse_named().ok_or_else(|| ParseIdError::new(text, EXPECTED_ADDRESS))
     }
 
-    fn host(self) -> Option<HostId> {
+    fn host_id(self) -> Option<HostId> {
         let host = HostId(self.high.0, self.high.1, self.low);
         self.socket().is_none().then_some(host)
     }
@@ -148,7 +155,7 @@ impl FromStr for Address {
 
 impl fmt::Display for Address {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if let Some(host) = self.host() {
+        if let Some(host) = self.host_id() {
             let port = self.port();
             if let Some(name) = host.name() {
                 return f.pad(&format!("{name}:{port}"));

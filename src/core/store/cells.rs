@@ -59,6 +59,7 @@ mod time_bounds;
 mod version_parts;
 mod visits;
 
+use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
@@ -89,7 +90,7 @@ use super::{StoreSummary, weights};
 use crate::core::clock::watermark::Watermark;
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
-use crate::core::id::writer::WriteId;
+use crate::core::id::writer::{Member, WriteId};
 use crate::core::write::cell::{Cell, CellChange, CellName, NameRef};
 use crate::core::write::life::Life;
 use crate::core::write::patch::WHOLE_BYTES_MAX;
@@ -97,6 +98,9 @@ use crate::core::write::{Content, Dependencies, Value, Version, Write, fingerpri
 
 /// The most cells in one of the writes that recreate a key.
 const CELLS_PER_WRITE_MAX: usize = 1_000;
+
+/// The most cells that [`KeyCells::contributors`] examines, which keeps its step short.
+const CONTRIBUTIONS_EXAMINED_MAX: usize = 10_000;
 
 /// The cells of one key. A copy shares the parts until one of the two changes them.
 #[derive(Debug, Clone, Default)]
@@ -348,6 +352,18 @@ impl KeyCells {
     /// Returns the size of the parts that are live at `now`, in a message.
     pub(super) fn cell_bytes(&self, now: Timestamp) -> usize {
         self.live_parts(now).map_or(0, parts::LiveParts::cell_bytes)
+    }
+
+    /// Returns the members that have written the key's counts and elements. Of a large key, it
+    /// examines only the first cells.
+    pub(super) fn contributors(&self) -> BTreeSet<Member> {
+        let is_contribution = |it: &&stored::StoredCell| {
+            let is_count = it.is_share() || matches!(it.name(), NameRef::Total(_));
+            (is_count || matches!(it.name(), NameRef::Element(..))) && !it.is_tombstone()
+        };
+        let cells = self.stored_cells().take(CONTRIBUTIONS_EXAMINED_MAX);
+        let contributions = cells.filter(is_contribution);
+        contributions.map(|it| it.id().writer.member).collect()
     }
 
     fn stored_cells(&self) -> impl Iterator<Item = &stored::StoredCell> {

@@ -122,9 +122,8 @@ fn parse(request: &Request<'_>, method: KvsMethod) -> Result<KvsRequest, ApiErro
         is_conditional: false,
         error,
     };
-    let parsed = match ClientBody::parse(&request.body) {
+    let parsed = match request.client_body() {
         Ok(body) => {
-            warn_of_misspelled_metadata(request, &body);
             let condition = body.if_unchanged.filter(|_| method != KvsMethod::Get);
             let condition = condition.map(parse_condition);
             let (operation, metadata) = match request.metadata(body.metadata) {
@@ -221,23 +220,6 @@ fn parse_operation(
     })
 }
 
-/// Logs a warning if a request lacks `causal-metadata` but has a field with a similar name. A
-/// client that misspells the name loses its causal guarantees and gets no error.
-fn warn_of_misspelled_metadata(request: &Request<'_>, body: &ClientBody<'_>) {
-    if let Some(name) = body.misspelled_metadata()
-        && !request.has_metadata_header()
-        && request
-            .shared()
-            .misspelled_metadata_log
-            .allows(request.sender())
-    {
-        let sender = request.sender_name();
-        log::warn!(
-            "a request from {sender} has {name:?} instead of \"causal-metadata\"; ignoring it"
-        );
-    }
-}
-
 /// Parses a key. Only this node checks `max_chars`: an owner with a lower setting still executes
 /// the forwarded request, so the result does not depend on the choice of owner.
 fn parse_key(uri: &Uri, max_chars: usize) -> Result<Key, InvalidRequest> {
@@ -295,6 +277,7 @@ fn print(
         body.push_value(&stored.value);
     }
     let ttl_ms = stored.map_or(result.ttl_ms, |stored| stored.ttl_ms);
+    request.push_warning(&mut body.text);
     push_tail(&mut body.text, served, wanted, ttl_ms, &metadata);
     if result.outcome.is_write() {
         // Its only value is a counter, which lies in the text.

@@ -8,7 +8,7 @@ use crate::core::snapshot::Snapshot;
 use crate::core::store::{KeyOrder, ListQuery};
 use crate::core::wire::forward::InvalidRequest;
 use crate::http::error::ApiError;
-use crate::http::request::{ClientBody, Request};
+use crate::http::request::Request;
 use crate::http::response::{JsonParts, end_with_causality, push_array, push_string};
 use crate::http::target;
 use crate::service::conversion;
@@ -26,7 +26,9 @@ enum Wanted {
 
 /// Lists or counts the keys that the query string selects.
 pub(in crate::http) async fn list(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
-    let body = ClientBody::parse(&request.body).map_err(InvalidRequest::UnreadableBody)?;
+    let body = request
+        .client_body()
+        .map_err(InvalidRequest::UnreadableBody)?;
     let metadata = request.metadata(body.metadata)?;
     let (query, wanted) =
         parse_query(request.http.query_string()).map_err(ApiError::MalformedQuery)?;
@@ -36,6 +38,7 @@ pub(in crate::http) async fn list(request: &Request<'_>) -> Result<HttpResponse,
         let count = &served.response;
         let mut body = format!(r#"{{"result":"counted","count":{}"#, count.count);
         push_after(&mut body, count.after.as_ref());
+        request.push_warning(&mut body);
         let metadata = end_with_causality(&mut body, &count.metadata, &served.missing, &count.lost);
         return request.respond(StatusCode::OK, body.into(), &metadata);
     };
@@ -43,6 +46,7 @@ pub(in crate::http) async fn list(request: &Request<'_>) -> Result<HttpResponse,
     conversion::to_json(served.response.values_mut()).await;
     let page = &served.response;
     let mut body = print(page, query.values);
+    request.push_warning(&mut body.text);
     let metadata = end_with_causality(&mut body.text, &page.metadata, &served.missing, &page.lost);
     request.respond(StatusCode::OK, body, &metadata)
 }

@@ -12,7 +12,7 @@ use crate::core::watch::{Cursor, MalformedCursor, WatchQuery};
 use crate::core::wire::forward::InvalidRequest;
 use crate::http::connection_state::ConnectionState;
 use crate::http::error::ApiError;
-use crate::http::request::{ClientBody, LAST_EVENT_ID, Request};
+use crate::http::request::{LAST_EVENT_ID, Request};
 use crate::http::response::events;
 use crate::http::target;
 use crate::service::WatchRequest;
@@ -64,7 +64,9 @@ fn grant_check(request: &Request<'_>, prefix: String) -> impl Fn() -> bool + use
 }
 
 fn parse(request: &Request<'_>) -> Result<WatchRequest, ApiError> {
-    let body = ClientBody::parse(&request.body).map_err(InvalidRequest::UnreadableBody)?;
+    let body = request
+        .client_body()
+        .map_err(InvalidRequest::UnreadableBody)?;
     let metadata = request.metadata(body.metadata)?;
     let parsed = parse_query(request.http.query_string());
     let (query, parameter) = parsed.map_err(ApiError::MalformedQuery)?;

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use super::blocking;
 use super::call::Call;
 use super::context::{Context, WriteProgress};
+use super::hazards;
 use super::ops::queries::{Query, ReplyForm, Shown};
 use super::ops::{answers, edits, pops};
 use crate::core::id::Key;
@@ -367,6 +368,7 @@ pub(crate) async fn ltrim(context: &mut Context<'_>, call: Call<'_>) -> CommandR
     let len = ask(context, call.key(), KeyQuery::Outline)
         .await?
         .map_or(0, |it| it.head.len);
+    Box::pin(hazards::inspect_trim(context, call.key(), bounds, len)).await;
     let signed_len = i64::try_from(len).unwrap_or(i64::MAX);
     let [first, last] = bounds.map(|it| if it < 0 { it + signed_len } else { it });
     let [start, end] =

@@ -1,5 +1,10 @@
 //! The reasons for which commands are refused, as their clients read them.
 
+use crate::core::id::{Key, Zone};
+use crate::core::roles::KeyRoles;
+use crate::core::store::{DATABASES, REDIS_KEY_ROOT};
+use crate::redis::keyspace::names;
+
 pub(crate) const SCRIPTS: &str =
     "scripts cannot be atomic across replicas; with --redis-site, one node runs them";
 pub(crate) const FUNCTIONS: &str = "causet stores no functions; use EVAL, with --redis-site";
@@ -36,3 +41,37 @@ pub(crate) const ADMINISTRATION: &str = "use the causet command to administer th
 
 pub(crate) const NOT_SERVED: &str =
     "causet serves only the commands for sessions, caches and counters";
+
+/// Advises where the jobs under `key` belong. A node starts with each flag in the advice.
+pub(crate) fn home_for_jobs(key: &Key, roles: &KeyRoles, site: Option<&Zone>) -> String {
+    let database_of = |prefix: &str| {
+        let number = prefix.strip_prefix(REDIS_KEY_ROOT)?.strip_suffix('/')?;
+        number.parse::<u8>().ok()
+    };
+    let own = roles.assignments.pairs().filter(|it| Some(it.0) == site);
+    if let (Some(site), Some(number)) = (site, own.filter_map(|it| database_of(it.1)).next()) {
+        return format!("use database {number}, which has the job queues of site {site}");
+    }
+    let is_free = |number: &u8| {
+        let prefix = format!("{REDIS_KEY_ROOT}{number}/");
+        let assigned = roles.assignments.pairs().map(|it| it.1);
+        let mut taken = assigned
+            .chain(roles.global.iter())
+            .chain(roles.evictable.iter());
+        !taken.any(|it| it.starts_with(&prefix) || prefix.starts_with(it))
+    };
+    let present = database_of(&names::database_prefix(key).to_string());
+    let Some(number) = present.into_iter().chain(2..DATABASES).find(is_free) else {
+        return "keep a database free of other roles, and give it the role queue by --redis-db"
+            .into();
+    };
+    let flags = match site {
+        Some(site) => format!("--redis-db {number}=queue:{site}"),
+        None => format!("--redis-site NAME --redis-db {number}=queue:NAME"),
+    };
+    if present == Some(number) {
+        format!("give the database one home, with {flags} at all nodes")
+    } else {
+        format!("use database {number}, and give it one home with {flags} at all nodes")
+    }
+}

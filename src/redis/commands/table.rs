@@ -476,7 +476,7 @@ const CONNECTION: &[CommandSpec] = &[
         .with_forms(&[
             (Flags::SERVED, &["ID", "GETNAME", "SETNAME", "SETINFO", "INFO", "LIST", "KILL"]),
             (Flags::OF_NODE, &["INFO", "LIST", "KILL"]),
-            (Flags::PROBE, &["CAPA", "INFO", "LIST", "NO-EVICT", "NO-TOUCH"]),
+            (Flags::PROBE, &["CAPA", "INFO", "LIST", "MAINT_NOTIFICATIONS", "NO-EVICT", "NO-TOUCH"]),
             (Flags::ESSENTIAL, &["TRACKING", "CACHING", "REPLY"]),
             (Flags::SILENCES, &["REPLY OFF", "REPLY SKIP"]),
         ]),

@@ -145,8 +145,17 @@ impl CommandMeter {
 /// Counts an error reply to this node's client. `command` is `None` if it was not parsed.
 pub(super) fn count_error(context: &Context, command: Option<&Command>, code: &str) {
     let name = command.map_or(UNPARSED, |it| it.spec().signature.name);
-    let errors = &context.store.handle().metrics().redis_error_replies;
-    errors.with_label_values(&[name, code]).inc();
+    let metrics = context.store.handle().metrics();
+    let labels = [name, code];
+    metrics.redis_error_replies.with_label_values(&labels).inc();
+    // Libraries load a script only once its hash has failed.
+    let is_probe = command.is_some_and(|it| it.has(Flags::PROBE));
+    if code == "NOSCRIPT" || is_probe && matches!(code, "ERR" | "UNSUPPORTED") {
+        metrics
+            .redis_expected_errors
+            .with_label_values(&labels)
+            .inc();
+    }
 }
 
 fn outline(command: &Command) -> CommandOutline {

@@ -155,25 +155,16 @@ impl Command {
             &self.keys
         };
         for key in sources {
-            let prefix = || names::database_prefix(key);
-            if port.roles.is_evictable(key) {
-                return Err(CommandError::unsupported(format!(
-                    "the key is evictable, so a full store would drop jobs; use a database other than {}, and \
-                     assign it with --redis-home or --redis-db",
-                    prefix()
-                )));
-            }
-            let name = match &port.site {
+            let cause = match &port.site {
+                _ if port.roles.is_evictable(key) => {
+                    "the key is evictable, so a full store would drop jobs"
+                }
                 Some(site) if site.roles.home_of([key]) != KeyHome::Site => continue,
-                Some(site) => site.name().to_string(),
-                None => "NAME".to_owned(),
+                _ => "each site would hand out the same jobs",
             };
-            return Err(CommandError::unsupported(format!(
-                "each site would hand out the same jobs; give the key one home with --redis-site {name} \
-                 --redis-home {name}={0}, or with --redis-global {0}; for a whole database N, prefer \
-                 --redis-db N=queue:{name}",
-                prefix()
-            )));
+            let site = port.site.as_ref().map(SiteState::name);
+            let remedy = reasons::home_for_jobs(key, &port.roles, site);
+            return Err(CommandError::unsupported(format!("{cause}; {remedy}")));
         }
         Ok(())
     }

@@ -60,6 +60,10 @@ pub(super) fn update(site: &SiteState, metrics: &Metrics, relays: usize, arrivin
         publisher,
         ..
     } = site;
+    metrics
+        .redis_keyspace_subscription
+        .with_label_values::<&str>(&[])
+        .set(channels.has_keyspace_subscription().into());
     let (subscribers, subscription_bytes) = channels.size();
     let source_bytes = scripting.cache().bytes();
     for (name, bytes) in [

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use prometheus::IntCounterVec;
 use prometheus::core::Collector;
-use prometheus::proto::Metric;
+use prometheus::proto::{Metric, MetricFamily};
 use serde::Serialize;
 
 use crate::metrics::Metrics;
@@ -20,8 +21,11 @@ pub(crate) struct CommandTotals {
     pub(crate) microseconds: u64,
     /// Each bound in seconds, with the number of calls that took at most that long.
     pub(crate) buckets: Vec<(f64, u64)>,
-    /// The number of error replies, by code.
+    /// The number of error replies, by code, without the expected ones.
     pub(crate) errors: BTreeMap<String, u64>,
+    /// The same for those that a correct client causes too, as when it probes for a feature.
+    #[serde(rename = "expected-errors")]
+    expected_errors: BTreeMap<String, u64>,
 }
 
 impl CommandTotals {
@@ -43,29 +47,45 @@ impl CommandTotals {
                     .collect();
             }
         }
-        for family in metrics.redis_error_replies.collect() {
-            for series in family.get_metric() {
-                let [name, code] = ["command", "code"].map(|it| label(series, it));
-                let counter = metrics
-                    .redis_error_replies
-                    .with_label_values(&[&name, &code]);
-                let totals = all.entry(name).or_default();
-                totals.errors.insert(code, counter.get());
-            }
+        for (name, code, count) in error_counts(&metrics.redis_expected_errors) {
+            let totals = all.entry(name).or_default();
+            totals.expected_errors.insert(code, count);
+        }
+        for (name, code, count) in error_counts(&metrics.redis_error_replies) {
+            let totals = all.entry(name).or_default();
+            let count = count.saturating_sub(*totals.expected_errors.get(&code).unwrap_or(&0));
+            totals.errors.extend((count > 0).then_some((code, count)));
         }
         all
     }
 
+    /// Iterates over the codes and numbers of all error replies. A code may occur twice.
+    pub(crate) fn all_errors(&self) -> impl Iterator<Item = (&String, &u64)> {
+        self.errors.iter().chain(&self.expected_errors)
+    }
+
     /// Returns the number of calls that were refused before they could run.
     pub(crate) fn rejected(&self) -> u64 {
-        let errors = self.errors.iter();
+        let errors = self.all_errors();
         let rejections = errors.filter(|(code, _)| CommandError::is_rejection(code));
         rejections.map(|(_, count)| count).sum()
     }
 
     pub(crate) fn failed(&self) -> u64 {
-        self.errors.values().sum::<u64>() - self.rejected()
+        self.all_errors().map(|(_, count)| count).sum::<u64>() - self.rejected()
     }
+}
+
+/// Returns the command, the code and the value of each series.
+fn error_counts(counters: &IntCounterVec) -> Vec<(String, String, u64)> {
+    let families = counters.collect();
+    let series = families.iter().flat_map(MetricFamily::get_metric);
+    let counts = series.map(|series| {
+        let [name, code] = ["command", "code"].map(|it| label(series, it));
+        let count = counters.with_label_values(&[&name, &code]).get();
+        (name, code, count)
+    });
+    counts.collect()
 }
 
 fn label(series: &Metric, name: &str) -> String {

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use super::foreign_watches::ForeignWatches;
+use super::hazards::HazardLog;
 use super::stand_ins::StandIns;
 use super::tickets::TicketOffice;
 use crate::config::{Settings, SiteMemory};
@@ -30,6 +31,7 @@ pub(crate) struct SiteState {
     pub(crate) stand_ins: StandIns,
     pub(crate) tickets: TicketOffice,
     pub(crate) foreign_watches: ForeignWatches,
+    pub(crate) hazards: HazardLog,
     pub(crate) memory: SiteMemory,
     pub(crate) scripting: Scripting,
     pub(crate) channels: Channels,
@@ -67,6 +69,7 @@ impl SiteState {
             services: Mutex::new([name.to_string().into(), USUAL_SERVICE.into()].into()),
             name,
             roles: settings.key_roles(),
+            hazards: HazardLog::default(),
             stand_ins: StandIns::default(),
             tickets: TicketOffice::new(settings),
             foreign_watches: ForeignWatches::new(run),

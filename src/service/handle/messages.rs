@@ -1,5 +1,6 @@
 //! One method of [`NodeHandle`] for each actor message.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,7 +9,7 @@ use tokio::sync::{oneshot, watch};
 use super::NodeHandle;
 use crate::core::gate::{ClientResponse, GroupRequest, Operation};
 use crate::core::id::timestamp::Timestamp;
-use crate::core::id::writer::{ShardRange, WriteId};
+use crate::core::id::writer::{Member, ShardRange, WriteId};
 use crate::core::id::{Address, Key};
 use crate::core::link::outbox::AnnouncedWrite;
 use crate::core::metadata::Metadata;
@@ -33,7 +34,7 @@ use crate::messages::causality::{
 use crate::messages::mailbox::{Edge, MailboxError, Reply};
 use crate::messages::peers::{ForwardOnLink, ReadLargeWrite};
 use crate::messages::store::{
-    AwaitChanges, Examine, FindKeys, PollFeeds, ReadWatchStamp, ShrinkCache,
+    AwaitChanges, Examine, FindKeys, PollFeeds, ReadContributors, ReadWatchStamp, ShrinkCache,
 };
 use crate::messages::view::{
     AddMember, AddOutcome, ChangeMap, MapChange, MapLearned, MapOutcome, ReadView, RemoveMember,
@@ -317,6 +318,14 @@ impl NodeHandle {
         let (reply, found) = oneshot::channel();
         self.parts.edges.find_keys.tell(FindKeys { keys, reply });
         found.await.or(Err(ClientRefusal::Stopping.into()))
+    }
+
+    /// See [`ReadContributors`]. Likewise, no full mailbox refuses it.
+    pub(crate) async fn contributors(&self, key: Key) -> BTreeSet<Member> {
+        let (reply, members) = oneshot::channel();
+        let edge = &self.parts.edges.read_contributors;
+        edge.tell(ReadContributors { key, reply });
+        members.await.unwrap_or_default()
     }
 
     /// See [`ReadWatchStamp`]. Likewise, no full mailbox refuses it.

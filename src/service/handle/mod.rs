@@ -39,7 +39,7 @@ use crate::messages::mailbox::Edge;
 use crate::messages::peers::{ForwardOnLink, ReadLargeWrite};
 use crate::messages::shared_value::SharedValue;
 use crate::messages::store::{
-    AwaitChanges, Examine, FindKeys, PollFeeds, ReadWatchStamp, ShrinkCache,
+    AwaitChanges, Examine, FindKeys, PollFeeds, ReadContributors, ReadWatchStamp, ShrinkCache,
 };
 use crate::messages::view::{
     AddMember, ChangeMap, MapLearned, ReadView, RemoveMember, SharedTopology,
@@ -80,6 +80,7 @@ pub(crate) struct HandleEdges {
     pub(crate) poll_feeds: Edge<PollFeeds>,
     pub(crate) await_changes: Edge<AwaitChanges>,
     pub(crate) find_keys: Edge<FindKeys>,
+    pub(crate) read_contributors: Edge<ReadContributors>,
     pub(crate) read_watch_stamp: Edge<ReadWatchStamp>,
     pub(crate) examine: Edge<Examine>,
     pub(crate) shrink_cache: Edge<ShrinkCache>,

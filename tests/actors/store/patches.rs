@@ -5,11 +5,11 @@ use causet::core::request::{ClientWrite, KeyOutcome};
 use causet::core::write::patch::{Patch, PatchError};
 use causet::core::write::plan::PatchPlan;
 use causet::core::write::{Content, Value};
-use causet::messages::store::{ApplyLocalWrite, WriteChecked};
+use causet::messages::store::{ApplyLocalWrite, ReadContributors, WriteChecked};
 use tokio::sync::oneshot;
 
 use super::{Fixture, Outcome};
-use crate::builders::{at, delete, key, put, write_by};
+use crate::builders::{at, delete, key, member, put, write_by};
 use crate::support::in_virtual_time;
 
 const INCREMENT: Patch = Patch::Increment {
@@ -62,6 +62,24 @@ impl Fixture {
             other => panic!("unexpected {other:?}"),
         }
     }
+}
+
+#[test]
+fn the_contributors_of_a_key_are_the_writers_of_its_counts() {
+    in_virtual_time(async {
+        let store = Fixture::new();
+        store.increment(1).await;
+        store.apply([put("plain", 2)]);
+        for (name, expected) in [
+            ("k", vec![member(1)]),
+            ("plain", vec![]),
+            ("absent", vec![]),
+        ] {
+            let key = key(name);
+            let members = store.actor.ask(|reply| ReadContributors { key, reply });
+            assert_eq!(Vec::from_iter(members.await), expected);
+        }
+    });
 }
 
 #[test]

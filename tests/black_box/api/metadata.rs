@@ -458,6 +458,36 @@ fn a_misspelled_metadata_member_is_logged_once_a_minute() {
 }
 
 #[test]
+fn the_response_warns_of_each_misspelled_member_and_still_ignores_it() {
+    let replica = Replica::start();
+    for (method, path, name, right, status) in [
+        ("GET", "/kvs/k", "causal_metadata", "causal-metadata", 404),
+        ("PUT", "/kvs/k", "causalMetadata", "causal-metadata", 201),
+        ("PUT", "/kvs/k", "ifUnchanged", "if-unchanged", 200),
+        ("PUT", "/kvs/k", "TTL", "ttl", 200),
+        ("GET", "/kvs", "causalMetadata", "causal-metadata", 200),
+        (
+            "DELETE",
+            "/kvs/k",
+            "causal_metadata",
+            "causal-metadata",
+            200,
+        ),
+    ] {
+        let request = |name: &str| {
+            Request::new(method, path).json(&serde_json::json!({"value": 1, name: "junk"}))
+        };
+        let response = replica.request(&request(name)).expect_status(status);
+        let expected = format!("the member {name:?} was ignored; did you mean {right:?}?");
+        assert_eq!(response.json()["warning"], expected);
+        assert_eq!(
+            replica.request(&request("note")).json().get("warning"),
+            None
+        );
+    }
+}
+
+#[test]
 fn other_members_are_not_logged_if_metadata_is_present_or_their_names_are_not_similar() {
     let replica = Replica::start();
     let body = r#"{"casual-metadata":1,"causal-metadata":null}"#;

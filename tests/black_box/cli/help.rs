@@ -31,6 +31,20 @@ fn help_shows_flag_variable_default_and_unit_of_every_setting() {
 }
 
 #[test]
+fn the_short_help_has_only_the_common_settings_and_the_commands_come_in_groups() {
+    let short = run(causet(&["replica", "-h"])).stdout;
+    for flag in ["--config", "--view", "--redis-db", "--credentials"] {
+        assert!(short.contains(&format!("{flag} <")), "{short}");
+    }
+    assert!(!short.contains("--heartbeat-ms"), "{short}");
+    let commands = run(causet(&["--help"])).stdout;
+    assert!(
+        commands.contains("\nSet up:\n  init ") && commands.contains("Redis"),
+        "{commands}"
+    );
+}
+
+#[test]
 fn help_never_shows_the_values_of_the_environment() {
     let mut command = causet(&["replica", "--help"]);
     command

@@ -133,8 +133,7 @@ fn a_shard_that_loses_its_replicas_is_reported_and_blocks_a_reshard() {
 /// Returns the commands that `causet --help` lists.
 fn commands() -> Vec<String> {
     let help = run(causet(&["--help"])).stdout;
-    let list = help.split("Commands:\n").nth(1).unwrap();
-    let lines = list.lines().take_while(|line| !line.is_empty());
+    let lines = help.lines().take_while(|line| *line != "Options:");
     let names = lines.filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
     names
         .filter(|name| !name.is_empty())

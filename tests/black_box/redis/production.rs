@@ -1,34 +1,54 @@
-//! The configuration in `docs/guides/redis-production.md`.
+//! The configuration that `docs/guides/redis-production.md` has `causet init` write.
+
+use std::fs;
 
 use crate::support::files::{path_in, temp_dir};
 use crate::support::redis::{self, Client};
-use crate::support::{Cluster, Credentials, TIMEOUT, until};
+use crate::support::{Cluster, Credentials, TIMEOUT, causet, run, until};
 
 const GUIDE: &str = include_str!("../../../docs/guides/redis-production.md");
-
-/// Returns the guide's variables, apart from those that name a machine's addresses and files.
-fn shared_variables() -> Vec<(&'static str, &'static str)> {
-    let (_, block) = GUIDE.split_once("```ini\n").unwrap();
-    let lines = block.lines().take_while(|it| *it != "```").skip(3);
-    let is_shared = |(name, value): &(&str, &str)| {
-        !["VIEW", "CAUSET_REDIS_PORT"].contains(name) && !value.starts_with('/')
-    };
-    let variables = lines.filter_map(|it| it.split_once('='));
-    variables.filter(is_shared).collect()
-}
 
 #[test]
 fn the_guides_nodes_serve_sessions_a_cache_locks_and_jobs_without_a_warning() {
     let dir = temp_dir();
+    for start in ["causet init", "causet token add"] {
+        let line = GUIDE.lines().find(|it| it.starts_with(start)).unwrap();
+        let words = line.split(' ').skip(1).take_while(|it| *it != ">");
+        let mut command = causet(&words.collect::<Vec<_>>());
+        command.current_dir(dir.path());
+        run(command).expect_code(0);
+    }
+    // The test has its own addresses and certificate.
+    let config = path_in(&dir, "causet.toml");
+    let text = fs::read_to_string(&config).unwrap();
+    let is_of_guide = |line: &&str| {
+        ["[regions]", "east =", "west =", "credentials ="]
+            .iter()
+            .all(|it| !line.starts_with(it))
+    };
+    fs::write(
+        &config,
+        text.lines()
+            .filter(is_of_guide)
+            .collect::<Vec<_>>()
+            .join("\n"),
+    )
+    .unwrap();
     let credentials = Credentials::new();
-    let command = GUIDE.lines().find(|it| it.contains("token add shop"));
-    let words = command.unwrap().split(' ').take_while(|it| *it != ">");
-    let grants: Vec<_> = words.skip_while(|it| *it != "--read").collect();
-    let token = credentials.add_token("shop", &grants);
+    let tokens = [
+        credentials.tokens_file(),
+        &path_in(&dir, "credentials/tokens"),
+    ]
+    .map(fs::read_to_string);
+    let [own, written] = tokens.map(Result::unwrap);
+    let application = written.lines().find(|it| it.starts_with("app:")).unwrap();
+    fs::write(credentials.tokens_file(), format!("{own}{application}\n")).unwrap();
+    let token = fs::read_to_string(dir.path().join("app.token")).unwrap();
+    let token = token.trim();
     let nodes = ["east", "west"].map(|site| {
         redis::site_node(site, &credentials.settings())
             .settings(&[("zone", site), ("data-dir", &path_in(&dir, site))])
-            .variables(&shared_variables())
+            .variables(&[("CAUSET_CONFIG", &config)])
     });
     let cluster = Cluster::spawn(nodes.into());
     cluster.await_connected();

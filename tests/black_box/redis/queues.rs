@@ -13,14 +13,14 @@ use crate::support::{Metadata, TIMEOUT, until};
 const HOMES: &[(&str, &str)] = &[("redis-home", "east=redis/2/,west=redis/3/")];
 
 #[test]
-fn a_pop_needs_a_key_with_one_home_and_its_refusal_names_the_flag() {
+fn a_pop_needs_a_key_with_one_home_and_its_refusal_names_the_remedy() {
     let settings = [
         ("evict", "redis/1/,redis/2/cache:"),
         ("redis-global", "redis/4/"),
     ];
     let cluster = redis::site(1, &[HOMES, &settings].concat());
     for (database, key, hint) in [
-        (0, "jobs", "--redis-home east=redis/0/"),
+        (0, "jobs", "use database 2"),
         (1, "jobs", "evictable"),
         (2, "cache:jobs", "evictable"),
     ] {

@@ -143,7 +143,12 @@ fn add_prints_only_the_token_and_creates_a_private_file_without_it() {
     let digits = added.stdout.strip_prefix("causet_").unwrap();
     let digits = digits.strip_suffix('\n').unwrap();
     assert_eq!(hex::decode(digits).unwrap().len(), 32);
-    assert!(added.stderr.is_empty() && !file.text().contains(digits));
+    assert_eq!(added.stderr.lines().count(), 1, "{added:?}");
+    assert!(
+        added.stderr.contains("is taken for one prefix"),
+        "{added:?}"
+    );
+    assert!(!added.stderr.contains(digits) && !file.text().contains(digits));
     assert_eq!(fs::metadata(&file.path).unwrap().mode() & 0o777, 0o600);
     let grants = json!({
         "read": [prefix], "write": [], "read-all": false, "write-all": true,

@@ -13,6 +13,7 @@
 mod backlogs;
 mod crashes;
 mod forwarder;
+mod initialized;
 mod sentinel;
 
 use std::convert::identity;

@@ -14,6 +14,7 @@ use crate::core::write::element::ElementKind;
 use crate::core::write::patch::{PARTS_MAX, Patch};
 use crate::redis::commands::call::Call;
 use crate::redis::commands::context::{Context, deletion};
+use crate::redis::commands::hazards;
 use crate::redis::commands::ops::lifetime::Lifetime;
 use crate::redis::commands::ops::{answers, edits};
 use crate::redis::commands::strings::set;
@@ -102,6 +103,7 @@ async fn transfer(
     call: Call<'_>,
     replaces: bool,
 ) -> CommandResult<Option<bool>> {
+    hazards::inspect(context, "RENAME", call.key()).await;
     let is_copied = duplicate(context, call, replaces).await?;
     if is_copied == Some(true) {
         let deleted = context.write(deletion(call.key())).await;

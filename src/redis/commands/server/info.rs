@@ -252,8 +252,8 @@ fn error_stats(context: &Context, text: &mut InfoText) {
 fn errors_by_code(context: &Context) -> BTreeMap<String, u64> {
     let commands = CommandTotals::of_all(context.store.handle().metrics());
     let mut sums = BTreeMap::new();
-    for (code, count) in commands.into_values().flat_map(|it| it.errors) {
-        *sums.entry(code).or_default() += count;
+    for (code, count) in commands.values().flat_map(CommandTotals::all_errors) {
+        *sums.entry(code.clone()).or_default() += count;
     }
     sums
 }

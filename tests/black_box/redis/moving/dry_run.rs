@@ -37,6 +37,9 @@ fn it_lists_refused_commands_flags_and_memory_without_a_cluster() {
                 "--redis-site",
                 "--redis-sessions redis/0/",
                 "256 MiB for each node",
+                "by ZREM",
+                "by RENAME",
+                "by LRANGE and LTRIM",
                 "not checked",
             ],
         );

@@ -156,7 +156,7 @@ fn a_refusal_ends_a_script_even_in_pcall_and_tells_whether_it_has_written() {
     for mut client in clients::<2>(&cluster) {
         let refusal = client.eval(queue, "0");
         assert_eq!(refusal.code(), Some("UNSUPPORTED"));
-        assert!(refusal.to_string().contains("--redis-home"), "{refusal}");
+        assert!(refusal.to_string().contains("--redis-db"), "{refusal}");
         let halfway = client.eval(&format!("redis.call('INCR', 'before') {queue}"), "0");
         assert_eq!(halfway.code(), Some("INDOUBT"));
         client.expect_all(&[("GETDEL before", "1"), ("GET after", "nil")]);

@@ -23,12 +23,14 @@ fn directive(name: &str) -> &'static str {
 }
 
 /// Returns the unit's command, with its variables and those in the text of an environment file.
+/// Its configuration file has the name of `state_directory`, with the extension `toml`.
 fn exec_start(environment_file: &str, state_directory: &str) -> Command {
     let words: Vec<&str> = directive("ExecStart").split(' ').collect();
     assert_eq!(words[0], PROGRAM);
     let writable = format!("/var/lib/{}", directive("StateDirectory"));
     let own = substitute(directive("Environment"), &writable, state_directory);
-    let lines = own.lines().chain(environment_file.lines());
+    let own = substitute(&own, "/etc/causet/causet", state_directory);
+    let lines = own.split(' ').chain(environment_file.lines());
     let lines = lines.filter(|line| !line.is_empty() && !line.starts_with('#'));
     let mut command = causet(&words[1..]);
     command.envs(lines.map(|line| line.split_once('=').expect("NAME=VALUE")));
@@ -85,6 +87,22 @@ fn the_command_and_environment_of_the_unit_start_a_secured_node_that_keeps_its_d
         node.signal(Signal::TERM);
         node.finish().expect_code(0);
     }
+}
+
+#[test]
+fn the_unit_reads_the_configuration_file_without_an_environment_file() {
+    assert!(directive("EnvironmentFile").starts_with('-'));
+    let state = temp_dir();
+    let address = ports::loopback(ports::take());
+    let config = format!("[regions]\neast = [\"{address}\"]");
+    fs::write(state.path().join("causet.toml"), config).unwrap();
+    let _node = Process::spawn(exec_start("", &path_in(&state, "causet")));
+    let endpoint = Endpoint::from(address);
+    http::await_status(&endpoint, "/ready", 200);
+    assert_eq!(
+        endpoint.fetch("/status").json()["replicas"][0]["zone"],
+        "east"
+    );
 }
 
 #[test]

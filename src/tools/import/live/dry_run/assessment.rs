@@ -8,6 +8,15 @@ use crate::prose::{and_list, format_bytes, format_duration, pluralize};
 use crate::redis::CommandSupport;
 use crate::tools::import::live::source::ServerInfo;
 
+/// The source's statistics do not show how commands are combined, so every report has these lines.
+const SINGLE_REDIS_HABITS: [&str; 5] = [
+    "these patterns are safe with one Redis, but go wrong in two regions without an error:",
+    "  workers of both regions take jobs from a sorted set by ZREM, as arq does: some run twice",
+    "  one region collects the counts of both by RENAME: some are lost",
+    "  one region takes batches by LRANGE and LTRIM while both push: some are lost, some doubled",
+    "give such keys one home, in a database with the role queue or global",
+];
+
 const MIB: u64 = 1 << 20;
 
 /// The facts about the source, apart from its keys.
@@ -55,6 +64,11 @@ impl Assessment {
         }
         report.section("Flags", flags, false);
         report.section("Memory", vec![memory(keys)], false);
+        report.section(
+            "Two regions",
+            SINGLE_REDIS_HABITS.map(String::from).into(),
+            false,
+        );
         let mut warnings = unexamined(source, keys, &commands);
         warnings.extend(departures(&cluster, keys, &advice));
         warnings.extend(advice.warnings);

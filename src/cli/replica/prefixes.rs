@@ -28,6 +28,9 @@ pub(super) fn warnings(settings: &Settings, given: &[RawSetting]) -> Vec<String>
 }
 
 fn doubt_about(prefix: &str, flag: &str, settings: &Settings) -> Option<String> {
+    if prefix.contains([';', '|']) {
+        return Some("is taken for one prefix; separate prefixes by commas".into());
+    }
     let Some(rest) = prefix.strip_prefix(REDIS_KEY_ROOT) else {
         let is_mistaken = settings.redis_port.is_some() && resembles_redis_prefix(prefix);
         return is_mistaken.then(|| {

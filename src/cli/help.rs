@@ -1,0 +1,63 @@
+//! Groups the commands in `causet --help`, which clap would list in one block.
+
+use std::fmt::Write;
+
+use clap::Command;
+
+const GROUPS: [(&str, &str); 7] = [
+    ("Run", "cluster replica demo"),
+    ("Set up", "init credentials token secret"),
+    ("Observe", "status health usage view shards"),
+    (
+        "Operate",
+        "reshard add-member take-over forget dismiss level",
+    ),
+    ("Back up, or move from Redis", "export import"),
+    (
+        "Read and write keys",
+        "get put delete increment update add remove touch list batch watch",
+    ),
+    ("Other", "verify bench completions man"),
+];
+
+const EXAMPLES: &str = "\
+Examples:
+  causet cluster --redis-port 6379 --redis-site east,west
+  causet init --region east=east-1,east-2 --region west=west-1,west-2
+  causet help COMMAND";
+
+/// Gives the program's `command` a help text with one section for each group.
+pub(super) fn with_groups(command: Command) -> Command {
+    let mut sections = String::new();
+    for (heading, names) in GROUPS {
+        // Writing to a string cannot fail.
+        let _ = writeln!(sections, "{heading}:");
+        for name in names.split(' ') {
+            let about = command.find_subcommand(name).and_then(Command::get_about);
+            let about = about.map(ToString::to_string).unwrap_or_default();
+            let _ = writeln!(sections, "  {name:12} {about}");
+        }
+        sections.push('\n');
+    }
+    command.help_template(format!(
+        "{{about-with-newline}}\n{{usage-heading}} {{usage}}\n\n{sections}Options:\n{{options}}\n\n{EXAMPLES}"
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::CommandFactory;
+
+    use super::*;
+    use crate::cli::Cli;
+
+    #[test]
+    fn every_command_is_in_exactly_one_group() {
+        let causet = Cli::command();
+        let mut commands: Vec<_> = causet.get_subcommands().map(Command::get_name).collect();
+        let mut grouped: Vec<_> = GROUPS.iter().flat_map(|it| it.1.split(' ')).collect();
+        commands.sort_unstable();
+        grouped.sort_unstable();
+        assert_eq!(grouped, commands);
+    }
+}

@@ -1,0 +1,131 @@
+//! The texts of the files that `causet init` writes.
+
+use super::plan::{BALANCER_PORT, CACHE_DATABASE, CREDENTIALS_DIRECTORY, Deployment};
+use crate::core::id::{Address, Zone};
+
+/// Returns `causet.toml`. The names in it need no escapes.
+pub(super) fn config(deployment: &Deployment) -> String {
+    let Deployment {
+        cluster_name,
+        redis_port,
+        ..
+    } = deployment;
+    let regions = lines(deployment.regions.iter().map(|(region, nodes)| {
+        let nodes: Vec<_> = nodes.iter().map(|it| format!("\"{it}\"")).collect();
+        format!("{} = [{}]", key(region), nodes.join(", "))
+    }));
+    let queues = deployment.queues();
+    let queues = lines(queues.map(|(region, number)| format!("{number} = \"queue:{region}\"")));
+    format!(
+        r#"# The same file serves every node. `causet replica --help` lists all settings, which belong
+# above the first table. A change takes effect when the node restarts.
+cluster-name = "{cluster_name}"
+data-dir = "/var/lib/causet"
+credentials = "{CREDENTIALS_DIRECTORY}"
+redis-port = {redis_port}
+# Commands do not wait for the disk, as with Redis' `appendfsync everysec`.
+sync = "background"
+# A lock whose name begins with `global:` has one holder in all regions.
+redis-global = "redis/0/global:"
+# The size of the store, like Redis' `maxmemory`. Every node holds every key.
+#store-max-bytes = "2gb"
+
+# A node finds itself here by SOCKET_ADDRESS, or else by its host name or its IP addresses.
+[regions]
+{regions}
+
+# A database without a role, such as 0, is never evicted and merges the writes of all regions.
+[redis-db]
+{CACHE_DATABASE} = "cache"
+{queues}
+"#
+    )
+}
+
+/// In TOML, a dot outside quotes would begin a table.
+fn key(region: &Zone) -> String {
+    let name = region.to_string();
+    if name.contains('.') {
+        format!("\"{name}\"")
+    } else {
+        name
+    }
+}
+
+/// Returns the configuration of the load balancer before the `nodes` of one region.
+pub(super) fn haproxy(region: &Zone, nodes: &[Address], redis_port: u16) -> String {
+    let for_each = |line: &dyn Fn(usize, String, u16) -> String| {
+        let numbered = (1..).zip(nodes);
+        lines(
+            numbered.map(|(n, it)| line(n, format!("{}:{redis_port}", bracketed(*it)), it.port())),
+        )
+    };
+    let servers = for_each(&|n, address, port| {
+        format!("    server node{n} {address} port {port} on-marked-up shutdown-backup-sessions")
+    });
+    let records = for_each(&|n, _, _| {
+        format!(
+            "    tcp-request content set-var(proc.last) int({n}) if {{ srv_is_up(node{n}) }} \
+             {{ nbsrv(linked) eq 1 }} || {{ srv_is_up(running/node{n}) }} {{ nbsrv(running) eq 1 }}"
+        )
+    });
+    let choices = for_each(&|n, _, _| {
+        format!(
+            "    use-server node{n}-alone if {{ nbsrv(linked) eq 0 }} {{ var(proc.last) -m int {n} }}"
+        )
+    });
+    let backups = for_each(&|n, address, _| {
+        format!("    server node{n}-alone {address} backup no-check track running/node{n}")
+    });
+    let linked =
+        for_each(&|n, address, _| format!("    server node{n} {address} track causet/node{n}"));
+    let running = for_each(&|n, address, port| format!("    server node{n} {address} port {port}"));
+    format!(
+        r#"# The load balancer of {region}, for each machine with an application or a worker.
+# It passes TLS through. The variable REDIS_BIND gives it another address, which the nodes'
+# certificate must list: causet credentials {CREDENTIALS_DIRECTORY} --renew --host ADDRESS
+global
+    # Further connections wait without an error.
+    maxconn 2000
+
+defaults
+    timeout connect 2s
+    timeout check 2s
+    timeout client 1h
+    timeout server 1h
+
+listen causet
+    bind "${{REDIS_BIND-127.0.0.1:{BALANCER_PORT}}}"
+    balance roundrobin
+    # A connection that a stopping node refuses goes to another at once.
+    option redispatch 1
+    # A node without a link would grant its own locks and miss logouts.
+    option httpchk GET /ready?caught-up&linked
+    default-server check inter 250ms fall 2 rise 1 on-marked-down shutdown-sessions
+{servers}
+    # If no node has a link, all clients stay with the one that they have used last.
+{records}
+{choices}
+{backups}
+
+backend linked
+{linked}
+
+backend running
+    option httpchk GET /ready?caught-up
+    default-server check inter 250ms fall 2 rise 1
+{running}
+"#
+    )
+}
+
+fn bracketed(node: Address) -> String {
+    match node.host() {
+        host if host.contains(':') => format!("[{host}]"),
+        host => host,
+    }
+}
+
+fn lines(lines: impl Iterator<Item = String>) -> String {
+    lines.collect::<Vec<_>>().join("\n")
+}

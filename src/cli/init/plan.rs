@@ -1,0 +1,118 @@
+//! The arguments of `causet init`, and the deployment that they describe.
+
+use std::collections::BTreeSet;
+
+use crate::config::Regions;
+use crate::core::id::Zone;
+use crate::core::store::DATABASES;
+use crate::security::directory::parse_host;
+
+pub(super) const CONFIG_FILE: &str = "causet.toml";
+pub(super) const CREDENTIALS_DIRECTORY: &str = "credentials";
+pub(super) const APP_TOKEN_FILE: &str = "app.token";
+
+/// The balancer's port differs from Redis' own, so that it can share a machine with a node, or with
+/// the Redis that the cluster replaces.
+pub(super) const BALANCER_PORT: u16 = 6380;
+
+pub(super) const CACHE_DATABASE: u8 = 1;
+const FIRST_QUEUE_DATABASE: u8 = 2;
+
+/// Write the files of a secured cluster that replaces Redis in one or more regions
+///
+/// The current directory gets causet.toml, the credentials, a token for the application, and a
+/// configuration of HAProxy for each region. Nothing is overwritten. The command then prints what
+/// to copy where, and the application's URLs.
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "Example:\n  causet init --region east=east-1,east-2 --region west=west-1,west-2"
+)]
+#[expect(clippy::doc_markdown, reason = "clap prints this comment as it is")]
+pub(crate) struct InitArgs {
+    /// A region and its nodes, each a host with an optional port; repeat the flag for each region
+    #[arg(long = "region", value_name = "NAME=HOST,…", required = true)]
+    regions: Vec<String>,
+    /// Name of the cluster
+    #[arg(long, value_name = "NAME", default_value = "prod")]
+    cluster_name: Zone,
+    /// Port for Redis clients at each node
+    #[arg(long, value_name = "PORT", default_value_t = 6379, value_parser = clap::value_parser!(u16).range(1..))]
+    redis_port: u16,
+    /// Further host name for the certificate, such as that of a shared load balancer; repeat the
+    /// flag or separate the hosts with commas
+    #[arg(long = "host", value_name = "HOST", value_delimiter = ',', value_parser = parse_host)]
+    hosts: Vec<String>,
+}
+
+#[derive(Debug)]
+pub(super) struct Deployment {
+    pub(super) regions: Regions,
+    pub(super) cluster_name: String,
+    pub(super) redis_port: u16,
+    /// The hosts of the certificate.
+    pub(super) hosts: Vec<String>,
+}
+
+impl Deployment {
+    /// An error is a usage error.
+    pub(super) fn new(args: &InitArgs) -> Result<Self, String> {
+        let regions = parse_regions(&args.regions).map_err(|it| format!("--region: {it}"))?;
+        let mut hosts = BTreeSet::new();
+        for node in regions.nodes() {
+            if node.port() == args.redis_port {
+                return Err(format!(
+                    "--region: {node} has the Redis port; give the port for HTTP and peers, or none"
+                ));
+            }
+            let host = node.host();
+            let host = parse_host(&host).map_err(|it| format!("--region: {host}: {it}"))?;
+            if let Some(host) = hosts.replace(host) {
+                return Err(format!(
+                    "--region: two nodes on {host} would need the same Redis port; on one machine, \
+                     use 127.0.0.2, 127.0.0.3 and so on, or `causet cluster`"
+                ));
+            }
+        }
+        Ok(Self {
+            regions,
+            cluster_name: args.cluster_name.to_string(),
+            redis_port: args.redis_port,
+            hosts: hosts.into_iter().chain(args.hosts.clone()).collect(),
+        })
+    }
+
+    /// Iterates over the regions, each with the database of its job queues.
+    pub(super) fn queues(&self) -> impl Iterator<Item = (&Zone, u8)> {
+        let names = self.regions.iter().map(|(name, _)| name);
+        names.zip(FIRST_QUEUE_DATABASE..)
+    }
+
+    /// Returns the names of everything that `init` creates.
+    pub(super) fn file_names(&self) -> Vec<String> {
+        let common = [CONFIG_FILE, CREDENTIALS_DIRECTORY, APP_TOKEN_FILE].map(String::from);
+        let balancers = self.regions.iter().map(|(name, _)| haproxy_file(name));
+        common.into_iter().chain(balancers).collect()
+    }
+}
+
+pub(super) fn haproxy_file(region: &Zone) -> String {
+    format!("haproxy-{region}.cfg")
+}
+
+fn parse_regions(arguments: &[String]) -> Result<Regions, String> {
+    let regions_max = DATABASES - FIRST_QUEUE_DATABASE;
+    if arguments.len() > usize::from(regions_max) {
+        return Err(format!(
+            "each region needs a database for its jobs, so there may be {regions_max} regions"
+        ));
+    }
+    let mut regions = Regions::default();
+    for argument in arguments {
+        match argument.split_once('=') {
+            Some((name, nodes)) if !nodes.contains('=') => regions.add(name, nodes)?,
+            Some(_) => return Err("repeat the flag for each region".to_owned()),
+            None => return Err("expected NAME=HOST,…, such as east=east-1,east-2".to_owned()),
+        }
+    }
+    Ok(regions)
+}

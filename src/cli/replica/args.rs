@@ -1,0 +1,162 @@
+//! Gathers a replica's settings from its flags, its variables and its configuration file.
+
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+
+use super::own_node;
+use crate::cli::settings::{RawParser, SettingsArgs};
+use crate::cli::variables::{ALONE_VARIABLE, CONFIG_VARIABLE, Variables};
+use crate::config::{ConfigFile, RawSetting, Regions, SettingSource, Settings, SettingsError};
+use crate::core::id::Address;
+use crate::prose::short_list;
+use crate::security::file::FileSource;
+
+/// Marks an address as coming from `--alone-at`, so that error messages name that flag.
+const ALONE: SettingSource = SettingSource::Flag("alone-at");
+
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "These are the common settings; `causet replica --help` lists all.",
+    after_long_help = "A SIZE may have a unit, in any case: kb, mb, gb and tb, or Ki, MiB and the like, are powers of 1024; k, m, g and t are powers of 1000."
+)]
+pub(crate) struct ReplicaArgs {
+    #[arg(
+        long,
+        value_name = "FILE",
+        value_parser = RawParser("config"),
+        allow_hyphen_values = true,
+        help = "TOML file with settings under the names of their flags; flags and variables override it. As -FILE, it may be missing\n[env: CAUSET_CONFIG]"
+    )]
+    config: Option<RawSetting>,
+    /// Print the resulting settings and warnings, and start nothing
+    #[arg(long)]
+    pub(super) check: bool,
+    #[command(flatten)]
+    pub(super) settings: SettingsArgs,
+    #[arg(
+        long,
+        value_name = "IP:PORT",
+        hide_short_help = true,
+        help = "Address to use if neither SOCKET_ADDRESS nor VIEW is set; the replica then runs alone [env: CAUSET_ALONE_AT]"
+    )]
+    alone_at: Option<Address>,
+    /// Stop when standard input ends, so that the replica never outlives its parent process.
+    #[arg(long, hide = true)]
+    pub(super) stop_on_stdin_eof: bool,
+}
+
+/// The settings that the operator has given, before their validation.
+#[derive(Debug, Default)]
+pub(crate) struct GivenSettings {
+    /// The value in force of each setting.
+    pub(super) raw: Vec<RawSetting>,
+    /// The file's values that a flag or a variable has replaced by another.
+    pub(super) overridden: Vec<RawSetting>,
+    /// The configuration file, if one was read.
+    pub(super) file: Option<PathBuf>,
+    pub(super) regions: Option<Regions>,
+}
+
+impl ReplicaArgs {
+    /// Reads the configuration file, whose path may be relative to `working_directory`. A flag
+    /// overrides a variable, and both override the file. An error is a usage error.
+    pub(crate) fn gather(
+        &self,
+        variables: &Variables,
+        working_directory: &Path,
+    ) -> Result<GivenSettings, String> {
+        let mut given = GivenSettings {
+            raw: self.settings.with_variables(variables),
+            ..GivenSettings::default()
+        };
+        if let Some(config) = variables.flag_or(self.config.as_ref(), "config", CONFIG_VARIABLE)
+            && let Some(source) = locate(&config, working_directory)?
+        {
+            given.add_file(&source)?;
+        }
+        if given
+            .find("socket-address")
+            .or(given.find("view"))
+            .is_none()
+        {
+            let flag = self.alone_at.map(|address| address.to_string());
+            let flag = flag.map(|address| RawSetting::new("socket-address", ALONE, &address));
+            let alone = variables.flag_or(flag.as_ref(), "socket-address", ALONE_VARIABLE);
+            given.raw.extend(alone);
+        }
+        Ok(given)
+    }
+}
+
+/// Returns `None` if the file is optional and does not exist. As in systemd's units, a leading `-`
+/// makes it optional.
+fn locate(config: &RawSetting, working_directory: &Path) -> Result<Option<FileSource>, String> {
+    let optional = config.text.strip_prefix('-');
+    let name = optional.unwrap_or(&config.text);
+    if name.is_empty() || name.starts_with('-') {
+        let error = config.invalid(&config.text, "is not a path", "the path of a TOML file");
+        return Err(error.to_string());
+    }
+    let path = working_directory.join(name);
+    let is_missing = (path.symlink_metadata()).is_err_and(|it| it.kind() == ErrorKind::NotFound);
+    let setting = match config.source {
+        SettingSource::Variable(name) => name,
+        _ => "--config",
+    };
+    Ok((optional.is_none() || !is_missing).then(|| FileSource::new(setting, &path)))
+}
+
+impl GivenSettings {
+    pub(super) fn find(&self, flag: &str) -> Option<&RawSetting> {
+        self.raw.iter().find(|it| it.flag == flag)
+    }
+
+    /// Returns the validated settings.
+    pub(crate) fn validated(&self, variables: &Variables) -> Result<Settings, SettingsError> {
+        let mut settings = Settings::validated(&self.raw)?;
+        // Other programs also read `RUST_LOG`, so its value is not validated.
+        if let (Some(filter), None) = (variables.text("RUST_LOG"), self.find("log")) {
+            filter.clone_into(&mut settings.log);
+        }
+        Ok(settings)
+    }
+
+    fn add_file(&mut self, source: &FileSource) -> Result<(), String> {
+        let text = source.read().map_err(|it| it.to_string())?;
+        let directory = source.path().parent().unwrap_or(Path::new(""));
+        let file = ConfigFile::parse(text.text(), directory);
+        let file = file.map_err(|it| text.error_at(it.line, it.cause).to_string())?;
+        self.add(file.settings);
+        if let Some(regions) = &file.regions {
+            let placement = self.placement(regions);
+            self.add(placement.map_err(|it| source.error(it).to_string())?);
+        }
+        self.file = Some(source.path().to_owned());
+        self.regions = file.regions;
+        Ok(())
+    }
+
+    /// Returns the settings that `regions` give to this node.
+    fn placement(&self, regions: &Regions) -> Result<Vec<RawSetting>, String> {
+        let own = match self.find("socket-address") {
+            Some(given) => given.address(&given.text).map_err(|it| it.to_string())?,
+            None => own_node::find(regions)?,
+        };
+        let has_redis_port = self.find("redis-port").is_some_and(|it| it.port().is_ok());
+        regions.settings_of(own, has_redis_port).ok_or_else(|| {
+            let nodes = short_list(regions.nodes());
+            format!("SOCKET_ADDRESS is {own}, but [regions] lists only {nodes}")
+        })
+    }
+
+    /// Adds those of `settings` that have no value yet.
+    fn add(&mut self, settings: Vec<RawSetting>) {
+        for setting in settings {
+            match self.find(setting.flag) {
+                None => self.raw.push(setting),
+                Some(other) if other.text != setting.text => self.overridden.push(setting),
+                Some(_) => {}
+            }
+        }
+    }
+}

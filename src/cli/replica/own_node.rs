@@ -1,0 +1,60 @@
+//! Finds this machine among the nodes of `[regions]`.
+
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs, UdpSocket};
+use std::thread;
+
+use crate::config::Regions;
+use crate::core::id::Address;
+use crate::prose::short_list;
+
+/// Returns the node that has this machine's host name, or else one of its IP addresses. Fails
+/// unless there is exactly one.
+pub(super) fn find(regions: &Regions) -> Result<Address, String> {
+    let system = rustix::system::uname();
+    let host_name = system.nodename().to_string_lossy();
+    let named = regions.nodes_named(&host_name);
+    if let [own] = named[..] {
+        return Ok(own);
+    }
+    let local = local_nodes(regions);
+    let found = if local.is_empty() { named } else { local };
+    match found[..] {
+        [own] => Ok(own),
+        [] => Err(format!(
+            "no node of [regions] has this machine's host name, {host_name:?}, or one of its \
+             addresses; set SOCKET_ADDRESS to one of {}",
+            short_list(regions.nodes())
+        )),
+        _ => Err(format!(
+            "several nodes of [regions] are on this machine; set SOCKET_ADDRESS to one of {}",
+            short_list(found)
+        )),
+    }
+}
+
+/// Looks the names up at once, because each of a lost region may take until a timeout.
+fn local_nodes(regions: &Regions) -> Vec<Address> {
+    let is_local_node = |node: Address| {
+        let sockets = node.to_string().to_socket_addrs();
+        sockets.is_ok_and(|mut it| it.any(is_local)).then_some(node)
+    };
+    thread::scope(|scope| {
+        let spawn = |node| scope.spawn(move || is_local_node(node));
+        let lookups: Vec<_> = regions.nodes().map(spawn).collect();
+        lookups
+            .into_iter()
+            .filter_map(|it| it.join().ok()?)
+            .collect()
+    })
+}
+
+/// True if the route to `socket` begins at that same address. This sends no packet. A test by
+/// binding would accept every address on a machine with `ip_nonlocal_bind`.
+fn is_local(socket: SocketAddr) -> bool {
+    let any: SocketAddr = match socket {
+        SocketAddr::V4(_) => (Ipv4Addr::UNSPECIFIED, 0).into(),
+        SocketAddr::V6(_) => (Ipv6Addr::UNSPECIFIED, 0).into(),
+    };
+    let source = UdpSocket::bind(any).and_then(|it| it.connect(socket).and(it.local_addr()));
+    socket.ip().is_loopback() || source.is_ok_and(|it| it.ip() == socket.ip())
+}

@@ -1,0 +1,75 @@
+//! Describes the settings that contradict the table `[regions]`.
+
+use std::net::IpAddr;
+
+use super::args::GivenSettings;
+use crate::config::{RawSetting, Regions, Settings};
+use crate::prose::short_list;
+
+/// Describes each flag or variable that gives this node another place than the table does. With
+/// another site, the node would grant its region's locks a second time.
+pub(super) fn overrides(given: &GivenSettings) -> Vec<String> {
+    let derived = (given.overridden.iter()).filter(|it| ["zone", "redis-site"].contains(&it.flag));
+    let describe = |listed: &RawSetting| {
+        let winner = given.find(listed.flag)?;
+        Some(format!(
+            "{} is {:?}, but [regions] puts this node into {}",
+            winner.source, winner.text, listed.text
+        ))
+    };
+    let has_table = given.regions.is_some();
+    derived.filter(|_| has_table).filter_map(describe).collect()
+}
+
+/// Describes what is unusual in a file with regions, but may be intended.
+pub(super) fn doubts(settings: &Settings, given: &GivenSettings) -> Vec<String> {
+    let Some(regions) = &given.regions else {
+        return Vec::new();
+    };
+    let mut doubts = queues_without_region(settings, regions);
+    doubts.extend(regions_without_queue(settings, regions));
+    doubts.extend(nodes_at_redis_port(settings, regions));
+    doubts.extend(loopback_only(settings));
+    doubts
+}
+
+fn queues_without_region(settings: &Settings, regions: &Regions) -> Vec<String> {
+    let assigned = settings.redis_home.pairs();
+    let unknown = assigned.filter(|(site, _)| regions.iter().all(|(name, _)| name != *site));
+    unknown
+        .map(|(site, prefix)| {
+            format!("the jobs under {prefix} belong to {site}, which [regions] does not list")
+        })
+        .collect()
+}
+
+/// One queue for the whole cluster is common. A region with two beside one with none is a typo.
+fn regions_without_queue(settings: &Settings, regions: &Regions) -> Option<String> {
+    let names = || regions.iter().map(|(name, _)| name);
+    let count = |name| {
+        (settings.redis_home.pairs())
+            .filter(|it| it.0 == name)
+            .count()
+    };
+    let several = names().find(|it| count(*it) > 1)?;
+    let none = names().find(|it| count(*it) == 0)?;
+    Some(format!(
+        "{several} has several databases for jobs and {none} has none, so {none} cannot take jobs \
+         while {several} is out of reach"
+    ))
+}
+
+fn nodes_at_redis_port(settings: &Settings, regions: &Regions) -> Option<String> {
+    let nodes = regions.nodes();
+    let nodes = short_list(nodes.filter(|it| Some(it.port()) == settings.redis_port));
+    (!nodes.is_empty()).then(|| {
+        format!("[regions] lists {nodes} with the Redis port; give the port for HTTP and peers")
+    })
+}
+
+fn loopback_only(settings: &Settings) -> Option<String> {
+    let listen = settings.listen.filter(IpAddr::is_loopback)?;
+    let own = settings.address.socket()?;
+    (own.ip() != listen && settings.view.len() > 1)
+        .then(|| format!("this node listens only at {listen}, but its peers connect to {own}"))
+}

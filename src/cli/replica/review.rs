@@ -1,0 +1,119 @@
+//! Collects what a starting node tells its operator about its settings.
+
+use super::args::GivenSettings;
+use super::{exposure, mistakes, placement};
+use crate::cli::variables::Variables;
+use crate::config::Settings;
+use crate::security::Security;
+use crate::security::directory::CredentialsDirectory;
+
+/// The status shows at most this many mistakes of one node.
+const REPORTED_MAX: usize = 20;
+
+/// The lines for the log, or for `--check`.
+#[derive(Debug, Default)]
+pub(super) struct Review {
+    pub(super) notes: Vec<String>,
+    pub(super) warnings: Vec<String>,
+}
+
+impl Review {
+    /// Also fits the default limits of `settings` to `memory` bytes, and records their mistakes for
+    /// the status. A limit that the operator has set never changes.
+    pub(super) fn of(
+        settings: &mut Settings,
+        given: &GivenSettings,
+        variables: &Variables,
+        security: &Security,
+        memory: Option<u64>,
+    ) -> Self {
+        let mut warnings = mistakes::all(settings, given, variables);
+        settings.warnings = warnings.iter().take(REPORTED_MAX).cloned().collect();
+        // These may be intended, or the status has a finding of its own.
+        warnings.extend(siteless_port(settings));
+        warnings.extend(placement::doubts(settings, given));
+        warnings.extend(surplus_credentials(given));
+        let mut notes = notes(settings, given);
+        if let Some(memory) = memory {
+            notes.extend(fit_to_memory(settings, memory, given));
+            warnings.extend(settings.memory_warning(memory, &given.raw));
+        }
+        warnings.extend(exposure::warning(settings, security));
+        Self { notes, warnings }
+    }
+
+    pub(super) fn log(&self) {
+        for note in &self.notes {
+            log::info!("{note}");
+        }
+        for warning in &self.warnings {
+            log::warn!("{warning}");
+        }
+    }
+}
+
+fn notes(settings: &Settings, given: &GivenSettings) -> Vec<String> {
+    let file = given.file.iter();
+    let mut notes: Vec<_> = file
+        .map(|it| format!("the configuration file is {}", it.display()))
+        .collect();
+    notes.extend(given.overridden.iter().filter_map(|it| {
+        let winner = given.find(it.flag)?.source;
+        Some(format!("{winner} overrides {}", it.source))
+    }));
+    if settings.storage.data_dir.is_none() {
+        if settings.view.len() == 1 {
+            let alone = "running alone: for a cluster, set SOCKET_ADDRESS and VIEW at each replica";
+            notes.push(alone.to_owned());
+        }
+        let note = "no --data-dir: all data is kept in memory and is lost when this process ends";
+        notes.push(note.to_owned());
+    }
+    notes
+}
+
+fn fit_to_memory(settings: &mut Settings, memory: u64, given: &GivenSettings) -> Option<String> {
+    let lowered = settings.fit_to_memory(memory, &given.raw).into_iter();
+    let lowered: Vec<_> = lowered
+        .map(|(flag, value)| format!("{flag} = {value}"))
+        .collect();
+    let mebibytes = memory >> 20;
+    (!lowered.is_empty()).then(|| {
+        let lowered = lowered.join(", ");
+        format!("limits fitted to {mebibytes} MiB of memory: {lowered}")
+    })
+}
+
+/// Describes what a Redis port without a site refuses.
+fn siteless_port(settings: &Settings) -> Option<String> {
+    let exception = if settings.redis_local.is_empty() {
+        ""
+    } else {
+        " outside --redis-local"
+    };
+    (settings.redis_port.is_some() && settings.redis_site.is_none()).then(|| {
+        format!(
+            "without --redis-site, the Redis port rejects scripts, WATCH, publishing, job queues, \
+             and SET NX, SETNX and similar decisions{exception}; most frameworks need some of \
+             these, so add --redis-site NAME, with one name for each region"
+        )
+    })
+}
+
+/// Describes the files beside a node's credentials that would give an intruder more than the node.
+fn surplus_credentials(given: &GivenSettings) -> Vec<String> {
+    let Some(directory) = given.find("credentials") else {
+        return Vec::new();
+    };
+    let files = CredentialsDirectory::at(directory.text.as_ref());
+    let surplus = [files.authority_key.path(), files.admin_token.path()].into_iter();
+    surplus
+        .filter(|it| it.exists())
+        .map(|it| {
+            format!(
+                "a node does not need {}; keep it only on the operator's machine",
+                it.display()
+            )
+        })
+        .collect()
+}

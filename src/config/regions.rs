@@ -1,0 +1,150 @@
+//! The regions of a cluster with their nodes, from which each node derives its place.
+
+use std::net::{IpAddr, SocketAddr};
+
+use super::error::quoted;
+use super::{RawSetting, SettingSource, trim_value};
+use crate::core::id::{Address, Zone};
+
+/// The port of a node that is listed without one.
+const DEFAULT_PORT: u16 = 8090;
+
+/// The table `[regions]`, or the flags `--region` of `causet init`. No node is listed twice.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Regions {
+    regions: Vec<(Zone, Vec<Address>)>,
+    /// The line of the table in its file.
+    line: usize,
+}
+
+impl Regions {
+    pub(super) fn at_line(line: usize) -> Self {
+        let regions = Vec::new();
+        Self { regions, line }
+    }
+
+    /// Adds a region. Commas or blanks separate its `nodes`, each a host with an optional port.
+    ///
+    /// # Errors
+    /// A description of the mistake. The regions are then unchanged.
+    pub fn add(&mut self, name: &str, nodes: &str) -> Result<(), String> {
+        let Ok(region) = trim_value(name).parse::<Zone>() else {
+            return Err(format!(
+                "{} is not the name of a region; expected letters, digits, '-', '_' or '.'",
+                quoted(name)
+            ));
+        };
+        if self.iter().any(|(other, _)| *other == region) {
+            return Err(format!("the region {region} is listed twice"));
+        }
+        let mut addresses = Vec::new();
+        let entries = nodes.split(|c: char| c == ',' || c.is_whitespace());
+        for entry in entries.map(trim_value).filter(|it| !it.is_empty()) {
+            let address = parse_node(entry).ok_or_else(|| {
+                let entry = quoted(entry);
+                format!("{entry} is not a node; expected HOST or HOST:PORT, such as east-1")
+            })?;
+            if addresses.contains(&address) || self.region_of(address).is_some() {
+                return Err(format!("the node {address} is listed twice"));
+            }
+            addresses.push(address);
+        }
+        if addresses.is_empty() {
+            return Err(format!("the region {region} has no node"));
+        }
+        self.regions.push((region, addresses));
+        Ok(())
+    }
+
+    /// Iterates over the regions and their nodes, in the order in which they were listed.
+    pub fn iter(&self) -> impl Iterator<Item = (&Zone, &[Address])> {
+        self.regions.iter().map(|(name, nodes)| (name, &nodes[..]))
+    }
+
+    /// Iterates over the nodes of all regions.
+    pub fn nodes(&self) -> impl Iterator<Item = Address> {
+        self.iter().flat_map(|(_, nodes)| nodes).copied()
+    }
+
+    fn region_of(&self, node: Address) -> Option<&Zone> {
+        let (region, _) = self.iter().find(|(_, nodes)| nodes.contains(&node))?;
+        Some(region)
+    }
+
+    /// Returns the settings of the node `own`, or `None` if it is not listed.
+    pub fn settings_of(&self, own: Address, has_redis_port: bool) -> Option<Vec<RawSetting>> {
+        let region = self.region_of(own)?.to_string();
+        let view: Vec<_> = self.nodes().map(|it| it.to_string()).collect();
+        let mut settings = vec![
+            ("socket-address", own.to_string()),
+            ("view", view.join(",")),
+            ("zone", region.clone()),
+        ];
+        if has_redis_port {
+            settings.push(("redis-site", region));
+        }
+        // Nodes at 127.0.0.1, 127.0.0.2 and so on can then share a machine and their ports.
+        if let Some(socket) = own.socket().filter(|it| it.ip().is_loopback()) {
+            settings.push(("listen", socket.ip().to_string()));
+        }
+        let source = SettingSource::File {
+            name: "[regions]",
+            line: self.line,
+        };
+        let raw = settings
+            .iter()
+            .map(|(flag, text)| RawSetting::new(flag, source, text));
+        Some(raw.collect())
+    }
+
+    /// Returns the nodes that have the host name of a machine. If none has, returns those whose
+    /// name differs from it only by a domain.
+    pub fn nodes_named(&self, host_name: &str) -> Vec<Address> {
+        let own = host_name.to_ascii_lowercase();
+        let named = |matches: &dyn Fn(&str) -> bool| -> Vec<Address> {
+            let names = self.nodes().filter(|it| it.socket().is_none());
+            names.filter(|it| matches(&it.host())).collect()
+        };
+        let is_short_for = |short: &str, long: &str| long.split('.').next() == Some(short);
+        let exact = named(&|host| host == own);
+        if exact.is_empty() {
+            named(&|host| is_short_for(host, &own) || is_short_for(&own, host))
+        } else {
+            exact
+        }
+    }
+}
+
+fn parse_node(text: &str) -> Option<Address> {
+    if let Ok(ip) = text.parse::<IpAddr>() {
+        return SocketAddr::new(ip, DEFAULT_PORT).try_into().ok();
+    }
+    let with_port = || format!("{text}:{DEFAULT_PORT}").parse().ok();
+    text.parse().ok().or_else(with_port)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_host_name_matches_exactly_or_else_without_its_domain() {
+        let mut regions = Regions::default();
+        let nodes = "a a.east b.east c d.east d.west 10.0.0.1 fd00::1";
+        regions.add("all", nodes).unwrap();
+        for (host_name, expected) in [
+            ("A", "a"),
+            ("b", "b.east"),
+            ("c.example", "c"),
+            ("d", "d.east d.west"),
+            ("b.west", ""),
+            ("10", ""),
+        ] {
+            let found = regions
+                .nodes_named(host_name)
+                .into_iter()
+                .map(Address::host);
+            assert_eq!(found.collect::<Vec<_>>().join(" "), expected);
+        }
+    }
+}

@@ -1,0 +1,49 @@
+//! Warns of commands that collect what another site still adds to (ADR 65).
+//!
+//! With one Redis, RENAME takes all counts of a key, and LTRIM removes the batch that LRANGE has
+//! read. Between sites, both race with the other site's writes. Neither command is changed.
+
+use super::context::Context;
+use crate::core::id::Key;
+use crate::core::roles::KeyHome;
+use crate::time::{SystemClock, WallClock};
+
+/// Examines an LTRIM with these `bounds`, before it changes a list of `len` elements.
+pub(super) async fn inspect_trim(context: &Context<'_>, key: &Key, bounds: [i64; 2], len: usize) {
+    // Any other form keeps a fixed number of elements, as a capped feed does.
+    let count = match bounds {
+        [first, -1] if first > 0 => first.unsigned_abs(),
+        [0, last] if last < -1 => last.unsigned_abs() - 1,
+        _ => return,
+    };
+    let site = context.port.site.as_ref();
+    // The owner to which a home delegates the LTRIM may not have seen the LRANGE.
+    let is_delegated = context.home.is_some();
+    if site.is_some_and(|it| it.hazards.is_batch(key, count, len as u64) || is_delegated) {
+        inspect(context, "LTRIM", key).await;
+    }
+}
+
+/// Warns if `key`, which `command` is about to collect, has counts or elements of another site.
+pub(super) async fn inspect(context: &Context<'_>, command: &'static str, key: &Key) {
+    let Some(site) = &context.port.site else {
+        return;
+    };
+    let node = context.store.handle();
+    let topology = node.topology();
+    let now_s = SystemClock.now_ms() / 1_000;
+    if site.roles.home_of([key]) != KeyHome::Site
+        || topology.sites.values().all(|it| it == site.name())
+        || site.hazards.has_warned_lately(command, now_s)
+    {
+        return;
+    }
+    let contributors = node.contributors(key.clone()).await;
+    let mut sites = (contributors.iter()).filter_map(|it| topology.sites.get(&it.address()));
+    if let Some(other) = sites.find(|it| *it != site.name()) {
+        log::warn!(
+            "{command} takes writes of site {other}, and may lose some; see `causet status`"
+        );
+        site.hazards.warn(command, key, now_s, node.metrics());
+    }
+}

@@ -1,0 +1,62 @@
+//! The state by which a home notices commands that are only safe with one Redis.
+
+use std::collections::BTreeMap;
+
+use parking_lot::Mutex;
+
+use crate::core::id::Key;
+use crate::core::sharding::placement::key_hash;
+use crate::metrics::{Metrics, as_gauge};
+
+/// The latest LRANGE is remembered for at most this many keys.
+const RANGES_MAX: u64 = 256;
+
+/// A command is not examined for this long after it has caused a warning.
+const QUIET_S: u64 = 60;
+
+#[derive(Debug, Default)]
+pub(crate) struct HazardLog {
+    /// The hash of a key and the size of its latest LRANGE, under a part of that hash.
+    ranges: Mutex<BTreeMap<u64, (u64, u64)>>,
+    /// The Unix time and the key of each command's latest warning.
+    warnings: Mutex<BTreeMap<&'static str, (u64, String)>>,
+}
+
+impl HazardLog {
+    /// Records an LRANGE with these bounds, if it reads from an end of the list.
+    pub(crate) fn record_range(&self, key: &Key, bounds: [i64; 2]) {
+        let size = match bounds {
+            [0, last] => u64::try_from(last).map_or(u64::MAX, |it| it + 1),
+            [first, -1] if first < 0 => first.unsigned_abs(),
+            _ => return,
+        };
+        let hash = key_hash(key.as_bytes());
+        self.ranges.lock().insert(hash % RANGES_MAX, (hash, size));
+    }
+
+    /// True if an LTRIM that removes `count` of `len` elements takes the batch that an LRANGE has
+    /// read. A batch is shorter than its range only if it was the whole list.
+    pub(crate) fn is_batch(&self, key: &Key, count: u64, len: u64) -> bool {
+        let hash = key_hash(key.as_bytes());
+        let range = self.ranges.lock().remove(&(hash % RANGES_MAX));
+        range.is_some_and(|(other, size)| {
+            other == hash && (count == size || count < size && count >= len / 2)
+        })
+    }
+
+    pub(crate) fn has_warned_lately(&self, command: &str, now_s: u64) -> bool {
+        let warnings = self.warnings.lock();
+        (warnings.get(command)).is_some_and(|(time_s, _)| now_s.abs_diff(*time_s) < QUIET_S)
+    }
+
+    /// Shows `key` in the metrics, in place of the command's previous one.
+    pub(crate) fn warn(&self, command: &'static str, key: &Key, now_s: u64, metrics: &Metrics) {
+        let mut warnings = self.warnings.lock();
+        let gauges = &metrics.redis_hazard;
+        if let Some((_, previous)) = warnings.insert(command, (now_s, key.as_str().to_owned())) {
+            let _ = gauges.remove_label_values(&[command, &previous]);
+        }
+        let gauge = gauges.with_label_values(&[command, key.as_str()]);
+        gauge.set(as_gauge(now_s));
+    }
+}
