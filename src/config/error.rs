@@ -14,7 +14,7 @@ pub enum SettingSource {
         /// The name of the setting or table.
         name: &'static str,
         /// The number of its line, from 1.
-        line: usize,
+        line: u32,
     },
 }
 

@@ -69,6 +69,7 @@ impl ConfigFile {
             && let SettingSource::File { name, line } = setting.source
         {
             let cause = format!("[regions] gives each node its {name}; remove this line");
+            let line = line as usize;
             return Err(ConfigFileError { line, cause });
         }
         Ok(file)
@@ -111,7 +112,7 @@ impl Parser<'_> {
         };
         let source = SettingSource::File {
             name: setting.flag,
-            line: self.line(key.span().start),
+            line: self.line_of(key),
         };
         let mut raw = RawSetting::new(setting.flag, source, &text);
         // Validation must still see an empty value, or a secret in place of a path.
@@ -126,7 +127,7 @@ impl Parser<'_> {
         const EXPECTED: &str = r#"expected [regions], and then lines such as east = ["east-1"]"#;
         let table = value.get_ref().as_table().filter(|it| !it.is_empty());
         let table = table.ok_or_else(|| self.error(key.span(), EXPECTED))?;
-        let mut regions = Regions::at_line(self.line(key.span().start));
+        let mut regions = Regions::at_line(self.line_of(key));
         for (name, nodes) in in_order(table) {
             self.check_place(name, REGIONS)?;
             let added = regions.add(name.get_ref(), &self.items(nodes)?.join(","));
@@ -217,6 +218,10 @@ impl Parser<'_> {
             line: self.line(span.start),
             cause: cause.into(),
         }
+    }
+
+    fn line_of(&self, key: &Spanned<DeString>) -> u32 {
+        u32::try_from(self.line(key.span().start)).unwrap_or(u32::MAX)
     }
 
     fn line(&self, offset: usize) -> usize {

@@ -14,11 +14,11 @@ const DEFAULT_PORT: u16 = 8090;
 pub struct Regions {
     regions: Vec<(Zone, Vec<Address>)>,
     /// The line of the table in its file.
-    line: usize,
+    line: u32,
 }
 
 impl Regions {
-    pub(super) fn at_line(line: usize) -> Self {
+    pub(super) fn at_line(line: u32) -> Self {
         let regions = Vec::new();
         Self { regions, line }
     }

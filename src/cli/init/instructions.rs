@@ -26,7 +26,7 @@ fn nodes(deployment: &Deployment) -> String {
     let hosts = short_list(deployment.regions.nodes().map(Address::host));
     let files = NODE_FILES.map(|(_, name)| format!("{CREDENTIALS_DIRECTORY}/{name}"));
     let files = files.join(" ");
-    let mut ports: Vec<_> = deployment.regions.nodes().map(|it| it.port()).collect();
+    let mut ports: Vec<_> = deployment.regions.nodes().map(Address::port).collect();
     ports.sort_unstable();
     ports.dedup();
     let ports = and_list(ports);
@@ -111,15 +111,14 @@ fn applications(deployment: &Deployment) -> String {
 fn failures(deployment: &Deployment) -> String {
     let regions: Vec<_> = deployment.regions.iter().collect();
     let mut text = String::new();
-    if let [(lost, _), (survivor, nodes), ..] = regions[..] {
+    if let [(lost, _), (survivor, [node, ..]), ..] = regions[..] {
         text = format!(
             "\
 4. If {lost} is lost for long, let {survivor} hand out its jobs, and start a worker there with the
    URL of {lost}'s jobs. Stop that worker when {lost} is back. The other regions work likewise.
 
-     causet take-over {lost} --credentials {CREDENTIALS_DIRECTORY} --node https://{}
-",
-            nodes[0]
+     causet take-over {lost} --credentials {CREDENTIALS_DIRECTORY} --node https://{node}
+"
         );
     }
     for (region, _) in regions.iter().filter(|(_, nodes)| nodes.len() == 1) {

@@ -110,7 +110,7 @@ fn in_value(raw: &RawSetting) -> Option<String> {
             SettingSource::Variable(_) => "a comment needs a line of its own",
             _ => "it seems to end in a comment",
         }
-    } else if is_path && text.split('/').any(|it| it == "~") || text.contains('$') && is_path {
+    } else if is_path && (text.split('/').any(|it| it == "~") || text.contains('$')) {
         "a node expands neither ~ nor $NAME"
     } else {
         return None;

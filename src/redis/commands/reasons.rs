@@ -48,8 +48,8 @@ pub(crate) fn home_for_jobs(key: &Key, roles: &KeyRoles, site: Option<&Zone>) ->
         let number = prefix.strip_prefix(REDIS_KEY_ROOT)?.strip_suffix('/')?;
         number.parse::<u8>().ok()
     };
-    let own = roles.assignments.pairs().filter(|it| Some(it.0) == site);
-    if let (Some(site), Some(number)) = (site, own.filter_map(|it| database_of(it.1)).next()) {
+    let mut own = roles.assignments.pairs().filter(|it| Some(it.0) == site);
+    if let (Some(site), Some(number)) = (site, own.find_map(|it| database_of(it.1))) {
         return format!("use database {number}, which has the job queues of site {site}");
     }
     let is_free = |number: &u8| {
@@ -60,7 +60,7 @@ pub(crate) fn home_for_jobs(key: &Key, roles: &KeyRoles, site: Option<&Zone>) ->
             .chain(roles.evictable.iter());
         !taken.any(|it| it.starts_with(&prefix) || prefix.starts_with(it))
     };
-    let present = database_of(&names::database_prefix(key).to_string());
+    let present = database_of(&names::database_prefix(key));
     let Some(number) = present.into_iter().chain(2..DATABASES).find(is_free) else {
         return "keep a database free of other roles, and give it the role queue by --redis-db"
             .into();

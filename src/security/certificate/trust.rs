@@ -382,7 +382,7 @@ mod tests {
                 let at = |own| {
                     move |it: &mut _| {
                         if own == place {
-                            defect(it)
+                            defect(it);
                         }
                     }
                 };

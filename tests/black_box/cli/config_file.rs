@@ -243,7 +243,7 @@ fn a_node_runs_from_its_file_and_the_commands_take_the_same_credentials() {
     let file = format!("credentials = 'keys'\ndata-dir = 'data'\n[regions]\neast = ['{address}']");
     fs::write(dir.path().join("causet.toml"), file).unwrap();
     let node = Process::spawn(causet_in_dir("--config causet.toml"));
-    http::await_status(&Endpoint::from(address), "/ready", 200);
+    http::await_status(Endpoint::from(address), "/ready", 200);
     node.await_stderr_line("a node does not need keys/ca-key.pem");
     assert!(dir.path().join("data").is_dir());
 

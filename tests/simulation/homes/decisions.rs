@@ -33,7 +33,7 @@ fn a_node_without_a_link_to_the_home_refuses_each_kind_of_decision_after_5_s() {
 #[test]
 fn a_decision_that_a_full_home_refuses_runs_nowhere() {
     run(async {
-        let site = Sites::with_full_home().await;
+        let site = Box::pin(Sites::with_full_home()).await;
         assert_eq!(site.code(1, "SETNX lock a").await, "-OOM");
         assert_eq!(site.call(1, "GET lock").await, "nil");
     });

@@ -10,7 +10,7 @@ use crate::cluster::run;
 #[test]
 fn a_node_runs_the_write_that_a_full_home_refuses_and_avoids_that_home_for_3_s() {
     run(async {
-        let site = Sites::with_full_home().await;
+        let site = Box::pin(Sites::with_full_home()).await;
         assert_eq!(site.call(1, "SET k a").await, "OK");
         for wait_ms in [2_900, 200] {
             sleep_ms(wait_ms).await;
