@@ -24,7 +24,7 @@ pub struct ResponseBudget {
 }
 
 impl ResponseBudget {
-    /// Returns an unused budget of so many bytes.
+    /// Returns an unused budget of `limit` bytes.
     pub fn with_limit(limit: usize) -> Self {
         Self {
             usage: Arc::default(),

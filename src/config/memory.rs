@@ -8,8 +8,9 @@ use super::{Limits, RawSetting, SETTINGS, Setting, SettingKind, Settings, Unit};
 /// The memory that an empty node with a thousand connections uses.
 const BASELINE_BYTES: u64 = 24 << 20;
 
-/// A default of `connections-max` that the Redis port has raised needs so much memory for each
-/// connection. Idle ones then take about an eighth, which the budgets for requests leave unused.
+/// The memory that each connection needs if the Redis port has raised the default of
+/// `connections-max`. Idle connections then take about an eighth, which the budgets for requests
+/// leave unused.
 const BYTES_PER_CONNECTION: u64 = 96 << 10;
 
 impl Setting {

@@ -10,7 +10,7 @@ use crate::core::Millis;
 const GROWTH_PER_MS: u64 = 1 << 20;
 const INTERVAL_MIN_MS: Millis = 10;
 const INTERVAL_MAX_MS: Millis = 2_000;
-/// Repairs, the log and its replay may together hold so many copies of the largest value.
+/// The most copies of the largest value that repairs, the log and its replay hold together.
 const COPIES_OF_A_VALUE: u64 = 8;
 
 /// The strongest measure that a node takes. Each includes the ones before it.

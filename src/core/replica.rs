@@ -17,7 +17,7 @@
 //! `causes`, `pushes`, `missing` and `member_progress`.
 //!
 //! A push may be lost, and by default a client's write does not wait for it. Replicas still
-//! converge, because each one fetches its missing writes in a *repair*.
+//! converge, because each one fetches its missing writes by anti-entropy, here called *repair*.
 //!
 //! Values live in the store, and membership is decided elsewhere. [`persistence`] schedules the
 //! checkpoints, and a [`survey`] tells an export which writes it must hold.
@@ -506,7 +506,7 @@ impl Replica {
         }
     }
 
-    /// Takes `bytes` from the [credit](Self::credit_span) of the open span, if that has so many.
+    /// Takes `bytes` from the [credit](Self::credit_span) of the open span, if that has enough.
     pub(in crate::core) fn use_span_credit(&mut self, bytes: u64) -> bool {
         let rest = self.span_credit.checked_sub(bytes);
         rest.inspect(|it| self.span_credit = *it).is_some()

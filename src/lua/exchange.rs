@@ -11,8 +11,8 @@ use super::admission::OverdueReporter;
 use super::limits::{ELAPSED_MAX, Limit};
 use super::reply::CallReply;
 
-/// A thread is overdue once it has been silent for so many seconds, well beyond its time limit.
-/// They are counted one by one, so a pause of the process is only one of them.
+/// The seconds of silence after which a thread is overdue, well beyond its time limit. They are
+/// counted one by one, so a pause of the process is only one of them.
 const SILENT_SECONDS_MAX: u64 = ELAPSED_MAX.as_secs() + 5;
 const SECOND: Duration = Duration::from_secs(1);
 

@@ -18,7 +18,7 @@ const GAP_MAX: Duration = Duration::from_secs(1);
 
 /// Beyond this, a run is heavy.
 const LIGHT_CPU_MAX: Duration = Duration::from_millis(10);
-/// A run lowers its priority beyond this CPU time, and so much more for each call. On a busy
+/// The CPU time beyond which a run lowers its priority, and the allowance for each call. On a busy
 /// machine, a script that mostly makes calls would otherwise wait for a core after each.
 const FULL_PRIORITY_CPU: Duration = Duration::from_millis(100);
 const FULL_PRIORITY_CPU_PER_CALL: Duration = Duration::from_micros(100);

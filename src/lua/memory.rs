@@ -24,10 +24,11 @@ use super::lock;
 
 /// A run tries to keep its allowance at this multiple of its use.
 const HEADROOM_FACTOR: usize = 4;
-/// A run waits so many times for others to return memory. A seat becomes free without a signal.
+/// The most times that a run waits for others to return memory. A seat becomes free without a
+/// signal.
 const WAITS_MAX: usize = 20;
 const WAIT: Duration = Duration::from_millis(50);
-/// A run that has outgrown its share leaves so many seats free for other scripts.
+/// The number of seats that stay free for other scripts when a run outgrows its share.
 const SEATS_KEPT_FREE: usize = 4;
 
 /// The source of the shares that no run uses.
@@ -72,7 +73,7 @@ impl MemoryBudget {
 /// The purpose for which a run needs memory.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Need {
-    /// So many bytes more.
+    /// This number of further bytes.
     Room(usize),
     /// Twice its present use, for the time after its first write.
     Cover,

@@ -45,7 +45,7 @@ local function move()
 end
 support.move = move
 
--- Announces that C code will call so many short functions of a library, in which Lua cannot yield.
+-- Announces that C code will call `count` short functions of a library, in which Lua cannot yield.
 function support.announce_callbacks(count)
   if count > 16 then move() end
   -- Like any native work, this pauses first if the slice is over.

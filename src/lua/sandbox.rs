@@ -19,7 +19,8 @@ const INLINE_SOURCE_MAX_BYTES: usize = 4 * 1024;
 const INLINE_LIVE_MAX_BYTES: usize = 32 * 1024;
 /// A larger state is not kept, because an inline run may have to collect or close it.
 const IDLE_MAX_BYTES: usize = 2 << 20;
-/// Nor is a state that a run has left so much larger. The next run could fill what it frees later.
+/// A state that a run has left larger by more than this is not reused, because the next run could
+/// fill what it frees later.
 const LEFTOVER_MAX_BYTES: usize = 64 * 1024;
 /// A longer script is heavy from the start, because the hook does not see the compiler.
 const LIGHT_SOURCE_MAX_BYTES: usize = 32 * 1024;

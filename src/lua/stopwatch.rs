@@ -9,7 +9,7 @@ use std::time::Duration;
 use rustix::time::{ClockId, clock_gettime};
 
 const SHORT_MAX: Duration = Duration::from_millis(1);
-/// So many stretches are measured after a long one.
+/// The number of stretches that are measured after a long one.
 const MEASURED_STRETCHES: u32 = 100;
 
 #[derive(Debug, Clone, Copy, Default)]

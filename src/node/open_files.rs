@@ -27,7 +27,8 @@ const SPARE_LINK_FILES: usize = 512;
 /// The connections for repairs and for fetching large writes.
 const REPAIR_CALLS: usize = 512;
 
-/// With a Redis port, so many connections for forwarding come before those of further clients.
+/// With a Redis port, the number of connections for forwarding that come before those of further
+/// clients.
 const REDIS_FORWARDS: usize = 1_024;
 
 /// The least that the shares need in all. Six shares are rounded up to 1.

@@ -55,7 +55,8 @@ const ROUND_TRIP_MAX_MS: u64 = 500;
 /// then marks it down while it has no connection, and not after a quick restart has brought some.
 const BALANCER_NOTICE: Duration = Duration::from_millis(600);
 
-/// A Redis client may send a pipeline for so many client timeouts before it reads a reply.
+/// The number of client timeouts for which a Redis client may send a pipeline before it reads a
+/// reply.
 const PIPELINE_TIMEOUTS: u32 = 6;
 
 /// The number of new links that may wait for the actors' thread. Further ones are closed.

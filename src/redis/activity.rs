@@ -10,7 +10,7 @@ use super::state::command_totals::CommandTotals;
 use super::state::slow_log::{SlowCommand, SlowLog};
 use crate::metrics::Metrics;
 
-/// A report lists at most so many connections, and prefers those that were active last.
+/// The most connections in a report, which prefers those that were active last.
 const CLIENTS_MAX: usize = 200;
 
 #[derive(Debug, Serialize)]

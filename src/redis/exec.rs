@@ -126,7 +126,7 @@ pub(crate) type Diversion = fn(&Context, &[Command], DiversionCause) -> Option<A
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Execution {
     Done(Answered),
-    /// So many of the queue's commands have not run, because the [`Diversion`] names this node.
+    /// This number of the queue's commands have not run, because the [`Diversion`] names this node.
     Diverted(usize, Address, DiversionCause),
 }
 

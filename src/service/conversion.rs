@@ -13,7 +13,7 @@ use crate::core::store::is_redis_key;
 use crate::core::wire::Level;
 use crate::core::write::Value;
 
-/// So many bytes take less than a millisecond, and are converted on the caller's thread.
+/// The most bytes that are converted on the caller's thread, which takes less than a millisecond.
 pub(crate) const INLINE_BYTES_MAX: usize = 256 << 10;
 
 static THREADS: Semaphore = Semaphore::const_new(2);

@@ -9,7 +9,7 @@ use crate::core::link::session::LinkSession;
 use crate::core::wire::relay::RelayFrame;
 use crate::messages::peers::RelayOpened;
 
-/// Beyond so many unsent frames, the port's commands wait.
+/// The most unsent frames. Beyond them, the port's commands wait.
 const QUEUED_FRAMES_MAX: usize = 64;
 
 /// The link's ends of the channels in a [`RelayOpened`].

@@ -23,7 +23,7 @@ use crate::messages::peers::RelayOpened;
 use crate::messages::relay_channel::RelayChannel;
 use crate::messages::shared_value::SharedValue;
 
-/// Beyond so many unsent frames, the port's commands wait.
+/// The most unsent frames. Beyond them, the port's commands wait.
 const QUEUED_FRAMES_MAX: usize = 16;
 
 /// A replaced detour stays open for this long, within which a home answers.

@@ -1,4 +1,4 @@
-//! The evidence from which a node decides whether a member is up: the status of its own link to the
+//! The failure detector's evidence that a member is up: the status of this node's link to the
 //! member, and the reports of its peers (protocol §11).
 
 use std::collections::BTreeSet;

@@ -13,8 +13,8 @@ pub struct ReplicaHealth {
     pub has_caught_up: bool,
     /// True if the node has peers, and a steady link to none.
     pub is_isolated: bool,
-    /// The replica has all writes that its peers had reported so long ago. `None` stands for over
-    /// five seconds.
+    /// The replica's lag: it has all writes that its peers had reported this long ago. `None`
+    /// stands for over five seconds.
     pub lag_ms: Option<Millis>,
     /// The time that the checkpoint in progress has taken so far, unless its size explains that.
     pub disk_wait_ms: Millis,

@@ -33,8 +33,8 @@ const GATHER_MS: Millis = 10;
 /// A checkpoint is deferred for further clients' writes at most this long. The last turn of the
 /// other tasks may exceed that.
 const DEFERRAL_MS: Millis = 2;
-/// A checkpoint is not deferred once it has so many clients' writes, or has promised so much room.
-/// A larger one saves little more.
+/// The number of clients' writes, and the promised room, from which a checkpoint is no longer
+/// deferred. A larger checkpoint saves little more.
 const DEFERRED_WRITES_MAX: usize = 128;
 const DEFERRED_BYTES_MAX: u64 = 256 << 10;
 
@@ -102,8 +102,8 @@ pub struct WrittenCheckpoint {
     pub is_compacting: bool,
 }
 
-/// Returns how long a deferred checkpoint waits for so many commands that queue behind a group.
-/// They run one by one, so a single turn of the thread brings none of their writes.
+/// Returns how long a deferred checkpoint waits for the commands that queue behind a group. They
+/// run one by one, so a single turn of the thread brings none of their writes.
 pub fn deferral_for(followers: usize) -> Millis {
     const FOLLOWERS_PER_MS: u64 = 6;
     (followers as u64 / FOLLOWERS_PER_MS).min(DEFERRAL_MS)

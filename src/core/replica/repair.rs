@@ -1,5 +1,5 @@
-//! Repairs: a replica asks a peer for the writes that its vector clock does not cover (protocol
-//! §4).
+//! Anti-entropy, here called *repair*: a replica asks a peer for the writes that its vector clock
+//! does not cover (protocol §4).
 //!
 //! A replica uses repairs to copy its initial data or new slots, and to catch up after a partition
 //! or a lost push. Repairs also spread old data that returns to the cluster. A response holds all

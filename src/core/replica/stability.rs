@@ -1,5 +1,7 @@
-//! Collects the peers' progress reports (protocol §6). They determine how far this node's watermark
-//! may rise. They also determine the stable watermark, which is the least watermark of any member.
+//! Tracks causal stability: the point up to which every member has all writes (protocol §6).
+//!
+//! The peers' progress reports determine how far this node's watermark may rise. They also
+//! determine the stable watermark, which is the least watermark of any member.
 //!
 //! Both values are minimums over all of [`ClusterState::members`], so neither advances while a
 //! member is down. An advance cannot be undone. A report therefore counts only if its sender has

@@ -11,7 +11,7 @@ use crate::core::write::decimal::Decimal;
 use crate::core::write::element::{ElementKind, ListEnd};
 use crate::core::write::score::Score;
 
-/// So many parts fit into one step of the store. An edit removes no more of a range.
+/// The number of parts that fit into one step of the store. An edit removes no more of a range.
 pub const PARTS_PER_STEP: usize = 1_000;
 
 /// A change of a collection. Labels may repeat, and then take effect in order.

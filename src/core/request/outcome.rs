@@ -26,7 +26,7 @@ pub enum KeyOutcome {
         /// True if the key did not exist before, and exists afterwards.
         is_created: bool,
     },
-    /// An edit was written, and has counted so many parts.
+    /// An edit was written. The value is the number of parts that it has counted.
     Edited(u32),
     /// An [addition](super::Addition) was written, and has led to this number.
     Added(Decimal),

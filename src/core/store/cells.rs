@@ -1,4 +1,10 @@
-//! The cells of one key, and the rules of protocol §22 for that key.
+//! The conflict-free replicated data types (CRDTs) of one key: counters, objects, sets and lists.
+//!
+//! Replicas change such a key concurrently, and must agree without coordination. The key is
+//! therefore a map of *cells*, one for each field, member, element or writer's total. A patch
+//! carries only the cells that it changes, as in a delta-state CRDT, and merging them is
+//! commutative, associative and idempotent. Protocol §22 has the rules. `counter` is the simplest
+//! type, and the place to start.
 //!
 //! [`KeyCells`] has three kinds of state:
 //!

@@ -54,7 +54,8 @@ use crate::core::sharding::slots::SlotSet;
 use crate::core::write::cell::{CellChange, CellName};
 use crate::core::write::{Content, Write};
 
-/// A late write removes so many cells at a time, because their names take more memory than they do.
+/// The most cells that a late write removes at a time, because their names take more memory than
+/// they do.
 const REMOVED_AT_ONCE: usize = 1_000;
 /// Freeing a key with more cells would exceed a step.
 const FREED_AT_ONCE: usize = 10_000;

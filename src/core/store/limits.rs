@@ -20,7 +20,7 @@ use super::summary::StoreSummary;
 /// bound keeps the writes of one round from filling a peer's outbox.
 const SLACK_MAX_BYTES: u64 = 256 << 10;
 
-/// An entry is *tiny* if it takes less than so many of its tombstones.
+/// An entry is *tiny* if it takes less room than this number of its tombstones.
 const TINY_TOMBSTONES: u64 = 3;
 
 /// The part of its limit to which a store evicts, because a reshard unites it with others.

@@ -1,4 +1,4 @@
-//! The store's side of a repair: reading a page for a peer, and applying a peer's page.
+//! The store's side of anti-entropy: reading a repair page for a peer, and applying a peer's page.
 //!
 //! A page repairs each of its slots completely, and shows them at one moment. The store reads it in
 //! one step, except for the cells of large keys; see the `fragments` module.

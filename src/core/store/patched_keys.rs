@@ -11,7 +11,7 @@ use super::table::KeyHash;
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 
-/// So many tags are compared without a branch.
+/// The number of tags that are compared without a branch.
 const TAGS_AT_ONCE: usize = 16;
 
 #[derive(Debug, Clone, Default)]

@@ -21,7 +21,7 @@ const SEARCH_PER_TICK: u64 = 10_000;
 pub struct PresumedExpiry {
     /// Their deadline is at most this time.
     pub upto: Timestamp,
-    /// They got that deadline at most so many milliseconds before it.
+    /// The longest time to live with which they got that deadline.
     pub ttl_max_ms: u64,
 }
 

@@ -32,7 +32,7 @@ const ID_WIDTH: usize = 11;
 /// No position, fraction or nonce reaches this number.
 const END: u64 = 1 << (6 * WIDTH);
 const MIDDLE: u64 = END / 2;
-/// So many pushes in a millisecond do not run ahead of the time.
+/// The most pushes in one millisecond whose positions do not run ahead of the time.
 const POSITIONS_PER_MS: u64 = 1 << 10;
 /// Insertions keep this distance from their only neighbour, so a long series needs one fraction.
 const FRACTION_STEP: u64 = 1 << 28;

@@ -15,7 +15,7 @@ use crate::redis::resp::error::{CommandError, CommandResult, SYNTAX};
 use crate::redis::resp::request::{Request, is_word};
 use crate::time::{SystemClock, WallClock};
 
-/// An approximate trim removes at most so many entries, unless it has a LIMIT.
+/// The most entries that an approximate trim removes, unless it has a LIMIT.
 const APPROXIMATE_LIMIT: usize = 10_000;
 
 fn invalid_id() -> CommandError {

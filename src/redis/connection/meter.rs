@@ -16,10 +16,10 @@ use crate::redis::resp::replies;
 use crate::redis::state::slow_log::{CommandOutline, SlowCommand};
 use crate::time::{SystemClock, WallClock};
 
-/// An idle connection keeps room for the rows of so many commands.
+/// The number of commands whose rows an idle connection keeps room for.
 const KEPT_ROWS: usize = 64;
 
-/// An entry of the slow log names at most so many scripts.
+/// The most scripts that an entry of the slow log names.
 const SUSPECTS_MAX: usize = 8;
 
 /// The label of a request that could not be parsed.

@@ -14,7 +14,7 @@ use crate::redis::resp::parser::{ParseError, RequestLimits};
 use crate::redis::resp::request::Request;
 use crate::redis::state::PortState;
 
-/// An idle connection keeps room for so many commands.
+/// The number of commands that an idle connection keeps room for.
 const KEPT_COMMANDS: usize = 4;
 
 /// The most requests that are parsed ahead, unless they go to another node.
@@ -130,7 +130,7 @@ impl<'a> CommandQueue<'a> {
             .expect("only a parsed command is answered")
     }
 
-    /// Removes so many answered commands.
+    /// Removes `count` answered commands.
     pub(crate) fn advance(&mut self, count: usize) {
         for _ in 0..count {
             let command = self.pop();
@@ -149,12 +149,12 @@ impl<'a> CommandQueue<'a> {
         self.answered.get_or_insert_default().drain(..)
     }
 
-    /// Makes so many next commands go one by one.
+    /// Makes the next `count` commands go one by one.
     pub(crate) fn separate(&mut self, count: usize) {
         self.separated = self.separated.max(count);
     }
 
-    /// Records that a home may have run so many next commands.
+    /// Records that a home may have run the next `count` commands.
     pub(crate) fn doubt(&mut self, count: usize) {
         self.in_doubt = count;
         self.separate(count);

@@ -17,7 +17,7 @@ use crate::service::{ServiceError, StepCause, Trial};
 
 const FULL: CommandError = CommandError::Service(ServiceError::Refused(ClientRefusal::StoreFull));
 
-/// A command's writes reserve no more than so many bytes for each byte of its weight.
+/// The most bytes that a command's writes reserve for each byte of its weight.
 const EXPANSION: usize = 4;
 
 /// Opens the group. Fails if a full store would refuse one of `commands`, or if little of the

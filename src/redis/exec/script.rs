@@ -38,7 +38,7 @@ const KILL_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// A script that waits for another command tells its span so at this interval.
 const BLOCKED_INTERVAL: Duration = Duration::from_millis(1);
 
-/// A delegated script remembers so many of its claims, and asks its home again for any other.
+/// The most claims that a delegated script remembers. It asks its home again for any other.
 const KNOWN_CLAIMS_MAX: usize = 1_000;
 
 pub(super) async fn evaluate(

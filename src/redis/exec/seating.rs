@@ -17,7 +17,7 @@ use crate::redis::commands::{scripts, table};
 use crate::redis::resp::error::{CommandError, CommandResult};
 use crate::redis::scripts::habits::Habit;
 
-/// The sources of so many scripts of a transaction are examined.
+/// The most scripts of a transaction whose sources are examined.
 const EXAMINED_MAX: usize = 8;
 
 #[derive(Debug, Default)]

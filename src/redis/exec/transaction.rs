@@ -32,7 +32,7 @@ use crate::redis::state::usage::Usage;
 /// The memory of a queued command beyond its own weight, including a short reply.
 const COMMAND_WEIGHT: usize = 128;
 
-/// The weights of a command and its arguments cover so many bytes of its stored keys.
+/// The bytes of a command's stored keys that the weights of the command and its arguments cover.
 const COVERED_KEY_BYTES: usize = 128;
 
 #[derive(Debug)]

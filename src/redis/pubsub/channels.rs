@@ -22,7 +22,7 @@ pub(crate) const SWITCH_MASTER: &[u8] = b"+switch-master";
 /// Each message is compared with all patterns in one step. These limits keep that step short.
 pub(crate) const NAME_MAX_BYTES: usize = 1_024;
 const MATCH_STEPS_MAX: usize = 8_192;
-/// The patterns share so many steps, but each may pass once over the channel's name.
+/// The most steps that all patterns share. Each may still pass once over the channel's name.
 const MESSAGE_STEPS_MAX: usize = 1_024 * MATCH_STEPS_MAX;
 
 /// Later subscribers have larger numbers.
@@ -170,7 +170,7 @@ impl Channels {
         !subscriptions.patterns.is_empty() || subscriptions.channels.contains_key(channel)
     }
 
-    /// Estimates the work for a message with so many recipients, in the unit of a `Pace`.
+    /// Estimates the work for a message to this number of `recipients`, in the unit of a `Pace`.
     pub(crate) fn work(&self, channel: &[u8], payload: &[u8], recipients: usize) -> usize {
         let matching = 8 * channel.len() * self.lock().patterns.len();
         matching.saturating_add(recipients.saturating_mul(64 + payload.len()))

@@ -10,7 +10,7 @@ use crate::budget::Reservation;
 /// The memory of a message beyond its length, here or in the queue of a peer.
 const MESSAGE_BYTES: usize = 512;
 
-/// So many bytes need no room in the budget.
+/// The most bytes that need no room in the budget.
 const FREE_BYTES: usize = 16 << 10;
 
 #[derive(Debug)]

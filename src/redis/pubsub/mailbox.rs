@@ -7,7 +7,7 @@ use std::task::{Context, Waker};
 use crate::budget::{Charge, ResponseBudget};
 use crate::redis::resp::output::Output;
 
-/// A connection takes so many bytes at a time, which its output holds without a charge.
+/// The most bytes that a connection takes at once. They do not count against the response budget.
 const PORTION_BYTES: usize = 15 << 10;
 
 /// The memory of a [`Piece`] apart from its bytes, and of its place in a mailbox.

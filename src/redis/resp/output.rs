@@ -19,7 +19,7 @@ const CHARGE_BYTES: usize = 16 << 10;
 /// A connection keeps no larger buffer while it is idle.
 const KEPT_BYTES: usize = 4 << 10;
 
-/// So many owed refusals are written at a time, which needs no charge.
+/// The most owed refusals that are written at once. They do not count against the response budget.
 const REFUSALS_AT_ONCE: usize = 100;
 
 /// A position in the buffer. It is valid until bytes are sent.

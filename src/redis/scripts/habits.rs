@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use crate::lua::ScriptHash;
 
-/// A script is remembered until at least so many others have run.
+/// A script is remembered until at least this number of others have run.
 const RECENT_MAX: usize = 3_000;
 
 /// The expected parts of a script that has not run.

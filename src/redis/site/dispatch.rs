@@ -20,8 +20,8 @@ use crate::redis::exec::transaction::Transaction;
 use crate::redis::exec::{Answered, Diversion, DiversionCause, Execution, Executor};
 use crate::redis::resp::error::{CommandError, CommandResult};
 
-/// A group runs in steps after so many attempts to delegate it. Their pauses add up to 300 ms, in
-/// which a reset link or a new shard map arrives.
+/// The number of attempts to delegate a group, after which it runs in steps. Their pauses add up to
+/// 300 ms, in which a reset link or a new shard map arrives.
 const DELEGATIONS_MAX: u32 = 6;
 const DELEGATION_PAUSE: Duration = Duration::from_millis(20);
 

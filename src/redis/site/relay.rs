@@ -122,8 +122,8 @@ fn scopes(relayed_in: Option<Scope>, route: Route) -> &'static [Scope] {
 pub(super) enum Placement {
     /// This node runs the first command.
     Here(Admission),
-    /// The output has the replies to so many commands. That is none if a peer has relayed them to
-    /// this node, which is not their home.
+    /// The output has the replies to this number of commands. That is none if a peer has relayed
+    /// them to this node, which is not their home.
     Answered(usize),
 }
 

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use crate::core::id::Key;
 use crate::core::sharding::placement::key_hash;
 
-/// Once a client has listed so many further keys, it may have forgotten a listing.
+/// A client's listing is remembered until it has listed at least this number of further keys.
 const KEYS_MAX: usize = 512;
 /// Listings last at least this long, and then as long as the client keeps deleting.
 const LIFETIME: Duration = Duration::from_secs(5);

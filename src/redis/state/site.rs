@@ -20,7 +20,7 @@ use crate::service::site::SiteHandle;
 /// The name of Sentinel's service in most examples.
 const USUAL_SERVICE: &str = "mymaster";
 
-/// A new home is announced under at most so many names, of at most so many bytes.
+/// The most names under which a new home is announced, and the most bytes of each.
 const SERVICES_MAX: usize = 64;
 
 #[derive(Debug)]

@@ -79,7 +79,7 @@ impl TicketOffice {
             .take()
     }
 
-    /// Keeps all elements from this node's blocking pops for so many milliseconds from now.
+    /// Keeps all elements from this node's blocking pops for the next `ms` milliseconds.
     pub(crate) fn hold_pops(&self, ms: u16) {
         let end = Instant::now() + Duration::from_millis(ms.into());
         *self

@@ -14,7 +14,7 @@ use crate::core::wire::{
 };
 use crate::core::write::{Content, Write};
 
-/// A node without memory takes so many bytes of values beside each delete.
+/// The bytes of values that a node without memory accepts beside each delete.
 const BYTES_PER_DELETE: usize = 256;
 const NO_ROOM: &str = "this node's memory or disk has no room for it";
 

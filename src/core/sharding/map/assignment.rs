@@ -171,7 +171,7 @@ impl FlowModel {
         }
     }
 
-    /// Adds a site of so many nodes, and returns its share of each shard.
+    /// Adds a site with this number of `nodes`, and returns its share of each shard.
     fn add_site(&mut self, nodes: usize) -> Vec<Spread> {
         let even = nodes / self.shards.len();
         let add_share = |shard: &Spread| {

@@ -15,10 +15,10 @@ use crate::core::request::{
 };
 use crate::core::write::Value;
 
-/// A scan returns a collection with up to so many parts at once, as Redis does by default.
+/// The most parts of a collection that a scan returns whole, as Redis does by default.
 const UNPAGED_PARTS_MAX: usize = 512;
 
-/// A sample tries so many random places for each member, before it lists all members.
+/// The number of random places that a sample tries for each member, before it lists all members.
 const DRAWS_PER_MEMBER: usize = 64;
 
 /// The parts that answers may still examine, and the bytes that they may still have.

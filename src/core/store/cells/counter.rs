@@ -1,4 +1,8 @@
 //! Counters: the sum of the version, the increments with an ID, and each writer's totals.
+//!
+//! This is a CRDT in the manner of a PN-counter. Each writer changes only its own total, so two
+//! replicas merge by keeping each writer's later total, and no concurrent increment is lost. Unlike
+//! in a PN-counter, a total is one signed number, and its write ID decides which is later.
 
 use super::parts::LiveParts;
 use super::query::PatchQuery;

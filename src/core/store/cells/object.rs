@@ -1,5 +1,7 @@
 //! Objects: the fields of the version, each of which a cell with its name overrides.
 //!
+//! As a CRDT, an object is a map of last-writer-wins registers, one for each field.
+//!
 //! At level 4, a Redis hash without a version has a copy of a field for each life. A field that a
 //! DELETE hides would otherwise displace the one of the key's next life.
 

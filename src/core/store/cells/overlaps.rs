@@ -6,7 +6,7 @@
 use super::groups::GroupKey;
 use super::lives::Lives;
 
-/// Beyond so many groups, a key drops its counts. It makes them again at half as many.
+/// The most groups for which a key keeps counts. It counts again once it has half as many.
 pub(super) const COUNTED_GROUPS_MAX: usize = 32;
 
 /// A key's knowledge of its overlaps.

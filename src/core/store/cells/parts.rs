@@ -396,7 +396,7 @@ impl Parts {
         self.stays_small(0, 0)
     }
 
-    /// True if the key is still small with so many more cells, and their bytes in a message.
+    /// True if the key is still small after it gains `cells`, which take `bytes` in a message.
     pub(super) fn stays_small(&self, cells: usize, bytes: usize) -> bool {
         self.cells.len() + cells <= SMALL_CELLS_MAX
             && self.bytes + self.base.weight() + bytes <= SMALL_BYTES_MAX

@@ -361,7 +361,7 @@ impl<'a> Planner<'a> {
         self.room_for_cells(patch.cell_count(), patch.bytes(), parts)
     }
 
-    /// Returns the room for so many cells, with so many bytes in a message.
+    /// Returns the room for `count` cells, which take `bytes` in a message.
     fn room_for_cells(&self, count: usize, bytes: usize, parts: &Parts) -> usize {
         let cells = count * (Write::CELL_WEIGHT + weights::CELL_ENTRY);
         let outgrows_packing = parts.is_small() && !parts.stays_small(count, bytes);

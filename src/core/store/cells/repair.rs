@@ -14,11 +14,11 @@ use crate::core::id::writer::WriteId;
 use crate::core::write::Write;
 use crate::core::write::cell::{Cell, CellChange, CellName, NameRef};
 
-/// A cell that is examined and not sent counts as so many bytes of a page.
+/// The bytes that a page is charged for a cell that is examined and not sent.
 const SKIPPED_CELL_BYTES: usize = 8;
 
-/// A page has so many of the leases that its fragments list. Without its lease, a life has a group
-/// for each deadline of its cells, and the latest lives may be large.
+/// The most leases in a page, of those that its fragments list. Without its lease, a life has a
+/// group for each deadline of its cells, and the latest lives may be large.
 const EARLY_LEASES: usize = 64;
 
 /// The state of a peer that asks for cells.

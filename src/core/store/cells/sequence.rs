@@ -14,7 +14,7 @@ use super::visits;
 
 /// A node with more children is split.
 const CHILDREN_MAX: usize = 16;
-/// A nearby search first tries so many items on either side of the finger.
+/// The number of items on either side of the finger that a nearby search tries first.
 const FINGER_REACH: usize = 2;
 
 /// Sums and bounds over some items. The default is that of none.

@@ -1,4 +1,7 @@
 //! Sets: the members of the version, each of which a cell with its name overrides.
+//!
+//! As a CRDT, this is a last-writer-wins element set, and no observed-remove set: of a concurrent
+//! addition and removal of one member, the later write ID wins.
 
 use super::json_text::{close, push_string};
 use super::parts::LiveParts;

@@ -23,9 +23,10 @@ use crate::core::write::Write;
 const RECORD_OVERHEAD_BYTES: u64 = 512;
 /// During a stream, the log grows by at least this much in one round over all slots.
 const STREAM_ROUND_BYTES: u64 = 64 << 20;
-/// So many batches with writes begin a stream.
+/// The number of batches with writes that begin a stream.
 const STREAM_BATCHES_MIN: u32 = 32;
-/// So many consecutive batches without a write end it. An idle node takes a batch each second.
+/// The number of consecutive batches without a write that end a stream. An idle node takes a batch
+/// each second.
 const IDLE_BATCHES_MAX: u32 = 4;
 /// Taking a batch rewrites about this many bytes at most. Clients' writes wait for that.
 const STEP_BYTES: u64 = 1 << 20;

@@ -23,7 +23,7 @@ use crate::redis::keyspace::stored;
 use crate::redis::resp::error::{CommandError, CommandResult, DAMAGED, SYNTAX};
 use crate::redis::resp::request::is_word;
 
-/// Each query sorts the members that a PUT has written, which is quick for so many.
+/// Each query sorts the members that a PUT has written, which is quick up to this number.
 const UNINDEXED_MEMBERS_MAX: usize = 128;
 /// The PUT of a copy has several parts, because the removal of an only one would be a DELETE.
 const FIRST_PARTS: usize = 8;

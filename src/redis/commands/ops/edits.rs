@@ -21,7 +21,7 @@ use crate::redis::state::usage::Usage;
 /// No name or value grows by more than this factor when it is stored.
 const EXPANSION_MAX: usize = 8;
 
-/// So many small parts fit into a push. A peer fetches any larger write by a call.
+/// The number of small parts that fit into a push. A peer fetches any larger write by a call.
 pub(crate) const PIECE_PARTS: usize = 500;
 const SCORE_OPTIONS: [&str; 6] = ["NX", "XX", "GT", "LT", "CH", "INCR"];
 

@@ -25,7 +25,7 @@ use crate::time::{SystemClock, WallClock};
 /// The largest field that a patch can put into a box. A larger one takes a PUT.
 const PATCHED_MAX_BYTES: usize = KEY_BYTES_MAX - 1_024;
 
-/// Parsing so many bytes of a collection takes about a millisecond.
+/// The most bytes of a collection that are parsed inline, which takes about a millisecond.
 const PARSED_INLINE_MAX_BYTES: usize = 64 << 10;
 
 /// Returns the value that a PUT of this string stores, if it has at most `limit` bytes.

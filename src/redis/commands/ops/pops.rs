@@ -117,7 +117,7 @@ async fn find_keys(context: &mut Context<'_>, call: Call<'_>) -> CommandResult<V
     Ok(found)
 }
 
-/// Removes so many of the first or the last elements, and adds them to `progress`.
+/// Removes the given number of first or last elements, and adds them to `progress`.
 pub(crate) async fn trim(
     context: &mut Context<'_>,
     key: &Key,

@@ -28,7 +28,7 @@ pub(crate) enum ReplyForm {
     String,
     /// The only part, which may be missing.
     Part(RedisType, Shown),
-    /// So many parts, which may be missing.
+    /// This number of named parts, which may be missing.
     Named(RedisType, Shown, usize),
     /// The parts of the answer.
     Parts(RedisType, Shown, Aggregate),
@@ -39,7 +39,7 @@ pub(crate) enum ReplyForm {
 pub(crate) enum KeyFact {
     Exists,
     Type,
-    /// In units of so many milliseconds, like the next one.
+    /// The value is the unit in milliseconds, as in the next variant.
     TimeLeft(u64),
     Deadline(u64),
     Memory,

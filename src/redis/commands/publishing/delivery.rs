@@ -7,7 +7,7 @@ use crate::redis::pubsub::publisher::Message;
 use crate::redis::resp::error::CommandResult;
 use crate::redis::state::pace::STEP_WORK;
 
-/// A publisher waits for the site's other nodes after so many bytes or messages, to keep their
+/// The bytes or messages after which a publisher waits for the site's other nodes, to keep their
 /// queues short.
 const BURST_BYTES: usize = 16 << 10;
 const BURST_MESSAGES: usize = 64;

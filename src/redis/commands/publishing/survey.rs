@@ -14,7 +14,7 @@ use crate::redis::pubsub::channels::Topic;
 use crate::redis::resp::error::{CommandError, CommandResult, shown};
 use crate::redis::resp::output::Aggregate;
 
-/// A question names at most so many channels, so that it displaces no message from its queue.
+/// The most channels in one question, so that it displaces no message from its queue.
 const NAMES_AT_ONCE: usize = 64;
 const HELP: [&str; 3] = [
     "CHANNELS [PATTERN] lists the channels that have a subscriber in this site.",

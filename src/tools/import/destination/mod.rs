@@ -43,7 +43,7 @@ impl Destination {
     }
 
     /// Returns the members that make the delete of `key` fail unless the store has room for a
-    /// collection of so many `parts`, whose JSON has `text_bytes`.
+    /// collection with this number of `parts`, whose JSON has `text_bytes`.
     pub(super) async fn room_members(
         &self,
         key: &str,

@@ -14,8 +14,8 @@ use crate::core::write::patch::part_tokens;
 use crate::core::write::score::Score;
 use crate::redis::portable::{self, StreamView};
 
-/// So many short parts fit into a push. The peers would have to fetch a larger write, and both
-/// sides would then handle several in one step.
+/// The number of short parts that fit into a push. The peers would have to fetch a larger write,
+/// and both sides would then handle several in one step.
 const SLICE_PARTS_MAX: usize = 500;
 
 /// The type of a key of the Redis port, as HTTP responses name it.

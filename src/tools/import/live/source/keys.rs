@@ -19,7 +19,7 @@ use crate::tools::import::live::filter::KeyFilter;
 pub(crate) const GROUP_KEYS: usize = 500;
 /// A group ends at this estimated size.
 const GROUP_BYTES: usize = 1 << 20;
-/// The most parts of a small key or a page. So many short parts fit into a push between replicas.
+/// The most parts of a small key or a page. That many short parts fit into a push between replicas.
 const PAGE_PARTS: usize = 500;
 /// The most bytes of a page, unless it has only one part.
 pub(super) const PAGE_BYTES: usize = 64 << 10;
