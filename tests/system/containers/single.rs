@@ -115,7 +115,7 @@ fn flags_without_a_command_start_one_replica_that_is_reachable_from_outside() {
 fn commands_help_and_the_flags_of_a_cluster_are_not_taken_for_those_of_a_replica() {
     for (test, arguments, text) in [
         ("version", &["--version"][..], env!("CARGO_PKG_VERSION")),
-        ("help", &["--help"], "Commands:"),
+        ("help", &["--help"], "Usage: causet <COMMAND>"),
         ("command", &["cluster", "--log", "off"], "127.0.0.1:8092"),
         ("nodes", &["--nodes", "2", "--log", "off"], "127.0.0.1:8091"),
     ] {
