@@ -68,9 +68,14 @@ impl Waiver {
             }
         }
         if !caps.is_empty() {
-            self.missing.base = deps.base;
-            self.available.base = Timestamp::ZERO;
+            self.skip_base(deps);
         }
+    }
+
+    /// Also waives the base of `deps`.
+    pub fn skip_base(&mut self, deps: &Dependencies) {
+        self.missing.base = deps.base;
+        self.available.base = Timestamp::ZERO;
     }
 
     /// Adds the missing dependencies to the metadata of a response.

@@ -695,6 +695,11 @@ impl SharedClient {
         let mut skipped = history.sparing_decisions(caller.decides, history.caps());
         skipped.extend(given_up);
         waiver.skip(&skipped, &metadata.deps);
+        // A merge can hold the watermark below a base that the group's own write has brought. No
+        // writer is then missing, and a refusal would leave half of the group.
+        if retries.is_last() && caller.group.as_ref().is_some_and(|it| it.has_written()) {
+            waiver.skip_base(&metadata.deps);
+        }
         Ok(RequestContext {
             metadata,
             wait_ms: Some(ATTEMPT_WAIT_MS),
