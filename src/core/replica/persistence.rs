@@ -33,8 +33,8 @@ const GATHER_MS: Millis = 10;
 /// A checkpoint is deferred for further clients' writes at most this long. The last turn of the
 /// other tasks may exceed that.
 const DEFERRAL_MS: Millis = 2;
-/// The number of clients' writes, and the promised room, from which a checkpoint is no longer
-/// deferred. A larger checkpoint saves little more.
+/// The most writes of clients, and the most promised room, that a deferred checkpoint gathers. A
+/// larger checkpoint saves little more.
 const DEFERRED_WRITES_MAX: usize = 128;
 const DEFERRED_BYTES_MAX: u64 = 256 << 10;
 
