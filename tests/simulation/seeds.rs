@@ -273,6 +273,7 @@ fn the_same_plan_gives_the_same_events_twice() {
         let first = run(&plan);
         let again = run(&plan);
         assert_eq!(again.events, first.events);
+        assert_eq!(again.transcript, first.transcript);
         assert_eq!(again.counts, first.counts);
     }
 }

@@ -52,6 +52,7 @@ fn a_delegated_group_brings_no_foreign_write_into_its_site() {
 fn a_seed_replays_exactly() {
     let [first, second] = [(); 2].map(|()| HomesPlan::from_seed(1).run());
     assert_eq!(first.events, second.events);
+    assert_eq!(first.transcript, second.transcript);
 }
 
 #[test]
@@ -184,6 +185,7 @@ fn a_write_that_has_waited_through_a_pause_goes_to_the_new_home() {
 fn a_seed_of_long_groups_replays_exactly() {
     let [first, second] = [(); 2].map(|()| HomesPlan::with_long_groups(3).run());
     assert_eq!(first.events, second.events);
+    assert_eq!(first.transcript, second.transcript);
 }
 
 mod long {

@@ -76,6 +76,9 @@ struct Arguments {
     /// Stop at the first seed that fails
     #[arg(long)]
     first: bool,
+    /// Print two hashes for each seed: of what clients and disks see, and of the peers' traffic
+    #[arg(long)]
+    hashes: bool,
     /// Maximum number of runs spent on minimizing a failing plan
     #[arg(long, default_value_t = 400)]
     tries: usize,
@@ -429,6 +432,11 @@ fn run_all(arguments: &Arguments) -> ExitCode {
             }
         }
     });
+    if arguments.hashes {
+        for (seed, (transcript, traffic)) in &batch.hashes {
+            println!("hashes of seed {seed}: {transcript:016x} {traffic:016x}");
+        }
+    }
     let gaps = if arguments.site {
         batch.site_coverage_gaps()
     } else if arguments.groups {

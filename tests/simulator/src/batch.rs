@@ -163,6 +163,9 @@ pub struct BatchSummary {
     pub kinds: BTreeMap<String, u64>,
     /// The violations of each failed run, by seed.
     pub failures: BTreeMap<u64, Vec<Violation>>,
+    /// By seed, the hash of what clients and disks have seen, and that of the network's events.
+    #[serde(skip)]
+    pub hashes: BTreeMap<u64, (u64, u64)>,
 }
 
 impl BatchSummary {
@@ -180,6 +183,8 @@ impl BatchSummary {
     /// Adds the result of a run without a [`Plan`], such as that of a site.
     pub fn add_report(&mut self, seed: u64, report: RunReport) {
         self.seeds += 1;
+        self.hashes
+            .insert(seed, (report.transcript, report.events.1));
         self.simulated_ms += report.simulated_ms;
         for (name, value) in report.counts {
             *self.counts.entry(name).or_default() += value;
@@ -203,6 +208,7 @@ impl BatchSummary {
             *self.kinds.entry(name).or_default() += value;
         }
         self.failures.extend(other.failures);
+        self.hashes.extend(other.hashes);
     }
 
     /// Like [`Self::coverage_gaps`], for a batch of sites.

@@ -130,7 +130,7 @@ impl Cluster {
                 },
                 may_found: self.config.is_new,
                 tap: self.tap.clone(),
-                recovered: machine.map(|machine| machine.start_process(wall_ms)),
+                recovered: machine.map(|it| it.start_process(wall_ms, self.network.transcript())),
             },
         ));
         self.network.attach(address, node.clone());

@@ -20,6 +20,7 @@ use tokio::time::Instant;
 
 use super::clock::elapsed_ms;
 use super::plan::DiskState;
+use super::transcript::{Observable, Transcript};
 
 /// The longest time that a save takes, in microseconds.
 pub(super) const SLOW_SAVE_US: u64 = 400_000;
@@ -117,7 +118,7 @@ impl Machine {
     }
 
     /// Starts a process on this machine, and returns the state that it recovers from the disk.
-    pub(super) fn start_process(&self, wall_ms: u64) -> RecoveredState {
+    pub(super) fn start_process(&self, wall_ms: u64, transcript: Transcript) -> RecoveredState {
         let mut image = self.0.borrow_mut();
         image.sync();
         image.process_number += 1;
@@ -130,6 +131,7 @@ impl Machine {
             disk: Rc::new(SimulatedDisk {
                 image: self.0.clone(),
                 process_number: image.process_number,
+                transcript,
             }),
             directory_id: String::new(),
             generation: image.generation,
@@ -206,10 +208,19 @@ impl Machine {
 struct SimulatedDisk {
     image: Rc<RefCell<DiskImage>>,
     process_number: u64,
+    transcript: Transcript,
+}
+
+impl Observable for PersistBatch {
+    fn add_to(&self, transcript: &Transcript) {
+        transcript.add_bytes(&self.changes.clone().take_bytes());
+        transcript.add(&(&self.changes.collected, &self.checkpoint, self.sync));
+    }
 }
 
 impl Disk for SimulatedDisk {
     fn persist(&self, batch: PersistBatch) -> LocalBoxFuture<'static, PersistOutcome> {
+        self.transcript.record(&batch);
         let image = self.image.clone();
         let process_number = self.process_number;
         let sync = batch.sync;

@@ -226,6 +226,7 @@ impl HomesPlan {
                 counts,
                 network: deployment.network.stats(),
                 events: deployment.network.history(),
+                transcript: deployment.network.transcript().digest(),
                 simulated_ms: judge.now_ms(),
             }
         }))

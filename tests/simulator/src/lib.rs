@@ -34,5 +34,6 @@ pub mod steady;
 mod strings;
 #[cfg(test)]
 mod testing;
+mod transcript;
 pub mod violation;
 mod watcher;

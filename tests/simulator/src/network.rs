@@ -29,6 +29,7 @@ pub use self::route::Route;
 use self::socket::Socket;
 use self::state::NetworkState;
 use self::transport::SimTransport;
+use crate::transcript::Transcript;
 
 /// The delays and fault rates that apply to every message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -265,6 +266,11 @@ impl Network {
     pub fn history(&self) -> (u64, u64) {
         let state = self.0.borrow();
         (state.event_count, state.event_hash.digest())
+    }
+
+    /// Returns the transcript of the clients and the disks of this network's nodes.
+    pub(crate) fn transcript(&self) -> Transcript {
+        self.0.borrow().transcript.clone()
     }
 
     /// Returns the counts of messages and faults so far.

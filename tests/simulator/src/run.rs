@@ -66,6 +66,8 @@ pub struct RunReport {
     /// The number of network events and a hash over all of them. Runs of the same plan give the
     /// same pair.
     pub events: (u64, u64),
+    /// A hash of all that the clients and the disks have seen, and when.
+    pub transcript: u64,
     /// The virtual duration of the run, in milliseconds.
     pub simulated_ms: u64,
 }

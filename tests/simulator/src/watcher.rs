@@ -159,6 +159,7 @@ impl Watcher {
         let mut watch = opened.inspect_err(refusal).ok()?;
         loop {
             let mut update = self.receive(address, &node, watch.next()).await??;
+            self.network.transcript().record(&update);
             let is_cut = cut_batch(&mut update.event, period);
             self.accept(update, index);
             if is_cut {

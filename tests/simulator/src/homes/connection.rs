@@ -4,13 +4,21 @@ use std::fmt::Write as _;
 
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, DuplexStream};
 
+use crate::transcript::Transcript;
+
 /// One connection to a node's Redis port.
 #[derive(Debug)]
-pub struct RedisConnection(BufReader<DuplexStream>);
+pub struct RedisConnection {
+    stream: BufReader<DuplexStream>,
+    transcript: Transcript,
+}
 
 impl RedisConnection {
-    pub(super) fn new(stream: DuplexStream) -> Self {
-        Self(BufReader::new(stream))
+    pub(super) fn new(stream: DuplexStream, transcript: Transcript) -> Self {
+        Self {
+            stream: BufReader::new(stream),
+            transcript,
+        }
     }
 
     /// Sends commands, which `"; "` separates, as one pipeline. Returns their replies in the same
@@ -19,7 +27,10 @@ impl RedisConnection {
     /// A reply is `nil`, a scalar's text, or `[A B]`. An error keeps its `-`.
     pub async fn call(&mut self, pipeline: &str) -> Option<String> {
         let commands: Vec<String> = pipeline.split("; ").map(encode).collect();
-        self.0.write_all(commands.concat().as_bytes()).await.ok()?;
+        self.stream
+            .write_all(commands.concat().as_bytes())
+            .await
+            .ok()?;
         Some(self.replies(commands.len()).await?.join("; "))
     }
 
@@ -44,7 +55,8 @@ impl RedisConnection {
 
     async fn line(&mut self) -> Option<String> {
         let mut line = String::new();
-        self.0.read_line(&mut line).await.ok()?;
+        self.stream.read_line(&mut line).await.ok()?;
+        self.transcript.record(line.as_str());
         line.strip_suffix("\r\n").map(str::to_owned)
     }
 }

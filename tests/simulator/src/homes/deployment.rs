@@ -233,7 +233,8 @@ impl Deployment {
     /// Connects to a node, unless it is down or refuses connections.
     pub fn connect(&self, node: usize) -> Option<RedisConnection> {
         let _inside = self.enter(node);
-        self.port(node)?.connect().map(RedisConnection::new)
+        let stream = self.port(node)?.connect()?;
+        Some(RedisConnection::new(stream, self.network.transcript()))
     }
 
     /// Returns the node that `node` takes for the home, or `None` if it is down or seeks one.

@@ -20,6 +20,7 @@ use super::route::{PACKET_BYTES, Route};
 use super::segment::{Schedule, Segment};
 use super::socket::{SharedSocketPair, Socket, SocketPair};
 use super::{NetworkConditions, NetworkStats};
+use crate::transcript::Transcript;
 
 /// The retransmission timeout exceeds the round trip by this much, as on Linux.
 const RETRANSMISSION_MARGIN: Duration = Duration::from_millis(200);
@@ -58,6 +59,7 @@ pub(super) struct NetworkState {
     pub(super) started: Instant,
     pub(super) event_hash: Xxh3,
     pub(super) event_count: u64,
+    pub(super) transcript: Transcript,
     pub(super) stats: NetworkStats,
     /// The number of processes started so far at each address.
     pub(super) generations: BTreeMap<Address, u64>,
@@ -87,6 +89,7 @@ impl NetworkState {
             started: Instant::now(),
             event_hash: Xxh3::new(),
             event_count: 0,
+            transcript: Transcript::new(),
             stats: NetworkStats::default(),
             generations: BTreeMap::new(),
             observations: Observations::default(),

@@ -67,6 +67,7 @@ impl Run {
             counts: self.counts(),
             network: self.network.stats(),
             events: self.network.history(),
+            transcript: self.network.transcript().digest(),
             simulated_ms: self.now_ms(),
             violations: self.violations,
         }

@@ -152,9 +152,9 @@ impl Exchange {
         };
         let write = async |router: &Router| {
             let context = self.context(router, &mut sent).await;
-            router.write_batch(&batch, context).await
+            ((), router.write_batch(&batch, context).await)
         };
-        if let Some(served) = self.connection.call(write).await {
+        if let Some(((), served)) = self.connection.call(write).await {
             let result = served.map(|it| it.response);
             let now_ms = self.connection.now_ms();
             (self.clients.borrow_mut()).record_batch(&sent, result, now_ms);
@@ -164,13 +164,14 @@ impl Exchange {
     async fn read_many(&self, mut sent: Sent, selection: Selection) {
         let read = async |router: &Router| {
             let context = self.context(router, &mut sent).await;
-            match &selection {
+            let served = match &selection {
                 Selection::Keys { keys, .. } => router.snapshot(keys, &context).await,
                 queries @ Selection::Queries(_) => router.answers(queries, &context).await,
                 Selection::Page(query, order) => router.list(query, *order, &context).await,
-            }
+            };
+            ((), served)
         };
-        if let Some(Ok(served)) = self.connection.call(read).await {
+        if let Some(((), Ok(served))) = self.connection.call(read).await {
             let now_ms = self.connection.now_ms();
             (self.clients.borrow_mut()).record_read(&sent, &selection, served.response, now_ms);
         }

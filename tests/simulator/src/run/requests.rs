@@ -16,6 +16,7 @@ use super::super::clients::{Clients, written_id};
 use super::super::clock::elapsed_ms;
 use super::super::network::Network;
 use super::super::plan::{Action, PlannedRequest};
+use super::super::transcript::Observable;
 use super::{Claim, Run};
 
 impl Run {
@@ -54,19 +55,24 @@ impl ClientConnection {
         elapsed_ms(self.started)
     }
 
-    /// Returns `None` if the node is not running, or ends before it responds.
-    pub(super) async fn call<T>(&self, request: impl AsyncFnOnce(&Router) -> T) -> Option<T> {
+    /// Returns `None` if the node is not running, or ends before it responds. Beside its response,
+    /// `request` returns what the caller wants to know of the node's state.
+    pub(super) async fn call<S, T: Observable>(
+        &self,
+        request: impl AsyncFnOnce(&Router) -> (S, T),
+    ) -> Option<(S, T)> {
         let network = &self.network;
         let address = self.address;
         network.until_resumed(address).await;
         let (node, router) = network.node(address).zip(network.router(address))?;
-        let response = tokio::select! {
+        let (state, response) = tokio::select! {
             biased;
-            response = request(&router) => response,
+            result = request(&router) => result,
             () = network.until_ended(address, &node) => return None,
         };
         network.until_resumed(address).await;
-        Some(response)
+        network.transcript().record(&response);
+        Some((state, response))
     }
 
     async fn access_key(&self, planned: &PlannedRequest) -> Option<Claim> {
@@ -80,9 +86,9 @@ impl ClientConnection {
             let waiver = waiver_for(planned.prefers_available, router, &request.metadata).await;
             self.clients.borrow_mut().waive(&sent, &waiver);
             let served = availability::kvs(router, request, waiver.clone()).await;
-            (topology, waiver, served)
+            ((topology, waiver), served)
         };
-        let (topology, waiver, served) = self.call(execute).await?;
+        let ((topology, waiver), served) = self.call(execute).await?;
         let is_waived = served.as_ref().is_ok_and(|it| !it.missing.is_empty());
         let result = served.map(|served| served.response);
         let mut clients = self.clients.borrow_mut();
@@ -115,9 +121,9 @@ impl ClientConnection {
                 queries @ Selection::Queries(_) => router.answers(queries, &context).await,
                 Selection::Page(query, order) => router.list(query, *order, &context).await,
             };
-            (served, context.waiver.unwrap_or_default())
+            (context.waiver.unwrap_or_default(), served)
         };
-        if let Some((Ok(served), waiver)) = self.call(read).await {
+        if let Some((waiver, Ok(served))) = self.call(read).await {
             let now_ms = self.now_ms();
             self.clients
                 .borrow_mut()
@@ -132,9 +138,9 @@ impl ClientConnection {
             for (request, waiver) in sent.requests.iter().zip(context.waiver.iter().cycle()) {
                 self.clients.borrow_mut().waive(request, waiver);
             }
-            router.write_batch(&sent.batch, context).await
+            ((), router.write_batch(&sent.batch, context).await)
         };
-        if let Some(served) = self.call(write).await {
+        if let Some(((), served)) = self.call(write).await {
             let result = served.map(|it| it.response);
             let now_ms = self.now_ms();
             self.clients

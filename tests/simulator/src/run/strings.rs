@@ -119,13 +119,14 @@ impl StringExchange {
                 wait_ms: None,
                 waiver: sent.planned.prefers_available.then_some(waiver),
             };
-            match &selection {
+            let served = match &selection {
                 Selection::Keys { keys, .. } => router.snapshot(keys, &context).await,
                 queries @ Selection::Queries(_) => router.answers(queries, &context).await,
                 Selection::Page(query, order) => router.list(query, *order, &context).await,
-            }
+            };
+            ((), served)
         };
-        if let Some(Ok(served)) = self.connection.call(read).await {
+        if let Some(((), Ok(served))) = self.connection.call(read).await {
             let now_ms = self.connection.now_ms();
             (self.clients.borrow_mut()).record_read(&sent, &selection, served.response, now_ms);
         }

@@ -121,6 +121,7 @@ impl SitePlan {
                 counts,
                 network: network.stats(),
                 events: network.history(),
+                transcript: network.transcript().digest(),
                 simulated_ms: elapsed_ms(started),
             }
         }))
@@ -314,6 +315,7 @@ impl Connections for Routers {
                 return Err(Failure::Unknown("ended".to_owned()));
             }
         };
+        self.network.transcript().record(&result);
         match result {
             Ok(served) => Ok(Answer {
                 exists: served.response.outcome != KeyOutcome::Absent,
