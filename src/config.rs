@@ -31,13 +31,14 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 
 pub(crate) use self::memory::SiteMemory;
+pub(crate) use crate::core::accounting::databases::REDIS_KEY_ROOT;
+use crate::core::accounting::meter::JobPace;
+use crate::core::accounting::prefixes::KeyPrefixes;
 use crate::core::id::writer::Member;
 use crate::core::id::{Address, Zone};
-use crate::core::replica::persistence::SyncPolicy;
+use crate::core::replica::durability::persistence::SyncPolicy;
 use crate::core::roles::Assignments;
 use crate::core::sharding::map::{ShardMap, TooFewNodes};
-pub(crate) use crate::core::store::REDIS_KEY_ROOT;
-use crate::core::store::{JobPace, KeyPrefixes};
 use crate::core::write::patch::WHOLE_BYTES_MAX;
 
 /// The entry of `allowed-origins` that allows every origin.

@@ -15,7 +15,6 @@
 //! | `status` | the verdict on a cluster's health, from its members' reports |
 //! | [`service`] | routing, forwarding, retries and admin operations, independent of HTTP |
 //! | [`http`] | the HTTP interface: parses, calls the service, prints |
-//! | `lua` | the sandbox and the threads for Redis scripts |
 //! | [`redis`] | the Redis port: a second interface to the service |
 //! | [`server`] | sockets, TLS and threads below both interfaces |
 //! | [`node`] | assembles and runs one node |
@@ -39,7 +38,6 @@ pub mod core;
 pub mod disk;
 mod encoding;
 pub mod http;
-mod lua;
 pub mod messages;
 pub mod metrics;
 pub mod node;

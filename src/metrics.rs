@@ -21,7 +21,7 @@ use prometheus::{
 use self::detached::Detached;
 pub use self::process::{anonymous_memory, cpu_seconds, open_files, resident_memory};
 use self::process::{free_space, open_files_max, size_of_files};
-use crate::core::store::StoreSummary;
+use crate::core::accounting::summary::StoreSummary;
 use crate::core::watch::ResetReason;
 use crate::messages::mailbox::MailboxDepth;
 

@@ -39,12 +39,12 @@ use crate::core::gate::{Gate, GateConfig};
 use crate::core::id::Address;
 use crate::core::id::writer::{Generation, Member};
 use crate::core::membership::cluster::ClusterState;
-use crate::core::replica::persistence::SyncPolicy;
+use crate::core::redis::span::{HeartbeatRepeater, LongSpans, SpanLimits, Spans};
+use crate::core::replica::durability::persistence::SyncPolicy;
 use crate::core::replica::{
     Replica, ReplicaCheckpoint, ReplicaConfig, ReplicaEffect, ReplicaEvent, ReplicaOptions, Replies,
 };
 use crate::core::roles::KeyRoles;
-use crate::core::span::{HeartbeatRepeater, LongSpans, SpanLimits, Spans};
 use crate::core::wire::{Level, PushResponse, RepairResponse};
 use crate::messages::causality::{
     AwaitCopies, ClientChannel, ClientRequest, DigestReport, DismissLosses, Drain, ExportSnapshot,

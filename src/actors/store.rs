@@ -24,11 +24,13 @@ use tokio::sync::oneshot;
 use self::jobs::PendingCount;
 use self::persistence::AwaitingPersist;
 use self::watching::Watching;
+use crate::core::accounting::meter::JobPace;
+use crate::core::accounting::prefixes::KeyPrefixes;
 use crate::core::gate::{ClientOutcome, RoomReporter};
 use crate::core::replica::DroppedTombstones;
 use crate::core::store::{
-    EvictionTrigger, Job, JobPace, Jobs, KeyPrefixes, LimitReporter, PageLimits, ServedPages,
-    Store as VersionStore, StoreLimits, StoreSnapshot,
+    EvictionTrigger, Job, Jobs, LimitReporter, PageLimits, ServedPages, Store as VersionStore,
+    StoreLimits, StoreSnapshot,
 };
 use crate::core::watch::{FeedLimits, Feeds};
 use crate::core::write::Write;

@@ -6,7 +6,7 @@ use super::node_args::NodeArgs;
 use super::output::{Colours, Table, Tone};
 use super::variables::Variables;
 use super::{FAILED, USAGE_ERROR, block_on, fail, succeed};
-use crate::core::usage::{UsageFigures, UsageReport};
+use crate::core::accounting::usage::{UsageFigures, UsageReport};
 use crate::prose::{format_bytes, pluralize};
 use crate::terminal::escape;
 use crate::terminal::progress::KeyCounter;

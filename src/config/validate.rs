@@ -15,11 +15,11 @@ use super::{
     ANY_ORIGIN, LogFormat, NumberSetting, PlainHttp, SETTINGS, Setting, SettingKind, SettingSource,
     Settings, SettingsError, SyncMode, Unit, is_ipv6,
 };
+use crate::core::accounting::prefixes::KeyPrefixes;
 use crate::core::id::writer::Member;
 use crate::core::id::{Address, Zone};
 use crate::core::roles::KeyRoles;
 use crate::core::sharding::map::{REPLICAS_MIN, ShardMap};
-use crate::core::store::KeyPrefixes;
 
 /// The unparsed value that an operator gave for one setting.
 #[derive(Debug, Clone, PartialEq, Eq)]

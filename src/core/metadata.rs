@@ -22,9 +22,7 @@
 
 pub(super) mod binary;
 mod group_role;
-pub(crate) mod history;
 pub mod json_integer;
-pub(crate) mod overdue;
 pub mod waiver;
 
 use std::fmt;
@@ -59,7 +57,7 @@ pub struct Metadata {
     pub as_of: Option<Timestamp>,
     /// The role of a write in its group. It travels only with `as_of`.
     pub role: GroupRole,
-    /// True for a request of a group in this node's open [span](crate::core::span). No form of the
+    /// True for a request of a group in this node's open [span](super::redis::span). No form of the
     /// metadata has it.
     pub is_in_span: bool,
     /// True for a request that another node has forwarded. No form of the metadata has it.

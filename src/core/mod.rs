@@ -30,30 +30,26 @@
 //! - [`publications`]: the gaps in the messages that Redis clients publish.
 //! - [`waiters`]: the order in which blocked Redis commands are woken.
 
-pub mod batch;
+pub mod accounting;
 pub mod clock;
 pub(crate) mod collect;
 pub mod compat;
+pub mod crdt;
 pub mod gate;
-pub mod home;
 pub mod id;
 mod json_pairs;
 pub mod link;
 pub mod membership;
-pub mod memory;
 pub mod metadata;
-pub mod publications;
+pub mod redis;
 pub mod replica;
 pub mod request;
 pub mod roles;
 pub mod sharding;
 pub mod snapshot;
-pub mod span;
 pub mod store;
 #[cfg(test)]
 pub(crate) mod testing;
-pub mod usage;
-pub mod waiters;
 pub mod watch;
 pub mod wire;
 pub mod write;

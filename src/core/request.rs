@@ -5,6 +5,7 @@
 //! versions of the peer protocol have frozen.
 
 mod answer;
+pub mod batch;
 mod copy;
 mod edit;
 mod outcome;

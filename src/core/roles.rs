@@ -8,8 +8,9 @@ mod key_home;
 
 pub use self::assignments::Assignments;
 pub use self::key_home::KeyHome;
+use super::accounting::prefixes::KeyPrefixes;
 use crate::core::id::Key;
-use crate::core::store::{KeyPrefixes, is_cache_entry};
+use crate::core::store::is_cache_entry;
 
 /// The roles that a node's settings give to keys. The default gives none. Cheap to clone.
 #[derive(Debug, Clone, Default)]

@@ -23,106 +23,67 @@
 //! - Work with a state of its own has its own type: [`PartReader`], [`Resume`], [`KeyCensus`],
 //!   [`ServedPages`], [`StoreSnapshot`] and [`StoreReplay`].
 
-mod busy_keys;
-mod cells;
-mod changed_keys;
-mod changes;
-mod chunked;
-mod claims;
+mod cleanup;
 mod clients;
-mod conflicts;
-mod contents;
-mod databases;
-mod digest;
-mod estimate;
-mod eviction;
-mod examination;
-mod expiry;
-mod export_lines;
-mod footprint;
-mod fragments;
 mod jobs;
-mod journal;
-mod kept;
 mod keyspace;
-mod late_writes;
-mod ledger;
-mod limits;
-mod list;
-mod merge_cache;
-mod meter;
-mod page;
-mod part;
-mod patched_key;
-mod patched_keys;
-mod prefixes;
-mod presumed_expiry;
-mod pruning;
-mod queries;
-mod recent_deletes;
-mod recent_use;
-mod replay;
-mod schedule;
-mod slot;
-mod snapshot;
-mod sorted_keys;
-mod staging;
-mod stored_deps;
-mod summary;
-mod table;
-mod tombstones;
-mod watch_stamps;
-mod weights;
+mod layout;
+mod log;
+mod reads;
+mod repair;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-pub use self::cells::{
-    Detail, KeyView, PatchContext, PatchQuery, PatchedForm, ResolvedEdit, take_cell_visits,
-};
-pub use self::changed_keys::{ChangedKey, ChangedKeys};
-pub use self::changes::StoreChanges;
-pub use self::changes::compaction::{LogUsage, SegmentUsage};
+pub use self::cleanup::eviction::EvictionTrigger;
+pub use self::cleanup::examination::{Examination, Examined};
+use self::cleanup::expiry;
+pub(crate) use self::cleanup::expiry::ExpiryScan;
+pub use self::cleanup::expiry::KeyCensus;
+pub use self::cleanup::late_writes::LateEviction;
+pub use self::cleanup::limits::{CacheShare, FreeBytes, LimitReporter, StoreLimits, StoreUsage};
+pub use self::cleanup::presumed_expiry::PresumedExpiry;
+use self::cleanup::pruning::PruningPass;
+use self::cleanup::retained_tombstones::KeptTombstones;
+use self::cleanup::tombstones::Collector;
+pub use self::cleanup::tombstones::{Collection, DeleteRetention};
 pub use self::clients::WritePlan;
-use self::conflicts::Conflicts;
-pub use self::conflicts::is_cache_entry;
-use self::contents::Contents;
-pub use self::databases::{DATABASES, DatabaseSize, DatabaseSizes, REDIS_KEY_ROOT, is_redis_key};
-pub(crate) use self::estimate::estimated_weight;
-pub use self::eviction::EvictionTrigger;
-pub use self::examination::{Examination, Examined};
-pub(crate) use self::expiry::ExpiryScan;
-pub use self::expiry::KeyCensus;
-pub use self::fragments::{FragmentQuery, PageRest, ServedPages};
 pub use self::jobs::GarbageBounds;
 pub(crate) use self::jobs::{Job, JobEffect, Jobs};
-pub use self::journal::{Journal, JournalPosition, Resume};
-use self::kept::KeptTombstones;
 use self::keyspace::Keyspace;
-pub use self::late_writes::LateEviction;
-pub use self::limits::{CacheShare, FreeBytes, LimitReporter, StoreLimits, StoreUsage};
-pub use self::list::{EXAMINED_KEYS_MAX, KeyOrder, ListQuery, PAGE_KEY_BYTES_MAX};
-pub use self::merge_cache::MergeStats;
-pub use self::meter::{JobPace, WorkMeter};
-pub use self::page::{PageLimits, PageQuery, Paging, RepairPage, RepairPart};
-pub use self::part::{MergedEntry, PartEntry, PartReader, ReadError, Selection, Versions};
-use self::patched_key::PatchedKey;
-pub use self::prefixes::KeyPrefixes;
-pub use self::presumed_expiry::PresumedExpiry;
-use self::pruning::PruningPass;
-pub use self::queries::LongQuery;
-pub use self::recent_deletes::{CopiedDeletes, RecentDeletes};
-pub use self::recent_use::SHARED_READS_MAX;
-pub use self::replay::{MalformedChanges, StoreReplay};
-pub use self::slot::{ErasedCells, ReleasedSlots};
-pub use self::snapshot::{SnapshotSurvey, StoreSnapshot};
-pub use self::sorted_keys::SortedKeys;
-pub use self::staging::{Fragment, StagedPage, StagingStep};
-pub use self::summary::StoreSummary;
-use self::tombstones::Collector;
-pub use self::tombstones::{Collection, DeleteRetention};
-pub use self::watch_stamps::WatchStamps;
-pub use self::weights::{collection_weight, put_weight_max, version_weight};
+pub use self::keyspace::staging::{Fragment, StagedPage, StagingStep};
+pub use self::layout::activity::changed_keys::{ChangedKey, ChangedKeys};
+pub use self::layout::activity::recent_deletes::{CopiedDeletes, RecentDeletes};
+pub use self::layout::activity::recent_use::SHARED_READS_MAX;
+pub use self::layout::activity::watch_stamps::WatchStamps;
+use self::layout::contents::Contents;
+use self::layout::digest;
+pub(crate) use self::layout::estimate::estimated_weight;
+pub use self::layout::list::{EXAMINED_KEYS_MAX, KeyOrder, ListQuery, PAGE_KEY_BYTES_MAX};
+pub use self::layout::merge_cache::MergeStats;
+use self::layout::patched_key::PatchedKey;
+pub use self::layout::slot::{ErasedCells, ReleasedSlots};
+pub use self::layout::sorted_keys::SortedKeys;
+pub use self::log::changes::StoreChanges;
+pub use self::log::changes::compaction::{LogUsage, SegmentUsage};
+pub use self::log::replay::{MalformedChanges, StoreReplay};
+pub use self::reads::journal::{Journal, JournalPosition, Resume};
+use self::reads::queries;
+pub use self::reads::queries::LongQuery;
+pub use self::reads::snapshot::{SnapshotSurvey, StoreSnapshot};
+pub use self::reads::snapshot_read::{
+    MergedEntry, PartEntry, PartReader, ReadError, Selection, Versions,
+};
+use self::repair::conflicts::Conflicts;
+pub use self::repair::conflicts::is_cache_entry;
+pub use self::repair::fragments::{FragmentQuery, PageRest, ServedPages};
+use self::repair::page;
+pub use self::repair::page::{PageLimits, PageQuery, Paging, RepairPage, RepairPart};
+use super::accounting::meter::WorkMeter;
+use super::accounting::prefixes::KeyPrefixes;
+use super::accounting::summary::StoreSummary;
+use super::crdt;
+use super::crdt::{Detail, PatchContext, PatchQuery};
 use crate::core::clock::Clock;
 use crate::core::clock::watermark::Watermark;
 use crate::core::id::Key;
@@ -230,7 +191,7 @@ impl Store {
     /// [`PatchError`] if the key does not take the patch.
     pub fn plan_patch(&self, key: &Key, query: PatchQuery) -> Result<PatchPlan, PatchError> {
         let cells = self.contents().cells_or_none(key);
-        Ok(cells::Planner::new(key, &cells, query).plan()?.0)
+        Ok(crdt::Planner::new(key, &cells, query).plan()?.0)
     }
 
     /// Applies a write that a client has made at this replica. Unless its check has `decided` the
@@ -577,23 +538,21 @@ impl Store {
 #[cfg(test)]
 mod tests {
     mod away;
-    mod cell_histories;
-    mod cells;
     mod changes;
-    mod collections;
     mod conflicts;
+    mod crdt;
     mod eviction;
     mod fragments;
     mod jobs;
     mod limits;
     mod list;
-    mod lives;
     mod pruning;
-    mod shortcuts;
     mod steps;
     mod table;
 
     use super::*;
+    use crate::core::accounting::meter::JobPace;
+    use crate::core::accounting::weights::version_weight;
     use crate::core::clock::range_state::RangeState;
     use crate::core::clock::vector_clock::VectorClock;
     use crate::core::id::writer::{ShardRange, WriteId};

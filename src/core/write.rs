@@ -9,12 +9,10 @@
 pub mod boxes;
 pub mod cell;
 mod cell_name;
-pub(crate) mod compression;
 pub mod decimal;
 pub mod element;
 pub(crate) mod label;
 pub mod life;
-mod nesting;
 pub mod patch;
 pub mod plan;
 pub mod score;
@@ -351,7 +349,7 @@ pub struct PushedWrite {
     pub write: Write,
     /// The timestamp of the writer's previous write, or zero if this is its first.
     pub previous_timestamp: Timestamp,
-    /// True if the writer's next write belongs to the same [span](crate::core::span).
+    /// True if the writer's next write belongs to the same [span](super::redis::span).
     pub is_continued: bool,
 }
 
@@ -380,7 +378,7 @@ impl PushedWrite {
     }
 }
 
-/// The ends of a [span](crate::core::span) of several writes.
+/// The ends of a [span](super::redis::span) of several writes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SpanBounds {
     /// The first write.

@@ -30,7 +30,7 @@ use futures::future::LocalBoxFuture;
 
 use crate::core::id::writer::Generation;
 use crate::core::replica::ReplicaCheckpoint;
-use crate::core::replica::persistence::DiskRoom;
+use crate::core::replica::durability::persistence::DiskRoom;
 use crate::core::store::{LogUsage, Store, StoreChanges};
 
 pub use self::directory::open;

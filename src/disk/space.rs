@@ -17,7 +17,7 @@ use rustix::fs::FallocateFlags;
 use rustix::process::Resource;
 
 use super::files::is_out_of_space;
-use crate::core::replica::persistence::DiskRoom;
+use crate::core::replica::durability::persistence::DiskRoom;
 
 /// The size of the margin. On a small file system it is a quarter of the whole.
 const MARGIN_BYTES: u64 = 64 << 20;

@@ -11,6 +11,7 @@ use tokio::sync::watch;
 pub use self::clients::{ClientChannel, ClientReply, ClientRequest};
 pub use self::groups::{GroupChanged, OpenGroup, OpenedGroup, SpanHandle, SpanPlace};
 use super::mailbox::Reply;
+use crate::core::accounting::summary::StoreSummary;
 use crate::core::clock::range_state::RangeState;
 use crate::core::gate::RoomReport;
 use crate::core::id::timestamp::Timestamp;
@@ -19,10 +20,10 @@ use crate::core::id::{Address, Key};
 use crate::core::metadata::Metadata;
 use crate::core::metadata::waiver::{Backlog, Waiver};
 pub use crate::core::replica::ClusterCondition;
-use crate::core::replica::persistence::WrittenCheckpoint;
+use crate::core::replica::durability::persistence::WrittenCheckpoint;
 use crate::core::replica::{CatchUpStatus, MemberProgress, ReplicaHealth, TimePin};
 use crate::core::sharding::slots::SlotSet;
-use crate::core::store::{StoreSnapshot, StoreSummary};
+use crate::core::store::StoreSnapshot;
 use crate::core::wire::{
     Digest, Heartbeat, Level, PushResponse, RepairRequest, RepairResponse, ServingStatus,
     WriteBatch,

@@ -1,6 +1,6 @@
 //! Messages about the state of the whole node, which several actors handle.
 
-use crate::core::memory::MemoryUse;
+use crate::core::accounting::memory::MemoryUse;
 
 /// Node → `Store` and `Causality`: the resident memory of the process has been measured.
 #[derive(Debug, Clone, Copy)]

@@ -12,8 +12,8 @@ use super::relay_channel::{RelayChannel, RelayMessage};
 use crate::budget::ResponseBudget;
 use crate::core::Millis;
 use crate::core::clock::Clock;
-use crate::core::home::{Homes, NextHop, TakeoverRefusal};
 use crate::core::id::{Address, Scope, Zone};
+use crate::core::redis::home::{Homes, NextHop, TakeoverRefusal};
 use crate::core::wire::relay::{RelayId, RelayedHistory, WaiterMessage};
 
 /// Service → `Site`: keeps plain commands from a home for a while, because it has refused one that

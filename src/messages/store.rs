@@ -157,7 +157,7 @@ pub struct AwaitChanges {
 /// is a hint, which waits for no dependency.
 #[derive(Debug)]
 pub struct FindKeys {
-    /// At most [`BATCH_MAX`](crate::core::batch::BATCH_MAX) keys.
+    /// At most [`BATCH_MAX`](crate::core::request::batch::BATCH_MAX) keys.
     pub keys: Vec<Key>,
     /// Receives false for each key that is absent.
     pub reply: Reply<Vec<bool>>,

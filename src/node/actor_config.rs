@@ -9,9 +9,9 @@ use crate::core::link::LinkRules;
 use crate::core::link::cadence::CadenceRules;
 use crate::core::link::outbox::OutboxLimits;
 use crate::core::membership::view::MembershipConfig;
+use crate::core::redis::span::SpanLimits;
 use crate::core::replica::ReplicaConfig;
-use crate::core::replica::buffer::BufferLimits;
-use crate::core::span::SpanLimits;
+use crate::core::replica::delivery::buffer::BufferLimits;
 use crate::core::watch::FeedLimits;
 use crate::core::wire::Level;
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::core::memory::{MemoryPressure, MemoryUse};
+use crate::core::accounting::memory::{MemoryPressure, MemoryUse};
 use crate::messages::lifecycle::MemoryMeasured;
 use crate::messages::mailbox::Edge;
 use crate::metrics::anonymous_memory;

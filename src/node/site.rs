@@ -9,7 +9,7 @@ use tokio::sync::mpsc;
 use super::{Node, turns};
 use crate::actors::site::{Site, SiteParts};
 use crate::config::Settings;
-use crate::core::home::Homes;
+use crate::core::redis::home::Homes;
 use crate::core::sharding::routing::Topology;
 use crate::core::wire::relay::SiteMember;
 use crate::messages::causality::ReadHealth;

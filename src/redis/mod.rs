@@ -27,6 +27,7 @@ mod connection;
 mod embedded;
 mod exec;
 mod keyspace;
+mod lua;
 mod port;
 mod pubsub;
 mod resp;

@@ -12,9 +12,9 @@ use tokio::sync::Notify;
 use self::cache::{Moment, ScriptCache, ScriptChange};
 use self::habits::Habits;
 use self::kills::ScriptKills;
+use super::lua::{Script, ScriptPool};
 use crate::config::SiteMemory;
 use crate::core::wire::relay::{Chunk, RelayFrame, ScriptUse, decode_head, encode_head};
-use crate::lua::{Script, ScriptPool};
 use crate::service::site::RelayChannel;
 
 #[derive(Debug)]

@@ -26,7 +26,7 @@ use std::time::Duration;
 
 use super::exec::Executor;
 use super::state::site::SiteState;
-use crate::core::home::TICK_MS;
+use crate::core::redis::home::TICK_MS;
 
 const TICK: Duration = Duration::from_millis(TICK_MS);
 

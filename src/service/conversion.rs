@@ -8,8 +8,8 @@ use tokio::task::spawn_blocking;
 
 use super::error::ServiceError;
 use super::handle::NodeHandle;
+use crate::core::accounting::databases::is_redis_key;
 use crate::core::request::{Change, ClientRefusal, ClientWrite};
-use crate::core::store::is_redis_key;
 use crate::core::wire::Level;
 use crate::core::write::Value;
 

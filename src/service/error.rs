@@ -1,7 +1,7 @@
 //! The errors of the service layer.
 
-use crate::core::home::TakeoverRefusal;
 use crate::core::id::{Address, ShardId};
+use crate::core::redis::home::TakeoverRefusal;
 use crate::core::request::ClientRefusal;
 use crate::core::wire::WireError;
 use crate::core::wire::envelope::Rejection;

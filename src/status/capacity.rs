@@ -8,9 +8,9 @@
 use std::collections::BTreeMap;
 
 use super::gauges::Gauges;
+use crate::core::accounting::memory::MemoryPressure;
 use crate::core::id::Address;
 use crate::core::id::writer::{Member, ShardRange};
-use crate::core::memory::MemoryPressure;
 use crate::core::sharding::map::ShardMap;
 use crate::core::sharding::slots::SlotSet;
 use crate::core::store::CacheShare;

@@ -2,7 +2,8 @@
 
 use super::gauges::Gauges;
 use super::snapshot::ClusterSnapshot;
-use crate::core::store::{DATABASES, KeyPrefixes, REDIS_KEY_ROOT};
+use crate::core::accounting::databases::{DATABASES, REDIS_KEY_ROOT};
+use crate::core::accounting::prefixes::KeyPrefixes;
 
 /// Returns each database that has a role as a whole, with that role in the notation of
 /// `--redis-db`. The roles are those of one node, and other findings report nodes that differ.

@@ -12,9 +12,9 @@ use serde::{Deserialize, Serialize};
 
 use super::links::{Link, links};
 use super::samples::{Samples, Series};
+use crate::core::accounting::memory::MemoryPressure;
 use crate::core::collect::CollectTree;
 use crate::core::id::Address;
-use crate::core::memory::MemoryPressure;
 use crate::core::wire::envelope::RejectionReason;
 
 const REQUESTS: &str = "causet_http_requests_total";

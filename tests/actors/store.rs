@@ -17,6 +17,10 @@ use std::sync::Arc;
 
 use actix::Actor;
 use causet::actors::store::{Store, StoreParts};
+use causet::core::accounting::meter::JobPace;
+use causet::core::accounting::prefixes::KeyPrefixes;
+use causet::core::accounting::weights::version_weight;
+use causet::core::crdt::PatchContext;
 use causet::core::gate::{CheckStamp, ClientOutcome, ClientResponse, PendingWrite, WriteCheck};
 use causet::core::id::writer::ShardRange;
 use causet::core::metadata::Metadata;
@@ -25,8 +29,7 @@ use causet::core::sharding::placement::slot_of;
 use causet::core::sharding::slots::SlotSet;
 use causet::core::snapshot::AdmittedQuery;
 use causet::core::store::{
-    DeleteRetention, JobPace, KeyOrder, KeyPrefixes, ListQuery, PageLimits, PatchContext,
-    Selection, Store as VersionStore, StoreLimits, version_weight,
+    DeleteRetention, KeyOrder, ListQuery, PageLimits, Selection, Store as VersionStore, StoreLimits,
 };
 use causet::core::watch::FeedLimits;
 use causet::core::wire::forward::PartQuery;

@@ -6,8 +6,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use causet::core::store::{Examination, Examined, Fragment, FragmentQuery, PageRest, PatchedForm};
-use causet::core::usage::{KeySize, UsageFigures, UsageTally};
+use causet::core::accounting::usage::{KeySize, UsageFigures, UsageTally};
+use causet::core::crdt::PatchedForm;
+use causet::core::store::{Examination, Examined, Fragment, FragmentQuery, PageRest};
 use causet::core::wire::detached::{DetachedBatch, DetachedWrite};
 use causet::core::wire::forward::{ExamineRequest, ForwardResponse, ForwardedOperation, Wait};
 use causet::core::wire::link::{Frame, VersionRange};

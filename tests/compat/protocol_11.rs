@@ -8,10 +8,11 @@ mod relay;
 
 use std::sync::Arc;
 
+use causet::core::accounting::databases::{DatabaseSize, DatabaseSizes};
 use causet::core::compat;
 use causet::core::metadata::Metadata;
 use causet::core::request::{ClientWrite, Expire};
-use causet::core::store::{CacheShare, DatabaseSize, DatabaseSizes, Examination, Examined};
+use causet::core::store::{CacheShare, Examination, Examined};
 use causet::core::wire::forward::{
     ExamineRequest, ForwardResponse, ForwardedOperation, KvsOperation, KvsRequest, OwnerError, Wait,
 };

@@ -17,11 +17,7 @@ const LAYERS: &[(&str, &str)] = &[
     ("encoding", ""),
     ("prose", ""),
     ("budget", ""),
-    ("lua", ""),
-    (
-        "redis",
-        "budget config core lua metrics security service time",
-    ),
+    ("redis", "budget config core metrics security service time"),
     ("status", "core prose"),
     ("security", "config core encoding time"),
     ("transport", "core security"),

@@ -3,9 +3,11 @@
 
 use std::sync::Arc;
 
+use causet::core::accounting::meter::JobPace;
 use causet::core::clock::Clock;
 use causet::core::clock::range_state::RangeState;
 use causet::core::clock::vector_clock::VectorClock;
+use causet::core::crdt::take_cell_visits;
 use causet::core::id::Key;
 use causet::core::id::timestamp::Timestamp;
 use causet::core::request::{
@@ -15,8 +17,7 @@ use causet::core::request::{
 use causet::core::sharding::placement::slot_of;
 use causet::core::sharding::slots::SlotSet;
 use causet::core::store::{
-    FragmentQuery, JobPace, PageLimits, PageQuery, Paging, ServedPages, StagedPage, StagingStep,
-    Store, take_cell_visits,
+    FragmentQuery, PageLimits, PageQuery, Paging, ServedPages, StagedPage, StagingStep, Store,
 };
 use causet::core::write::score::Score;
 use causet::core::write::{Content, Value, Version, Write};

@@ -8,6 +8,7 @@ use std::collections::VecDeque;
 use std::rc::Rc;
 
 use causet::core::Millis;
+use causet::core::crdt::{Detail, PatchContext};
 use causet::core::gate::{Commit, GateEffect, GateEvent};
 use causet::core::id::Key;
 use causet::core::id::timestamp::Timestamp;
@@ -16,7 +17,6 @@ use causet::core::metadata::{Metadata, token_at};
 use causet::core::replica::ReplicaEvent;
 use causet::core::request::{Change, ClientWrite};
 use causet::core::sharding::map::{MapOrigin, ShardMap};
-use causet::core::store::{Detail, PatchContext};
 use causet::core::wire::{Level, WriteBatch};
 use causet::core::write::{Content, Value};
 use proptest::collection::vec;

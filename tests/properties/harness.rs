@@ -20,6 +20,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use causet::core::Millis;
+use causet::core::crdt::PatchContext;
 use causet::core::gate::{
     Gate, GateConfig, GateEffect, GateEvent, GateRequest, Operation, ReplyChannel, ReplyTo,
 };
@@ -29,7 +30,7 @@ use causet::core::membership::cluster::ClusterState;
 use causet::core::membership::liveness::LinkStatus;
 use causet::core::membership::view::MembershipSnapshot;
 use causet::core::metadata::Metadata;
-use causet::core::replica::persistence::{DiskRoom, SyncPolicy, WrittenCheckpoint};
+use causet::core::replica::durability::persistence::{DiskRoom, SyncPolicy, WrittenCheckpoint};
 use causet::core::replica::{
     Admission, AdmitError, EndedRepair, Replica, ReplicaCheckpoint, ReplicaEvent, ReplicaOptions,
     RequestScope,
@@ -37,7 +38,7 @@ use causet::core::replica::{
 use causet::core::request::{Change, ClientWrite};
 use causet::core::roles::KeyRoles;
 use causet::core::sharding::slots::SlotSet;
-use causet::core::store::{PageLimits, PatchContext, Store};
+use causet::core::store::{PageLimits, Store};
 use causet::core::wire::{
     Digest, DigestScope, Heartbeat, Level, RepairRequest, RepairResponse, ServingStatus, WriteBatch,
 };

@@ -10,7 +10,7 @@ use causet::core::id::writer::{Generation, ShardRange, WriteId};
 use causet::core::id::{Address, Key, ShardId};
 use causet::core::membership::cluster::ClusterState;
 use causet::core::metadata::Metadata;
-use causet::core::replica::buffer::BufferLimits;
+use causet::core::replica::delivery::buffer::BufferLimits;
 use causet::core::replica::{Replica, ReplicaConfig};
 use causet::core::sharding::map::ShardMap;
 use causet::core::sharding::slots::SlotSet;

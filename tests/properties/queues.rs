@@ -5,7 +5,7 @@ use causet::core::Millis;
 use causet::core::gate::parking::ParkingLot;
 use causet::core::id::timestamp::Timestamp;
 use causet::core::replica::AwaitedWrite;
-use causet::core::replica::buffer::{BufferLimits, CausalBuffer};
+use causet::core::replica::delivery::buffer::{BufferLimits, CausalBuffer};
 use causet::core::write::{PushedWrite, Write};
 use proptest::collection::vec;
 use proptest::prelude::*;

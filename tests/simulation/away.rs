@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use actix_web::test::TestRequest;
-use causet::core::store::KeyPrefixes;
+use causet::core::accounting::prefixes::KeyPrefixes;
 use serde_json::{Value, json};
 use tokio::time::sleep;
 

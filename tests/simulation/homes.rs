@@ -14,7 +14,7 @@ mod seeds;
 use std::ops::Deref;
 use std::time::Duration;
 
-use causet::core::home::Scope;
+use causet::core::redis::home::Scope;
 use causet_simulator::homes::{Deployment, Layout};
 use causet_simulator::plan::Durability;
 use rand::SeedableRng;

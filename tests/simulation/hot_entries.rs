@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use causet::core::accounting::prefixes::KeyPrefixes;
 use causet::core::metadata::Metadata;
-use causet::core::store::KeyPrefixes;
 use tokio::time::{sleep, timeout};
 
 use crate::cluster::{Cluster, run};

@@ -7,7 +7,7 @@ use tokio::sync::oneshot;
 
 use super::Causality;
 use crate::core::Millis;
-use crate::core::replica::persistence::{DISK_HUNG_AFTER_MS, SyncPolicy, deferral_for};
+use crate::core::replica::durability::persistence::{DISK_HUNG_AFTER_MS, SyncPolicy, deferral_for};
 use crate::core::replica::{ReplicaCheckpoint, ReplicaEvent};
 use crate::messages::causality::{AcknowledgementRequested, PersistTick, Persisted};
 use crate::messages::lifecycle::DiskStateChanged;

@@ -4,11 +4,11 @@
 use actix::{Context, Handler};
 
 use super::Causality;
+use crate::core::accounting::summary::StoreSummary;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::Member;
 use crate::core::membership::liveness::Contact;
 use crate::core::replica::{EndedRepair, ReplicaEvent};
-use crate::core::store::StoreSummary;
 use crate::core::wire::{RepairRefusal, RepairResponse};
 use crate::messages::causality::{
     DigestReport, ExportSnapshot, ReadDigest, ReadRepair, RepairFetched,

@@ -8,8 +8,8 @@ use actix::{AsyncContext, Context, Handler};
 
 use super::{Causality, ReplyChannels};
 use crate::core::gate::{ClientOutcome, GateEffect, GateEvent, NodeState, Operation};
+use crate::core::redis::span::{EndedSpan, LONG_SPAN_US, SpanSize, TICK_US};
 use crate::core::request::ClientRefusal;
-use crate::core::span::{EndedSpan, LONG_SPAN_US, SpanSize, TICK_US};
 use crate::core::wire::detached::SharedCompression;
 use crate::core::write::{PushedWrite, SpanBounds};
 use crate::messages::causality::{

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use crate::core::Millis;
-use crate::core::home::Homes;
 use crate::core::id::{Address, Scope, Zone};
+use crate::core::redis::home::Homes;
 use crate::core::wire::relay::Condition;
 use crate::metrics::Metrics;
 

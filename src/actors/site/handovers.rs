@@ -8,8 +8,8 @@ use tokio::time::sleep;
 
 use super::TICK;
 use crate::core::Millis;
-use crate::core::home::{HANDOVER_MS, Homes};
 use crate::core::id::Scope;
+use crate::core::redis::home::{HANDOVER_MS, Homes};
 use crate::core::wire::relay::{HomeRole, RelayId, decode_head};
 use crate::messages::mailbox::Reply;
 use crate::messages::relay_channel::RelayChannel;

@@ -7,7 +7,7 @@ use clap::builder::RangedU64ValueParser;
 use crate::cli::node_args::NodeArgs;
 use crate::cli::variables::Variables;
 use crate::config::{SIZE_EXAMPLES, parse_size};
-use crate::core::batch::BATCH_MAX;
+use crate::core::request::batch::BATCH_MAX;
 use crate::tools::admin::Credentials;
 use crate::tools::bench::{Api, Distribution, Settings, WriteKind, fresh_prefix};
 

@@ -10,10 +10,10 @@ use super::{secure, sites};
 use crate::cli::settings::{PassedArgs, RawParser};
 use crate::cli::variables::Variables;
 use crate::config::{LogFormat, RawSetting, SettingSource, Settings, SettingsError, Unit};
+use crate::core::accounting::prefixes::KeyPrefixes;
 use crate::core::id::{Address, Zone};
 use crate::core::roles::Assignments;
 use crate::core::sharding::map::{REPLICAS_MIN, ShardMap};
-use crate::core::store::KeyPrefixes;
 use crate::node::is_volume_entry;
 
 /// The replica settings whose values `causet cluster` chooses itself. It passes the values as

@@ -10,7 +10,7 @@ use crate::cli::node_args::NodeArgs;
 use crate::cli::signals::exit_on_stop;
 use crate::cli::variables::Variables;
 use crate::cli::{FAILED, USAGE_ERROR, block_on, exit_after, fail, output};
-use crate::core::store::DATABASES;
+use crate::core::accounting::databases::DATABASES;
 use crate::security::certificate::{ServerCheck, client_config};
 use crate::security::file::{FileError, FileSource};
 use crate::terminal::progress::KeyCounter;

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use crate::config::Regions;
+use crate::core::accounting::databases::DATABASES;
 use crate::core::id::Zone;
-use crate::core::store::DATABASES;
 use crate::security::directory::parse_host;
 
 pub(super) const CONFIG_FILE: &str = "causet.toml";

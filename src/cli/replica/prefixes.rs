@@ -1,7 +1,7 @@
 //! Describes the prefixes in a node's settings that cover other keys than the operator may expect.
 
 use crate::config::{RawSetting, Settings, matches_redis_keys};
-use crate::core::store::REDIS_KEY_ROOT;
+use crate::core::accounting::databases::REDIS_KEY_ROOT;
 
 const FLAGS: [&str; 4] = ["evict", "redis-sessions", "redis-local", "redis-global"];
 

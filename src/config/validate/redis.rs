@@ -6,9 +6,10 @@ use super::{RawSetting, find, trim_value};
 use crate::config::{
     REDIS_CONNECTIONS_DEFAULT, REDIS_KEY_ROOT, SettingSource, Settings, SettingsError,
 };
+use crate::core::accounting::databases::DATABASES;
+use crate::core::accounting::prefixes::KeyPrefixes;
 use crate::core::id::{Key, Zone};
 use crate::core::roles::Assignments;
-use crate::core::store::{DATABASES, KeyPrefixes};
 
 /// Sessions need touches.
 const LEVEL: u64 = 3;

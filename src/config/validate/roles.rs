@@ -6,8 +6,9 @@ use super::redis::require_site;
 use super::{RawSetting, trim_value};
 use crate::config::error::quoted;
 use crate::config::{Settings, SettingsError};
+use crate::core::accounting::databases::{DATABASES, REDIS_KEY_ROOT};
+use crate::core::accounting::prefixes::KeyPrefixes;
 use crate::core::id::Zone;
-use crate::core::store::{DATABASES, KeyPrefixes, REDIS_KEY_ROOT};
 
 const EXPECTED: &str = "NUMBER=ROLE with the role cache, sessions, global or queue:SITE, \
                         comma-separated, such as 1=cache,2=queue:east";

@@ -34,7 +34,7 @@ pub struct GateRequest<C> {
     pub reply: ReplyTo<C>,
 }
 
-/// The request to open a [group](crate::core::span).
+/// The request to open a [group](crate::core::redis::span).
 #[derive(Debug, Clone, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub struct GroupRequest {

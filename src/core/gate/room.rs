@@ -221,7 +221,7 @@ impl RoomReporter {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::core::store::KeyPrefixes;
+    use crate::core::accounting::prefixes::KeyPrefixes;
 
     #[test]
     fn writes_in_flight_take_the_store_beyond_its_limit_by_one_write_at_most() {

@@ -10,11 +10,16 @@
 //! A `base` names no write, so no loss can be reported for an entry that has left the metadata. A
 //! stable entry is therefore *in doubt*, and stays, if some replica may yet turn out to lack it.
 
+pub(super) mod availability;
+pub(super) mod backlogs;
+pub(super) mod short_wait;
+pub(super) mod watching;
+
 use std::sync::Arc;
 
-use super::held_slots::HeldSlots;
+use super::delivery::held_slots::HeldSlots;
+use super::delivery::writer::LocalWriter;
 use super::peers::Peers;
-use super::writer::LocalWriter;
 use crate::core::clock::Clock;
 use crate::core::clock::losses::LostWrites;
 use crate::core::clock::range_state::RangeState;

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use super::checkpoint::ReplicaCheckpoint;
-use super::data_losses::ShardLoss;
+use super::durability::checkpoint::ReplicaCheckpoint;
 use super::event::{Continuation, Replies};
+use super::recovery::data_losses::ShardLoss;
 use crate::core::Millis;
 use crate::core::clock::wall_time::WallTime;
 use crate::core::id::ShardId;

@@ -3,13 +3,13 @@
 use std::fmt::Debug;
 use std::sync::Arc;
 
-use super::persistence::WrittenCheckpoint;
+use super::durability::persistence::WrittenCheckpoint;
 use crate::core::Millis;
+use crate::core::accounting::memory::MemoryPressure;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{Generation, Member, Writer};
 use crate::core::membership::liveness::LinkStatus;
 use crate::core::membership::view::MembershipSnapshot;
-use crate::core::memory::MemoryPressure;
 use crate::core::wire::{
     ArrivingWrites, Digest, Heartbeat, Level, RepairRequest, RepairResponse, WriteBatch,
 };

@@ -3,10 +3,13 @@
 //!
 //! Invariant: a report counts only while its sender is a member in the generation that sent it.
 
+pub(super) mod level;
+pub mod stability;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::stability::{PeerReports, StabilityTracker};
+use self::stability::{PeerReports, StabilityTracker};
 use crate::core::Millis;
 use crate::core::clock::range_state::RangeStates;
 use crate::core::clock::watermark::Watermark;

@@ -8,9 +8,12 @@
 //! decides by its own time. Removal is permanent, so the node also checks the other members'
 //! clocks. A minority of members with wrong clocks therefore cannot cause a removal.
 
-use super::checked_time::CheckedTime;
+mod checked_time;
+pub(super) mod time_pins;
+
+use self::checked_time::CheckedTime;
+use self::time_pins::{TimePin, TimePins};
 use super::peers::Peers;
-use super::time_pins::{TimePin, TimePins};
 use crate::core::Millis;
 use crate::core::clock::wall_time::{ClockVote, TimeSupport, WallTime};
 use crate::core::id::timestamp::Timestamp;

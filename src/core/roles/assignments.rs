@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use crate::core::accounting::prefixes::KeyPrefixes;
 use crate::core::id::{Key, Zone};
-use crate::core::store::KeyPrefixes;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Assignment {

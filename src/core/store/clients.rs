@@ -3,16 +3,17 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use super::cells::{
+use super::ApplyOutcome;
+use super::keyspace::Keyspace;
+use super::layout::activity::claims::CLAIM_BYTES_MAX;
+use super::layout::contents::Contents;
+use super::layout::patched_key::PatchedKey;
+use super::layout::table::{KeyHash, Row};
+use super::repair::conflicts::is_cache_entry;
+use crate::core::accounting::weights;
+use crate::core::crdt::{
     CheckedAddition, Detail, KeyCells, KeyView, PatchContext, PatchQuery, Planner, Save, SaveKind,
 };
-use super::claims::CLAIM_BYTES_MAX;
-use super::conflicts::is_cache_entry;
-use super::contents::Contents;
-use super::keyspace::Keyspace;
-use super::patched_key::PatchedKey;
-use super::table::{KeyHash, Row};
-use super::{ApplyOutcome, weights};
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::metadata::token_at;
@@ -160,7 +161,7 @@ pub(super) fn check_write(
     }
 }
 
-/// Records a write whose condition holds, if it begins or ends a [claim](super::claims).
+/// Records a write whose condition holds, if it begins or ends a [claim](super::layout::activity::claims).
 fn update_claims(contents: &Contents, write: &ClientWrite, now: Timestamp) {
     let Some(recent_use) = &contents.recent_use else {
         return;

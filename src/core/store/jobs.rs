@@ -10,19 +10,19 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use super::Store;
-use super::eviction::{Eviction, EvictionTrigger};
-use super::footprint::Footprint;
-use super::limits::{CacheShare, StoreLimits};
-use super::meter::{JobPace, WorkMeter};
-use super::page::RepairPage;
-use super::presumed_expiry::{PresumedExpiry, PresumedPass};
-use super::tombstones::{Collection, DeleteRetention};
+use super::cleanup::eviction::{Eviction, EvictionTrigger};
+use super::cleanup::footprint::Footprint;
+use super::cleanup::limits::{CacheShare, StoreLimits};
+use super::cleanup::presumed_expiry::{PresumedExpiry, PresumedPass};
+use super::cleanup::tombstones::{Collection, DeleteRetention};
+use super::repair::page::RepairPage;
 use crate::core::Millis;
+use crate::core::accounting::memory::{MemoryPressure, MemoryUse};
+use crate::core::accounting::meter::{JobPace, WorkMeter};
 use crate::core::clock::watermark::Watermark;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::Writer;
 use crate::core::id::{Address, Key};
-use crate::core::memory::{MemoryPressure, MemoryUse};
 use crate::core::sharding::slots::SlotSet;
 
 /// A write later needs up to this many times its own work from the jobs.

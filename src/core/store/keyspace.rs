@@ -20,31 +20,34 @@
 //! under its lease, or those of the leading string. Counts, digests and lists therefore treat it
 //! like any other record. The cells keep the version's own content, for repairs and the log.
 
+pub(super) mod staging;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::busy_keys::{self, BusyKeys};
-use super::cells::{Garbage, KeyCells, SMALL_CELLS_MAX};
-use super::changed_keys::ChangedKeys;
-use super::changes::compaction::LogUsage;
-use super::changes::{ChangeLog, StoreChanges};
-use super::contents::{Contents, PRELOAD_COUNT};
-use super::journal::Journal;
-use super::list::KeyIndex;
-use super::patched_key::PatchedKey;
-use super::prefixes::KeyPrefixes;
-use super::recent_deletes::{CopiedDeletes, RecentDeletes};
-use super::recent_use::RecentUse;
-use super::schedule::Cleanup;
-use super::slot::{ErasedCells, ReleasedSlots, SlotData};
-use super::sorted_keys::{KeySource, SortedKeys};
-use super::staging::{Staging, StagingStep};
-use super::stored_deps::StoredDeps;
-use super::summary::StoreSummary;
-use super::table::{KeyHash, SharedParts, VersionTable};
-use super::{ApplyOutcome, digest};
+use self::staging::{Staging, StagingStep};
+use super::ApplyOutcome;
+use super::layout::activity::busy_keys::{self, BusyKeys};
+use super::layout::activity::changed_keys::ChangedKeys;
+use super::layout::activity::recent_deletes::{CopiedDeletes, RecentDeletes};
+use super::layout::activity::recent_use::RecentUse;
+use super::layout::contents::{Contents, PRELOAD_COUNT};
+use super::layout::digest;
+use super::layout::list::KeyIndex;
+use super::layout::patched_key::PatchedKey;
+use super::layout::slot::{ErasedCells, ReleasedSlots, SlotData};
+use super::layout::sorted_keys::{KeySource, SortedKeys};
+use super::layout::table::{KeyHash, SharedParts, VersionTable};
+use super::log::changes::compaction::LogUsage;
+use super::log::changes::{ChangeLog, StoreChanges};
+use super::reads::journal::Journal;
+use crate::core::accounting::prefixes::KeyPrefixes;
+use crate::core::accounting::schedule::Cleanup;
+use crate::core::accounting::stored_deps::StoredDeps;
+use crate::core::accounting::summary::StoreSummary;
 use crate::core::clock::Clock;
 use crate::core::clock::watermark::Watermark;
+use crate::core::crdt::{Garbage, KeyCells, SMALL_CELLS_MAX};
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{WriteId, Writer};

@@ -11,12 +11,13 @@ use std::sync::Arc;
 use super::cursor::{Cursor, WatchQuery, Witnesses};
 use super::update::{FeedBatch, FeedCheckpoint, KeyChange, KeyState, ResetReason};
 use crate::core::clock::watermark::Watermark;
+use crate::core::crdt::Detail;
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{ShardRange, Writer};
 use crate::core::metadata::{Metadata, token_at};
 use crate::core::sharding::placement::slot_of;
-use crate::core::store::{Detail, Store};
+use crate::core::store::Store;
 use crate::core::write::{Content, Value, Version};
 
 /// A batch ends once its cost reaches this. The cost estimates both its bytes and the work for it,

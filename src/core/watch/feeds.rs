@@ -11,9 +11,10 @@ use super::cursor::{Cursor, WatchQuery};
 use super::feed::{Feed, FeedProgress};
 use super::update::{FeedId, FeedPoll, FeedUpdate, ReaderId, ResetReason};
 use crate::core::Millis;
+use crate::core::accounting::meter::WorkMeter;
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
-use crate::core::store::{ExpiryScan, Store, WorkMeter};
+use crate::core::store::{ExpiryScan, Store};
 
 /// The time between two calls of [`Feeds::pulse`].
 pub const PULSE_MS: Millis = 100;

@@ -15,7 +15,8 @@ use super::{STRINGS_VERSION, WireError, WriteBatch};
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::Writer;
 use crate::core::write::cell::{CellChange, CellContent};
-use crate::core::write::{Content, Value, Write, compression};
+use crate::core::write::value::compression;
+use crate::core::write::{Content, Value, Write};
 
 /// A smaller value stays in its write.
 const DETACHED_BYTES_MIN: usize = 2 << 10;

@@ -3,8 +3,8 @@
 use std::borrow::Cow;
 
 use super::boxes::{self, JsonForm, RAW_FIELD};
-use super::compression;
 use super::patch::object_fields;
+use super::value::compression;
 use super::value::{Trailer, Value};
 
 /// A shorter string is never compressed, because it would save too little for the work.

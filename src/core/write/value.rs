@@ -7,6 +7,9 @@
 //! A value is copied into an allocation of its own, which a later value of the same key may reuse.
 //! A large value stays in the buffer of the message that brought it.
 
+pub(crate) mod compression;
+mod nesting;
+
 use std::fmt;
 use std::hint::black_box;
 
@@ -15,8 +18,7 @@ use serde::de::{Error, IgnoredAny};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use triomphe::Arc;
 
-use super::compression;
-use super::nesting::is_nested_within;
+use self::nesting::is_nested_within;
 
 /// Above this size, copying a value costs more than the cache misses of a new allocation.
 const REUSE_MAX_BYTES: usize = 1_024;

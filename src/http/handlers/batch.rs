@@ -11,11 +11,12 @@ use serde_json::json;
 
 use self::body::{BatchParser, BatchRead};
 use super::keys::describe;
+use crate::core::crdt::PatchedForm;
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::request::{KeyOutcome, RedisType};
 use crate::core::snapshot::Snapshot;
-use crate::core::store::{PartEntry, PatchedForm};
+use crate::core::store::PartEntry;
 use crate::core::wire::forward::{VersionTag, WriteReceipt};
 use crate::core::write::cell::ValueType;
 use crate::http::error::{ApiError, ErrorBody};

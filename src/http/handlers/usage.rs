@@ -5,8 +5,8 @@ use std::ops::Range;
 use actix_web::HttpResponse;
 use actix_web::http::StatusCode;
 
+use crate::core::accounting::usage::UsageReport;
 use crate::core::sharding::placement::{SLOTS, Slot};
-use crate::core::usage::UsageReport;
 use crate::http::error::ApiError;
 use crate::http::request::Request;
 use crate::http::{response, target};

@@ -1,4 +1,4 @@
-//! The messages with which a group enters and leaves a [span](crate::core::span).
+//! The messages with which a group enters and leaves a [span](crate::core::redis::span).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -7,9 +7,9 @@ use tokio::sync::Semaphore;
 
 use crate::core::gate::{GroupRequest, GroupRoom};
 use crate::core::id::writer::ShardRange;
+use crate::core::redis::span::{SpanNumber, SpanSize};
 use crate::core::replica::TimePin;
 use crate::core::request::ClientRefusal;
-use crate::core::span::{SpanNumber, SpanSize};
 use crate::messages::mailbox::{Edge, Reply};
 
 /// Service → `Causality`: opens a group. One that wants a span may have to wait for the next.
@@ -76,7 +76,7 @@ impl SpanHandle {
         self.has_long_groups.store(true, Ordering::Relaxed);
     }
 
-    /// See [`Spans::has_long_groups`](crate::core::span::Spans::has_long_groups).
+    /// See [`Spans::has_long_groups`](crate::core::redis::span::Spans::has_long_groups).
     pub fn has_long_groups(&self) -> bool {
         self.has_long_groups.load(Ordering::Relaxed)
     }

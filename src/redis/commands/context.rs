@@ -6,8 +6,8 @@ use std::rc::Rc;
 
 use super::call::Call;
 use super::signature::Signature;
-use crate::core::batch::BATCH_MAX;
 use crate::core::id::Key;
+use crate::core::request::batch::BATCH_MAX;
 use crate::core::request::{ClientRefusal, ClientWrite, Expire, KeyOutcome};
 use crate::core::roles::KeyHome;
 use crate::core::sharding::placement::key_hash;

@@ -11,7 +11,7 @@ use super::call::Call;
 use super::context::{Context, WriteProgress, deletion};
 use super::ops::answers;
 use super::ops::queries::{KeyFact, Query, ReplyForm};
-use crate::core::batch::BATCH_MAX;
+use crate::core::request::batch::BATCH_MAX;
 use crate::core::request::{ClientWrite, Edit, KeyQuery};
 use crate::core::write::boxes::integer;
 use crate::redis::resp::error::{CommandError, CommandResult, NOT_AN_INTEGER, SYNTAX};

@@ -1,8 +1,8 @@
 //! The reasons for which commands are refused, as their clients read them.
 
+use crate::core::accounting::databases::{DATABASES, REDIS_KEY_ROOT};
 use crate::core::id::{Key, Zone};
 use crate::core::roles::KeyRoles;
-use crate::core::store::{DATABASES, REDIS_KEY_ROOT};
 use crate::redis::keyspace::names;
 
 pub(crate) const SCRIPTS: &str =

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::call::Call;
 use super::context::Context;
 use crate::core::wire::relay::ScriptUse;
-use crate::lua::{
+use crate::redis::lua::{
     Invocation, PoolRefusal, Precedence, SOURCE_MAX_BYTES, Script, ScriptEvent, ScriptHash,
 };
 use crate::redis::resp::error::{CommandError, CommandResult};

@@ -9,11 +9,11 @@ use tokio::time::timeout;
 use super::command::Command;
 use super::turns::Turn;
 use crate::core::wire::relay::ScriptUse;
-use crate::lua::{Precedence, Script, ScriptHash, Seat};
 use crate::redis::commands::context::Context;
 use crate::redis::commands::signature::KeyPlaces;
 use crate::redis::commands::spec::Handler;
 use crate::redis::commands::{scripts, table};
+use crate::redis::lua::{Precedence, Script, ScriptHash, Seat};
 use crate::redis::resp::error::{CommandError, CommandResult};
 use crate::redis::scripts::habits::Habit;
 

@@ -2,8 +2,8 @@
 
 use std::borrow::Cow;
 
+use crate::core::accounting::databases::{DATABASES, REDIS_KEY_ROOT};
 use crate::core::id::Key;
-use crate::core::store::{DATABASES, REDIS_KEY_ROOT};
 use crate::core::write::label::{escape, unescape};
 use crate::redis::resp::error::{CommandError, CommandResult};
 use crate::security::crypto::sha256;

@@ -8,8 +8,8 @@ use serde_json::value::RawValue;
 
 use super::names::{self, Database};
 use super::stored;
+use crate::core::accounting::databases::REDIS_KEY_ROOT;
 use crate::core::request::RedisType;
-use crate::core::store::REDIS_KEY_ROOT;
 use crate::core::write::Value;
 use crate::core::write::boxes::{self, JsonForm, RAW_FIELD};
 use crate::core::write::element::StreamId;

@@ -10,7 +10,7 @@ pub(crate) use self::reply::Aggregate;
 use super::error::{CommandError, CommandResult, OVERFLOW};
 use super::outage::Outage;
 use crate::budget::{Charge, ResponseBudget};
-use crate::lua::{CallReply, ReplyItem};
+use crate::redis::lua::{CallReply, ReplyItem};
 
 /// The unit in which the buffer is charged. A smaller buffer is free, so small replies work while
 /// the budget is used up.

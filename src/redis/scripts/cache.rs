@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::core::wire::relay::ScriptUse;
-use crate::lua::{Script, ScriptHash};
+use crate::redis::lua::{Script, ScriptHash};
 
 /// The memory of a cached script, apart from its source.
 const ENTRY_BYTES: usize = 320;

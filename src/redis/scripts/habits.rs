@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use crate::lua::ScriptHash;
+use crate::redis::lua::ScriptHash;
 
 /// A script is remembered until at least this number of others have run.
 const RECENT_MAX: usize = 3_000;

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use crate::core::span::{LONG_SPAN_US, SPAN_MAX_US};
+use crate::core::redis::span::{LONG_SPAN_US, SPAN_MAX_US};
 
 const KILLABLE_AGE: Duration = Duration::from_micros(SPAN_MAX_US);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);

@@ -18,7 +18,7 @@ use crate::budget::{Charge, ResponseBudget};
 use crate::core::clock::Clock;
 use crate::core::id::{Address, Scope, Zone};
 use crate::core::metadata::Metadata;
-use crate::core::publications::PublicationCounts;
+use crate::core::redis::publications::PublicationCounts;
 use crate::core::wire::relay::{Publication, RelayId, RelayedHistory, decode_head, encode_head};
 use crate::redis::exec::Executor;
 use crate::redis::pubsub::channels::SubscriberId;

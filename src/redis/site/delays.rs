@@ -11,7 +11,7 @@ use tokio::task::yield_now;
 use tokio::time::{sleep, timeout};
 
 use crate::core::id::Scope;
-use crate::core::span::{LONG_SPAN_US, TICK_US};
+use crate::core::redis::span::{LONG_SPAN_US, TICK_US};
 use crate::core::wire::relay::HomeRole;
 use crate::redis::commands::context::Context;
 use crate::redis::exec::origin::Origin;

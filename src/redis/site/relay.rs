@@ -12,8 +12,8 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::core::Millis;
-use crate::core::home::{NextHop, Scope};
 use crate::core::id::Address;
+use crate::core::redis::home::{NextHop, Scope};
 use crate::core::roles::KeyHome;
 use crate::core::wire::relay::{
     CLOSED, DELAYED, RelayRequest as RequestHead, RelayResponse, RelayedHistory, decode_head,

@@ -5,8 +5,8 @@
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use crate::core::home::Tenure;
 use crate::core::id::Key;
+use crate::core::redis::home::Tenure;
 use crate::core::request::KeyOutcome;
 use crate::core::store::WatchStamps;
 use crate::service::ServiceError;

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
-use crate::lua::ELAPSED_MAX;
+use crate::redis::lua::ELAPSED_MAX;
 use crate::service::{SharedClient, SharedValue};
 
 /// This suffices for the owners to which clients fail over. A slow link holds no reply for longer.

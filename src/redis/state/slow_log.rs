@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::core::id::Key;
-use crate::lua::ScriptHash;
+use crate::redis::lua::ScriptHash;
 
 #[derive(Debug, Default)]
 pub(crate) struct SlowLog(Mutex<Entries>);

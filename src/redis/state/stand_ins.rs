@@ -9,8 +9,8 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use crate::core::clock::Clock;
-use crate::core::home::TICK_MS;
 use crate::core::metadata::Metadata;
+use crate::core::redis::home::TICK_MS;
 use crate::core::wire::relay::{RelayFrame, RelayedHistory};
 use crate::service::site::RelayChannel;
 use crate::service::{ServiceError, SharedClient};

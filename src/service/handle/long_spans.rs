@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 use super::NodeHandle;
-use crate::core::span::LongSpans;
+use crate::core::redis::span::LongSpans;
 use crate::messages::shared_value::SharedValue;
 
 impl NodeHandle {

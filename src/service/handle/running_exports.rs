@@ -6,7 +6,7 @@
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
-use crate::core::memory::MemoryUse;
+use crate::core::accounting::memory::MemoryUse;
 
 /// The rest of an export; `None` once the node has ended it.
 type Remaining = Mutex<Option<Box<dyn Iterator<Item = String> + Send>>>;

@@ -7,6 +7,7 @@ pub(super) mod write_run;
 use super::conversion;
 use super::error::ServiceError;
 use super::handle::NodeHandle;
+use crate::core::accounting::usage::UsageTally;
 use crate::core::compat;
 use crate::core::gate::{ClientOutcome, ClientResponse, FeedStart, Operation};
 use crate::core::id::ShardId;
@@ -14,7 +15,6 @@ use crate::core::id::timestamp::Timestamp;
 use crate::core::metadata::{GroupRole, token_at};
 use crate::core::request::{ClientRefusal, KeyOutcome};
 use crate::core::store::{Examination, Examined};
-use crate::core::usage::UsageTally;
 use crate::core::wire::forward::{
     ExamineRequest, FeedOpening, FeedRequest, ForwardResponse, ForwardedOperation, KvsOperation,
     KvsRequest, KvsResponse, ListPage, ListRequest, Part, PartRequest, StoredValue,

@@ -7,11 +7,11 @@ use std::sync::Arc;
 
 use tokio::sync::oneshot;
 
-use crate::core::batch::{groups, waves};
 use crate::core::gate::{ClientOutcome, ClientResponse};
 use crate::core::id::Key;
 use crate::core::id::writer::WriteId;
 use crate::core::metadata::Metadata;
+use crate::core::request::batch::{groups, waves};
 use crate::core::wire::forward::{LossReport, RunResponse, WriteReceipt, WriteRun};
 use crate::service::error::ServiceError;
 use crate::service::handle::NodeHandle;

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use crate::core::accounting::summary::StoreSummary;
 use crate::core::clock::Clock;
 use crate::core::clock::watermark::Watermark;
 use crate::core::id::writer::{ShardRange, WriteId};
@@ -11,7 +12,6 @@ use crate::core::membership::liveness::Contact;
 use crate::core::replica::MemberProgress;
 use crate::core::request::ClientRefusal;
 use crate::core::sharding::map::{MapId, ShardMap};
-use crate::core::store::StoreSummary;
 use crate::core::wire::{Level, ServingStatus};
 use crate::messages::causality::ClusterCondition;
 use crate::messages::view::{AddOutcome, MapChange, MapOutcome, RemoveOutcome};

@@ -9,7 +9,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use crate::core::id::Address;
 use crate::core::id::writer::Writer;
 use crate::core::replica::MemberProgress;
-use crate::core::replica::survey::{AppliedWrites, Members, NodeReport, Survey};
+use crate::core::replica::recovery::survey::{AppliedWrites, Members, NodeReport, Survey};
 use crate::core::request::ClientRefusal;
 use crate::core::store::{SnapshotSurvey, StoreSnapshot};
 use crate::core::wire;

@@ -4,12 +4,14 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use super::Router;
+use crate::core::accounting::databases::DatabaseSizes;
+use crate::core::accounting::usage::UsageTally;
+use crate::core::crdt::PatchedForm;
 use crate::core::id::Key;
 use crate::core::id::writer::ShardRange;
 use crate::core::sharding::placement::{SLOTS, Slot, slot_of};
 use crate::core::snapshot::Snapshot;
-use crate::core::store::{DatabaseSizes, Examination, Examined, PatchedForm};
-use crate::core::usage::UsageTally;
+use crate::core::store::{Examination, Examined};
 use crate::core::wire::forward::{ExamineRequest, ForwardResponse, ForwardedOperation, Wait};
 use crate::service::error::ServiceError;
 use crate::service::reads::snapshot::RequestContext;

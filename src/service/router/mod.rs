@@ -20,7 +20,7 @@ use super::routing::waiver::Served;
 use super::writes::batch::{Batch, BatchResponse, BatchWriter};
 use crate::core::compat;
 use crate::core::id::{Key, ShardId};
-use crate::core::replica::survey::Survey;
+use crate::core::replica::recovery::survey::Survey;
 use crate::core::request::ClientRefusal;
 use crate::core::request::{Change, ClientWrite};
 use crate::core::sharding::routing::OwnerChoice;

@@ -20,10 +20,10 @@ use tokio::time::{Instant, sleep};
 
 use super::policy::{LatestOwners, RoutingPolicy, SlowOwners};
 use crate::core::id::Address;
+use crate::core::redis::span::SPAN_MAX_US;
 use crate::core::request::ClientRefusal;
 use crate::core::sharding::map::ShardMap;
 use crate::core::sharding::routing::{Distance, OwnerChoice, Topology};
-use crate::core::span::SPAN_MAX_US;
 use crate::core::wire::forward::{
     ForwardRequest, ForwardResponse, ForwardedOperation, OwnerError, Wait,
 };

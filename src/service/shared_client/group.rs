@@ -5,13 +5,13 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use crate::core::Millis;
+use crate::core::accounting::prefixes::KeyPrefixes;
 use crate::core::gate::GroupRoom;
 use crate::core::id::Key;
 use crate::core::metadata::{GroupRole, Metadata};
+use crate::core::redis::span::SpanSize;
 use crate::core::request::{Change, ClientRefusal, ClientWrite, KeyOutcome};
 use crate::core::sharding::placement::slot_of;
-use crate::core::span::SpanSize;
-use crate::core::store::KeyPrefixes;
 use crate::messages::causality::{SpanHandle, SpanPlace};
 use crate::service::reads::snapshot::RequestContext;
 

@@ -44,6 +44,7 @@ use super::routing::waiver::{Served, are_writers_up, waiver};
 use super::site::SiteHandle;
 use super::writes::batch::Batch;
 use super::writes::unconfirmed::Unconfirmed;
+use crate::core::accounting::databases::DatabaseSizes;
 use crate::core::clock::Clock;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::WriteId;
@@ -53,7 +54,7 @@ use crate::core::metadata::waiver::{Waiver, WriterCaps};
 use crate::core::replica::TimePin;
 use crate::core::request::{ClientRefusal, ClientWrite, KeyOutcome};
 use crate::core::snapshot::Snapshot;
-use crate::core::store::{DatabaseSizes, KeyOrder, ListQuery, Selection};
+use crate::core::store::{KeyOrder, ListQuery, Selection};
 use crate::core::wire::forward::{
     ForwardResponse, ForwardedOperation, KvsOperation, KvsRequest, KvsResponse, LossReport, Wait,
 };

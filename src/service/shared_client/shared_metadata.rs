@@ -8,7 +8,7 @@ use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::ShardRange;
 use crate::core::id::{Address, Scope};
 use crate::core::metadata::Metadata;
-use crate::core::metadata::history::ClientHistory;
+use crate::core::redis::history::ClientHistory;
 use crate::core::wire::relay::RelayedHistory;
 use crate::service::routing::policy::{LatestOwners, SlowOwners};
 

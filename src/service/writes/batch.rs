@@ -5,11 +5,11 @@
 
 use futures::future::join_all;
 
-use crate::core::batch::next_runs;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::ShardRange;
 use crate::core::metadata::Metadata;
 use crate::core::metadata::waiver::Waiver;
+use crate::core::request::batch::next_runs;
 use crate::core::request::{ClientRefusal, ClientWrite, KeyOutcome};
 use crate::core::wire::forward::{
     ForwardResponse, ForwardedOperation, LossReport, RunResponse, Wait, WriteConcern, WriteReceipt,

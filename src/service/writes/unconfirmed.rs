@@ -2,11 +2,11 @@
 
 use tokio::sync::oneshot;
 
-use crate::core::batch::BATCH_MAX;
 use crate::core::gate::ClientOutcome;
 use crate::core::id::Key;
 use crate::core::id::writer::WriteId;
 use crate::core::metadata::GroupRole;
+use crate::core::request::batch::BATCH_MAX;
 use crate::core::wire::forward::{KvsRequest, KvsResponse, RunResponse, WriteConcern, WriteRun};
 use crate::service::error::ServiceError;
 use crate::service::handle::NodeHandle;

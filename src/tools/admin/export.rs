@@ -14,7 +14,7 @@ use super::AdminClient;
 use super::endpoint::Endpoint;
 use super::error::{AdminError, RequestError};
 use super::node::limits;
-use crate::core::replica::survey::{NodeReport, Survey};
+use crate::core::replica::recovery::survey::{NodeReport, Survey};
 
 /// The body of an export, returned in batches of complete lines.
 pub(crate) struct ExportStream {

@@ -7,8 +7,8 @@ use serde_json::json;
 use super::AdminClient;
 use super::endpoint::Endpoint;
 use super::error::AdminError;
-use crate::core::store::REDIS_KEY_ROOT;
-use crate::core::usage::{UsageReport, UsageTally};
+use crate::core::accounting::databases::REDIS_KEY_ROOT;
+use crate::core::accounting::usage::{UsageReport, UsageTally};
 
 /// The type of a collection, as TYPE names it, and the number of its fields or members.
 #[derive(Debug, Deserialize)]

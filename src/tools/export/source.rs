@@ -3,7 +3,7 @@
 use super::error::{ExportError, SourceRefusal};
 use crate::core::id::Address;
 use crate::core::id::writer::ShardRange;
-use crate::core::replica::survey::{NodeReport, Survey};
+use crate::core::replica::recovery::survey::{NodeReport, Survey};
 use crate::core::sharding::slots::SlotSet;
 use crate::prose::and_list;
 use crate::status::report::ClusterStatus;

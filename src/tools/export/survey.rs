@@ -10,7 +10,7 @@ use futures::future::join_all;
 
 use super::error::ExportError;
 use crate::core::id::Address;
-use crate::core::replica::survey::{Members, Survey};
+use crate::core::replica::recovery::survey::{Members, Survey};
 use crate::core::wire::envelope::EnvelopeIdentity;
 use crate::prose::and_list;
 use crate::status::report::ClusterStatus;

@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use causet::core::accounting::memory::MemoryUse;
 use causet::core::gate::RoomReport;
 use causet::core::gate::{ClientOutcome, Operation};
 use causet::core::id::timestamp::Timestamp;
 use causet::core::id::writer::ShardRange;
-use causet::core::memory::MemoryUse;
 use causet::core::metadata::Metadata;
 use causet::core::request::{ClientRefusal, ClientWrite};
 use causet::core::store::FreeBytes;

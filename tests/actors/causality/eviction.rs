@@ -1,7 +1,7 @@
 //! The writes that delete keys for room, and the admission of evictable keys.
 
+use causet::core::accounting::memory::MemoryUse;
 use causet::core::gate::{Operation, RoomReport};
-use causet::core::memory::MemoryUse;
 use causet::core::request::{ClientRefusal, ClientWrite};
 use causet::core::store::FreeBytes;
 use causet::core::write::{Content, Write};

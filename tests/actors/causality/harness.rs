@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use actix::{Actor, Handler};
 use causet::actors::causality::{Causality, CausalityConfig, CausalityEdges, CausalityParts};
+use causet::core::accounting::prefixes::KeyPrefixes;
 use causet::core::clock::range_state::{Coverage, RangeState};
 use causet::core::clock::watermark::Watermark;
 use causet::core::gate::{ClientResponse, Operation};
@@ -16,14 +17,13 @@ use causet::core::id::writer::{Member, WriteId};
 use causet::core::membership::cluster::{ClusterState, NodeIdentity};
 use causet::core::membership::view::MembershipSnapshot;
 use causet::core::metadata::Metadata;
-use causet::core::replica::buffer::BufferLimits;
-use causet::core::replica::persistence::SyncPolicy;
+use causet::core::redis::span::{LongSpans, SpanLimits};
+use causet::core::replica::delivery::buffer::BufferLimits;
+use causet::core::replica::durability::persistence::SyncPolicy;
 use causet::core::replica::{ReplicaCheckpoint, ReplicaConfig};
 use causet::core::request::ClientRefusal;
 use causet::core::roles::KeyRoles;
 use causet::core::sharding::map::ShardMap;
-use causet::core::span::{LongSpans, SpanLimits};
-use causet::core::store::KeyPrefixes;
 use causet::core::wire::forward::Wait;
 use causet::core::wire::{
     self, Heartbeat, Level, ProgressReport, PushResponse, ServingStatus, WriteBatch,

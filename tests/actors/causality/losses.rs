@@ -1,6 +1,6 @@
 //! The reports of losses after a restart, and the ways in which they end (protocol §7).
 
-use causet::core::replica::persistence::SyncPolicy;
+use causet::core::replica::durability::persistence::SyncPolicy;
 use causet::core::replica::{DroppedTombstones, LossReports, LostWrites};
 use causet::core::sharding::slots::SlotSet;
 use causet::core::wire::Level;

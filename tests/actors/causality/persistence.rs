@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use causet::actors::causality::CausalityConfig;
 use causet::core::id::writer::WriteId;
-use causet::core::replica::persistence::{DiskRoom, SyncPolicy};
+use causet::core::replica::durability::persistence::{DiskRoom, SyncPolicy};
 use causet::core::request::ClientRefusal;
 use causet::core::sharding::slots::SlotSet;
 use causet::core::wire::{Level, ProgressReport, PushRefusal, PushResponse, ServingStatus};

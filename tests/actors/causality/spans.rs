@@ -5,9 +5,9 @@ use std::time::Duration;
 use causet::core::gate::GroupRequest;
 use causet::core::id::timestamp::Timestamp;
 use causet::core::metadata::Metadata;
-use causet::core::replica::persistence::SyncPolicy;
+use causet::core::redis::span::{LONG_SPAN_US, SPAN_MAX_US, SpanSize};
+use causet::core::replica::durability::persistence::SyncPolicy;
 use causet::core::request::ClientRefusal;
-use causet::core::span::{LONG_SPAN_US, SPAN_MAX_US, SpanSize};
 use causet::core::wire::{PushRefusal, PushResponse, WriteBatch};
 use causet::core::write::Write;
 use causet::messages::causality::{

@@ -1,6 +1,6 @@
 //! The choice of keys to evict, and the room that evictable keys leave.
 
-use causet::core::memory::MemoryUse;
+use causet::core::accounting::memory::MemoryUse;
 use causet::core::store::CacheShare;
 use causet::core::write::{Content, Value};
 use causet::messages::lifecycle::MemoryMeasured;

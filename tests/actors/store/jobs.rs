@@ -1,10 +1,11 @@
 //! Background jobs, which take turns with the store's messages, and the reports on its room.
 
+use causet::core::accounting::meter::JobPace;
+use causet::core::accounting::usage::UsageTally;
 use causet::core::id::writer::ShardRange;
 use causet::core::sharding::placement::SLOTS;
 use causet::core::sharding::slots::SlotSet;
-use causet::core::store::{Examination, Examined, JobPace, RepairPage};
-use causet::core::usage::UsageTally;
+use causet::core::store::{Examination, Examined, RepairPage};
 use causet::core::wire::DigestScope;
 use causet::messages::store::{ApplyPage, CollectGarbage, ComputeDigest, Examine};
 

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use causet::core::membership::cluster::ClusterState;
-use causet::core::replica::persistence::DiskRoom;
+use causet::core::replica::durability::persistence::DiskRoom;
 use causet::core::replica::{DroppedTombstones, LossReports, MergeMarks, ReplicaCheckpoint};
 use causet::core::sharding::map::ShardMap;
 use causet::core::sharding::placement::SLOTS;

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use causet::core::accounting::summary::StoreSummary;
 use causet::core::gate::ClientOutcome;
 use causet::core::id::ShardId;
 use causet::core::id::writer::ShardRange;
@@ -9,7 +10,7 @@ use causet::core::request::ClientRefusal;
 use causet::core::sharding::placement::slot_of;
 use causet::core::sharding::slots::SlotSet;
 use causet::core::snapshot::{AdmittedQuery, PartContents};
-use causet::core::store::{ListQuery, Resume, Selection, Store as VersionStore, StoreSummary};
+use causet::core::store::{ListQuery, Resume, Selection, Store as VersionStore};
 use causet::core::wire::DigestScope;
 use causet::core::wire::forward::{PartKind, PartQuery};
 use causet::core::write::{Dependencies, SpanBounds};

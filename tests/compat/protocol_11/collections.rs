@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
+use causet::core::crdt::KeyView;
 use causet::core::metadata::Metadata;
 use causet::core::request::{
     Change, ClientWrite, CopyStep, Edge, Edit, KeyOutcome, KeyQuery, MemberRange, RedisType,
     ScoreOptions,
 };
-use causet::core::store::{KeyOrder, KeyView, ListQuery, Selection};
+use causet::core::store::{KeyOrder, ListQuery, Selection};
 use causet::core::wire::WriteBatch;
 use causet::core::wire::forward::{
     ForwardResponse, ForwardedOperation, KvsOperation, KvsRequest, KvsResponse, LossReport,

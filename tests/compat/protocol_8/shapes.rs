@@ -5,7 +5,7 @@ use causet::core::clock::vector_clock::VectorClock;
 use causet::core::clock::watermark::Watermark;
 use causet::core::id::timestamp::Timestamp;
 use causet::core::membership::cluster::{ClusterState, NodeIdentity};
-use causet::core::replica::survey::NodeReport;
+use causet::core::replica::recovery::survey::NodeReport;
 use causet::core::sharding::slots::SlotSet;
 use causet::core::watch::{FeedPoll, PollResponse};
 use causet::core::wire::link::{Frame, Hello};

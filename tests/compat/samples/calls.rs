@@ -1,6 +1,6 @@
 //! The requests and responses of all calls except `forward`.
 
-use causet::core::replica::survey::{AppliedWrites, Members, NodeReport, Survey};
+use causet::core::replica::recovery::survey::{AppliedWrites, Members, NodeReport, Survey};
 use causet::core::store::CopiedDeletes;
 use causet::core::watch::{
     FeedBatch, FeedCheckpoint, FeedId, FeedPoll, FeedUpdate, KeyChange, KeyState, PollResponse,

@@ -12,7 +12,7 @@ use causet::core::id::timestamp::Timestamp;
 use causet::core::id::writer::WriteId;
 use causet::core::metadata::Metadata;
 use causet::core::replica::ReplicaConfig;
-use causet::core::replica::buffer::BufferLimits;
+use causet::core::replica::delivery::buffer::BufferLimits;
 use causet::core::wire::{RepairResponse, WriteBatch};
 use causet::core::write::{Content, Value, Write};
 use proptest::collection::vec;

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use causet::core::Millis;
+use causet::core::accounting::summary::StoreSummary;
 use causet::core::id::Key;
 use causet::core::id::timestamp::Timestamp;
 use causet::core::id::writer::Generation;
@@ -10,7 +11,7 @@ use causet::core::membership::cluster::{ClusterState, ForgetDecision};
 use causet::core::metadata::Metadata;
 use causet::core::replica::{ReplicaCheckpoint, ReplicaOptions};
 use causet::core::request::{ClientWrite, KeyOutcome};
-use causet::core::store::{Store, StoreSummary};
+use causet::core::store::Store;
 use causet::core::wire::{Level, WriteBatch};
 use causet::core::write::Write;
 

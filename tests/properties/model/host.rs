@@ -8,7 +8,7 @@ use causet::core::Millis;
 use causet::core::id::writer::{Generation, Member};
 use causet::core::membership::cluster::{ClusterState, NodeIdentity};
 use causet::core::membership::liveness::LinkStatus;
-use causet::core::replica::buffer::BufferLimits;
+use causet::core::replica::delivery::buffer::BufferLimits;
 use causet::core::replica::{Replica, ReplicaConfig, ReplicaEvent};
 use causet::core::sharding::map::ShardMap;
 use causet::core::store::PageLimits;

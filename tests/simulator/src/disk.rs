@@ -9,7 +9,7 @@ use causet::core::clock::Clock;
 use causet::core::clock::range_state::RangeState;
 use causet::core::id::writer::Generation;
 use causet::core::replica::ReplicaCheckpoint;
-use causet::core::replica::persistence::DiskRoom;
+use causet::core::replica::durability::persistence::DiskRoom;
 use causet::core::sharding::placement::SLOTS;
 use causet::core::store::{Store, StoreReplay};
 use causet::disk::{Disk, PersistBatch, PersistOutcome, RecoveredState};

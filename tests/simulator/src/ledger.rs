@@ -5,13 +5,14 @@ use std::cell::{Ref, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use causet::core::accounting::weights::version_weight;
 use causet::core::clock::wall_time::WallTime;
 use causet::core::id::Key;
 use causet::core::id::timestamp::Timestamp;
 use causet::core::id::writer::WriteId;
 use causet::core::metadata::Metadata;
 use causet::core::sharding::placement::{Slot, slot_of};
-use causet::core::store::{LateEviction, version_weight};
+use causet::core::store::LateEviction;
 use causet::core::write::cell::{CellChange, CellContent, CellName};
 use causet::core::write::life::{Life, LifeTag};
 use causet::core::write::patch::Patch;

@@ -21,11 +21,12 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use causet::config::{Settings, SyncMode};
+use causet::core::accounting::meter::JobPace;
+use causet::core::accounting::prefixes::KeyPrefixes;
 use causet::core::id::Address;
 use causet::core::id::writer::Member;
 use causet::core::request::Expire;
 use causet::core::sharding::map::ShardMap;
-use causet::core::store::{JobPace, KeyPrefixes};
 use serde::Serialize;
 
 use self::connections::with_connection_faults;

@@ -3,9 +3,9 @@
 
 use super::Step;
 use crate::core::Millis;
+use crate::core::replica::durability::persistence::{PersistSchedule, WrittenCheckpoint};
 use crate::core::replica::effect::ReplicaEffect;
 use crate::core::replica::event::Replies;
-use crate::core::replica::persistence::{PersistSchedule, WrittenCheckpoint};
 
 impl<R: Replies> Step<'_, R> {
     /// Requests a checkpoint for a change, unless one is already requested or in progress.

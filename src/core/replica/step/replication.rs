@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use super::Step;
+use crate::core::accounting::memory::MemoryPressure;
 use crate::core::id::writer::{Member, Writer};
-use crate::core::memory::MemoryPressure;
+use crate::core::replica::durability::persistence::{PersistSchedule, ValueSource};
 use crate::core::replica::effect::{GateNotice, Observation, ReplicaEffect};
 use crate::core::replica::event::{EndedRepair, Remainder, Replies};
-use crate::core::replica::persistence::{PersistSchedule, ValueSource};
-use crate::core::replica::repair::{RepairOutcome, RepairPlan};
+use crate::core::replica::recovery::repair::{RepairOutcome, RepairPlan};
 use crate::core::wire::{
     Heartbeat, PushRefusal, RepairPage, RepairRequest, RepairResponse, ServingStatus, WriteBatch,
 };

@@ -3,9 +3,9 @@
 use super::Step;
 use crate::core::Millis;
 use crate::core::id::writer::Member;
-use crate::core::replica::catch_up::{CatchUp, CatchUpStatus};
 use crate::core::replica::effect::{GateNotice, Observation, ReplicaEffect, TickReport};
 use crate::core::replica::event::{Remainder, Replies};
+use crate::core::replica::recovery::catch_up::{CatchUp, CatchUpStatus};
 use crate::core::store::{CacheShare, GarbageBounds};
 use crate::core::wire::{Level, ServingStatus};
 

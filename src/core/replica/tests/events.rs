@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use super::bootstrapped;
-use crate::core::replica::persistence::{DiskRoom, SyncPolicy};
+use crate::core::replica::durability::persistence::{DiskRoom, SyncPolicy};
 use crate::core::replica::{Observation, Replica, ReplicaEffect, ReplicaEvent, ReplicaOptions};
 use crate::core::testing::{CONFIG, FixedClocks, NoReplies, batch, replica, write_after};
 use crate::core::wire::PushRefusal;

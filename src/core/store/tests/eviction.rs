@@ -1,6 +1,6 @@
 use super::*;
 use crate::core::metadata::read_token;
-use crate::core::store::eviction::Eviction;
+use crate::core::store::cleanup::eviction::Eviction;
 use crate::core::testing::{increment, members, patch_write};
 
 const LIMITS: StoreLimits = StoreLimits {

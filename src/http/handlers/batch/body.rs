@@ -7,9 +7,9 @@ use std::sync::Arc;
 
 use serde_json::value::RawValue;
 
-use crate::core::batch::{BATCH_MAX, ORDERED_BATCH_MAX};
 use crate::core::id::Key;
 use crate::core::metadata::Metadata;
+use crate::core::request::batch::{BATCH_MAX, ORDERED_BATCH_MAX};
 use crate::core::request::{Change, ClientWrite, CopyStep, PARTS_PER_STEP};
 use crate::core::wire::forward::InvalidRequest;
 use crate::core::write::Value;

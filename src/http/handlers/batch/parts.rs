@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use serde_json::json;
 
+use crate::core::accounting::databases::is_redis_key;
 use crate::core::id::Key;
 use crate::core::request::{Answer, KeyQuery, RedisType};
-use crate::core::store::{Selection, is_redis_key};
+use crate::core::store::Selection;
 use crate::core::wire::Level;
 use crate::core::write::Value;
 use crate::http::error::ApiError;

@@ -10,8 +10,8 @@ use actix_web::http::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderValue};
 use serde_json::Value;
 
 use super::{DOCUMENT, fields, names, operation, public_routes, resolve};
-use crate::core::home::TakeoverRefusal;
 use crate::core::id::ShardId;
+use crate::core::redis::home::TakeoverRefusal;
 use crate::core::request::ClientRefusal;
 use crate::core::watch::MalformedCursor;
 use crate::core::wire::forward::InvalidRequest;

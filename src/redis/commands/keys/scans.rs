@@ -4,10 +4,11 @@
 
 use rand::seq::IndexedRandom;
 
-use crate::core::batch::BATCH_MAX;
+use crate::core::accounting::databases::DatabaseSizes;
 use crate::core::id::Key;
+use crate::core::request::batch::BATCH_MAX;
 use crate::core::request::{Answer, KeyQuery, RedisType};
-use crate::core::store::{DatabaseSizes, KeyOrder, ListQuery, PartEntry};
+use crate::core::store::{KeyOrder, ListQuery, PartEntry};
 use crate::core::write::boxes::integer;
 use crate::redis::commands::call::Call;
 use crate::redis::commands::context::{Context, WriteProgress, deletion};

@@ -8,10 +8,10 @@
 
 use super::assignment::Assignment;
 use super::lifetime::Lifetime;
+use crate::core::crdt::KeyView;
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::request::{ClientWrite, Edit, Expire, KeyOutcome, KeyQuery};
-use crate::core::store::KeyView;
 use crate::core::write::Value;
 use crate::core::write::boxes::{JsonForm, box_field, decode, integer};
 use crate::core::write::patch::{KEY_BYTES_MAX, Patch, object_fields};

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use super::queries::ReplyForm;
 use super::{answers, edits};
-use crate::core::batch::BATCH_MAX;
 use crate::core::id::Key;
+use crate::core::request::batch::BATCH_MAX;
 use crate::core::request::{Answer, Edit, KeyQuery, MemberRange, PARTS_PER_STEP, RedisType};
 use crate::core::write::element::ElementKind;
 use crate::redis::commands::call::Call;

@@ -6,7 +6,7 @@
 use super::{Encoding, Mark, Output};
 use crate::core::write::Value;
 use crate::core::write::score::Score;
-use crate::lua::{ItemKind, ReplyItem};
+use crate::redis::lua::{ItemKind, ReplyItem};
 use crate::redis::resp::doubles;
 use crate::redis::resp::error::{CommandError, CommandResult, DAMAGED};
 use crate::redis::resp::request::write_header;

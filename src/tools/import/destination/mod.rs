@@ -14,7 +14,7 @@ use std::rc::Rc;
 
 use self::capacity::{COLLECTION_LEVEL, Capacity};
 use self::probe::{ProbeError, Prober};
-use crate::core::store::collection_weight;
+use crate::core::accounting::weights::collection_weight;
 use crate::tools::admin::{AdminClient, AdminError, Endpoint, Target};
 
 /// The node that takes the entries, and the condition of their writes.

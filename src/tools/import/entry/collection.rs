@@ -8,7 +8,7 @@ use std::collections::HashSet;
 use serde::Deserialize;
 
 use super::ImportEntry;
-use crate::core::store::REDIS_KEY_ROOT;
+use crate::core::accounting::databases::REDIS_KEY_ROOT;
 use crate::core::write::boxes::is_box_name;
 use crate::core::write::patch::part_tokens;
 use crate::core::write::score::Score;

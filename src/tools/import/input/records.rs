@@ -11,7 +11,7 @@ use std::fmt;
 use std::io::{self, BufRead};
 
 use super::members::is_etcd_response;
-use crate::core::store::REDIS_KEY_ROOT;
+use crate::core::accounting::databases::REDIS_KEY_ROOT;
 
 /// No replica accepts a request of more than 1 GiB, so a longer record cannot be an entry, unless
 /// it is a collection of the Redis port.

@@ -8,7 +8,7 @@ use super::source::address::SourceAddress;
 use super::source::keys::NameScan;
 use super::source::{ServerInfo, Source};
 use super::tally::{Omission, Omissions};
-use crate::core::store::DATABASES;
+use crate::core::accounting::databases::DATABASES;
 use crate::prose::pluralize;
 use crate::terminal::progress::KeyCounter;
 use crate::terminal::ticker::Ticker;

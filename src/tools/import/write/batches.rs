@@ -6,7 +6,7 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 
 use super::put::lacks_copies;
-use crate::core::batch::BATCH_MAX;
+use crate::core::request::batch::BATCH_MAX;
 use crate::tools::admin::Patience;
 use crate::tools::import::destination::Destination;
 use crate::tools::import::entry::ImportEntry;

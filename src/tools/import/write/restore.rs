@@ -11,7 +11,7 @@ use serde_json::value::RawValue;
 use super::put::{self, PutResult};
 use super::slices;
 use super::write_method::{BATCH_BYTES, PUT_OVERHEAD_BYTES, WriteMethod};
-use crate::core::batch::BATCH_MAX;
+use crate::core::request::batch::BATCH_MAX;
 use crate::tools::admin::{AdminError, AttemptError, KeyRequest, Patience, Response};
 use crate::tools::import::destination::Destination;
 use crate::tools::import::destination::probe::ProbeError;

@@ -5,9 +5,9 @@ use std::ops::Range;
 use std::rc::Rc;
 
 use causet::config::Settings;
-use causet::core::home::Scope;
+use causet::core::accounting::prefixes::KeyPrefixes;
 use causet::core::id::{Address, Key};
-use causet::core::store::KeyPrefixes;
+use causet::core::redis::home::Scope;
 use causet::redis::EmbeddedPort;
 use causet::service::ServiceError;
 use rand::rngs::ChaCha8Rng;

@@ -16,7 +16,7 @@ use std::ops::Range;
 use std::rc::Rc;
 
 use causet::core::id::Scope;
-use causet::core::span::LONG_SPAN_US;
+use causet::core::redis::span::LONG_SPAN_US;
 use futures::future::{try_join, try_join_all, try_join3};
 use rand::RngExt;
 use rand::rngs::ChaCha8Rng;

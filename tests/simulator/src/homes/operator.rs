@@ -5,7 +5,7 @@ mod backlog;
 use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
-use causet::core::home::Scope;
+use causet::core::redis::home::Scope;
 use rand::rngs::ChaCha8Rng;
 use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};

@@ -5,9 +5,10 @@
 
 use std::collections::BTreeMap;
 
+use causet::core::accounting::prefixes::KeyPrefixes;
 use causet::core::id::timestamp::Timestamp;
 use causet::core::id::writer::{Generation, WriteId};
-use causet::core::store::{CacheShare, KeyPrefixes, StoreLimits};
+use causet::core::store::{CacheShare, StoreLimits};
 
 use super::super::clock::EPOCH_MS;
 use super::super::ledger::RecordedWrite;

@@ -12,7 +12,7 @@ use self::survey::KeySurvey;
 use super::options::CopyOptions;
 use super::readiness;
 use super::source::Source;
-use crate::core::store::DATABASES;
+use crate::core::accounting::databases::DATABASES;
 use crate::prose::pluralize;
 use crate::terminal::progress::KeyCounter;
 use crate::tools::admin::Target;

@@ -5,8 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use redis_client::cmd;
 
 use crate::config::Limits;
+use crate::core::accounting::databases::DATABASES;
 use crate::core::request::RedisType;
-use crate::core::store::{DATABASES, estimated_weight};
+use crate::core::store::estimated_weight;
 use crate::core::write::Value;
 use crate::core::write::boxes::JsonForm;
 use crate::redis::CommandSupport;

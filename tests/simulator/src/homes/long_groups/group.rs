@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use causet::core::span::SPAN_MAX_US;
+use causet::core::redis::span::SPAN_MAX_US;
 use rand::RngExt;
 use rand::rngs::ChaCha8Rng;
 

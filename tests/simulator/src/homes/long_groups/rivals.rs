@@ -4,7 +4,7 @@
 //! two are concurrent, and the later timestamp wins. The writes of a span have the time of its
 //! opening, so an update that is clearly later than that must win.
 
-use causet::core::span::LONG_SPAN_US;
+use causet::core::redis::span::LONG_SPAN_US;
 
 use super::group::{LongGroup, Task};
 use super::{LongGroups, Record, excused};

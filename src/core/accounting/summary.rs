@@ -1,0 +1,78 @@
+//! The counts and hashes that describe a store.
+
+/// Counts and hashes of the contents of a store, or of some of its slots.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct StoreSummary {
+    /// The number of keys that have a value, including expired values that are not removed yet.
+    pub keys: u64,
+    /// The number of tombstones: of versions, and of cells that hide no part of a version.
+    pub tombstones: u64,
+    /// The number of those tombstones that a DELETE or a removal has left in keys that are not
+    /// evictable.
+    pub deletes: u64,
+    /// The number of cells, including tombstones.
+    pub cells: u64,
+    /// The memory of values, cells and tombstones, in bytes.
+    pub bytes: u64,
+    /// The part of `bytes` that tombstones take.
+    pub tombstone_bytes: u64,
+    /// The number of those `keys` that are evictable.
+    pub evictable_keys: u64,
+    /// The part of `bytes` that evictable keys take, with their tombstones.
+    pub evictable_bytes: u64,
+    /// The part of `evictable_bytes` that tombstones take.
+    pub evictable_tombstone_bytes: u64,
+    /// A checksum of the values that never expire: the wrapping sum of a hash of each one's key and
+    /// write ID. Replicas with the same values have the same checksum. It excludes tombstones and
+    /// expiring values, because replicas remove those at different times.
+    pub hash: u64,
+    /// The same checksum of the values that expire at or after the cutoff of the latest digest.
+    pub expiring_hash: u64,
+}
+
+impl StoreSummary {
+    /// Returns the number of keys, tombstones and cells.
+    pub fn entries(&self) -> u64 {
+        self.keys + self.tombstones + self.cells
+    }
+
+    /// Returns this summary for keys that are all evictable.
+    pub(crate) fn as_evictable(&self) -> Self {
+        Self {
+            evictable_keys: self.keys,
+            evictable_bytes: self.bytes,
+            evictable_tombstone_bytes: self.tombstone_bytes,
+            deletes: 0,
+            ..*self
+        }
+    }
+
+    /// Adds the counts and hashes of `other` to this summary.
+    pub fn add(&mut self, other: Self) {
+        self.keys += other.keys;
+        self.tombstones += other.tombstones;
+        self.deletes += other.deletes;
+        self.cells += other.cells;
+        self.bytes += other.bytes;
+        self.tombstone_bytes += other.tombstone_bytes;
+        self.evictable_keys += other.evictable_keys;
+        self.evictable_bytes += other.evictable_bytes;
+        self.evictable_tombstone_bytes += other.evictable_tombstone_bytes;
+        self.hash = self.hash.wrapping_add(other.hash);
+        self.expiring_hash = self.expiring_hash.wrapping_add(other.expiring_hash);
+    }
+
+    pub(crate) fn subtract(&mut self, other: Self) {
+        self.keys -= other.keys;
+        self.tombstones -= other.tombstones;
+        self.deletes -= other.deletes;
+        self.cells -= other.cells;
+        self.bytes -= other.bytes;
+        self.tombstone_bytes -= other.tombstone_bytes;
+        self.evictable_keys -= other.evictable_keys;
+        self.evictable_bytes -= other.evictable_bytes;
+        self.evictable_tombstone_bytes -= other.evictable_tombstone_bytes;
+        self.hash = self.hash.wrapping_sub(other.hash);
+        self.expiring_hash = self.expiring_hash.wrapping_sub(other.expiring_hash);
+    }
+}

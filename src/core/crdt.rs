@@ -1,0 +1,593 @@
+//! The conflict-free replicated data types (CRDTs) of one key: counters, objects, sets and lists.
+//!
+//! Replicas change such a key concurrently, and must agree without coordination. The key is
+//! therefore a map of *cells*, one for each field, member, element or writer's total. A patch
+//! carries only the cells that it changes, as in a delta-state CRDT, and merging them is
+//! commutative, associative and idempotent. Protocol §22 has the rules. `counter` is the simplest
+//! type, and the place to start.
+//!
+//! [`KeyCells`] has three kinds of state:
+//!
+//! - The [`Lives`] are the key's version, leases and strings. They decide which whole value counts,
+//!   and when each part expires.
+//! - The [`Parts`] are the other cells, and sums over them. The sums make a patch cost only as much
+//!   as it changes. A key that has only been touched has no parts, and its value is never parsed.
+//! - The dependencies of all its patches and touches.
+//!
+//! Each kind of value has a type with its rules: `Counter`, `Object`, `Set`, `Elements` and
+//! `Strings`. The first four see the parts through `LiveParts`, and know nothing of deadlines.
+//! [`Planner`] checks a write, and [`KeyGarbage`] finds what can be collected. The Redis port reads
+//! and edits single parts through a [`KeyView`].
+//!
+//! Invariant: the sums of the parts agree with the lives. Every change of the lives is therefore
+//! followed by [`Parts::follow`] or [`Parts::recounted`]. Likewise, each lease knows whether
+//! anything belongs to its life.
+//!
+//! No request and no step visits all ended lives, which an outage lets grow without bound (ADR 53).
+
+mod collection;
+mod counter;
+mod garbage;
+mod key_view;
+pub(crate) mod list;
+mod lives;
+mod object;
+mod packed;
+mod parts;
+mod plan;
+mod query;
+mod read;
+mod repair;
+mod sequence;
+mod set;
+mod stored;
+mod string;
+
+use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+pub(crate) use self::collection::version_parts::PartSpans;
+pub(crate) use self::counter::adding::CheckedAddition;
+pub(crate) use self::garbage::Garbage;
+use self::garbage::{KeyGarbage, Sweep};
+pub use self::key_view::KeyView;
+pub(crate) use self::key_view::answering::AnswerBudget;
+pub use self::key_view::editing::ResolvedEdit;
+use self::lives::Lives;
+pub(crate) use self::packed::PackedCells;
+use self::parts::Parts;
+use self::parts::causes::Causes;
+use self::parts::groups::{Group, Groups};
+pub(crate) use self::parts::{SMALL_BYTES_MAX, SMALL_CELLS_MAX};
+pub(crate) use self::plan::Planner;
+pub use self::query::{PatchContext, PatchQuery};
+pub use self::read::Detail;
+pub use self::read::form::PatchedForm;
+pub(crate) use self::repair::{CellQuery, ListedCells};
+use self::sequence::time_bounds::TimeBounds;
+pub use self::sequence::visits::take_cell_visits;
+pub(crate) use self::string::lone_string::LoneString;
+pub(crate) use self::string::save::{Save, SaveKind};
+use super::accounting::schedule::{ByCleanup, Cleanup};
+use super::accounting::summary::StoreSummary;
+use super::accounting::weights;
+use super::clock::watermark::Watermark;
+use super::id::Key;
+use super::id::timestamp::Timestamp;
+use super::id::writer::{Member, WriteId};
+use super::write::cell::{Cell, CellChange, CellName, NameRef};
+use super::write::life::Life;
+use super::write::patch::WHOLE_BYTES_MAX;
+use super::write::{Content, Dependencies, Value, Version, Write, fingerprint};
+
+/// The most cells in one of the writes that recreate a key.
+const CELLS_PER_WRITE_MAX: usize = 1_000;
+
+/// The most cells that [`KeyCells::contributors`] examines, which keeps its step short.
+const CONTRIBUTIONS_EXAMINED_MAX: usize = 10_000;
+
+/// The cells of one key. A copy shares the parts until one of the two changes them.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct KeyCells {
+    lives: Lives,
+    /// `None` while the key has no cell other than leases and strings.
+    parts: Option<Arc<Parts>>,
+    /// These outlast overwritten cells, because a total has the causes of all its increments.
+    deps: Causes,
+}
+
+/// A cell's name and first write ID, by which a repair compares it.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct CellHeader<'a> {
+    pub(crate) name: NameRef<'a>,
+    pub(crate) first_id: WriteId,
+}
+
+/// Changes.
+impl KeyCells {
+    /// Returns the state of a key with this version and no cells.
+    pub(crate) fn over(version: Option<&Version>) -> Self {
+        let mut cells = Self::default();
+        cells.lives.set_version(version);
+        cells
+    }
+
+    /// Applies the changes of one write. Returns the earliest time at which a reader can tell that:
+    /// zero for a new value, and [`Timestamp::MAX`] for a lease of nothing. Returns `None` if no
+    /// change had an effect.
+    pub(crate) fn apply(
+        &mut self,
+        changes: &[CellChange],
+        deps: &Dependencies,
+    ) -> Option<Timestamp> {
+        let mut visible_from: Option<Timestamp> = None;
+        for change in changes {
+            if let Some(cell) = change.cell().filter(|it| self.accepts(change, it)) {
+                let from = self.insert(cell.clone());
+                visible_from = Some(visible_from.map_or(from, |it| it.min(from)));
+            }
+        }
+        if visible_from.is_some() {
+            self.deps.merge_for(changes, deps);
+        }
+        visible_from
+    }
+
+    fn accepts(&self, change: &CellChange, cell: &Cell) -> bool {
+        let is_later = if cell.share().is_some() {
+            // The end of a share must win against all its increments, or the count would return.
+            let old = self
+                .parts
+                .as_ref()
+                .and_then(|it| it.cells().get((&cell.name).into()));
+            old.map(|it| {
+                (it.first_id(), it.is_tombstone(), it.id())
+                    < (cell.first_id(), cell.is_tombstone(), cell.id)
+            })
+        } else {
+            self.id_of(&cell.name).map(|old| old < cell.id)
+        };
+        is_later.unwrap_or(!matches!(change, CellChange::Continue(_))) && self.lives.admits(cell)
+    }
+
+    /// Stores a cell in place of any with its name. Returns the time from which readers can tell.
+    pub(crate) fn insert(&mut self, cell: Arc<Cell>) -> Timestamp {
+        if cell.name.is_part() {
+            let cell = stored::StoredCell::from(cell);
+            let life = cell.life();
+            let lives = &self.lives;
+            let parts = self.parts.get_or_insert_with(|| Parts::over(lives).into());
+            let old = Arc::make_mut(parts).insert(cell, lives);
+            self.review_lease(Some(life));
+            self.review_lease(old.map(|it| it.life()).filter(|it| *it != life));
+            return Timestamp::ZERO;
+        }
+        let leased = match cell.name {
+            CellName::Lease(life) => Some(life),
+            _ => None,
+        };
+        let life = leased.or(cell.name.string_origin().map(Life::begun_by));
+        let lease_count = self.lives.leases().len();
+        let before = self.lives.term();
+        let value_id = self.lives.value_id();
+        self.lives.insert(cell);
+        if lease_count == 1 {
+            self.review_leases();
+        } else {
+            self.review_lease(life);
+        }
+        if value_id != self.lives.value_id() {
+            self.recount();
+            return Timestamp::ZERO;
+        }
+        let after = self.lives.term();
+        let mut visible_from = Timestamp::MAX;
+        if before != after {
+            visible_from = before.live_until().min(after.live_until());
+        }
+        if let Some(parts) = &mut self.parts {
+            visible_from =
+                visible_from.min(Arc::make_mut(parts).follow(before, leased, &self.lives));
+        }
+        visible_from
+    }
+
+    /// Removes a cell without leaving a tombstone.
+    pub(crate) fn remove(&mut self, name: &CellName) {
+        if let CellName::Lease(life) = name {
+            self.lives.remove(name);
+            if self.garbage().uses(*life) {
+                self.recount();
+            }
+        } else if let Some(origin) = name.string_origin() {
+            let before = (self.lives.value_id(), self.lives.term());
+            self.lives.remove(name);
+            self.review_lease(Some(Life::begun_by(origin)));
+            if before != (self.lives.value_id(), self.lives.term()) {
+                self.follow_value();
+            }
+        } else if let Some(parts) = &mut self.parts {
+            let old = Arc::make_mut(parts).remove(name.into(), &self.lives);
+            self.review_lease(old.map(|it| it.life()));
+        }
+    }
+
+    /// Notes in the lease of `life` whether anything belongs to that life.
+    fn review_lease(&mut self, life: Option<Life>) {
+        if let Some(life) = life.filter(|_| self.lives.leases().len() > 1) {
+            self.lives.set_lease_used(life, self.garbage().uses(life));
+        }
+    }
+
+    fn review_leases(&mut self) {
+        if self.lives.leases().len() > 1 {
+            let lives: Vec<_> = self.lives.leases().iter().map(|it| it.life).collect();
+            for life in lives {
+                self.review_lease(Some(life));
+            }
+        }
+    }
+
+    /// Adopts the key's new version, and erases the cells that are older than it. Returns the
+    /// number of cells that it has counted again.
+    pub(crate) fn set_version(&mut self, version: Option<&Version>) -> usize {
+        let former = self.lives.version_id().map(Life::begun_by);
+        self.lives.set_version(version);
+        let recounted = self.follow_value();
+        if version.is_none() {
+            self.review_lease(former);
+            return recounted;
+        }
+        self.review_leases();
+        self.len()
+    }
+
+    /// Adapts the parts to another whole value, or to none. Returns the number of those that it has
+    /// counted again.
+    fn follow_value(&mut self) -> usize {
+        // The tombstone of a DELETE is collected while its key is being filled again.
+        if let Some(parts) = &mut self.parts
+            && self.lives.value_id().is_none()
+            && parts.is_large()
+            && parts.is_independent_of_version()
+        {
+            Arc::make_mut(parts).forget_version();
+            return 0;
+        }
+        self.recount();
+        self.len() - self.lives.cell_count()
+    }
+
+    /// Returns the next cells of `garbage` in a large key, which may be none. Returns `None` once
+    /// the rest can be collected in one step.
+    pub(crate) fn sweep(&mut self, garbage: &Garbage) -> Option<Sweep> {
+        let mut sweep = self.garbage().next_cells_of(garbage)?;
+        Arc::make_mut(self.parts.as_mut()?).swept_upto = sweep.last.take().map(Box::new);
+        Some(sweep)
+    }
+
+    /// Removes the values whose deadline is at most `upto`. The cells stay whole, because a
+    /// concurrent touch or PUT may still move their deadline, but count as tombstones.
+    pub(crate) fn expire(&mut self, upto: Timestamp) {
+        let before = self.lives.term();
+        self.lives.expire(upto);
+        if let Some(parts) = &mut self.parts {
+            let parts = Arc::make_mut(parts);
+            parts.follow(before, None, &self.lives);
+            parts.expire(upto, &self.lives);
+        }
+    }
+
+    fn recount(&mut self) {
+        if let Some(parts) = &mut self.parts {
+            *parts = parts.recounted(&self.lives).into();
+        }
+    }
+
+    /// Makes the times of the next collections exact, after tombstones have gone.
+    pub(crate) fn refresh_collection_times(&mut self) {
+        if let Some(parts) = &mut self.parts {
+            Arc::make_mut(parts).refresh_collection_times();
+        }
+    }
+
+    /// Frees the parts if no cell is left in them.
+    pub(crate) fn shrink(&mut self) {
+        self.parts.take_if(|parts| parts.cells().len() == 0);
+    }
+
+    /// Replaces the stable entries up to `gc_horizon` with a `base`. Returns the freed bytes.
+    pub(crate) fn prune(&mut self, gc_horizon: Timestamp, stable: &Watermark) -> usize {
+        let unpruned = self.parts.as_mut().filter(|it| it.writes.has_entries());
+        let parts = unpruned.map(Arc::make_mut);
+        self.deps.prune(gc_horizon, stable)
+            + parts.map_or(0, |it| it.writes.prune(gc_horizon, stable))
+    }
+}
+
+/// Queries.
+impl KeyCells {
+    /// Returns the number of cells, including leases.
+    pub(crate) fn len(&self) -> usize {
+        self.lives.cell_count() + self.parts.as_ref().map_or(0, |it| it.cells().len())
+    }
+
+    /// Returns the names and IDs of all cells.
+    pub(crate) fn headers(&self) -> impl Iterator<Item = CellHeader<'_>> {
+        self.lives
+            .headers_after(None)
+            .chain(self.stored_cells().map(stored::StoredCell::header))
+    }
+
+    pub(crate) fn version_id(&self) -> Option<WriteId> {
+        self.lives.version_id()
+    }
+
+    /// True if the key has been touched, or saved with a new deadline.
+    pub(crate) fn has_lease(&self) -> bool {
+        self.lives.leases().len() > 0
+    }
+
+    /// True if the value at `now` is too large for one response.
+    pub(crate) fn is_oversized(&self, now: Timestamp) -> bool {
+        self.cell_bytes(now) > WHOLE_BYTES_MAX
+    }
+
+    /// Returns the size of the parts that are live at `now`, in a message.
+    pub(crate) fn cell_bytes(&self, now: Timestamp) -> usize {
+        self.live_parts(now).map_or(0, parts::LiveParts::cell_bytes)
+    }
+
+    /// Returns the members that have written the key's counts and elements. Of a large key, it
+    /// examines only the first cells.
+    pub(crate) fn contributors(&self) -> BTreeSet<Member> {
+        let is_contribution = |it: &&stored::StoredCell| {
+            let is_count = it.is_share() || matches!(it.name(), NameRef::Total(_));
+            (is_count || matches!(it.name(), NameRef::Element(..))) && !it.is_tombstone()
+        };
+        let cells = self.stored_cells().take(CONTRIBUTIONS_EXAMINED_MAX);
+        let contributions = cells.filter(is_contribution);
+        contributions.map(|it| it.id().writer.member).collect()
+    }
+
+    fn stored_cells(&self) -> impl Iterator<Item = &stored::StoredCell> {
+        self.parts.iter().flat_map(|parts| parts.cells().iter())
+    }
+
+    pub(crate) fn get(&self, name: &CellName) -> Option<Arc<Cell>> {
+        let part = || Some(self.parts.as_ref()?.cells().get(name.into())?.to_cell());
+        self.lives.get(name).or_else(part)
+    }
+
+    fn id_of(&self, name: &CellName) -> Option<WriteId> {
+        let part = || Some(self.parts.as_ref()?.cells().get(name.into())?.id());
+        self.lives.id_of(name).or_else(part)
+    }
+
+    /// Returns the largest write ID of any lease or string, and of any patch that was applied.
+    pub(crate) fn newest(&self) -> Option<WriteId> {
+        let mut newest = self.parts.as_ref().and_then(|it| it.newest);
+        self.lives.visit_ids(|id| newest = newest.max(Some(id)));
+        newest
+    }
+
+    /// See [`Lives::record_content`].
+    pub(crate) fn record_content(&self) -> Option<(Option<&Value>, Timestamp)> {
+        self.lives.record_content()
+    }
+
+    /// Returns the content of the version as its PUT has written it, if a lease may override that.
+    pub(crate) fn unleased_content(&self) -> Option<Content> {
+        self.lives.unleased_content()
+    }
+
+    pub(crate) fn garbage(&self) -> KeyGarbage<'_> {
+        KeyGarbage {
+            lives: &self.lives,
+            parts: self.parts.as_deref(),
+        }
+    }
+
+    /// Returns the first deadline, and the [times](KeyGarbage::collection_times) of the
+    /// collections.
+    pub(crate) fn cleanup_times(&self) -> ByCleanup<Timestamp> {
+        let mut times = self.garbage().collection_times();
+        times[Cleanup::Expire] = self.ends().first;
+        times
+    }
+
+    /// True if a value that is not removed yet has a deadline beyond `after` and up to `upto`.
+    pub(crate) fn expires_between(&self, after: Timestamp, upto: Timestamp) -> bool {
+        let deadlines = after.next()..=upto.min(Timestamp::MAX.previous());
+        deadlines.contains(&self.lives.term().live_until())
+            || self
+                .groups()
+                .is_some_and(|it| it.ending_in(deadlines).next().is_some())
+    }
+
+    /// Returns the bounds of the times up to which the version and the groups have a value.
+    fn ends(&self) -> TimeBounds {
+        let mut ends = self.groups().map(Groups::ends).unwrap_or_default();
+        let until = self.lives.term().live_until();
+        if until > Timestamp::ZERO {
+            ends.include(until);
+        }
+        ends
+    }
+
+    fn groups(&self) -> Option<&Groups> {
+        self.parts.as_deref().map(Parts::groups)
+    }
+
+    fn live_groups(&self, now: Timestamp) -> impl Iterator<Item = &Group> {
+        self.groups()
+            .into_iter()
+            .flat_map(move |it| it.live_at(now))
+    }
+
+    /// Returns the longest time to live of the parts that [`KeyCells::expire`] would remove.
+    pub(crate) fn longest_ttl_ms(&self, upto: Timestamp) -> u64 {
+        let version = self
+            .lives
+            .leading_life()
+            .zip(Some(self.lives.term().live_until()));
+        let groups = self.groups().into_iter().flat_map(|it| it.expiring(upto));
+        let ends = groups
+            .filter(|it| !it.follows_version)
+            .map(|it| (it.life, it.deadline))
+            .chain(version);
+        let ttls = ends.filter(|(_, end)| *end <= upto).map(|(life, end)| {
+            let given_at = self
+                .lives
+                .lease(life)
+                .map_or(life.began(), |it| it.id.timestamp);
+            end.ms().saturating_sub(given_at.ms())
+        });
+        ttls.max().unwrap_or(0)
+    }
+
+    /// Returns the time from which the key is absent.
+    pub(crate) fn live_until(&self) -> Timestamp {
+        self.ends().last
+    }
+
+    /// Sums the hashes of the cells and of the hidden names that end at these times. Leases
+    /// have no hash, so a touch changes no fingerprint.
+    pub(crate) fn hash_of(&self, key: &Key, ends: RangeInclusive<Timestamp>) -> u64 {
+        let leader = self
+            .lives
+            .leader()
+            .filter(|it| !it.is_removed && ends.contains(&it.deadline));
+        let string = leader.map_or(0, |it| {
+            // This cancels the hash of a PUT's record, which another replica may have collected.
+            let put = self.lives.version_life().and(self.version_id());
+            let record = put.map_or(0, |id| fingerprint(key, Some(id)));
+            fingerprint(key, Some(it.cell.id)).wrapping_sub(record)
+        });
+        string.wrapping_add(self.parts_hash_of(ends))
+    }
+
+    /// Like [`KeyCells::hash_of`], without the string.
+    fn parts_hash_of(&self, ends: RangeInclusive<Timestamp>) -> u64 {
+        let Some(parts) = &self.parts else {
+            return 0;
+        };
+        let is_selected = |end| end > Timestamp::ZERO && ends.contains(&end);
+        let mut sum = parts.groups().hash_of(&ends);
+        if is_selected(self.lives.term().live_until()) {
+            sum = sum.wrapping_add(parts.hidden().hash);
+        }
+        // Of the parts that follow a string, readers see only the shares of its life. Another replica
+        // may have collected the rest.
+        if let Some(leader) = self.lives.leader() {
+            let is_unseen = |it: &&Group| it.sums.shares == 0 || it.key.life != leader.life;
+            for group in parts
+                .groups()
+                .followers()
+                .filter(is_unseen)
+                .filter(|it| is_selected(it.live_until()))
+            {
+                sum = sum.wrapping_sub(group.sums.hash);
+            }
+        }
+        sum
+    }
+
+    /// Returns the cells' part of their slot's summary, whose digest has this `cutoff`.
+    pub(crate) fn summary(&self, key: &Key, cutoff: Timestamp) -> StoreSummary {
+        if self.len() == 0 {
+            return StoreSummary::default();
+        }
+        // The record of a version shares its text of the key.
+        let own_key = self.lives.version_id().is_none().then_some(key);
+        let bytes = self.structure_weight()
+            + own_key.map_or(0, |key| weights::text(key.as_bytes().len()))
+            + self.deps.weight()
+            + self.lives.value_weight();
+        let has_value = self.live_until() > Timestamp::ZERO;
+        let mut tombstones = self.garbage().tombstone_summary();
+        if !has_value {
+            // The collection of a dead key frees all its structures.
+            tombstones.tombstone_bytes = bytes as u64;
+        } else if let Some(parts) = self.parts.as_ref().filter(|parts| parts.is_small()) {
+            tombstones.tombstone_bytes = parts.packed_share(tombstones.tombstone_bytes);
+        }
+        StoreSummary {
+            keys: u64::from(has_value && self.record_content().is_none_or(|it| it.0.is_none())),
+            cells: self.len() as u64,
+            bytes: bytes as u64,
+            hash: self.hash_of(key, Timestamp::MAX..=Timestamp::MAX),
+            expiring_hash: self.hash_of(key, cutoff..=Timestamp::MAX.previous()),
+            ..tombstones
+        }
+    }
+
+    /// True if the key is packed at rest. One that has only been touched would not shrink.
+    pub(crate) fn is_small(&self) -> bool {
+        match &self.parts {
+            Some(parts) => parts.is_small(),
+            None => self.is_lone_string(),
+        }
+    }
+
+    /// True if the key has one string and nothing else.
+    pub(crate) fn is_lone_string(&self) -> bool {
+        self.parts.is_none() && self.lives.lone_string().is_some()
+    }
+
+    /// Returns the memory of the parts and of the fixed structures, in the working form.
+    pub(crate) fn working_weight(&self) -> usize {
+        let parts = self.parts.as_deref().map_or(0, Parts::weight);
+        weights::KEY_CELLS + parts + self.lives.structure_weight()
+    }
+
+    /// Returns the memory of the parts and of the fixed structures, in the form at rest.
+    fn structure_weight(&self) -> usize {
+        if let Some(weight) = LoneString::weight_for(self) {
+            return weight;
+        }
+        let Some(parts) = self.parts.as_ref().filter(|it| it.is_small()) else {
+            return self.working_weight();
+        };
+        let lives = usize::from(!self.lives.is_empty()) * weights::PACKED_LIVES;
+        weights::PACKED_KEY + lives + parts.packed_weight() + self.lives.structure_weight()
+    }
+
+    /// Returns the dependencies of the patches and touches, apart from those that every owner has.
+    pub(crate) fn deps(&self) -> Dependencies {
+        self.deps.to_dependencies()
+    }
+
+    /// True while the clocks have entries that [`KeyCells::prune`] may drop later.
+    pub(crate) fn has_unpruned(&self) -> bool {
+        self.deps.has_entries() || (self.parts.as_ref()).is_some_and(|it| it.writes.has_entries())
+    }
+
+    /// Returns the write that makes `changes` at another replica or in the log, unless it is empty.
+    pub(crate) fn write_of(&self, key: &Key, changes: Vec<CellChange>) -> Option<Write> {
+        let version = Version {
+            id: self.newest().filter(|_| !changes.is_empty())?,
+            deps: Arc::new(self.deps()),
+            content: Content::Patch(changes.into()),
+        };
+        Some(Write {
+            key: key.clone(),
+            version: Arc::new(version),
+        })
+    }
+
+    /// Returns the writes that recreate all cells. Each is small, because a member takes far more
+    /// memory in a write than in the store.
+    pub(crate) fn to_writes(&self, key: &Key) -> impl Iterator<Item = Write> {
+        let parts = self.stored_cells().map(stored::StoredCell::to_cell);
+        let mut changes = self
+            .lives
+            .written_since(None, None)
+            .chain(parts)
+            .map(CellChange::Set);
+        std::iter::from_fn(move || {
+            self.write_of(key, changes.by_ref().take(CELLS_PER_WRITE_MAX).collect())
+        })
+    }
+}

@@ -1,0 +1,126 @@
+//! Finds single fields and members in the text of a version, as RENAME or an import writes it.
+
+use std::borrow::Cow;
+use std::ops::Range;
+use std::sync::Arc;
+
+use crate::core::write::cell::ValueType;
+use crate::core::write::patch::token_ranges;
+use crate::core::write::score::Score;
+use crate::core::write::{Value, boxes};
+
+/// A field or member, wherever it is stored.
+#[derive(Debug, Clone)]
+pub(crate) struct PartRef<'a, J = &'a [u8]> {
+    pub(crate) label: Cow<'a, str>,
+    /// Empty for a member of a set.
+    pub(crate) json: J,
+}
+
+/// A part whose JSON may be the sum of its shares.
+pub(crate) type MergedPart<'a> = PartRef<'a, Cow<'a, [u8]>>;
+
+impl<J: AsRef<[u8]>> PartRef<'_, J> {
+    pub(crate) fn score(&self) -> Option<Score> {
+        Score::of_field(self.label.as_bytes(), self.json.as_ref())
+    }
+}
+
+#[derive(Debug)]
+struct Span {
+    label: Range<u32>,
+    content: Range<u32>,
+}
+
+impl Span {
+    fn part_in<'a>(&self, text: &'a [u8]) -> PartRef<'a> {
+        let token = |range: &Range<u32>| &text[range.start as usize..range.end as usize];
+        PartRef {
+            label: boxes::text(str::from_utf8(token(&self.label)).unwrap_or_default()),
+            json: token(&self.content),
+        }
+    }
+}
+
+/// The places of the parts in an object or an array. It does not keep the text in memory.
+#[derive(Debug)]
+pub(crate) struct PartSpans {
+    /// In the order of the labels. Of a repeated one, only the last is listed.
+    spans: Box<[Span]>,
+    has_scores: bool,
+}
+
+impl PartSpans {
+    pub(crate) fn of(value: &Value) -> Self {
+        let text = value.json();
+        let mut tokens = token_ranges(text)
+            .map_while(|it| Some(u32::try_from(it.start).ok()?..u32::try_from(it.end).ok()?));
+        let mut parts = Vec::new();
+        while let Some(label) = tokens.next() {
+            let content = text.starts_with('{').then(|| tokens.next()).flatten();
+            let span = Span {
+                label,
+                content: content.unwrap_or_default(),
+            };
+            parts.push((span.part_in(text.as_bytes()), span));
+        }
+        parts.reverse();
+        parts.sort_by(|one, other| one.0.label.cmp(&other.0.label));
+        parts.dedup_by(|earlier, later| earlier.0.label == later.0.label);
+        Self {
+            has_scores: parts.iter().any(|(part, _)| part.score().is_some()),
+            spans: parts.into_iter().map(|(_, span)| span).collect(),
+        }
+    }
+
+    pub(crate) fn weight(&self) -> usize {
+        size_of_val(&*self.spans)
+    }
+}
+
+/// An object or an array, with the places of its parts.
+#[derive(Debug, Clone)]
+pub(crate) struct VersionParts {
+    pub(crate) value: Value,
+    pub(crate) places: Arc<PartSpans>,
+}
+
+impl VersionParts {
+    pub(crate) fn value_type(&self) -> ValueType {
+        match self.value.as_ref() {
+            [b'{', ..] => ValueType::Object,
+            _ => ValueType::Set,
+        }
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.places.spans.len()
+    }
+
+    pub(crate) fn has_scores(&self) -> bool {
+        self.places.has_scores
+    }
+
+    pub(crate) fn nth(&self, index: usize) -> Option<PartRef<'_>> {
+        Some(self.places.spans.get(index)?.part_in(self.value.as_ref()))
+    }
+
+    pub(crate) fn get(&self, label: &str) -> Option<PartRef<'_>> {
+        self.nth(self.count_upto(label).checked_sub(1)?)
+            .filter(|it| it.label == label)
+    }
+
+    pub(crate) fn after<'a>(
+        &'a self,
+        label: Option<&str>,
+    ) -> impl Iterator<Item = PartRef<'a>> + use<'a> {
+        (label.map_or(0, |it| self.count_upto(it))..self.len()).filter_map(|it| self.nth(it))
+    }
+
+    fn count_upto(&self, label: &str) -> usize {
+        let text = self.value.as_ref();
+        self.places
+            .spans
+            .partition_point(|it| *it.part_in(text).label <= *label)
+    }
+}

@@ -1,0 +1,180 @@
+//! Counters: the sum of the version, the increments with an ID, and each writer's totals.
+//!
+//! This is a CRDT in the manner of a PN-counter. Each writer changes only its own total, so two
+//! replicas merge by keeping each writer's later total, and no concurrent increment is lost. Unlike
+//! in a PN-counter, a total is one signed number, and its write ID decides which is later.
+
+pub(super) mod adding;
+pub(super) mod number;
+
+use super::parts::LiveParts;
+use super::parts::sum::total_of;
+use super::query::PatchQuery;
+use super::stored::StoredCell;
+use crate::core::id::timestamp::Timestamp;
+use crate::core::write::cell::NameRef;
+use crate::core::write::decimal::Decimal;
+use crate::core::write::life::{Basis, Life, LifeTag};
+use crate::core::write::patch::{PatchError, ReservedId};
+use crate::core::write::plan::{Fold, PatchPlan, PlannedLife, RunningTotal};
+
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Counter<'a>(pub(super) LiveParts<'a>);
+
+/// Reads.
+impl<'a> Counter<'a> {
+    pub(super) fn sum(self) -> i128 {
+        let start = match self.0.version() {
+            // The version takes the place of the initial value.
+            Some(_) => self.0.parts.base().amount,
+            None => self.initial().unwrap_or(0),
+        };
+        let initials = self.initials().map(StoredCell::amount);
+        let amounts = self.0.groups().map(|group| group.sums.amount);
+        amounts.fold(
+            initials.fold(start, i128::saturating_sub),
+            i128::saturating_add,
+        )
+    }
+
+    /// Returns the latest of the lives' initial values.
+    pub(super) fn initial(self) -> Option<i128> {
+        self.initials()
+            .max_by_key(|it| it.id())
+            .map(StoredCell::amount)
+    }
+
+    fn initials(self) -> impl Iterator<Item = &'a StoredCell> {
+        // Below level 4, all lives share one cell.
+        let shared = self
+            .0
+            .get(NameRef::Increment(ReservedId::Initial.label().as_bytes()));
+        let own = self.0.between(
+            NameRef::InitialOf(&Life::LEAST),
+            Some(NameRef::InitialOf(&Life::GREATEST)),
+        );
+        own.chain(shared)
+    }
+
+    /// Returns the amount of the increment with this ID.
+    pub(super) fn amount_of(self, id: &str) -> Option<i128> {
+        self.0
+            .get(NameRef::Increment(id.as_bytes()))
+            .map(StoredCell::amount)
+    }
+
+    /// Returns the ID and the amount of each increment that has one, by ID. The initial value is
+    /// left out, because it would not count beside the PUT of an import.
+    pub(super) fn named_increments(self) -> Vec<(&'a str, i128)> {
+        let cells = self
+            .0
+            .cells()
+            .filter(|it| matches!(it.name(), NameRef::Increment(..)));
+        let cells = cells.filter(|cell| cell.label() != ReservedId::Initial.label());
+        cells.map(|cell| (cell.label(), cell.amount())).collect()
+    }
+}
+
+/// Writes.
+impl<'a> Counter<'a> {
+    /// Completes the plan of an increment.
+    pub(super) fn plan(
+        self,
+        amount: i64,
+        id: Option<&str>,
+        query: PatchQuery,
+        plan: &mut PatchPlan,
+    ) -> Result<(), PatchError> {
+        let shares = total_of(self.0.number_shares()).map_or(Some(0), Decimal::to_integer);
+        let counter = self
+            .sum()
+            .saturating_add(shares.ok_or(PatchError::WrongType)?.into());
+        match id {
+            Some(id) if id == ReservedId::Initial.label() => {
+                plan.is_named_by_life = query.context.has_strings;
+                plan.repeated_amount = self.initial();
+            }
+            Some(id) => plan.repeated_amount = self.amount_of(id),
+            None => self.plan_total(query, counter, plan),
+        }
+        if plan.repeated_amount.is_none() {
+            check_range(counter, amount)?;
+        }
+        Ok(())
+    }
+
+    /// Chooses the total that an increment without an ID continues, and those that it folds.
+    fn plan_total(self, query: PatchQuery, counter: i128, plan: &mut PatchPlan) {
+        let PatchQuery { context, now, .. } = query;
+        let totals = self.open_totals(query, plan);
+        let Some(newest) = totals.first() else {
+            return;
+        };
+        if let (PlannedLife::Joined(tag), Some(own)) = (&mut plan.life, newest.tag()) {
+            tag.basis.clone_from(&own.basis);
+        }
+        let mut latest = (newest.first_id(), newest.amount());
+        // No version can come between totals that began at or below the horizon.
+        let unstable = totals.partition_point(|it| it.first_id().timestamp > context.gc_horizon);
+        if let [later @ .., earliest] = &totals[unstable..]
+            && !later.is_empty()
+        {
+            let amounts = later.iter().map(|total| total.amount());
+            let fold = Fold {
+                into: earliest.first_id(),
+                amount: amounts.fold(earliest.amount(), i128::saturating_add),
+                removed: later.iter().map(|total| total.first_id()).collect(),
+            };
+            if unstable == 0 {
+                latest = (fold.into, fold.amount);
+            }
+            plan.fold = Some(Box::new(fold));
+        }
+        // A reset that the replica lacks would erase this increment with an older total.
+        let window_start = |ms| Timestamp::from_ms(now.ms().saturating_sub(ms));
+        let closed_upto = (context.window_ms.map(window_start).unwrap_or_default())
+            .max(query.options.waived_upto);
+        let (first, amount) = latest;
+        if first.timestamp > closed_upto {
+            plan.total = Some(RunningTotal {
+                first,
+                amount,
+                counter,
+                valid: now..self.0.next_end().unwrap_or(now),
+            });
+        }
+    }
+
+    /// Returns the writer's live totals that the cells of `plan` may replace, the latest first.
+    fn open_totals(self, query: PatchQuery, plan: &PatchPlan) -> Vec<&'a StoredCell> {
+        let context = query.context;
+        let is_open = |cell: &&StoredCell| matches!(cell.name(), NameRef::Total(it) if it.timestamp > context.totals_ended_upto);
+        let is_bound = |tag: &LifeTag| tag.basis != Basis::Nothing;
+        let has_life = |total: &StoredCell| match (&plan.life, total.tag()) {
+            (PlannedLife::Untagged, None) => total.deadline() == plan.deadline,
+            (PlannedLife::Joined(new), Some(old)) => {
+                new.life == old.life && is_bound(new) == is_bound(old)
+            }
+            _ => false,
+        };
+        // Totals sort by their first write, and only shares follow them.
+        let totals = self
+            .0
+            .between(NameRef::InitialOf(&Life::GREATEST), None)
+            .filter(is_open);
+        let own = totals.filter(|it| it.id().writer == context.writer && has_life(it));
+        let mut own: Vec<_> = own.collect();
+        own.reverse();
+        let tag = own.first().copied().and_then(StoredCell::tag);
+        own.retain(|total| total.tag() == tag);
+        own
+    }
+}
+
+/// Checks that the counter stays within 64 bits. If concurrent increments have taken it beyond
+/// them, it may only move back.
+fn check_range(before: i128, amount: i64) -> Result<(), PatchError> {
+    let after = before.saturating_add(amount.into());
+    let is_allowed = i64::try_from(after).is_ok() || after.unsigned_abs() <= before.unsigned_abs();
+    is_allowed.then_some(()).ok_or(PatchError::Overflow)
+}

@@ -1,0 +1,151 @@
+//! Checks an increment against its key, and chooses the share that takes it (ADR 58).
+
+use std::sync::Arc;
+
+use super::number::Number;
+use crate::core::crdt::stored::StoredCell;
+use crate::core::crdt::{KeyCells, KeyView, PatchContext};
+use crate::core::id::timestamp::Timestamp;
+use crate::core::request::{Addition, RedisType};
+use crate::core::write::boxes::integer;
+use crate::core::write::decimal::{Decimal, NUMBER_BYTES_MAX};
+use crate::core::write::life::Life;
+use crate::core::write::patch::PatchError;
+use crate::core::write::plan::{PatchPlan, PlannedLife, PlannedShare};
+use crate::core::write::share::{Share, ShareAuthor};
+
+/// An increment that its key takes.
+#[derive(Debug)]
+pub(crate) struct CheckedAddition {
+    /// The label under which the field is stored.
+    pub(crate) label: Option<Arc<str>>,
+    amount: Decimal,
+    /// The number afterwards.
+    pub(crate) result: Decimal,
+}
+
+impl CheckedAddition {
+    /// `view` is `None` if the key is absent.
+    ///
+    /// # Errors
+    /// [`PatchError::Overflow`] if the value or the result is no number that a share can hold.
+    pub(crate) fn of(
+        addition: &Addition,
+        view: Option<&KeyView>,
+        cells: &KeyCells,
+        now: Timestamp,
+    ) -> Result<Self, PatchError> {
+        let has_parts = matches!(addition.kind, RedisType::Hash | RedisType::SortedSet);
+        if view.is_some_and(|it| it.kind() != addition.kind)
+            || has_parts != addition.label.is_some()
+        {
+            return Err(PatchError::WrongType);
+        }
+        let mut label = addition.label.clone();
+        let before = match (view, &mut label) {
+            (None, _) => Some(Decimal::default()),
+            (Some(view), Some(label)) => field_number(view, label, addition.is_integer),
+            (Some(view), None) => {
+                string_number(view, addition.is_integer).filter(|_| shows_shares(cells, now))
+            }
+        };
+        let fits = |it: &Decimal| it.fits() && (!addition.is_integer || it.to_integer().is_some());
+        let result = before
+            .filter(fits)
+            .map(|it| it.plus(addition.amount))
+            .filter(fits);
+        Ok(Self {
+            label,
+            amount: addition.amount,
+            result: result.ok_or(PatchError::Overflow)?,
+        })
+    }
+
+    /// Adds the share to a plan that has its life.
+    pub(crate) fn plan(
+        self,
+        cells: &KeyCells,
+        context: PatchContext,
+        now: Timestamp,
+        plan: &mut PatchPlan,
+    ) {
+        if let PlannedLife::Joined(tag) = &mut plan.life
+            && let Some(live) = cells.live_parts(now)
+            && let Some(cell) = match &self.label {
+                Some(label) => own_share(
+                    live.copies_of(label.as_bytes())
+                        .filter(|it| live.includes(it)),
+                    tag.life,
+                    context,
+                ),
+                None => own_share(live.number_shares(), tag.life, context),
+            }
+            && let Some((share, own_tag)) = cell.share().zip(cell.tag())
+        {
+            tag.basis.clone_from(&own_tag.basis);
+            let amount = share.amount.map(|it| it.plus(self.amount));
+            plan.shares = [PlannedShare::Continue(
+                cell.to_name(),
+                Share { amount, ..share },
+            )]
+            .into();
+        } else {
+            let author = ShareAuthor::new(context.writer, context.totals_ended_upto);
+            plan.shares = [PlannedShare::Begin(self.label, author, self.amount)].into();
+        }
+    }
+}
+
+/// Returns the latest of the live `cells` that is a share which the writer may continue.
+fn own_share<'a>(
+    cells: impl Iterator<Item = &'a StoredCell>,
+    life: Life,
+    context: PatchContext,
+) -> Option<&'a StoredCell> {
+    let is_own = |cell: &&StoredCell| {
+        let writer = cell.id().writer;
+        writer == context.writer
+            || context.inherits_shares && writer.member == context.writer.member
+    };
+    let open = cells.filter(|it| {
+        it.is_share() && it.life() == life && it.first_id().timestamp > context.totals_ended_upto
+    });
+    open.filter(is_own).max_by_key(|it| it.id())
+}
+
+/// Also gives `label` its stored spelling.
+fn field_number(view: &KeyView, label: &mut Arc<str>, is_integer: bool) -> Option<Decimal> {
+    let Some((stored, state)) = view.collection().find_state(label) else {
+        return Some(Decimal::default());
+    };
+    if *stored != **label {
+        *label = stored.into();
+    }
+    if is_integer && state.shares.is_none() {
+        return integer(state.text()?.as_bytes()).map(Decimal::from);
+    }
+    state.sum(label.as_bytes())?.exact()
+}
+
+fn string_number(view: &KeyView, is_integer: bool) -> Option<Decimal> {
+    let text = view
+        .string()
+        .filter(|it| it.expanded_size() <= NUMBER_BYTES_MAX)?
+        .string_bytes()?;
+    if is_integer {
+        integer(&text).map(Decimal::from)
+    } else {
+        Decimal::parse(&text)
+    }
+}
+
+/// False if patches have made the key's string, so that readers would ignore a share.
+fn shows_shares(cells: &KeyCells, now: Timestamp) -> bool {
+    let state = cells.live_parts(now).zip(cells.lead(now));
+    state.is_none_or(|(live, lead)| {
+        cells.later_box_field(now).is_none()
+            && Number(live)
+                .plus(Decimal::default(), lead.value_type(live.parts))
+                .is_some()
+    })
+}

@@ -1,0 +1,394 @@
+//! Decides which cells of a key can be collected, and when (protocol §22).
+//!
+//! - The parts of a life go together, once all have expired. Otherwise a late touch would restore
+//!   some of them, and different ones at each replica. In a large key, that takes several steps.
+//! - The version's life includes the cells that expire with it. They would otherwise return under
+//!   their own deadlines.
+//! - A cell stays while it may hide a field or member of the version. A touch can restore a removed
+//!   value, so no cell goes before a removed version does.
+//! - A lease goes after the last part of its life.
+//! - An expired string or version that does not give the key's value goes alone. The one that does
+//!   takes all others with it, or they would return.
+
+use super::lives::{Lives, Ruler};
+use super::parts::Parts;
+use super::parts::cell_list::LifeFilter;
+use super::parts::groups::{Group, Groups, last_time};
+use super::stored::StoredCell;
+use crate::core::accounting::schedule::{ByCleanup, Cleanup};
+use crate::core::accounting::summary::StoreSummary;
+use crate::core::id::timestamp::Timestamp;
+use crate::core::id::writer::WriteId;
+use crate::core::request::PARTS_PER_STEP;
+use crate::core::write::cell::CellName;
+use crate::core::write::life::Life;
+
+/// A unit of collection in a key with cells.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Garbage {
+    /// The version or the string that gives the key's value, if there is one. The cells that expire
+    /// with it go too, and so do all other strings and a PUT that it has outvoted.
+    Value,
+    /// The version while a string of another life leads, and the cells that require it.
+    OutvotedVersion,
+    /// The expired cells of a life.
+    Life(Life),
+    /// A tombstone, an unused lease, or a string that does not lead.
+    Cell(CellName),
+}
+
+impl Garbage {
+    /// True if all cells of `group` belong to the garbage.
+    fn includes(&self, group: &Group) -> bool {
+        let key = group.key;
+        match self {
+            Self::Value => key.follows_version,
+            Self::Life(life) => !key.follows_version && key.life == *life && !key.hides,
+            Self::OutvotedVersion | Self::Cell(_) => false,
+        }
+    }
+}
+
+type NamedIds = Vec<(CellName, WriteId)>;
+
+/// One step of the search for garbage in a large key.
+#[derive(Debug)]
+pub(crate) struct Sweep {
+    pub(crate) found: NamedIds,
+    pub(crate) examined: usize,
+    /// The name after which the search goes on; `None` if it begins again.
+    pub(super) last: Option<CellName>,
+}
+
+/// The parts of one key, as the collection sees them.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct KeyGarbage<'a> {
+    pub(super) lives: &'a Lives,
+    pub(super) parts: Option<&'a Parts>,
+}
+
+impl<'a> KeyGarbage<'a> {
+    /// Returns for each kind of tombstone a time at or before that of the first collection.
+    pub(super) fn collection_times(self) -> ByCleanup<Timestamp> {
+        self.times_where(|_| true)
+    }
+
+    /// Returns the garbage of one kind that is due by `upto` and that `includes` selects as in
+    /// [`Self::first_collection`], with its times. It lists at most `count_max` of each sort.
+    pub(crate) fn due(
+        self,
+        cleanup: Cleanup,
+        upto: Timestamp,
+        includes: impl Fn(Option<Timestamp>) -> bool + Copy,
+        count_max: usize,
+    ) -> Vec<(Timestamp, Garbage)> {
+        let mut due = Vec::new();
+        if let Some(strings) = self
+            .lives
+            .strings()
+            .filter(|_| cleanup == Cleanup::CollectDeleted && includes(None))
+        {
+            let ended = strings.ended_upto(upto).take(count_max);
+            due.extend(ended.map(|it| (it.id.timestamp, Garbage::Cell(it.name.clone()))));
+        }
+        for (kind, due_at, garbage) in self.ended_values() {
+            if kind == cleanup && due_at <= upto && includes(self.began(&garbage)) {
+                due.push((due_at, garbage));
+            }
+        }
+        if self.awaits_version() {
+            return due;
+        }
+        if let Some(groups) = self.groups().filter(|_| cleanup == Cleanup::CollectExpired) {
+            let lives = groups
+                .due_lives(upto, move |began| includes(Some(began)))
+                .take(count_max);
+            due.extend(lives.map(|(due_at, life)| (due_at, Garbage::Life(life))));
+        }
+        if cleanup == Cleanup::CollectExpired && includes(None) {
+            let leases = self
+                .lives
+                .leases()
+                .unused_upto(upto, |it| self.uses(it))
+                .take(count_max);
+            due.extend(leases.map(|it| (it.id.timestamp, Garbage::Cell(CellName::Lease(it.life)))));
+        }
+        if let Some(parts) = self.parts.filter(|_| includes(None)) {
+            let tombstones = parts
+                .cells()
+                .garbage(cleanup, upto, parts.base())
+                .take(count_max);
+            due.extend(tombstones.map(|it| (it.due_at(), Garbage::Cell(it.to_name()))));
+        }
+        due
+    }
+
+    /// Returns the start of the version or life that `garbage` ends, if it ends one.
+    fn began(self, garbage: &Garbage) -> Option<Timestamp> {
+        match garbage {
+            // A member that is away may have touched any of the lives, so the oldest counts.
+            Garbage::Value => {
+                let version = self
+                    .lives
+                    .version_id()
+                    .filter(|_| self.includes_version(garbage));
+                let strings = self.lives.string_lives().map(|it| it.life.began());
+                strings.chain(version.map(|id| id.timestamp)).min()
+            }
+            Garbage::OutvotedVersion => self.lives.version_id().map(|id| id.timestamp),
+            Garbage::Life(life) => Some(life.began()),
+            Garbage::Cell(name) => name.string_origin().map(|id| id.timestamp),
+        }
+    }
+
+    /// True if the key's version goes with `garbage`. No string takes a DELETE's tombstone along.
+    pub(crate) fn includes_version(self, garbage: &Garbage) -> bool {
+        match garbage {
+            Garbage::Value => self.lives.version_life().is_some() || self.lives.leader().is_none(),
+            Garbage::OutvotedVersion => true,
+            Garbage::Life(_) | Garbage::Cell(_) => false,
+        }
+    }
+
+    /// Like [`Self::collection_times`], for the garbage of one kind whose [start](Self::began)
+    /// satisfies `includes`. Tombstones and leases have none. The condition must change at most
+    /// once as the time grows.
+    pub(crate) fn first_collection(
+        self,
+        cleanup: Cleanup,
+        includes: impl Fn(Option<Timestamp>) -> bool,
+    ) -> Timestamp {
+        self.times_where(includes)[cleanup]
+    }
+
+    fn times_where(self, includes: impl Fn(Option<Timestamp>) -> bool) -> ByCleanup<Timestamp> {
+        let frees_cells = !self.awaits_version();
+        let parts = self.parts.filter(|_| frees_cells);
+        let mut times = parts
+            .filter(|_| includes(None))
+            .map_or(ByCleanup::NEVER, |it| it.tombstones().due);
+        let mut add =
+            |cleanup: Cleanup, due_at: Timestamp| times[cleanup] = due_at.min(times[cleanup]);
+        if let Some(parts) = parts {
+            let lives = parts.groups().ended(|began| includes(Some(began)));
+            add(Cleanup::CollectExpired, lives.due.first);
+        }
+        if frees_cells && includes(None) {
+            let leases = self.lives.leases().unused(|it| self.uses(it));
+            add(Cleanup::CollectExpired, leases.written.first);
+        }
+        if let Some(strings) = self.lives.strings().filter(|_| includes(None)) {
+            add(Cleanup::CollectDeleted, strings.ended().written.first);
+        }
+        for (cleanup, due_at, garbage) in self.ended_values() {
+            if includes(self.began(&garbage)) {
+                add(cleanup, due_at);
+            }
+        }
+        times
+    }
+
+    /// Returns the names and write IDs of the cells that make up `garbage`.
+    pub(crate) fn cells_of(self, garbage: &Garbage) -> NamedIds {
+        let mut cells = Vec::new();
+        if let Some(lives) = self.lives_in(garbage) {
+            cells.extend(self.parts_where(lives, |group, _| garbage.includes(group)));
+        }
+        match garbage {
+            Garbage::Cell(name) => {
+                let part = || Some(self.parts?.cells().get(name.into())?.id());
+                let id = self.lives.id_of(name).or_else(part);
+                cells.extend(id.map(|id| (name.clone(), id)));
+            }
+            Garbage::Life(_) => {}
+            Garbage::Value => {
+                for string in self.lives.string_lives() {
+                    cells.push((string.cell.name.clone(), string.cell.id));
+                    let lease = self
+                        .lives
+                        .lease(string.life)
+                        .filter(|_| !string.is_rewrite());
+                    cells.extend(lease.map(|it| (CellName::Lease(it.life), it.id)));
+                }
+            }
+            Garbage::OutvotedVersion => {
+                let lives = LifeFilter::of(self.followers().map(|it| it.key.life));
+                cells.extend(self.parts_where(lives, |_, cell| {
+                    self.lives.ruler(cell) == Ruler::VersionByBasis
+                }));
+                let rewrite = self.lives.string_lives().find(|it| it.is_rewrite());
+                cells.extend(rewrite.map(|it| (it.cell.name.clone(), it.cell.id)));
+            }
+        }
+        cells
+    }
+
+    /// Examines the next cells of a large key for those that belong to `garbage`. Returns `None` if
+    /// [`Self::cells_of`] needs no long search.
+    pub(super) fn next_cells_of(self, garbage: &Garbage) -> Option<Sweep> {
+        let parts = self.parts.filter(|it| it.is_large())?;
+        let lives = self.lives_in(garbage)?;
+        let after = parts.swept_upto.as_deref().map(Into::into);
+        let examined: Vec<_> = parts
+            .cells()
+            .around(after, lives)
+            .take(PARTS_PER_STEP)
+            .collect();
+        let found = examined.iter().filter(|cell| {
+            lives.passes(cell)
+                && parts
+                    .group_of(cell, self.lives)
+                    .is_some_and(|it| garbage.includes(it))
+        });
+        Some(Sweep {
+            found: found.map(|it| (it.to_name(), it.id())).collect(),
+            examined: examined.len(),
+            last: examined.get(PARTS_PER_STEP - 1).map(|it| it.to_name()),
+        })
+    }
+
+    /// Returns the lives of the groups that belong to `garbage`, if there are any.
+    fn lives_in(self, garbage: &Garbage) -> Option<LifeFilter> {
+        match garbage {
+            Garbage::Value => {
+                self.followers().next()?;
+                Some(LifeFilter::of(self.followers().map(|it| it.key.life)))
+            }
+            Garbage::Life(life) => {
+                self.groups()?
+                    .of_life(*life)
+                    .find(|it| garbage.includes(it))?;
+                Some(LifeFilter::of([*life]))
+            }
+            Garbage::OutvotedVersion | Garbage::Cell(_) => None,
+        }
+    }
+
+    /// Returns the names and write IDs of the parts that pass `lives` and satisfy `includes`.
+    fn parts_where(
+        self,
+        lives: LifeFilter,
+        includes: impl Fn(&Group, &StoredCell) -> bool,
+    ) -> impl Iterator<Item = (CellName, WriteId)> {
+        let cells = self
+            .parts
+            .into_iter()
+            .flat_map(move |it| it.cells().around(None, lives));
+        cells
+            .filter(move |it| lives.passes(it))
+            .filter_map(move |cell| {
+                let group = self.parts?.group_of(cell, self.lives)?;
+                includes(group, cell).then(|| (cell.to_name(), cell.id()))
+            })
+    }
+
+    /// Returns the counts of the tombstones, the expired cells and the unused leases. Those that
+    /// stay because a live part needs them are left out, as the collection cannot free them.
+    pub(super) fn tombstone_summary(self) -> StoreSummary {
+        let mut summary = StoreSummary::default();
+        if let Some(strings) = self.lives.strings() {
+            summary.deletes = strings.ended().count as u64;
+            summary.tombstones = if self.lives.term().has_value {
+                summary.deletes
+            } else {
+                strings.len() as u64
+            };
+        }
+        if self.lives.term().has_value && self.awaits_version() {
+            return summary;
+        }
+        if let Some(sums) = self.parts.map(Parts::tombstones) {
+            summary.tombstones += sums.count as u64;
+            summary.deletes += sums.removals as u64;
+            summary.tombstone_bytes = sums.weight as u64;
+        }
+        if let Some(groups) = self.groups() {
+            let ended = groups.ended(|_| true);
+            summary.tombstones += ended.cells as u64;
+            summary.tombstone_bytes += ended.weight as u64;
+            if groups.followers().all(|group| group.is_expired) {
+                for group in groups.followers().filter(|group| !group.key.hides) {
+                    summary.tombstones += group.sums.count as u64;
+                    summary.tombstone_bytes += group.sums.weight as u64;
+                }
+            }
+        }
+        summary.tombstones += self.lives.leases().unused(|it| self.uses(it)).count as u64;
+        summary
+    }
+
+    /// True if the version or any cell with a value belongs to `life`, even if it has expired.
+    pub(super) fn uses(self, life: Life) -> bool {
+        self.lives.version_life() == Some(life)
+            || self.lives.strings().is_some_and(|it| it.has_life(life))
+            || self.groups().is_some_and(|it| it.has_life(life))
+    }
+
+    fn groups(self) -> Option<&'a Groups> {
+        self.parts.map(Parts::groups)
+    }
+
+    /// True if no part or lease may be collected before the version is.
+    fn awaits_version(self) -> bool {
+        self.lives.term().is_removed()
+            || self.lives.is_version_outvoted() && self.lives.version_life().is_some()
+    }
+
+    /// Returns the whole values that have ended or do not lead, each with its kind of collection
+    /// and the time from which that is possible.
+    fn ended_values(self) -> impl Iterator<Item = (Cleanup, Timestamp, Garbage)> {
+        self.outvoted_strings()
+            .chain(self.ended_value())
+            .chain(self.outvoted_version())
+    }
+
+    fn outvoted_strings(self) -> impl Iterator<Item = (Cleanup, Timestamp, Garbage)> {
+        let leading = self.lives.leading_life();
+        let others = self
+            .lives
+            .string_lives()
+            .filter(move |it| Some(it.life) != leading && !it.is_rewrite());
+        others.map(|it| {
+            (
+                Cleanup::CollectExpired,
+                it.due_at(),
+                Garbage::Cell(it.cell.name.clone()),
+            )
+        })
+    }
+
+    fn outvoted_version(self) -> Option<(Cleanup, Timestamp, Garbage)> {
+        if !self.lives.is_version_outvoted() {
+            return None;
+        }
+        let cleanup = match self.lives.version_life() {
+            Some(_) => Cleanup::CollectExpired,
+            None => Cleanup::CollectDeleted,
+        };
+        let due_at = self
+            .followers()
+            .map(|it| it.latest)
+            .fold(self.lives.version_due_at()?, Timestamp::max);
+        Some((cleanup, due_at, Garbage::OutvotedVersion))
+    }
+
+    fn followers(self) -> impl Iterator<Item = &'a Group> {
+        self.groups().into_iter().flat_map(Groups::followers)
+    }
+
+    fn ended_value(self) -> Option<(Cleanup, Timestamp, Garbage)> {
+        let term = self.lives.term();
+        if term.has_value {
+            return None;
+        }
+        let followed_upto = last_time(self.followers());
+        let (cleanup, due_at) = match (self.lives.leader(), self.lives.version_id()) {
+            (Some(leader), _) => (Cleanup::CollectExpired, leader.due_at),
+            _ if term.is_removed() => (Cleanup::CollectExpired, self.lives.version_due_at()?),
+            (None, Some(id)) => (Cleanup::CollectDeleted, id.timestamp),
+            _ if followed_upto > Timestamp::ZERO => (Cleanup::CollectExpired, followed_upto),
+            _ => return None,
+        };
+        Some((cleanup, due_at.max(followed_upto), Garbage::Value))
+    }
+}

@@ -1,0 +1,227 @@
+//! A key as the Redis port sees it at one time.
+
+pub(super) mod answering;
+pub(super) mod editing;
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use self::answering::{AnswerBudget, Answering};
+use self::editing::ResolvedEdit;
+use super::KeyCells;
+use super::collection::Collection;
+use super::collection::version_parts::{MergedPart, PartSpans, VersionParts};
+use super::list::Elements;
+use crate::core::id::Key;
+use crate::core::id::timestamp::Timestamp;
+use crate::core::request::{
+    AnswerHead, AnswerWriter, Edit, Extent, KeyOutcome, KeyQuery, RedisType,
+};
+use crate::core::write::Value;
+use crate::core::write::boxes::is_box_name;
+use crate::core::write::cell::{NameRef, ValueType};
+use crate::core::write::element::ElementKind;
+use crate::core::write::patch::WHOLE_BYTES_MAX;
+
+/// A key that exists. An owned view is a snapshot, which shares its parts with the store.
+#[derive(Debug, Clone)]
+pub struct KeyView<'a> {
+    value_type: ValueType,
+    /// A string has neither `version` nor `cells`.
+    string: Option<Value>,
+    version: Option<VersionParts>,
+    cells: Option<Cow<'a, KeyCells>>,
+    now: Timestamp,
+    pub(crate) until: Timestamp,
+    /// The answer to [`KeyQuery::Memory`]. The store sets it for that query.
+    pub(crate) memory: usize,
+}
+
+impl<'a> KeyView<'a> {
+    /// Returns the view of a value that expires at `until`. Takes time in proportion to its size.
+    pub fn of(value: &Value, until: Timestamp, now: Timestamp) -> Self {
+        Self::of_version(value, until, now, |it| PartSpans::of(it).into())
+    }
+
+    /// Like [`KeyView::of`]. `index` may have the places of the value's parts in a cache.
+    pub(crate) fn of_version(
+        value: &Value,
+        until: Timestamp,
+        now: Timestamp,
+        index: impl FnOnce(&Value) -> Arc<PartSpans>,
+    ) -> Self {
+        let version = (!value.is_string()).then(|| VersionParts {
+            value: value.clone(),
+            places: index(value),
+        });
+        Self {
+            value_type: version
+                .as_ref()
+                .map_or(ValueType::Other, VersionParts::value_type),
+            string: version.is_none().then(|| value.clone()),
+            version,
+            cells: None,
+            now,
+            until,
+            memory: value.size(),
+        }
+    }
+
+    /// Like [`KeyView::of_version`]. Returns `None` if the key is absent.
+    pub(crate) fn of_cells(
+        cells: Cow<'a, KeyCells>,
+        now: Timestamp,
+        index: impl FnOnce(&Value) -> Arc<PartSpans>,
+    ) -> Option<Self> {
+        let lead = cells.lead(now)?;
+        let value_type = cells.parts.as_ref().map(|it| lead.value_type(it));
+        if value_type == Some(ValueType::Counter) || may_be_string(&cells, now) {
+            return Some(Self::of(&cells.value_at(now)?.0, lead.until, now));
+        }
+        let mut view = match cells.lives.value_at(now) {
+            Some(value) => Self::of_version(value, lead.until, now, index),
+            None => Self {
+                value_type: value_type?,
+                string: None,
+                version: None,
+                cells: None,
+                now,
+                until: lead.until,
+                memory: 0,
+            },
+        };
+        // An array with other items than strings takes no patches.
+        view.cells = (value_type == Some(view.value_type)).then_some(cells);
+        Some(view)
+    }
+
+    pub(crate) fn into_owned(self) -> KeyView<'static> {
+        KeyView {
+            cells: self.cells.map(|it| Cow::Owned(it.into_owned())),
+            ..self
+        }
+    }
+
+    /// Returns the value of a string.
+    pub(super) fn string(&self) -> Option<&Value> {
+        self.string.as_ref()
+    }
+
+    pub(super) fn collection(&self) -> Collection<'_> {
+        Collection {
+            value_type: self.value_type,
+            version: self.version.as_ref(),
+            cells: self.cells.as_ref().and_then(|it| it.live_parts(self.now)),
+        }
+    }
+
+    pub(crate) fn kind(&self) -> RedisType {
+        self.collection().kind()
+    }
+
+    /// Returns the text that lists and watches show in place of an oversized value.
+    pub(crate) fn summary(&self) -> Value {
+        let kind = self.kind().name();
+        let parts = self.collection().len();
+        Value::from_trusted(&format!(
+            r#"{{"$summary":{{"type":"{kind}","parts":{parts}}}}}"#
+        ))
+    }
+
+    /// Returns the start of the value of a list or a stream, up to its first element.
+    pub(crate) fn opening(&self, kind: ElementKind) -> String {
+        Elements(self.collection()).opening(kind)
+    }
+
+    /// Iterates in order over the parts beyond `label`.
+    pub(crate) fn parts_after<'b>(
+        &'b self,
+        label: Option<&'b str>,
+    ) -> impl Iterator<Item = MergedPart<'b>> {
+        self.collection().after(label).flatten()
+    }
+
+    /// Returns the encoded [answer](crate::core::request::Answer). That may take long.
+    pub fn answer(&self, query: &KeyQuery) -> Value {
+        self.answer_up_to(query, WHOLE_BYTES_MAX)
+    }
+
+    /// Like [`KeyView::answer`], for an answer that is cut after `bytes_max` bytes.
+    pub(crate) fn answer_up_to(&self, query: &KeyQuery, bytes_max: usize) -> Value {
+        let mut writer = AnswerWriter::new();
+        self.write_answer(
+            query,
+            &mut writer,
+            &mut AnswerBudget::of_response(bytes_max),
+        );
+        writer.finish()
+    }
+
+    /// Returns the encoded answers, unless they exceed `budget`.
+    pub(crate) fn answers_within(
+        &self,
+        queries: &[KeyQuery],
+        budget: &mut AnswerBudget,
+    ) -> Option<Value> {
+        let mut writer = AnswerWriter::new();
+        let fit = queries
+            .iter()
+            .all(|it| self.write_answer(it, &mut writer, budget) != Extent::Cut);
+        fit.then(|| writer.finish())
+    }
+
+    fn write_answer(
+        &self,
+        query: &KeyQuery,
+        writer: &mut AnswerWriter,
+        budget: &mut AnswerBudget,
+    ) -> Extent {
+        let collection = self.collection();
+        let deadline_ms = (self.until < Timestamp::MAX).then(|| self.until.ms());
+        let head = AnswerHead {
+            kind: collection.kind(),
+            len: collection.len(),
+            deadline_ms,
+            ttl_ms: deadline_ms.map(|it| it.saturating_sub(self.now.ms())),
+            number: matches!(query, KeyQuery::Memory).then_some(self.memory),
+            extent: Extent::Complete,
+        };
+        Answering {
+            collection,
+            string: self.string.as_ref(),
+            head,
+            writer,
+            budget,
+        }
+        .run(query)
+    }
+
+    /// Returns the write that makes `edit`. `view` is `None` if the key is absent.
+    ///
+    /// # Errors
+    /// The outcome, if nothing must be written.
+    pub fn resolve(
+        view: Option<&Self>,
+        key: &Key,
+        edit: &Edit,
+        now: Timestamp,
+    ) -> Result<ResolvedEdit, KeyOutcome> {
+        editing::resolve(view.map(Self::collection), key, edit, now)
+    }
+}
+
+/// True if a string or a box gives the value, or patches have made a box.
+fn may_be_string(cells: &KeyCells, now: Timestamp) -> bool {
+    if let Some(value) = cells.lives.value_at(now) {
+        return value.is_string() || cells.lives.has_string_value();
+    }
+    cells.live_parts(now).is_some_and(|live| {
+        let first = live
+            .parts
+            .cells()
+            .iter()
+            .next()
+            .filter(|it| live.includes(it));
+        first.is_some_and(|it| matches!(it.name(), NameRef::Field(label, _) if is_box_name(label)))
+    })
+}

@@ -1,0 +1,483 @@
+//! Decides which life gives a key its whole value, and when each part of the key expires.
+//!
+//! That value is the version's, unless one of the [`Strings`] leads. For the parts, the leading
+//! string then takes the version's place.
+//!
+//! A lease overrides the deadline of its life. It extends the version only if it has a copy of the
+//! value, and reads then use that copy. Replicas thus agree whether or not they had removed the
+//! version's own value when the lease arrived.
+
+pub(super) mod leases;
+pub(super) mod strings;
+
+use std::sync::Arc;
+
+use self::leases::{Lease, Leases, ValueCopy};
+use self::strings::{Leader, StringLife, Strings};
+use super::CellHeader;
+use super::stored::StoredCell;
+use crate::core::accounting::weights;
+use crate::core::id::timestamp::Timestamp;
+use crate::core::id::writer::WriteId;
+use crate::core::write::cell::{Cell, CellContent, CellName, NameRef};
+use crate::core::write::life::Life;
+use crate::core::write::value::OptionalValue;
+use crate::core::write::{Content, Value, Version};
+
+/// The version as its write has left it, apart from the removal of an expired value.
+#[derive(Debug, Clone)]
+struct OwnVersion {
+    id: WriteId,
+    /// Zero in the tombstone of a DELETE, and [`Timestamp::MAX`] if the value never expires.
+    deadline: Timestamp,
+    value: OptionalValue,
+}
+
+impl OwnVersion {
+    /// Returns the remains of a version whose value a string has replaced.
+    fn rewritten(id: WriteId) -> Self {
+        Self {
+            id,
+            deadline: id.timestamp,
+            value: OptionalValue::new(None),
+        }
+    }
+}
+
+/// The state of the version or the leading string under its lease.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Term {
+    /// Zero without a version and for a DELETE, and [`Timestamp::MAX`] if there is no deadline.
+    pub(super) deadline: Timestamp,
+    pub(super) has_value: bool,
+}
+
+impl Term {
+    /// Returns the time from which the version has no value: zero if it has none.
+    pub(super) fn live_until(self) -> Timestamp {
+        if self.has_value {
+            self.deadline
+        } else {
+            Timestamp::ZERO
+        }
+    }
+
+    /// True if the version had a value, which an expiry has removed.
+    pub(super) fn is_removed(self) -> bool {
+        !self.has_value && self.deadline > Timestamp::ZERO
+    }
+}
+
+/// The source of a cell's deadline.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Ruler {
+    /// The cell expires with the version, because its patch required the key to exist.
+    VersionByBasis,
+    /// The cell expires with the version, because it is dated before the version's deadline.
+    VersionByDate,
+    /// The cell expires with its own life.
+    Life,
+}
+
+/// The version, the leases and the strings of one key.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Lives {
+    version: Option<OwnVersion>,
+    leases: Leases,
+    /// `None` while the key has no string cell.
+    strings: Option<Box<Strings>>,
+}
+
+/// Changes.
+impl Lives {
+    /// Reverses [`Lives::lone_string`].
+    pub(super) fn of_lone_string(cell: Cell, lease: Option<Lease>) -> Self {
+        let mut lives = Self {
+            version: match cell.name {
+                CellName::Rewrite(id) => Some(OwnVersion::rewritten(id)),
+                _ => None,
+            },
+            leases: lease.map_or_else(Leases::default, Leases::One),
+            strings: None,
+        };
+        lives.insert(cell.into());
+        lives
+    }
+
+    /// Adopts the key's new version, and erases the cells that are older than it.
+    pub(super) fn set_version(&mut self, version: Option<&Version>) {
+        self.version = version.map(|version| OwnVersion {
+            id: version.id,
+            deadline: match version.content {
+                Content::Tombstone => Timestamp::ZERO,
+                _ => version.absent_from().unwrap_or(Timestamp::MAX),
+            },
+            value: OptionalValue::new(version.content.value().cloned()),
+        });
+        if let Some(version) = version.filter(|_| self.leases.len() > 0) {
+            self.leases.erase_before(version.id);
+        }
+        if let Some(mut strings) = self.strings.take() {
+            strings.retain_admitted(|cell| self.admits(cell));
+            self.strings = Some(strings);
+            self.review_strings();
+        }
+    }
+
+    /// Stores a lease or a string, in place of any with its name.
+    pub(super) fn insert(&mut self, cell: Arc<Cell>) {
+        match cell.name {
+            CellName::Lease(life) => self.set_lease(life, &cell),
+            _ => self.strings.get_or_insert_default().insert(cell),
+        }
+        self.review_strings();
+    }
+
+    /// Removes a lease or a string.
+    pub(super) fn remove(&mut self, name: &CellName) {
+        if let CellName::Lease(life) = name {
+            self.leases.remove(*life);
+        } else if let Some(strings) = &mut self.strings {
+            strings.remove(name);
+        }
+        self.review_strings();
+    }
+
+    /// See [`Leases::set_used`].
+    pub(super) fn set_lease_used(&mut self, life: Life, is_used: bool) {
+        self.leases.set_used(life, is_used);
+    }
+
+    /// Frees the value that a rewrite has replaced, and finds the leader.
+    fn review_strings(&mut self) {
+        let Some(mut strings) = self.strings.take().filter(|it| it.len() > 0) else {
+            return;
+        };
+        if let Some(version) = self.version.as_mut().filter(|_| strings.has_rewrite()) {
+            *version = OwnVersion::rewritten(version.id);
+            self.leases
+                .set_copy(Life::begun_by(version.id), ValueCopy::Missing);
+        }
+        strings.elect(&self.leases, self.version_lease().map(|it| it.id));
+        self.strings = Some(strings);
+    }
+
+    /// Stores the lease in `cell`, in place of any other of this life.
+    fn set_lease(&mut self, life: Life, cell: &Cell) {
+        // All copies are equal, so one buffer serves for them.
+        let present = self
+            .version_value()
+            .filter(|_| self.version_life() == Some(life));
+        let lease = Lease {
+            life,
+            id: cell.id,
+            deadline: cell.deadline.unwrap_or(Timestamp::MAX),
+            copy: match &cell.content {
+                CellContent::Lease(Some(copy)) => ValueCopy::Held(present.unwrap_or(copy).clone()),
+                CellContent::Expired => ValueCopy::Removed,
+                _ => ValueCopy::Missing,
+            },
+        };
+        self.leases.set(lease);
+    }
+
+    /// Removes the version's value and each copy, if its own deadline is at most `upto`. A value
+    /// whose lease has ended earlier stays, because a later lease may lack a copy.
+    pub(super) fn expire(&mut self, upto: Timestamp) {
+        let is_due = |deadline| deadline <= upto && deadline < Timestamp::MAX;
+        if let Some(version) = self.version.as_mut().filter(|it| is_due(it.deadline)) {
+            version.value = OptionalValue::new(None);
+        }
+        if let Some(strings) = &mut self.strings {
+            strings.expire(is_due);
+        }
+        let due = self.leases.with_copies().filter(|it| is_due(it.deadline));
+        for life in due.map(|it| it.life).collect::<Vec<_>>() {
+            self.leases.set_copy(life, ValueCopy::Removed);
+        }
+    }
+}
+
+/// Queries.
+impl Lives {
+    pub(super) fn is_empty(&self) -> bool {
+        self.version.is_none() && self.cell_count() == 0
+    }
+
+    pub(super) fn version_id(&self) -> Option<WriteId> {
+        self.version.as_ref().map(|it| it.id)
+    }
+
+    /// Returns the life of the version, unless there is none or it is a DELETE.
+    pub(super) fn version_life(&self) -> Option<Life> {
+        let put = self.version.as_ref();
+        let put = put.filter(|it| it.deadline > Timestamp::ZERO)?;
+        Some(Life::begun_by(put.id))
+    }
+
+    /// True if the version is later than a cell with this first write ID.
+    pub(super) fn erases(&self, first_id: WriteId) -> bool {
+        self.version_id() > Some(first_id)
+    }
+
+    /// True if `cell` can exist beside the version.
+    pub(super) fn admits(&self, cell: &Cell) -> bool {
+        match cell.name {
+            CellName::Rewrite(id) => self.version_id() == Some(id),
+            _ => !self.erases(cell.first_id()),
+        }
+    }
+
+    pub(super) fn leases(&self) -> &Leases {
+        &self.leases
+    }
+
+    pub(super) fn lease(&self, life: Life) -> Option<&Lease> {
+        self.leases.get(life)
+    }
+
+    /// Returns the lease that overrides the version's deadline and value.
+    fn version_lease(&self) -> Option<&Lease> {
+        let lease = self.lease(self.version_life()?);
+        lease.filter(|it| !matches!(it.copy, ValueCopy::Missing))
+    }
+
+    /// Returns the life of [`Lives::value`].
+    pub(super) fn leading_life(&self) -> Option<Life> {
+        self.leader()
+            .map(|it| it.life)
+            .or_else(|| self.version_life())
+    }
+
+    /// Returns the write of [`Lives::value`].
+    pub(super) fn value_id(&self) -> Option<WriteId> {
+        self.leader()
+            .map(|it| it.cell.id)
+            .or_else(|| self.version_id())
+    }
+
+    /// Returns the value of the leading string or the version, even if its deadline has passed.
+    pub(super) fn value(&self) -> Option<&Value> {
+        match self.leader() {
+            Some(leader) => leader.cell.value().filter(|_| !leader.is_removed),
+            None => self.version_value(),
+        }
+    }
+
+    fn version_value(&self) -> Option<&Value> {
+        match self.version_lease() {
+            Some(lease) => lease.held(),
+            None => self.version.as_ref()?.value.get(),
+        }
+    }
+
+    /// Like [`Lives::value`], unless the value has expired at `now`.
+    pub(super) fn value_at(&self, now: Timestamp) -> Option<&Value> {
+        self.value().filter(|_| now < self.term().deadline)
+    }
+
+    pub(super) fn term(&self) -> Term {
+        match self.leader() {
+            Some(leader) => Term {
+                deadline: leader.deadline,
+                has_value: !leader.is_removed,
+            },
+            None => self.version_term(),
+        }
+    }
+
+    /// Returns the GC horizon from which no concurrent write can extend the version's life.
+    pub(super) fn version_due_at(&self) -> Option<Timestamp> {
+        let id = self.version_id()?;
+        // The lease may have shortened the life, and a concurrent touch may still undo that.
+        let written = self.lease(Life::begun_by(id)).map_or(id, |lease| lease.id);
+        let own = written.timestamp.max(self.version_term().deadline);
+        let rewrite = self.string_lives().find(|it| it.is_rewrite());
+        Some(rewrite.map_or(own, StringLife::due_at))
+    }
+
+    fn version_term(&self) -> Term {
+        let (deadline, has_value) = match (self.version_lease(), &self.version) {
+            (Some(lease), _) => (lease.deadline, lease.held().is_some()),
+            (None, Some(version)) => (version.deadline, version.value.get().is_some()),
+            (None, None) => (Timestamp::ZERO, false),
+        };
+        Term {
+            deadline,
+            has_value,
+        }
+    }
+
+    /// Returns the value and the deadline for the record of a PUT. Without a value, it is expired.
+    pub(super) fn record_content(&self) -> Option<(Option<&Value>, Timestamp)> {
+        self.version_life()
+            .map(|_| (self.value(), self.term().deadline))
+    }
+
+    /// Returns the version's own content, if a lease or a string overrides it.
+    pub(super) fn unleased_content(&self) -> Option<Content> {
+        let is_overridden = self.version_lease().is_some() || self.leader().is_some();
+        let version = self
+            .version_life()
+            .and(self.version.as_ref())
+            .filter(|_| is_overridden)?;
+        Some(match (version.value.get().cloned(), version.deadline) {
+            (Some(value), Timestamp::MAX) => Content::Value(value),
+            (Some(value), deadline) => Content::Expiring(value, deadline),
+            (None, deadline) => Content::Expired(deadline),
+        })
+    }
+
+    /// Returns the source of the deadline of a cell that is no tombstone.
+    pub(super) fn ruler(&self, cell: &StoredCell) -> Ruler {
+        match cell.tag() {
+            Some(tag) if tag.basis.binds_to(self.version_id()) => Ruler::VersionByBasis,
+            Some(_) if cell.first_id().timestamp < self.term().deadline => Ruler::VersionByDate,
+            _ => Ruler::Life,
+        }
+    }
+
+    /// Returns the time at which a part expires. `own` is the deadline that it has without a lease.
+    pub(super) fn deadline_of(
+        &self,
+        life: Life,
+        follows_version: bool,
+        own: Timestamp,
+    ) -> Timestamp {
+        if follows_version {
+            self.term().deadline
+        } else {
+            self.lease(life).map_or(own, |lease| lease.deadline)
+        }
+    }
+
+    /// Returns the memory of the further leases and of the strings, without any value.
+    pub(super) fn structure_weight(&self) -> usize {
+        self.leases.weight() + self.strings.as_deref().map_or(0, Strings::weight)
+    }
+
+    /// Returns the memory of the values that the version's record lacks.
+    pub(super) fn value_weight(&self) -> usize {
+        let weight = |value: &Value| weights::allocation(value.size());
+        let own = self.version.as_ref().and_then(|it| it.value.get());
+        let mut sum = self.version_value().or(own).map_or(0, weight);
+        for lease in self
+            .leases
+            .with_copies()
+            .filter(|it| Some(it.life) != self.version_life())
+        {
+            sum += lease.held().map_or(0, weight);
+        }
+        for string in self.string_lives() {
+            sum += string.cell.value().map_or(0, weight);
+        }
+        sum - self.record_content().and_then(|it| it.0).map_or(0, weight)
+    }
+}
+
+/// The strings.
+impl Lives {
+    pub(super) fn strings(&self) -> Option<&Strings> {
+        self.strings.as_deref()
+    }
+
+    pub(super) fn string_lives(&self) -> impl Iterator<Item = StringLife<'_>> {
+        self.strings.iter().flat_map(|it| it.lives(&self.leases))
+    }
+
+    /// See [`Strings::rivals`].
+    pub(super) fn rivals(&self, now: Timestamp) -> impl Iterator<Item = &CellName> {
+        self.strings
+            .iter()
+            .flat_map(move |it| it.rivals(&self.leases, now))
+    }
+
+    pub(super) fn leader(&self) -> Option<&Leader> {
+        self.strings.as_ref()?.leader()
+    }
+
+    /// True if a string leads whose life is not the version's.
+    pub(super) fn is_version_outvoted(&self) -> bool {
+        self.leader()
+            .is_some_and(|it| matches!(it.cell.name, CellName::String(_)))
+    }
+
+    /// True if the value is that of a string cell, or a raw string.
+    pub(super) fn has_string_value(&self) -> bool {
+        self.leader().is_some() || self.value().is_some_and(Value::is_raw)
+    }
+
+    /// Returns the string and its lease, if there is nothing else but a version that it rewrites.
+    pub(super) fn lone_string(&self) -> Option<(&Leader, Option<&Lease>)> {
+        let leader = self.leader()?;
+        let lease = self
+            .lease(leader.life)
+            .filter(|it| matches!(it.copy, ValueCopy::Missing));
+        let is_alone = self.cell_count() == 1 + usize::from(lease.is_some())
+            && self.version.is_none() == self.is_version_outvoted();
+        is_alone.then_some((leader, lease))
+    }
+}
+
+/// The leases and the strings as cells, in the order of their names.
+impl Lives {
+    pub(super) fn cell_count(&self) -> usize {
+        self.leases.len() + self.strings().map_or(0, Strings::len)
+    }
+
+    /// Iterates over the cells beyond `after`, but may omit those that are not later than `since`.
+    pub(super) fn written_since<'a>(
+        &'a self,
+        after: Option<NameRef<'a>>,
+        since: Option<Timestamp>,
+    ) -> impl Iterator<Item = Arc<Cell>> {
+        let start = after.map_or(0, |it| self.leases.count_upto(it));
+        let strings = self
+            .strings
+            .iter()
+            .flat_map(move |it| it.written_since(after, since));
+        let leases = self.leases.written_since(start, since);
+        leases.map(Lease::to_cell).chain(strings.cloned())
+    }
+
+    pub(super) fn headers_after<'a>(
+        &'a self,
+        after: Option<NameRef<'a>>,
+    ) -> impl Iterator<Item = CellHeader<'a>> {
+        let start = after.map_or(0, |it| self.leases.count_upto(it));
+        let strings = self
+            .strings
+            .iter()
+            .flat_map(move |it| it.written_since(after, None));
+        let strings = strings.map(|it| CellHeader {
+            name: (&it.name).into(),
+            first_id: it.first_id(),
+        });
+        self.leases
+            .written_since(start, None)
+            .map(Lease::header)
+            .chain(strings)
+    }
+
+    /// Passes some of the cells' writes to `visit`, including the latest of each writer.
+    pub(super) fn visit_ids(&self, mut visit: impl FnMut(WriteId)) {
+        self.leases.visit_ids(&mut visit);
+        if let Some(strings) = &self.strings {
+            strings.visit_ids(visit);
+        }
+    }
+
+    pub(super) fn get(&self, name: &CellName) -> Option<Arc<Cell>> {
+        match name {
+            CellName::Lease(life) => Some(self.lease(*life)?.to_cell()),
+            _ => self.strings()?.get(name).cloned(),
+        }
+    }
+
+    pub(super) fn id_of(&self, name: &CellName) -> Option<WriteId> {
+        match name {
+            CellName::Lease(life) => Some(self.lease(*life)?.id),
+            _ => self.get(name).map(|it| it.id),
+        }
+    }
+}

@@ -1,0 +1,272 @@
+//! The strings of one key: one cell for each life (protocol §22, ADR 46).
+//!
+//! Sites that create a key concurrently each begin a life, and neither erases the other's. The life
+//! with the latest save or touch *leads*: it gives the key's value, even once it has expired, or
+//! the others would return. An expired string stays whole, because a touch carries no value.
+//!
+//! Invariant: [`Strings::elect`] has run since the last change of a string or a lease.
+
+use std::sync::Arc;
+
+use super::leases::Leases;
+use crate::core::accounting::weights;
+use crate::core::clock::Clock;
+use crate::core::crdt::sequence::time_bounds::TimeBounds;
+use crate::core::crdt::sequence::{Sequence, Summary};
+use crate::core::id::timestamp::Timestamp;
+use crate::core::id::writer::WriteId;
+use crate::core::write::cell::{Cell, CellName, NameRef};
+use crate::core::write::life::Life;
+
+/// A string that is no tombstone, under its lease.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct StringLife<'a> {
+    pub(crate) cell: &'a Arc<Cell>,
+    pub(crate) life: Life,
+    pub(crate) deadline: Timestamp,
+    /// The latest save or touch.
+    activity: WriteId,
+}
+
+impl<'a> StringLife<'a> {
+    fn of(cell: &'a Arc<Cell>, leases: &Leases) -> Option<Self> {
+        let life = Life::begun_by(cell.value().and(cell.name.string_origin())?);
+        let lease = leases.get(life);
+        let own_deadline = cell.deadline.unwrap_or(Timestamp::MAX);
+        Some(Self {
+            cell,
+            life,
+            deadline: lease.map_or(own_deadline, |it| it.deadline),
+            activity: lease.map_or(cell.id, |it| it.id.max(cell.id)),
+        })
+    }
+
+    /// True if the life is that of the key's version.
+    pub(crate) fn is_rewrite(self) -> bool {
+        matches!(self.cell.name, CellName::Rewrite(_))
+    }
+
+    /// Returns the GC horizon from which no concurrent write can extend the life.
+    pub(crate) fn due_at(self) -> Timestamp {
+        self.deadline.max(self.activity.timestamp)
+    }
+}
+
+/// The string that gives the key's value.
+#[derive(Debug, Clone)]
+pub(crate) struct Leader {
+    pub(crate) cell: Arc<Cell>,
+    pub(crate) life: Life,
+    pub(crate) deadline: Timestamp,
+    /// See [`StringLife::due_at`].
+    pub(crate) due_at: Timestamp,
+    /// True once the string counts as removed. It is then hidden even from a slow clock.
+    pub(crate) is_removed: bool,
+}
+
+/// The tombstones of the strings that a save has ended.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct EndedStrings {
+    pub(crate) count: usize,
+    pub(crate) written: TimeBounds,
+}
+
+impl EndedStrings {
+    fn include(&mut self, cell: &Cell) {
+        if cell.is_tombstone() {
+            self.count += 1;
+            self.written.include(cell.id.timestamp);
+        }
+    }
+}
+
+#[derive(Debug, Clone, Default)]
+struct StringSummary {
+    /// The latest write of each writer.
+    writes: Clock,
+    has_value: bool,
+    ended: EndedStrings,
+}
+
+impl Summary<Arc<Cell>> for StringSummary {
+    const ITEMS_MAX: usize = 16;
+    type Context = ();
+
+    fn add_item(&mut self, cell: &Arc<Cell>, (): &()) {
+        self.writes.raise(cell.id.writer, cell.id.timestamp);
+        self.has_value |= !cell.is_tombstone();
+        self.ended.include(cell);
+    }
+
+    fn add(&mut self, other: &Self) {
+        self.writes.merge(&other.writes);
+        self.has_value |= other.has_value;
+        self.ended.count += other.ended.count;
+        self.ended.written.add(other.ended.written);
+    }
+}
+
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Strings {
+    /// In the order of their names: the oldest life first, and a rewrite last.
+    cells: Sequence<Arc<Cell>, StringSummary>,
+    /// `None` if all are tombstones, or if the version leads.
+    leader: Option<Leader>,
+}
+
+/// Changes.
+impl Strings {
+    /// Stores a cell in place of any with its name.
+    pub(crate) fn insert(&mut self, cell: Arc<Cell>) {
+        match self.search(&cell.name) {
+            Ok(at) => drop(self.cells.replace(at, cell, &())),
+            Err(at) => self.cells.insert(at, cell, &()),
+        }
+    }
+
+    pub(crate) fn remove(&mut self, name: &CellName) {
+        if let Ok(at) = self.search(name) {
+            self.cells.remove(at, &());
+        }
+    }
+
+    /// Drops the cells that cannot exist beside a version: the oldest strings, and perhaps a
+    /// rewrite.
+    pub(super) fn retain_admitted(&mut self, admits: impl Fn(&Cell) -> bool) {
+        if self.has_rewrite() && !admits(&self.cells[self.len() - 1]) {
+            self.cells.remove(self.len() - 1, &());
+        }
+        if let erased @ 1.. = self.cells.partition_point(|it| !admits(it)) {
+            self.cells = self.cells.range(erased..self.len()).cloned().collect();
+        }
+    }
+
+    /// Finds the leader. A PUT competes by its latest touch, which is `version_touch`.
+    pub(super) fn elect(&mut self, leases: &Leases, version_touch: Option<WriteId>) {
+        let removed_at = self
+            .leader
+            .take()
+            .filter(|it| it.is_removed)
+            .map(|it| it.deadline);
+        let latest = self.lives(leases).max_by_key(|it| it.activity);
+        self.leader = latest
+            .filter(|it| Some(it.activity) >= version_touch)
+            .map(|it| Leader {
+                cell: it.cell.clone(),
+                life: it.life,
+                deadline: it.deadline,
+                due_at: it.due_at(),
+                is_removed: removed_at == Some(it.deadline),
+            });
+    }
+
+    /// Makes the leader count as removed if its deadline satisfies `has_passed`.
+    pub(crate) fn expire(&mut self, has_passed: impl Fn(Timestamp) -> bool) {
+        if let Some(leader) = &mut self.leader {
+            leader.is_removed |= has_passed(leader.deadline);
+        }
+    }
+}
+
+/// Queries.
+impl Strings {
+    pub(crate) fn len(&self) -> usize {
+        self.cells.len()
+    }
+
+    pub(crate) fn get(&self, name: &CellName) -> Option<&Arc<Cell>> {
+        self.cells.get(self.search(name).ok()?)
+    }
+
+    fn search(&self, name: &CellName) -> Result<usize, usize> {
+        let at = self.cells.partition_point(|it| it.name < *name);
+        self.cells
+            .get(at)
+            .filter(|it| it.name == *name)
+            .map(|_| at)
+            .ok_or(at)
+    }
+
+    /// Iterates over the cells beyond `after`, but may omit those that are not later than `since`.
+    pub(crate) fn written_since<'a>(
+        &'a self,
+        after: Option<NameRef<'a>>,
+        since: Option<Timestamp>,
+    ) -> impl Iterator<Item = &'a Arc<Cell>> {
+        let start = self
+            .cells
+            .partition_point(|it| Some(NameRef::from(&it.name)) <= after);
+        self.cells.search_in(start..self.len(), move |it| {
+            Some(it.writes.highest()) > since
+        })
+    }
+
+    /// Passes some of the cells' writes to `visit`, including the latest of each writer.
+    pub(crate) fn visit_ids(&self, mut visit: impl FnMut(WriteId)) {
+        match self.cells.summary() {
+            Some(summary) => summary.writes.write_ids().for_each(visit),
+            None => self.cells.unsummarized().iter().for_each(|it| visit(it.id)),
+        }
+    }
+
+    /// True if a string or its tombstone belongs to `life`.
+    pub(crate) fn has_life(&self, life: Life) -> bool {
+        let life_of = |cell: &Arc<Cell>| cell.name.string_origin().map(Life::begun_by);
+        self.cells.last().and_then(life_of) == Some(life) || {
+            let start = self.cells.partition_point(
+                |it| matches!(it.name, CellName::String(id) if id.timestamp < life.began()),
+            );
+            let lives = self.cells.range(start..self.len()).filter_map(life_of);
+            lives
+                .take_while(|it| it.began() == life.began())
+                .any(|it| it == life)
+        }
+    }
+
+    pub(crate) fn ended(&self) -> EndedStrings {
+        let mut ended = self.cells.summary().map(|it| it.ended).unwrap_or_default();
+        for cell in self.cells.unsummarized() {
+            ended.include(cell);
+        }
+        ended
+    }
+
+    /// Iterates over the tombstones that were written by `upto`.
+    pub(crate) fn ended_upto(&self, upto: Timestamp) -> impl Iterator<Item = &Arc<Cell>> {
+        let cells = self.cells.search(move |it| it.ended.written.first <= upto);
+        cells.filter(move |it| it.is_tombstone() && it.id.timestamp <= upto)
+    }
+
+    pub(crate) fn leader(&self) -> Option<&Leader> {
+        self.leader.as_ref()
+    }
+
+    pub(super) fn has_rewrite(&self) -> bool {
+        self.cells
+            .last()
+            .is_some_and(|it| matches!(it.name, CellName::Rewrite(_)))
+    }
+
+    pub(crate) fn lives<'a>(&'a self, leases: &'a Leases) -> impl Iterator<Item = StringLife<'a>> {
+        self.cells
+            .search(|it| it.has_value)
+            .filter_map(|cell| StringLife::of(cell, leases))
+    }
+
+    /// Returns the lives that a save at `now` ends, unless it writes to them. The oldest is spared
+    /// if it has expired, because a site that is cut off may keep it alive by touches.
+    pub(crate) fn rivals<'a>(
+        &'a self,
+        leases: &'a Leases,
+        now: Timestamp,
+    ) -> impl Iterator<Item = &'a CellName> {
+        let begun = self.lives(leases).filter(|it| !it.is_rewrite()).enumerate();
+        let ended = begun.filter(move |(index, it)| *index > 0 || now < it.deadline);
+        ended.map(|(_, it)| &it.cell.name)
+    }
+
+    /// Returns the memory of the structures, without the values.
+    pub(crate) fn weight(&self) -> usize {
+        size_of::<Self>() + self.cells.len() * (size_of::<usize>() + weights::CELL)
+    }
+}

@@ -1,0 +1,77 @@
+//! Objects: the fields of the version, each of which a cell with its name overrides.
+//!
+//! As a CRDT, an object is a map of last-writer-wins registers, one for each field.
+//!
+//! At level 4, a Redis hash without a version has a copy of a field for each life. A field that a
+//! DELETE hides would otherwise displace the one of the key's next life.
+
+use super::collection::json_text::{close, push_string};
+use super::parts::LiveParts;
+use crate::core::write::Value;
+use crate::core::write::patch::{Patch, object_fields};
+use crate::core::write::plan::{PatchPlan, PlannedShare};
+use crate::core::write::share::Share;
+use std::borrow::Cow;
+
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Object<'a>(pub(super) LiveParts<'a>);
+
+impl Object<'_> {
+    /// Makes a patch end the live copies and shares of its fields that it does not overwrite.
+    pub(super) fn end_other_copies(self, patch: &Patch, plan: &mut PatchPlan) {
+        let mut shares = Vec::new();
+        for (name, _) in patch.parts() {
+            let written = plan.name_of(name);
+            let copies = self.0.copies_of(written.label().as_bytes());
+            for other in copies.filter(|it| it.name() != (&written).into() && self.0.includes(it)) {
+                match other.share() {
+                    Some(share) => shares.push(PlannedShare::Continue(
+                        other.to_name(),
+                        Share {
+                            amount: None,
+                            ..share
+                        },
+                    )),
+                    None => plan.ended.push(other.to_name()),
+                }
+            }
+        }
+        plan.shares = shares.into();
+    }
+
+    /// Returns the fields of the version in their order, followed by the other fields by name.
+    pub(super) fn merge(self) -> String {
+        let version = self.0.version().map_or("", Value::json);
+        let original = object_fields(version).unwrap_or_default();
+        let name = |index: &usize| &*original[*index].0;
+        let mut by_name: Vec<usize> = (0..original.len()).collect();
+        by_name.sort_unstable_by_key(|index| (name(index), *index));
+        // A name that repeats has its first place and its last value.
+        let mut values = vec![None; original.len()];
+        for repeats in by_name.chunk_by(|a, b| name(a) == name(b)) {
+            values[repeats[0]] = repeats
+                .last()
+                .map(|last| original[*last].1.get().as_bytes());
+        }
+        let mut merged: Vec<_> = values.iter().map(|it| it.map(Cow::Borrowed)).collect();
+        let mut added = Vec::new();
+        for (label, state) in self.0.fields() {
+            let first = by_name.get(by_name.partition_point(|index| name(index) < label));
+            match first.filter(|index| name(index) == label) {
+                Some(index) => {
+                    merged[*index] = state.over(|| values[*index]).json(label.as_bytes());
+                }
+                None => added.extend(state.json(label.as_bytes()).map(|value| (label, value))),
+            }
+        }
+        let kept = original.iter().zip(merged);
+        let kept = kept.filter_map(|((name, _), value)| Some((&**name, value?)));
+        let mut json = b"{".to_vec();
+        for (name, value) in kept.chain(added) {
+            push_string(&mut json, name);
+            json.push(b':');
+            json.extend_from_slice(&value);
+        }
+        close(json, b'}')
+    }
+}

@@ -1,0 +1,87 @@
+//! The cells of a small key at rest (ADR 37).
+//!
+//! The parts lie in one buffer, without the sums that follow from them. The lives and the clocks
+//! stay outside, because the former share the version's value and pruning changes the latter.
+//!
+//! Invariant: unpacking gives back exactly the state that was packed.
+
+use std::sync::Arc;
+
+use super::KeyCells;
+use super::lives::Lives;
+use super::parts::Parts;
+use super::parts::causes::Causes;
+use super::parts::codec::{Header, Packer, Unpacker};
+use crate::core::clock::watermark::Watermark;
+use crate::core::id::timestamp::Timestamp;
+use crate::core::write::Content;
+
+#[derive(Debug, Clone)]
+pub(crate) struct PackedCells {
+    /// `None` without a version and leases.
+    lives: Option<Box<Lives>>,
+    /// Begins with the [`Header`].
+    parts: Box<[u8]>,
+    deps: Causes,
+    writes: Causes,
+    /// A copy of [`KeyCells::live_until`].
+    pub(crate) live_until: Timestamp,
+}
+
+impl PackedCells {
+    /// Returns `None` unless the cells [are small](KeyCells::is_small).
+    pub(crate) fn of(cells: &KeyCells) -> Option<Self> {
+        let parts = cells.parts.as_ref().filter(|parts| parts.is_small())?;
+        let header = Header {
+            len: cells.len(),
+            newest: cells.newest()?.timestamp,
+        };
+        let live_until = cells.live_until();
+        let mut packer = Packer::new(header, live_until, &cells.lives);
+        parts.pack(&mut packer);
+        Some(Self {
+            lives: (!cells.lives.is_empty()).then(|| Box::new(cells.lives.clone())),
+            parts: packer.finish(),
+            deps: cells.deps.clone(),
+            writes: parts.writes.clone(),
+            live_until,
+        })
+    }
+
+    pub(crate) fn unpack(&self) -> KeyCells {
+        let lives = self.lives.as_deref().cloned().unwrap_or_default();
+        let mut parts = Parts::unpack(
+            &mut Unpacker::new(&self.parts, self.live_until, &lives),
+            &lives,
+        );
+        parts.writes = self.writes.clone();
+        KeyCells {
+            lives,
+            parts: Some(Arc::new(parts)),
+            deps: self.deps.clone(),
+        }
+    }
+
+    /// See [`KeyCells::len`].
+    pub(crate) fn len(&self) -> usize {
+        Header::split(&self.parts).0.len
+    }
+
+    /// Returns the timestamp of [`KeyCells::newest`].
+    pub(crate) fn newest(&self) -> Timestamp {
+        Header::split(&self.parts).0.newest
+    }
+
+    /// See [`KeyCells::prune`].
+    pub(crate) fn prune(&mut self, gc_horizon: Timestamp, stable: &Watermark) -> usize {
+        self.deps.prune(gc_horizon, stable) + self.writes.prune(gc_horizon, stable)
+    }
+
+    pub(crate) fn has_unpruned(&self) -> bool {
+        self.deps.has_entries() || self.writes.has_entries()
+    }
+
+    pub(crate) fn unleased_content(&self) -> Option<Content> {
+        self.lives.as_ref()?.unleased_content()
+    }
+}

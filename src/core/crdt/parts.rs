@@ -1,0 +1,620 @@
+//! The fields, members and increments of one key, and the sums over them.
+//!
+//! Each cell counts in one place. A cell with a value counts in its group. A tombstone counts as
+//! garbage, unless it hides a part of the version. All methods that take the [`Lives`] rely on
+//! getting those by which the cells were counted.
+
+mod base;
+pub(super) mod causes;
+pub(super) mod cell_list;
+pub(super) mod codec;
+pub(super) mod groups;
+mod live;
+mod overlaps;
+pub(super) mod ranking;
+pub(super) mod sum;
+mod tally;
+
+use std::collections::BTreeSet;
+
+use self::base::Base;
+use self::causes::Causes;
+use self::cell_list::{CellList, LifeFilter};
+use self::codec::{Packer, Unpacker};
+use self::groups::{Group, GroupKey, Groups};
+pub(super) use self::live::LiveParts;
+use self::overlaps::{COUNTED_GROUPS_MAX, Holder, OverlapState, Overlaps};
+use self::tally::{Tally, TallyEntry, TallySlot, has_field_shares};
+use super::lives::{Lives, Ruler, Term};
+use super::stored::StoredCell;
+use crate::core::accounting::schedule::{ByCleanup, Cleanup};
+use crate::core::accounting::weights;
+use crate::core::id::timestamp::Timestamp;
+use crate::core::id::writer::WriteId;
+use crate::core::request::PARTS_PER_STEP;
+use crate::core::write::cell::{
+    CellName, FIXED_BYTES, FieldCopy, NameRef, SHARE_BYTES, ValueType, WRITE_ID_BYTES,
+};
+use crate::core::write::life::Life;
+use crate::core::write::score::has_marker;
+
+/// A key with more cells or bytes is never packed, because each request would unpack all of it.
+pub(crate) const SMALL_CELLS_MAX: usize = 16;
+pub(crate) const SMALL_BYTES_MAX: usize = 3 << 10;
+
+/// Sums over the fields or members of the version that a cell overrides.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Hidden {
+    pub(super) count: usize,
+    pub(super) hash: u64,
+    /// Their size in the version's text.
+    pub(super) bytes: usize,
+}
+
+/// Sums over the tombstones that hide no part of the version's value.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Tombstones {
+    pub(super) count: usize,
+    /// The number of those that a removal has left.
+    pub(super) removals: usize,
+    pub(super) weight: usize,
+    /// For each kind of tombstone, a time at or before that of the first collection.
+    pub(super) due: ByCleanup<Timestamp>,
+}
+
+impl Default for Tombstones {
+    fn default() -> Self {
+        Self {
+            count: 0,
+            removals: 0,
+            weight: 0,
+            due: ByCleanup::NEVER,
+        }
+    }
+}
+
+/// The deadlines of the version under which every cell keeps its [`Ruler`].
+#[derive(Debug, Clone, Copy)]
+struct RulerBounds {
+    /// No cell that follows the version by its date is dated later.
+    above: Timestamp,
+    /// No other tagged cell is dated earlier.
+    upto: Timestamp,
+}
+
+impl Default for RulerBounds {
+    fn default() -> Self {
+        Self {
+            above: Timestamp::ZERO,
+            upto: Timestamp::MAX,
+        }
+    }
+}
+
+/// The cells of a key that are no leases.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Parts {
+    base: Base,
+    cells: CellList,
+    groups: Groups,
+    overlaps: OverlapState,
+    /// `None` until a field has had a share.
+    tally: Option<Box<TallySlot>>,
+    hidden: Hidden,
+    tombstones: Tombstones,
+    bounds: RulerBounds,
+    /// The size of all cells in a message.
+    bytes: usize,
+    /// The memory of all cells.
+    cell_weight: usize,
+    /// The latest deadline of a cell that a node of protocol 8 has turned into a tombstone.
+    expired_upto: Timestamp,
+    /// The patches that were applied. They outlast overwritten cells.
+    pub(super) writes: Causes,
+    pub(super) newest: Option<WriteId>,
+    /// The last name that the collection of a large key has examined.
+    pub(super) swept_upto: Option<Box<CellName>>,
+}
+
+fn adjust(sum: &mut usize, part: usize, is_added: bool) {
+    *sum = if is_added { *sum + part } else { *sum - part };
+}
+
+/// Changes.
+impl Parts {
+    /// Returns no cells over the version. Takes time in proportion to the size of its value.
+    pub(super) fn over(lives: &Lives) -> Self {
+        Self {
+            base: Base::of(lives),
+            ..Self::default()
+        }
+    }
+
+    /// Stores a cell in place of any with its name, and returns that one.
+    pub(super) fn insert(&mut self, cell: StoredCell, lives: &Lives) -> Option<StoredCell> {
+        self.writes.add(cell.id());
+        self.newest = self.newest.max(Some(cell.id()));
+        self.store(cell, lives)
+    }
+
+    fn store(&mut self, cell: StoredCell, lives: &Lives) -> Option<StoredCell> {
+        self.note_share(&cell);
+        if self.tally.is_none() {
+            return self.store_in_groups(cell, lives);
+        }
+        if cell.is_share() && !cell.is_tombstone() {
+            self.prepare_tally(cell.id().timestamp, lives);
+        }
+        self.with_tally(cell.name(), lives, |parts| {
+            parts.store_in_groups(cell.clone(), lives)
+        })
+    }
+
+    fn store_in_groups(&mut self, cell: StoredCell, lives: &Lives) -> Option<StoredCell> {
+        if let (NameRef::Field(_, FieldCopy::OfLife(_)), OverlapState::Impossible) =
+            (cell.name(), &self.overlaps)
+        {
+            self.overlaps = OverlapState::Counted(Box::default());
+        }
+        let contested = self.contested_label(cell.name());
+        self.count_overlap(contested.as_deref(), lives, false);
+        self.count(&cell, lives, true);
+        let old = self
+            .cells
+            .insert(cell, &self.base)
+            .inspect(|it| self.count(it, lives, false));
+        self.count_overlap(contested.as_deref(), lives, true);
+        self.review_overlaps(lives);
+        old
+    }
+
+    pub(super) fn remove(&mut self, name: NameRef<'_>, lives: &Lives) -> Option<StoredCell> {
+        self.with_tally(name, lives, |parts| parts.remove_from_groups(name, lives))
+    }
+
+    fn remove_from_groups(&mut self, name: NameRef<'_>, lives: &Lives) -> Option<StoredCell> {
+        let contested = self.contested_label(name);
+        self.count_overlap(contested.as_deref(), lives, false);
+        let old = self
+            .cells
+            .remove(name, &self.base)
+            .inspect(|it| self.count(it, lives, false));
+        self.count_overlap(contested.as_deref(), lives, true);
+        self.review_overlaps(lives);
+        old
+    }
+
+    fn review_overlaps(&mut self, lives: &Lives) {
+        match self.overlaps {
+            OverlapState::Counted(_) if self.groups.len() > COUNTED_GROUPS_MAX => {
+                self.overlaps = OverlapState::Uncounted;
+            }
+            OverlapState::Uncounted if self.groups.len() <= COUNTED_GROUPS_MAX / 2 => {
+                let has_version = self.base.value_type == ValueType::Object;
+                let overlaps = self.find_overlaps(self.groups.iter().collect(), has_version, lives);
+                self.overlaps = OverlapState::Counted(overlaps.into());
+            }
+            _ => {}
+        }
+    }
+
+    fn count_overlap(&mut self, label: Option<&[u8]>, lives: &Lives, is_added: bool) {
+        match (
+            label.map(|it| self.holders(it, LifeFilter::ALL, lives)),
+            &mut self.overlaps,
+        ) {
+            (Some(holders), OverlapState::Counted(overlaps)) if is_added => overlaps.add(holders),
+            (Some(holders), OverlapState::Counted(overlaps)) => overlaps.subtract(&holders),
+            _ => {}
+        }
+    }
+
+    /// Returns the cells that the version of `lives` does not erase, counted again. Takes time in
+    /// proportion to their number.
+    pub(super) fn recounted(&self, lives: &Lives) -> Self {
+        let mut new = Self::over(lives);
+        let erased_before = lives
+            .version_id()
+            .map_or(Timestamp::ZERO, |it| it.timestamp);
+        for cell in self.cells.written_from(erased_before) {
+            if !lives.erases(cell.first_id()) {
+                new.store(cell.clone(), lives);
+            }
+        }
+        new.groups.expire_like(&self.groups);
+        new.review_tally(lives);
+        new.expired_upto = self.expired_upto;
+        new.writes = self.writes.clone();
+        new.newest = self.newest;
+        new
+    }
+
+    /// Adapts [independent](Self::is_independent_of_version) parts to the removal of the version.
+    pub(super) fn forget_version(&mut self) {
+        self.base = Base::default();
+    }
+
+    /// Adapts the sums to a new lease of the `leased` life, or to the removal of a value. `before`
+    /// is the version's earlier state. Returns the earliest time at which a reader can tell.
+    pub(super) fn follow(
+        &mut self,
+        before: Term,
+        leased: Option<Life>,
+        lives: &Lives,
+    ) -> Timestamp {
+        let term = lives.term();
+        let RulerBounds { above, upto } = self.bounds;
+        let keeps_rulers =
+            term.deadline == before.deadline || above < term.deadline && term.deadline <= upto;
+        // The cells that have ended with a removed value are told by its deadline.
+        let keeps_base = term == before || term.has_value && before.has_value;
+        // A large key keeps the base of a removed value. No cell goes before that version does.
+        let outlasts_value =
+            self.is_large() && term.is_removed() && term.deadline == before.deadline;
+        if !(keeps_rulers && keeps_base || outlasts_value) {
+            *self = self.recounted(lives);
+            return Timestamp::ZERO;
+        }
+        if let OverlapState::Counted(overlaps) = &mut self.overlaps {
+            overlaps.retime(lives);
+        }
+        let visible_from = self.groups.retime(leased, lives);
+        self.review_tally(lives);
+        if keeps_base {
+            return visible_from;
+        }
+        self.groups.expire_at(term.deadline);
+        self.review_tally(lives);
+        Timestamp::ZERO
+    }
+
+    /// Makes the cells whose deadline is at most `upto` count as removed, as far as a step allows.
+    pub(super) fn expire(&mut self, upto: Timestamp, lives: &Lives) {
+        self.groups.expire(upto);
+        self.review_tally(lives);
+    }
+
+    /// Makes the times of the next collections exact, after tombstones have gone.
+    pub(super) fn refresh_collection_times(&mut self) {
+        self.tombstones.due = self.cells.collection_times(&self.base);
+    }
+
+    /// Adds a cell to all sums, or takes it out of them.
+    fn count(&mut self, cell: &StoredCell, lives: &Lives, is_added: bool) {
+        adjust(&mut self.bytes, cell.bytes(), is_added);
+        adjust(&mut self.cell_weight, cell.weight(), is_added);
+        let hidden = self.base.part(cell.name());
+        if let Some(part) = hidden {
+            adjust(&mut self.hidden.count, 1, is_added);
+            adjust(&mut self.hidden.bytes, part.bytes, is_added);
+            let sign = if is_added { 1 } else { u64::MAX };
+            self.hidden.hash = self.hidden.hash.wrapping_add(part.hash.wrapping_mul(sign));
+        }
+        match cell.cleanup() {
+            Some(cleanup) => {
+                self.expired_upto = self.expired_upto.max(cell.deadline().unwrap_or_default());
+                if hidden.is_none() {
+                    self.count_tombstone(cell, cleanup, is_added);
+                }
+            }
+            None => self.count_value(cell, hidden.is_some(), lives, is_added),
+        }
+    }
+
+    fn count_tombstone(&mut self, cell: &StoredCell, cleanup: Cleanup, is_added: bool) {
+        let sums = &mut self.tombstones;
+        let is_removal = cleanup == Cleanup::CollectDeleted;
+        adjust(&mut sums.count, 1, is_added);
+        adjust(&mut sums.removals, is_removal.into(), is_added);
+        adjust(&mut sums.weight, cell.weight(), is_added);
+        if is_added {
+            sums.due[cleanup] = sums.due[cleanup].min(cell.due_at());
+        }
+    }
+
+    fn count_value(&mut self, cell: &StoredCell, hides: bool, lives: &Lives, is_added: bool) {
+        let ruler = lives.ruler(cell);
+        let key = group_key(cell, ruler, hides, lives);
+        if !is_added {
+            return self.groups.subtract(key, cell);
+        }
+        self.groups.add(key, cell, lives.term());
+        let date = cell.first_id().timestamp;
+        match ruler {
+            Ruler::VersionByDate => self.bounds.above = self.bounds.above.max(date),
+            Ruler::Life if cell.tag().is_some() => self.bounds.upto = self.bounds.upto.min(date),
+            Ruler::Life | Ruler::VersionByBasis => {}
+        }
+    }
+}
+
+/// The upkeep of the tally.
+impl Parts {
+    fn note_share(&mut self, cell: &StoredCell) {
+        if let NameRef::Field(label, FieldCopy::Share(_)) = cell.name() {
+            self.tally.get_or_insert_default().has_scores |= has_marker(label);
+        }
+    }
+
+    /// Makes the tally ahead of the first share that is live at `now`, while that is quick.
+    fn prepare_tally(&mut self, now: Timestamp, lives: &Lives) {
+        if !self.groups.live_at(now).any(has_field_shares) {
+            let old = self.swap_tally(None);
+            let live = LiveParts::at(now, self, lives);
+            let tally = old
+                .filter(|it| it.serves(live))
+                .unwrap_or_else(|| Tally::of(live));
+            self.swap_tally(Some(tally));
+        }
+    }
+
+    /// Makes the tally follow a change of the cell `name`.
+    fn with_tally<T>(
+        &mut self,
+        name: NameRef<'_>,
+        lives: &Lives,
+        change: impl FnOnce(&mut Self) -> T,
+    ) -> T {
+        let Some(mut tally) = self.swap_tally(None) else {
+            return change(self);
+        };
+        let label = str::from_utf8(name.label())
+            .ok()
+            .filter(|_| name.value_type() == ValueType::Object);
+        let field = label.map(|it| {
+            (
+                it,
+                TallyEntry::of(it.as_bytes(), LiveParts::at(tally.as_of, self, lives)),
+            )
+        });
+        let result = change(self);
+        if tally.follow(field, LiveParts::at(tally.as_of, self, lives)) {
+            self.swap_tally(Some(tally));
+        }
+        result
+    }
+
+    /// Drops the tally if an expiry or a lease has changed which parts are live at its time.
+    fn review_tally(&mut self, lives: &Lives) {
+        let tally = self.swap_tally(None);
+        self.swap_tally(tally.filter(|it| it.serves(LiveParts::at(it.as_of, self, lives))));
+    }
+
+    fn swap_tally(&mut self, new: Option<Tally>) -> Option<Tally> {
+        std::mem::replace(self.tally.as_mut()?.get_mut(), new)
+    }
+}
+
+fn group_key(cell: &StoredCell, ruler: Ruler, hides: bool, lives: &Lives) -> GroupKey {
+    let follows_version = ruler != Ruler::Life;
+    let life = cell.life();
+    let own_deadline = cell.deadline().unwrap_or(Timestamp::MAX);
+    GroupKey {
+        follows_version,
+        life,
+        deadline: lives.deadline_of(life, follows_version, own_deadline),
+        value_type: cell.name().value_type(),
+        hides,
+    }
+}
+
+/// The packed form.
+impl Parts {
+    pub(super) fn is_small(&self) -> bool {
+        self.stays_small(0, 0)
+    }
+
+    /// True if the key is still small after it gains `cells`, which take `bytes` in a message.
+    pub(super) fn stays_small(&self, cells: usize, bytes: usize) -> bool {
+        self.cells.len() + cells <= SMALL_CELLS_MAX
+            && self.bytes + self.base.weight() + bytes <= SMALL_BYTES_MAX
+    }
+
+    /// Writes all but the sums and `writes`.
+    pub(super) fn pack(&self, packer: &mut Packer) {
+        self.base.pack(packer);
+        packer.put(&self.cells.len());
+        self.cells.iter().for_each(|cell| packer.put_cell(cell));
+        self.groups.pack(packer);
+        for cleanup in Cleanup::ALL {
+            packer.put_time(self.tombstones.due[cleanup]);
+        }
+        packer.put_time(self.bounds.above);
+        packer.put_time(self.bounds.upto);
+        packer.put_time(self.expired_upto);
+        packer.put_id(self.newest.expect("parts begin with a cell"));
+    }
+
+    pub(super) fn unpack(unpacker: &mut Unpacker, lives: &Lives) -> Self {
+        let mut parts = Self {
+            base: Base::unpack(unpacker, lives),
+            ..Self::default()
+        };
+        for _ in 0..unpacker.take::<usize>() {
+            let cell = unpacker.take_cell();
+            // The first reader makes the tally of so small a key.
+            parts.note_share(&cell);
+            parts.store_in_groups(cell, lives);
+        }
+        parts.groups.unpack(unpacker);
+        for cleanup in Cleanup::ALL {
+            parts.tombstones.due[cleanup] = unpacker.take_time();
+        }
+        parts.bounds.above = unpacker.take_time();
+        parts.bounds.upto = unpacker.take_time();
+        parts.expired_upto = unpacker.take_time();
+        parts.newest = Some(unpacker.take_id());
+        parts
+    }
+
+    /// Like [`Parts::weight`], for the packed form.
+    pub(super) fn packed_weight(&self) -> usize {
+        self.writes.weight() + self.base.weight() + self.packed_cells_weight()
+    }
+
+    /// Returns the packed weight of cells that have this weight in the working form.
+    pub(super) fn packed_share(&self, weight: u64) -> u64 {
+        weight * self.packed_cells_weight() as u64 / self.cell_weight.max(1) as u64
+    }
+
+    fn packed_cells_weight(&self) -> usize {
+        let saved = self.cells.iter().map(|cell| match cell.shared.name {
+            CellName::Total(_) => WRITE_ID_BYTES - weights::PACKED_TOTAL,
+            _ if cell.is_share() => SHARE_BYTES - weights::PACKED_SHARE,
+            _ => 0,
+        });
+        self.bytes - saved.sum::<usize>() - self.cells.len() * (FIXED_BYTES - weights::PACKED_CELL)
+    }
+}
+
+/// Queries.
+impl Parts {
+    pub(super) fn base(&self) -> &Base {
+        &self.base
+    }
+
+    pub(super) fn cells(&self) -> &CellList {
+        &self.cells
+    }
+
+    pub(super) fn groups(&self) -> &Groups {
+        &self.groups
+    }
+
+    /// True if a visit of all cells would exceed a step.
+    pub(super) fn is_large(&self) -> bool {
+        self.cells.len() > PARTS_PER_STEP
+    }
+
+    /// True if no sum would change without the version.
+    pub(super) fn is_independent_of_version(&self) -> bool {
+        self.hidden.count == 0
+            && self.groups.followers().next().is_none()
+            && !matches!(&self.overlaps, OverlapState::Counted(it) if it.involve_version())
+    }
+
+    /// See [`Overlaps::surplus`].
+    pub(super) fn surplus_copies(&self, lives: &Lives, now: Timestamp) -> usize {
+        let is_live = |holder| match holder {
+            Holder::Version => lives.value_at(now).is_some(),
+            Holder::Group(key) => self.groups.get(key).is_some_and(|it| now < it.live_until()),
+        };
+        match &self.overlaps {
+            OverlapState::Impossible => 0,
+            OverlapState::Counted(overlaps) => overlaps.surplus(is_live),
+            OverlapState::Uncounted => {
+                let groups = self.groups.live_at(now).collect();
+                self.find_overlaps(groups, is_live(Holder::Version), lives)
+                    .surplus(is_live)
+            }
+        }
+    }
+
+    /// Counts the overlaps among `groups`, and with the version if it `has_version`. Takes time in
+    /// proportion to the fields outside the largest group.
+    fn find_overlaps(&self, mut groups: Vec<&Group>, has_version: bool, lives: &Lives) -> Overlaps {
+        groups.retain(|it| it.key.value_type == ValueType::Object && it.sums.plain() > 0);
+        groups.sort_unstable_by_key(|it| it.sums.plain());
+        let all = LifeFilter::of(groups.iter().map(|it| it.key.life));
+        // Such a group shares fields only with other groups, where the search finds them.
+        groups
+            .pop_if(|it| it.sums.copies == 0 || it.sums.copies == it.sums.plain() && !has_version);
+        let mut labels = BTreeSet::new();
+        for group in groups {
+            let life = LifeFilter::of([group.key.life]);
+            let cells = self.cells.around(None, life).filter(|it| life.passes(it));
+            labels.extend(cells.map(|it| it.name().label()));
+        }
+        let mut overlaps = Overlaps::default();
+        for label in labels {
+            overlaps.add(self.holders(label, all, lives));
+        }
+        overlaps
+    }
+
+    /// Returns the holders of the field `label`, among the version and the lives that pass
+    /// `filter`.
+    fn holders(&self, label: &[u8], filter: LifeFilter, lives: &Lives) -> Vec<Holder> {
+        let shared = NameRef::Field(label, FieldCopy::Common);
+        let is_visible = self.base.part(shared).is_some() && self.cells.get(shared).is_none();
+        let groups = self
+            .cells
+            .copies_of(label, filter)
+            .filter(|it| filter.passes(it) && !it.is_share())
+            .filter_map(|it| self.group_of(it, lives));
+        let groups = groups.map(|it| Holder::Group(it.key));
+        groups
+            .chain(is_visible.then_some(Holder::Version))
+            .collect()
+    }
+
+    /// Returns the label of a field, if a change of the cell `name` may change the overlaps.
+    fn contested_label(&self, name: NameRef<'_>) -> Option<Vec<u8>> {
+        let (
+            OverlapState::Counted(_),
+            NameRef::Field(label, FieldCopy::Common | FieldCopy::OfLife(_)),
+        ) = (&self.overlaps, name)
+        else {
+            return None;
+        };
+        let is_contested = self
+            .base
+            .part(NameRef::Field(label, FieldCopy::Common))
+            .is_some()
+            || self
+                .cells
+                .copies_of(label, LifeFilter::ALL)
+                .any(|it| it.name() != name);
+        is_contested.then(|| label.to_vec())
+    }
+
+    pub(super) fn tally(&self) -> Option<&TallySlot> {
+        self.tally.as_deref()
+    }
+
+    pub(super) fn hidden(&self) -> Hidden {
+        self.hidden
+    }
+
+    pub(super) fn tombstones(&self) -> &Tombstones {
+        &self.tombstones
+    }
+
+    pub(super) fn expired_upto(&self) -> Timestamp {
+        self.expired_upto
+    }
+
+    /// Returns the size of all cells in a message.
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Returns the group of one of these cells, unless it is a tombstone.
+    pub(super) fn group_of(&self, cell: &StoredCell, lives: &Lives) -> Option<&Group> {
+        if cell.is_tombstone() {
+            return None;
+        }
+        let hides = self.base.part(cell.name()).is_some();
+        (self.groups).get(group_key(cell, lives.ruler(cell), hides, lives))
+    }
+
+    /// Returns all cells but the tombstones that hide no part of the version's value.
+    pub(super) fn effective_cells(&self) -> impl Iterator<Item = &StoredCell> {
+        self.cells
+            .effective(None, None, LifeFilter::ALL, &self.base)
+    }
+
+    /// Returns the memory of all that this value owns.
+    pub(super) fn weight(&self) -> usize {
+        let tally = self.tally().map_or(0, |it| {
+            size_of::<TallySlot>() + usize::from(it.has_scores) * self.cells.len() * weights::RANK
+        });
+        weights::PARTS
+            + tally
+            + self.writes.weight()
+            + self.base.weight()
+            + self.groups.weight()
+            + self.cells.templates().weight()
+            + self.cell_weight
+    }
+}

@@ -1,0 +1,251 @@
+//! The cells of one key, in the order of their names.
+//!
+//! In an outage, a small key can gather millions of tombstones and of cells whose lives have ended.
+//! Scans skip both by the summaries of the [`Sequence`].
+
+use std::ops::Range;
+
+use super::base::Base;
+use crate::core::accounting::schedule::{ByCleanup, Cleanup};
+use crate::core::crdt::sequence::time_bounds::TimeBounds;
+use crate::core::crdt::sequence::{Sequence, Summary};
+use crate::core::crdt::stored::StoredCell;
+use crate::core::crdt::stored::templates::Templates;
+use crate::core::id::timestamp::Timestamp;
+use crate::core::write::cell::{FieldCopy, NameRef};
+use crate::core::write::life::Life;
+
+/// Selects some lives by their beginnings: the oldest, and all from the second oldest on. The ended
+/// lives of a key lie before those that are live, apart from one that another site has kept alive.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct LifeFilter {
+    oldest: Timestamp,
+    others_from: Timestamp,
+}
+
+impl LifeFilter {
+    pub(crate) const ALL: Self = Self {
+        oldest: Timestamp::ZERO,
+        others_from: Timestamp::ZERO,
+    };
+
+    /// Returns a filter that passes at least these lives.
+    pub(crate) fn of(lives: impl IntoIterator<Item = Life>) -> Self {
+        let mut oldest = Timestamp::MAX;
+        let mut others_from = Timestamp::MAX;
+        for began in lives.into_iter().map(Life::began) {
+            if began != oldest {
+                others_from = others_from.min(oldest.max(began));
+                oldest = oldest.min(began);
+            }
+        }
+        Self {
+            oldest,
+            others_from,
+        }
+    }
+
+    /// True if the cell has a value, and one of the lives.
+    pub(crate) fn passes(self, cell: &StoredCell) -> bool {
+        let began = cell.life().began();
+        !cell.is_tombstone() && (began == self.oldest || began >= self.others_from)
+    }
+
+    fn may_pass(self, began: TimeBounds) -> bool {
+        began.encloses(self.oldest) || !began.is_empty() && began.last >= self.others_from
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct CellBounds {
+    /// The beginnings of the lives of the cells with a value.
+    began: TimeBounds,
+    /// True if a cell overrides a part of the version.
+    hides: bool,
+    /// For each kind of the other tombstones, the time of the first collection.
+    due: ByCleanup<Timestamp>,
+    /// The latest timestamp of any cell.
+    newest: Timestamp,
+}
+
+impl Default for CellBounds {
+    fn default() -> Self {
+        Self {
+            began: TimeBounds::default(),
+            hides: false,
+            due: ByCleanup::NEVER,
+            newest: Timestamp::ZERO,
+        }
+    }
+}
+
+impl Summary<StoredCell> for CellBounds {
+    const ITEMS_MAX: usize = 64;
+    type Context = Base;
+
+    fn add_item(&mut self, cell: &StoredCell, base: &Base) {
+        let hides = base.is_hidden_by(cell);
+        self.hides |= hides;
+        self.newest = self.newest.max(cell.id().timestamp);
+        match cell.cleanup() {
+            None => self.began.include(cell.life().began()),
+            Some(_) if hides => {}
+            Some(kind) => self.due[kind] = self.due[kind].min(cell.due_at()),
+        }
+    }
+
+    fn add(&mut self, other: &Self) {
+        self.began.add(other.began);
+        self.hides |= other.hides;
+        self.newest = self.newest.max(other.newest);
+        for kind in Cleanup::ALL {
+            self.due[kind] = self.due[kind].min(other.due[kind]);
+        }
+    }
+
+    fn covers(&self, other: &Self) -> bool {
+        let mut both = self.clone();
+        both.add(other);
+        both == *self
+    }
+}
+
+/// A set of cells with distinct names. All calls must pass the same [`Base`].
+#[derive(Debug, Clone, Default)]
+pub(crate) struct CellList {
+    cells: Sequence<StoredCell, CellBounds>,
+    templates: Templates,
+}
+
+impl CellList {
+    pub(crate) fn len(&self) -> usize {
+        self.cells.len()
+    }
+
+    pub(crate) fn templates(&self) -> &Templates {
+        &self.templates
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &StoredCell> {
+        self.cells.iter()
+    }
+
+    /// Iterates within a range of names over the cells that pass `lives`, or override a part of the
+    /// version.
+    pub(crate) fn effective<'a>(
+        &'a self,
+        after: Option<NameRef<'_>>,
+        upto: Option<NameRef<'_>>,
+        lives: LifeFilter,
+        base: &'a Base,
+    ) -> impl Iterator<Item = &'a StoredCell> + use<'a> {
+        let wanted = move |it: &CellBounds| it.hides || lives.may_pass(it.began);
+        let cells = self.cells.search_in(self.indexes(after, upto), wanted);
+        cells.filter(move |it| lives.passes(it) || base.is_hidden_by(it))
+    }
+
+    /// Iterates over the cells beyond `after`, but may omit those that do not pass `lives`.
+    pub(crate) fn around<'a>(
+        &'a self,
+        after: Option<NameRef<'_>>,
+        lives: LifeFilter,
+    ) -> impl Iterator<Item = &'a StoredCell> + use<'a> {
+        self.cells.search_in(self.indexes(after, None), move |it| {
+            lives.may_pass(it.began)
+        })
+    }
+
+    /// Iterates over the cells beyond `after`, but may omit those that are not later than `since`.
+    pub(crate) fn written_since<'a>(
+        &'a self,
+        after: Option<NameRef<'a>>,
+        since: Option<Timestamp>,
+    ) -> impl Iterator<Item = &'a StoredCell> {
+        self.cells
+            .search_in(self.indexes(after, None), move |it| Some(it.newest) > since)
+    }
+
+    /// Iterates over the cells, but may omit those that are earlier than `time`.
+    pub(super) fn written_from(&self, time: Timestamp) -> impl Iterator<Item = &StoredCell> {
+        self.cells.search(move |it| it.newest >= time)
+    }
+
+    /// Iterates over the tombstones of one kind that can be collected at the horizon `upto`.
+    pub(crate) fn garbage<'a>(
+        &'a self,
+        kind: Cleanup,
+        upto: Timestamp,
+        base: &'a Base,
+    ) -> impl Iterator<Item = &'a StoredCell> {
+        let cells = self.cells.search(move |it| it.due[kind] <= upto);
+        cells.filter(move |it| {
+            it.cleanup() == Some(kind) && it.due_at() <= upto && !base.is_hidden_by(it)
+        })
+    }
+
+    /// Returns the time of the first collection of each kind.
+    pub(crate) fn collection_times(&self, base: &Base) -> ByCleanup<Timestamp> {
+        match self.cells.summary() {
+            Some(bounds) => bounds.due,
+            None => CellBounds::of(self.cells.unsummarized(), base).due,
+        }
+    }
+
+    /// Iterates over the cells for one field, and the one that all lives share comes first. It may
+    /// omit those that are not [effective](Self::effective).
+    pub(crate) fn copies_of<'a>(
+        &'a self,
+        label: &[u8],
+        lives: LifeFilter,
+    ) -> impl Iterator<Item = &'a StoredCell> {
+        let first = self.position(NameRef::Field(label, FieldCopy::Common));
+        let wanted = move |it: &CellBounds| it.hides || lives.may_pass(it.began);
+        let cells = self.cells.search_in(first..self.len(), wanted);
+        cells.take_while(move |it| matches!(it.name(), NameRef::Field(own, _) if own == label))
+    }
+
+    pub(crate) fn nth(&self, index: usize) -> Option<&StoredCell> {
+        self.cells.get(index)
+    }
+
+    pub(crate) fn get(&self, name: NameRef<'_>) -> Option<&StoredCell> {
+        self.nth(self.position(name)).filter(|it| it.name() == name)
+    }
+
+    fn position(&self, name: NameRef<'_>) -> usize {
+        self.cells.nearby_partition_point(|it| it.name() < name)
+    }
+
+    /// Returns the indexes of a range of names. `None` leaves an end open.
+    fn indexes(&self, after: Option<NameRef<'_>>, upto: Option<NameRef<'_>>) -> Range<usize> {
+        let beyond = |name: NameRef<'_>| self.cells.partition_point(|it| it.name() <= name);
+        after.map_or(0, beyond)..upto.map_or(self.len(), beyond)
+    }
+
+    /// Stores a cell, and returns the one that had its name.
+    pub(crate) fn insert(&mut self, mut cell: StoredCell, base: &Base) -> Option<StoredCell> {
+        self.templates.share(&mut cell);
+        // Sorted input needs one comparison.
+        let is_last = self.cells.last().is_none_or(|it| it.name() < cell.name());
+        let index = if is_last {
+            self.len()
+        } else {
+            self.position(cell.name())
+        };
+        if self.nth(index).is_none_or(|it| it.name() != cell.name()) {
+            self.cells.insert(index, cell, base);
+            return None;
+        }
+        let old = self.cells.replace(index, cell, base);
+        self.templates.release(&old);
+        Some(old)
+    }
+
+    pub(crate) fn remove(&mut self, name: NameRef<'_>, base: &Base) -> Option<StoredCell> {
+        let index = self.position(name);
+        self.nth(index).filter(|it| it.name() == name)?;
+        let old = self.cells.remove(index, base);
+        self.templates.release(&old);
+        Some(old)
+    }
+}

@@ -1,0 +1,153 @@
+//! The parts of a key as a request at one time finds them. Counters, objects and sets build on
+//! this.
+
+use super::Parts;
+use super::cell_list::LifeFilter;
+use super::groups::Group;
+use super::sum::PartState;
+use crate::core::crdt::lives::Lives;
+use crate::core::crdt::stored::StoredCell;
+use crate::core::id::timestamp::Timestamp;
+use crate::core::write::Value;
+use crate::core::write::cell::{NameRef, ValueType};
+use crate::core::write::share::ShareName;
+
+#[derive(Debug, Clone, Copy)]
+pub(in crate::core::crdt) struct LiveParts<'a> {
+    pub(in crate::core::crdt) parts: &'a Parts,
+    pub(in crate::core::crdt) lives: &'a Lives,
+    pub(in crate::core::crdt) now: Timestamp,
+    /// Passes the lives that have a value.
+    filter: LifeFilter,
+    are_all_live: bool,
+}
+
+impl<'a> LiveParts<'a> {
+    pub(in crate::core::crdt) fn at(now: Timestamp, parts: &'a Parts, lives: &'a Lives) -> Self {
+        let mut count = 0;
+        let groups = parts.groups().live_at(now).inspect(|_| count += 1);
+        Self {
+            parts,
+            lives,
+            now,
+            filter: LifeFilter::of(groups.map(|it| it.key.life)),
+            are_all_live: count == parts.groups().len(),
+        }
+    }
+
+    /// True if one of the key's cells has a value.
+    pub(in crate::core::crdt) fn includes(self, cell: &StoredCell) -> bool {
+        let is_live = |group: &Group| self.now < group.live_until();
+        !cell.is_tombstone()
+            && (self.are_all_live
+                || self.filter.passes(cell)
+                    && self.parts.group_of(cell, self.lives).is_some_and(is_live))
+    }
+
+    /// Returns the cell with this name, if it has a value.
+    pub(in crate::core::crdt) fn get(self, name: NameRef<'_>) -> Option<&'a StoredCell> {
+        self.parts.cells().get(name).filter(|it| self.includes(it))
+    }
+
+    /// Returns the cells that have a value, in the order of their names.
+    pub(in crate::core::crdt) fn cells(self) -> impl Iterator<Item = &'a StoredCell> {
+        self.effective(None, None)
+            .filter(move |it| self.includes(it))
+    }
+
+    /// Like [`LiveParts::cells`], for the names beyond `after` and up to `upto`.
+    pub(in crate::core::crdt) fn between(
+        self,
+        after: NameRef<'a>,
+        upto: Option<NameRef<'a>>,
+    ) -> impl Iterator<Item = &'a StoredCell> {
+        let cells = self.effective(Some(after), upto);
+        cells.filter(move |it| self.includes(it))
+    }
+
+    /// Returns the cells in a range of names that have a value or hide a part of the version, and
+    /// perhaps some expired ones.
+    pub(in crate::core::crdt) fn effective(
+        self,
+        after: Option<NameRef<'a>>,
+        upto: Option<NameRef<'a>>,
+    ) -> impl Iterator<Item = &'a StoredCell> {
+        self.parts
+            .cells()
+            .effective(after, upto, self.filter, self.parts.base())
+    }
+
+    /// Returns the [effective](Self::effective) cells for one field, and perhaps a few others of
+    /// it.
+    pub(in crate::core::crdt) fn copies_of(
+        self,
+        label: &[u8],
+    ) -> impl Iterator<Item = &'a StoredCell> {
+        self.parts.cells().copies_of(label, self.filter)
+    }
+
+    pub(in crate::core::crdt) fn field(self, label: &[u8]) -> PartState<'a> {
+        PartState::of(self.copies_of(label), |it| self.includes(it))
+    }
+
+    /// Iterates in order over the fields that have an [effective](Self::effective) cell.
+    pub(in crate::core::crdt) fn fields(self) -> impl Iterator<Item = (&'a str, PartState<'a>)> {
+        let mut cells = self.overrides(ValueType::Object).peekable();
+        std::iter::from_fn(move || {
+            let label = cells.peek().copied()?.label();
+            let copies =
+                std::iter::from_fn(|| cells.next_if(|it| it.name().label() == label.as_bytes()));
+            Some((label, PartState::of(copies, |it| self.includes(it))))
+        })
+    }
+
+    /// Iterates over the live shares of the key's number.
+    /// A string cell erases nothing, so it takes only those of its
+    /// own life: another replica may have collected the others.
+    pub(in crate::core::crdt) fn number_shares(self) -> impl Iterator<Item = &'a StoredCell> {
+        let leading = self.version().and(self.lives.leader()).map(|it| it.life);
+        let has_shares = self
+            .groups()
+            .any(|it| it.sums.shares > 0 && it.key.value_type == ValueType::Counter);
+        let cells = has_shares.then(|| self.between(NameRef::NumberShare(&ShareName::LEAST), None));
+        cells
+            .into_iter()
+            .flatten()
+            .filter(move |it| leading.is_none_or(|own| it.life() == own))
+    }
+
+    /// Returns the cells of one type that have a value or hide a part of the version.
+    pub(in crate::core::crdt) fn overrides(
+        self,
+        value_type: ValueType,
+    ) -> impl Iterator<Item = &'a StoredCell> {
+        let cells = self.effective(None, None);
+        cells.filter(move |cell| cell.name().value_type() == value_type)
+    }
+
+    pub(in crate::core::crdt) fn groups(self) -> impl Iterator<Item = &'a Group> {
+        self.parts.groups().live_at(self.now)
+    }
+
+    /// Returns the value on which the cells build, unless it has expired.
+    pub(in crate::core::crdt) fn version(self) -> Option<&'a Value> {
+        self.lives.value_at(self.now)
+    }
+
+    /// Returns the next time at which the version or a cell expires.
+    pub(in crate::core::crdt) fn next_end(self) -> Option<Timestamp> {
+        let version = self.version().map(|_| self.lives.term().deadline);
+        self.groups().map(Group::live_until).chain(version).min()
+    }
+
+    /// Returns the bytes of the version and the cells that a reader may see.
+    pub(in crate::core::crdt) fn bytes(self) -> usize {
+        let version = self.version().map_or(0, Value::size);
+        version.saturating_sub(self.parts.hidden().bytes) + self.cell_bytes()
+    }
+
+    /// Like [`LiveParts::bytes`], without the version.
+    pub(in crate::core::crdt) fn cell_bytes(self) -> usize {
+        self.groups().map(|it| it.sums.bytes).sum()
+    }
+}

@@ -1,0 +1,70 @@
+//! Counts the fields that have a value in several lives, so that HLEN visits no cell.
+//!
+//! The combinations of lives grow with their number, so a key with many groups keeps no counts.
+//! Nearly all of those lives have ended, and a reader examines the fields of the others.
+
+use super::groups::GroupKey;
+use crate::core::crdt::lives::Lives;
+
+/// The most groups for which a key keeps counts. It counts again once it has half as many.
+pub(super) const COUNTED_GROUPS_MAX: usize = 32;
+
+/// A key's knowledge of its overlaps.
+#[derive(Debug, Clone, Default)]
+pub(crate) enum OverlapState {
+    /// No field is named after its life, so none has two copies.
+    #[default]
+    Impossible,
+    Counted(Box<Overlaps>),
+    Uncounted,
+}
+
+/// The holder of one copy of a field.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Holder {
+    Version,
+    Group(GroupKey),
+}
+
+/// For each combination of two or more holders, the number of fields that exactly those have.
+/// Holders are in the order of their cells' names.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Overlaps(Vec<(Vec<Holder>, usize)>);
+
+impl Overlaps {
+    pub(crate) fn add(&mut self, holders: Vec<Holder>) {
+        match self.0.iter_mut().find(|(it, _)| *it == holders) {
+            Some((_, fields)) => *fields += 1,
+            None if holders.len() > 1 => self.0.push((holders, 1)),
+            None => {}
+        }
+    }
+
+    pub(super) fn subtract(&mut self, holders: &[Holder]) {
+        if let Some((_, fields)) = self.0.iter_mut().find(|(it, _)| it == holders) {
+            *fields -= 1;
+            self.0.retain(|(_, fields)| *fields > 0);
+        }
+    }
+
+    /// Follows [`Groups::retime`](super::groups::Groups::retime).
+    pub(super) fn retime(&mut self, lives: &Lives) {
+        for holder in self.0.iter_mut().flat_map(|(holders, _)| holders) {
+            if let Holder::Group(key) = holder {
+                key.deadline = key.deadline_under(lives);
+            }
+        }
+    }
+
+    pub(super) fn involve_version(&self) -> bool {
+        self.0.iter().any(|(it, _)| it.contains(&Holder::Version))
+    }
+
+    /// Returns the number of live copies beyond the first of each field.
+    pub(crate) fn surplus(&self, is_live: impl Fn(Holder) -> bool) -> usize {
+        let surplus = |(holders, fields): &(Vec<Holder>, usize)| {
+            fields * holders.iter().filter(|it| is_live(**it)).skip(1).count()
+        };
+        self.0.iter().map(surplus).sum()
+    }
+}

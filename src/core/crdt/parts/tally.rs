@@ -1,0 +1,185 @@
+//! Counts and ranks the fields of a key that has shares (ADR 58).
+//!
+//! A sum spans cells of several groups, so no group can rank it. Such a key therefore has one
+//! [`Tally`] for the cells that are live at one time, and each change of a cell updates it. The tally
+//! serves every reader that finds the same cells live. If a life ends while another goes on, the
+//! next reader makes a new one.
+//!
+//! A field that the version still shows is left to the reader, who has the version's text.
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use super::groups::Group;
+use super::live::LiveParts;
+use super::overlaps::COUNTED_GROUPS_MAX;
+use super::ranking::ScoreList;
+use super::sum::PartState;
+use crate::core::crdt::stored::part_text::PartText;
+use crate::core::id::timestamp::Timestamp;
+use crate::core::write::cell::{FieldCopy, NameRef, ValueType};
+use crate::core::write::score::Score;
+
+/// Identifies the live parts of a key. Time only ends parts, so equal counts mean equal parts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct LiveCount {
+    cells: usize,
+    has_version: bool,
+}
+
+impl LiveCount {
+    fn of(live: LiveParts) -> Self {
+        Self {
+            cells: live.groups().map(|it| it.sums.count).sum(),
+            has_version: live.version().is_some(),
+        }
+    }
+}
+
+/// The contribution of one field to a tally.
+#[derive(Debug, Clone, Copy, Default)]
+pub(in crate::core::crdt) struct TallyEntry {
+    has_only_shares: bool,
+    score: Option<Score>,
+}
+
+impl TallyEntry {
+    pub(in crate::core::crdt) fn of(label: &[u8], live: LiveParts) -> Self {
+        Self::of_state(label, live.field(label), live)
+    }
+
+    fn of_state(label: &[u8], state: PartState, live: LiveParts) -> Self {
+        let name = NameRef::Field(label, FieldCopy::Common);
+        if !state.overrides_version
+            && live.version().is_some()
+            && live.parts.base().part(name).is_some()
+        {
+            return Self::default();
+        }
+        Self {
+            has_only_shares: state.exists() && state.value.is_none(),
+            score: state.score(label),
+        }
+    }
+}
+
+#[derive(Debug, Clone)]
+pub(in crate::core::crdt) struct Tally {
+    pub(in crate::core::crdt) as_of: Timestamp,
+    count: LiveCount,
+    /// The number of the fields that have nothing but shares.
+    pub(in crate::core::crdt) added_fields: usize,
+    /// It takes the place of the groups' lists.
+    pub(in crate::core::crdt) scores: ScoreList,
+}
+
+impl Tally {
+    /// Takes time in proportion to the live cells, if any of them is a share.
+    pub(in crate::core::crdt) fn of(live: LiveParts) -> Self {
+        let mut tally = Self {
+            as_of: live.now,
+            count: LiveCount::of(live),
+            added_fields: 0,
+            scores: ScoreList::default(),
+        };
+        for scores in live.groups().filter_map(|it| it.scores.as_deref()) {
+            tally.scores.absorb(scores.clone());
+        }
+        if live.groups().any(has_field_shares) {
+            for (label, state) in live.fields().filter(|(_, it)| it.shares.is_some()) {
+                let entry = |state| TallyEntry::of_state(label.as_bytes(), state, live);
+                tally.replace(
+                    label,
+                    entry(PartState {
+                        shares: None,
+                        ..state
+                    }),
+                    entry(state),
+                );
+            }
+        }
+        tally
+    }
+
+    pub(in crate::core::crdt) fn serves(&self, live: LiveParts) -> bool {
+        self.count == LiveCount::of(live)
+    }
+
+    /// Follows the change of one cell. `live` has the parts afterwards, as of the tally's time.
+    /// Returns false if the key has too many lives for that.
+    pub(in crate::core::crdt) fn follow(
+        &mut self,
+        field: Option<(&str, TallyEntry)>,
+        live: LiveParts,
+    ) -> bool {
+        if let Some((label, before)) = field {
+            self.replace(label, before, TallyEntry::of(label.as_bytes(), live));
+        }
+        self.count = LiveCount::of(live);
+        live.groups().nth(COUNTED_GROUPS_MAX).is_none()
+    }
+
+    fn replace(&mut self, label: &str, old: TallyEntry, new: TallyEntry) {
+        self.added_fields += usize::from(new.has_only_shares);
+        self.added_fields -= usize::from(old.has_only_shares);
+        if let Some(score) = old.score {
+            self.scores.remove(score, label.as_bytes());
+        }
+        if let Some(score) = new.score {
+            self.scores.insert(score, PartText::new(label, &[]));
+        }
+    }
+}
+
+pub(in crate::core::crdt) fn has_field_shares(group: &Group) -> bool {
+    group.sums.shares > 0 && group.key.value_type == ValueType::Object
+}
+
+/// The place of a key's tally. A reader fills it, and may do so on another thread.
+#[derive(Debug, Default)]
+pub(in crate::core::crdt) struct TallySlot {
+    tally: Mutex<Option<Tally>>,
+    /// True once the key has had the share of a score.
+    pub(in crate::core::crdt) has_scores: bool,
+}
+
+impl Clone for TallySlot {
+    fn clone(&self) -> Self {
+        Self {
+            tally: self.lock().clone().into(),
+            has_scores: self.has_scores,
+        }
+    }
+}
+
+impl TallySlot {
+    pub(in crate::core::crdt) fn get_mut(&mut self) -> &mut Option<Tally> {
+        self.tally.get_mut().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Passes the tally of `live` to `read`.
+    pub(in crate::core::crdt) fn read<T>(
+        &self,
+        live: LiveParts,
+        read: impl FnOnce(&Tally) -> T,
+    ) -> T {
+        if let Some(tally) = self.lock().as_ref().filter(|it| it.serves(live)) {
+            return read(tally);
+        }
+        let tally = Tally::of(live);
+        read(self.lock().insert(tally))
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Option<Tally>> {
+        self.tally.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl LiveParts<'_> {
+    /// Returns `None` unless a field has a live share.
+    pub(in crate::core::crdt) fn tally<T>(self, read: impl FnOnce(&Tally) -> T) -> Option<T> {
+        let slot = self.parts.tally()?;
+        self.groups()
+            .any(has_field_shares)
+            .then(|| slot.read(self, read))
+    }
+}

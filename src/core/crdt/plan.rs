@@ -1,0 +1,409 @@
+//! Decides whether a key takes a patch, and on which life, deadline and total the patch builds.
+
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+
+use super::KeyCells;
+use super::counter::Counter;
+use super::counter::adding::CheckedAddition;
+use super::lives::Lives;
+use super::object::Object;
+use super::parts::{LiveParts, Parts};
+use super::query::PatchQuery;
+use super::read::Lead;
+use super::string::save::Save;
+use crate::core::accounting::databases::is_redis_key;
+use crate::core::accounting::weights;
+use crate::core::id::Key;
+use crate::core::id::timestamp::Timestamp;
+use crate::core::id::writer::WriteId;
+use crate::core::request::Expire;
+use crate::core::write::cell::{CellContent, CellName, FIXED_BYTES, NameRef, SHARE_BYTES};
+use crate::core::write::life::{Basis, Life, LifeTag};
+use crate::core::write::patch::{KEY_BYTES_MAX, Patch, PatchError};
+use crate::core::write::plan::{PatchPlan, PlannedLife, PlannedShare};
+use crate::core::write::{Value, Write, boxes};
+
+/// Below level 3, a patch that would grow a key with its tombstones beyond this size is refused. A
+/// node of protocol 8 takes no larger page in a repair.
+const UNTAGGED_KEY_BYTES_MAX: usize = 2 * KEY_BYTES_MAX;
+
+/// The check of one patch, touch or save against its key.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Planner<'a> {
+    key: &'a Key,
+    cells: &'a KeyCells,
+    lives: &'a Lives,
+    query: PatchQuery<'a>,
+    /// `None` if the key is absent.
+    lead: Option<Lead>,
+}
+
+impl<'a> Planner<'a> {
+    pub(crate) fn new(key: &'a Key, cells: &'a KeyCells, query: PatchQuery<'a>) -> Self {
+        Self {
+            key,
+            cells,
+            lives: &cells.lives,
+            query,
+            lead: cells.lead(query.now),
+        }
+    }
+
+    /// Returns the deadline that the key has after the write.
+    pub(crate) fn deadline(&self) -> Option<Timestamp> {
+        let PatchQuery {
+            now,
+            options,
+            ttl_ms,
+            ..
+        } = self.query;
+        let after = |ms: u64| Timestamp::from_ms(now.ms().saturating_add(ms));
+        match (options.expire, self.lead) {
+            (Some(Expire::After(ms)), _) => Some(after(ms)),
+            (Some(Expire::Never), _) => None,
+            (None, Some(lead)) => Some(lead.until).filter(|it| *it < Timestamp::MAX),
+            (None, None) => ttl_ms.map(after),
+        }
+    }
+
+    /// Returns the plan of a write without any part or string.
+    fn begin(&self) -> PatchPlan {
+        let mut plan = PatchPlan {
+            deadline: self.deadline(),
+            ..PatchPlan::default()
+        };
+        if self.query.context.has_lives {
+            self.plan_life(self.lead, &mut plan);
+        }
+        plan
+    }
+
+    /// Like [`Planner::plan`], for a save of new bytes.
+    pub(crate) fn plan_string(&self, value: Value) -> (PatchPlan, usize) {
+        let mut plan = self.begin();
+        let room = Save::over(self.cells, self.query.now).plan(value, &mut plan);
+        self.with_room(plan, room)
+    }
+
+    /// Like [`Planner::plan`], for a touch. Without a new deadline, it repeats the present one.
+    pub(crate) fn plan_touch(&self) -> (PatchPlan, usize) {
+        let mut plan = self.begin();
+        if self.query.options.expire.is_none() {
+            plan.leases = self.live_lives(self.query.now);
+        }
+        self.with_room(plan, 0)
+    }
+
+    /// Like [`Planner::plan`], for an increment by a share.
+    pub(crate) fn plan_addition(&self, addition: CheckedAddition) -> (PatchPlan, usize) {
+        let mut plan = self.begin();
+        if addition.label.is_some() {
+            self.rejoin_life(&mut plan);
+        }
+        self.lease_new_life(&mut plan);
+        let bytes = FIXED_BYTES + SHARE_BYTES + addition.label.as_deref().map_or(0, str::len);
+        addition.plan(self.cells, self.query.context, self.query.now, &mut plan);
+        let room = self.room_for_cells(1, bytes, &self.parts());
+        self.with_room(plan, room)
+    }
+
+    fn parts(&self) -> Cow<'a, Parts> {
+        self.cells
+            .parts
+            .as_deref()
+            .map_or_else(|| Cow::Owned(Parts::over(self.lives)), Cow::Borrowed)
+    }
+
+    /// Makes the refill of an emptied collection take its unexpired life again, with no deadline
+    /// but that of its own expiry. In an outage, a tag would otherwise keep one lease for each of
+    /// its invalidations.
+    fn rejoin_life(&self, plan: &mut PatchPlan) {
+        let leases = self.lives.leases();
+        if plan.life == PlannedLife::New
+            && (plan.deadline.is_none() || self.query.options.expire.is_some())
+            && self.query.context.has_shares
+            && let Some(latest) = leases
+                .written_since(leases.len().saturating_sub(1), None)
+                .next()
+            && self.query.now < latest.deadline
+            && !self.cells.garbage().uses(latest.life)
+        {
+            plan.life = PlannedLife::Joined(LifeTag {
+                life: latest.life,
+                basis: Basis::Nothing,
+            });
+            plan.leases = vec![(latest.life, None)];
+        }
+    }
+
+    /// Gives a new life the lease that a touch behind the write would give it (ADR 64). A full
+    /// store then needs no room for the key's next expiry.
+    fn lease_new_life(&self, plan: &mut PatchPlan) {
+        plan.leases_new_life = plan.life == PlannedLife::New
+            && self.query.options.expire.is_some()
+            && self.query.context.has_strings
+            && is_redis_key(self.key);
+    }
+
+    fn with_room(&self, plan: PatchPlan, for_cells: usize) -> (PatchPlan, usize) {
+        let room = for_cells + room_for_leases(&plan);
+        let key = usize::from(room > 0 && self.cells.len() == 0) * weights::KEY_CELLS;
+        (plan, room + key)
+    }
+
+    /// Returns the plan, and the most that its write adds to the store or takes on its way there.
+    /// If the request requires the key, the key must exist.
+    pub(crate) fn plan(&self) -> Result<(PatchPlan, usize), PatchError> {
+        let now = self.query.now;
+        let Some(patch) = self.query.patch else {
+            return Ok(self.plan_touch());
+        };
+        if self.lives.has_string_value()
+            && self.lives.value_at(now).is_some()
+            && let Some((string, _)) = &self.cells.value_at(now)
+        {
+            // The client may know the box by the name that it had before its rewrite.
+            let is_renamed = self.lives.leader().is_some() && !self.lives.is_version_outvoted();
+            return Ok(self.plan_string(patch_box(string, patch, is_renamed)?));
+        }
+        let parts = self.parts();
+        if self
+            .lead
+            .is_some_and(|lead| lead.value_type(&parts) != patch.value_type())
+        {
+            return Err(PatchError::WrongType);
+        }
+        let mut plan = self.begin();
+        self.plan_patch(patch, LiveParts::at(now, &parts, self.lives), &mut plan)?;
+        self.lease_new_life(&mut plan);
+        let room = self.room_for(patch, &parts, &plan);
+        Ok(self.with_room(plan, room))
+    }
+
+    /// True if the write of `plan` only replaces cells, each with one that is no larger.
+    pub(crate) fn fits_in_place(&self, plan: &PatchPlan) -> bool {
+        if let (None, [share]) = (self.query.patch, &*plan.shares) {
+            return matches!(share, PlannedShare::Continue(..));
+        }
+        // A full store must log no active user out. A string grows at most by one lease.
+        if self
+            .lives
+            .leader()
+            .and(self.lives.value_at(self.query.now))
+            .is_some()
+        {
+            return self.keeps_size(plan);
+        }
+        let replaces = |(name, content): (CellName, CellContent)| {
+            let name = plan.name_of(name);
+            self.cells.parts.as_ref().is_some_and(|parts| {
+                parts.cells().get((&name).into()).is_some_and(|old| {
+                    let needs_template =
+                        old.is_member() && !parts.is_small() && old.deadline() != plan.deadline;
+                    content.bytes() <= old.json().len() && !needs_template
+                })
+            })
+        };
+        let mut leases = plan.leases.iter();
+        leases.all(|(life, _)| self.lives.lease(*life).is_some())
+            && match self.query.patch {
+                _ if plan.string.is_some() => false,
+                None => true,
+                Some(Patch::Increment { .. }) => {
+                    plan.repeated_amount.is_some() || plan.total.is_some()
+                }
+                Some(patch) => patch.parts().all(replaces),
+            }
+    }
+
+    /// True for a touch, and for a save whose string is no larger than the value that it replaces.
+    pub(crate) fn keeps_size(&self, plan: &PatchPlan) -> bool {
+        match &plan.string {
+            Some(string) => Save::over(self.cells, self.query.now).growth(&string.value) == 0,
+            None => self.query.patch.is_none() && plan.shares.is_empty(),
+        }
+    }
+
+    fn plan_life(&self, lead: Option<Lead>, plan: &mut PatchPlan) {
+        let query = self.query;
+        let PatchQuery { now, options, .. } = query;
+        // Every write follows the earlier ones of its writer.
+        let mut add_cause = |id: WriteId| {
+            if id.writer != query.context.writer && id.timestamp > query.context.gc_horizon {
+                plan.causes.push(id);
+            }
+        };
+        self.lives.visit_ids(&mut add_cause);
+        self.lives.version_id().into_iter().for_each(add_cause);
+        let term = self.lives.term();
+        if term.live_until() <= now && term.deadline < Timestamp::MAX {
+            plan.after = term.deadline;
+        }
+        let Some(lead) = lead else {
+            plan.life = PlannedLife::New;
+            return;
+        };
+        let basis = match (options.if_exists, lead.cell_type) {
+            (false, _) => Basis::Nothing,
+            (true, None) => Basis::Version,
+            (true, Some(_)) => self.basis_among_cells(lead.life, now),
+        };
+        let life = lead.life;
+        plan.life = PlannedLife::Joined(LifeTag { life, basis });
+        if options.expire.is_some() {
+            plan.leases = self.live_lives(now);
+        }
+    }
+
+    /// Returns the lives with a live part, in order. That of a live version has its value.
+    fn live_lives(&self, now: Timestamp) -> Vec<(Life, Option<Value>)> {
+        if let Some(leader) = self.lives.value_at(now).and(self.lives.leader()) {
+            return vec![(leader.life, None)];
+        }
+        let version = self.lives.version_life().zip(self.lives.value_at(now));
+        let groups = self
+            .cells
+            .live_groups(now)
+            .filter(|it| !it.key.follows_version);
+        let mut lives: Vec<_> = groups.map(|group| (group.key.life, None)).collect();
+        lives.retain(|(life, _)| version.is_none_or(|it| it.0 != *life));
+        lives.extend(version.map(|(life, value)| (life, Some(value.clone()))));
+        lives.dedup_by_key(|(life, _)| *life);
+        lives
+    }
+
+    /// Returns the basis of an `if-exists` patch that has found no version, but cells of `life`.
+    fn basis_among_cells(&self, life: Life, now: Timestamp) -> Basis {
+        let parts = self.cells.live_parts(now);
+        // The first cell of the life may lie behind a million of another.
+        let large = parts.iter().filter(|it| it.parts.is_large());
+        let mut tags = large.flat_map(|it| it.parts.cells().templates().latest_tags());
+        let is_live =
+            |basis: &Basis| *basis != Basis::Nothing && !basis.binds_to(self.lives.version_id());
+        if let Some(tag) = tags.find(|it| it.life == life && is_live(&it.basis)) {
+            return tag.basis.clone();
+        }
+        let found = parts.and_then(|it| it.cells().find(|cell| cell.life() == life));
+        found.map_or(Basis::Nothing, |cell| match cell.tag() {
+            Some(tag) if tag.basis != Basis::Nothing => tag.basis.clone(),
+            _ => Basis::Patch(Box::new(cell.first_id())),
+        })
+    }
+
+    fn plan_patch(
+        &self,
+        patch: &Patch,
+        live: LiveParts,
+        plan: &mut PatchPlan,
+    ) -> Result<(), PatchError> {
+        // The port reads a collection in parts, so only the store limits its size.
+        let is_collection = self.query.context.has_strings && is_redis_key(self.key);
+        if is_collection && self.lead.is_none() && !patch.is_increment() && !patch.only_removes() {
+            self.rejoin_life(plan);
+        }
+        let (added, freed) = match patch {
+            Patch::Increment { amount, id } => {
+                Counter(live).plan(*amount, id.as_deref(), self.query, plan)?;
+                let is_new = plan.repeated_amount.is_none() && plan.total.is_none();
+                (usize::from(is_new) * patch.bytes(), 0)
+            }
+            Patch::Fields(_) if is_collection => {
+                plan.is_named_by_life = live.version().is_none();
+                Object(live).end_other_copies(patch, plan);
+                return Ok(());
+            }
+            Patch::Members(_) if is_collection => return Ok(()),
+            Patch::Elements(..) if is_collection && self.query.context.has_shares => return Ok(()),
+            Patch::Elements(..) => return Err(PatchError::WrongType),
+            Patch::Fields(_) | Patch::Members(_) => growth(patch, live),
+        };
+        let is_full = live.bytes() + added > KEY_BYTES_MAX + freed
+            || !self.query.context.has_lives
+                && self.cells.merge_bytes() + added > UNTAGGED_KEY_BYTES_MAX + freed;
+        if added > freed && is_full {
+            return Err(PatchError::KeyFull);
+        }
+        Ok(())
+    }
+
+    /// Returns the room for `patch`. That is zero if it only removes fields or members of which
+    /// the key has a trace.
+    fn room_for(&self, patch: &Patch, parts: &Parts, plan: &PatchPlan) -> usize {
+        let shares = plan.shares.iter().filter_map(|it| match it {
+            PlannedShare::Continue(name, _) => Some(name),
+            PlannedShare::Begin(..) => None,
+        });
+        let ended: BTreeSet<_> = plan
+            .ended
+            .iter()
+            .chain(shares)
+            .map(CellName::label)
+            .collect();
+        let is_known = |(name, _): (CellName, CellContent)| {
+            let name = plan.name_of(name);
+            if ended.contains(name.label()) {
+                return true;
+            }
+            let name = NameRef::from(&name);
+            parts.cells().get(name).is_some() || parts.base().part(name).is_some()
+        };
+        if patch.only_removes() && patch.parts().all(is_known) {
+            return 0;
+        }
+        self.room_for_cells(patch.cell_count(), patch.bytes(), parts)
+    }
+
+    /// Returns the room for `count` cells, which take `bytes` in a message.
+    fn room_for_cells(&self, count: usize, bytes: usize, parts: &Parts) -> usize {
+        let cells = count * (Write::CELL_WEIGHT + weights::CELL_ENTRY);
+        let outgrows_packing = parts.is_small() && !parts.stays_small(count, bytes);
+        let first = if self.cells.parts.is_none() || outgrows_packing {
+            parts.weight()
+        } else {
+            0
+        };
+        // The patch may be its writer's first, and add groups, and templates for members and their
+        // tombstones.
+        let shared = 2 * (weights::CLOCK + weights::CLOCK_ENTRY + weights::GROUP + weights::CELL);
+        first + cells + bytes + shared
+    }
+}
+
+/// Returns the value of a string after an HTTP client has patched the box in which it sees that.
+fn patch_box(string: &Value, patch: &Patch, is_renamed: bool) -> Result<Value, PatchError> {
+    let Patch::Fields(fields) = patch else {
+        return Err(PatchError::WrongType);
+    };
+    let patched =
+        boxes::with_fields(&string.to_json(), fields, is_renamed).ok_or(PatchError::WrongType)?;
+    if patched.size() > KEY_BYTES_MAX {
+        return Err(PatchError::KeyFull);
+    }
+    Ok(patched)
+}
+
+/// Returns the room for the leases of `plan`. A copy shares the version's value.
+fn room_for_leases(plan: &PatchPlan) -> usize {
+    let clock = weights::CLOCK + plan.causes.len() * weights::CLOCK_ENTRY;
+    (plan.leases.len() + usize::from(plan.leases_new_life)) * (weights::LEASE + clock)
+}
+
+/// Returns the visible bytes that a patch of fields or members adds, and those that it frees.
+fn growth(patch: &Patch, live: LiveParts) -> (usize, usize) {
+    let parts = live.parts;
+    let has_version = live.version().is_some();
+    let mut added = 0;
+    let mut freed = 0;
+    for (name, content) in patch.parts() {
+        if content != CellContent::Removed {
+            added += name.bytes() + content.bytes();
+        }
+        freed += match parts.cells().get((&name).into()) {
+            Some(cell) => usize::from(live.includes(cell)) * cell.bytes(),
+            None if has_version => parts.base().part((&name).into()).map_or(0, |it| it.bytes),
+            None => 0,
+        };
+    }
+    (added, freed)
+}

@@ -1,0 +1,259 @@
+//! Merges a key's version and cells into the value that clients see.
+
+pub(super) mod form;
+
+use std::cmp::Reverse;
+use std::sync::Arc;
+
+use super::KeyCells;
+use super::collection::Collection;
+use super::counter::Counter;
+use super::counter::number::Number;
+use super::list::Elements;
+use super::object::Object;
+use super::parts::groups::Group;
+use super::parts::{LiveParts, Parts};
+use super::sequence::time_bounds::TimeBounds;
+use super::set::Set;
+use super::stored::StoredCell;
+use crate::core::id::Key;
+use crate::core::id::timestamp::Timestamp;
+use crate::core::id::writer::WriteId;
+use crate::core::write::boxes::is_box_name;
+use crate::core::write::cell::ValueType;
+use crate::core::write::element::ElementKind;
+use crate::core::write::life::Life;
+use crate::core::write::{Content, Dependencies, Merged, Value, Version, fingerprint};
+
+/// How much of a key with cells a reader needs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Detail {
+    /// The value, which takes time in proportion to its size.
+    Value,
+    /// The value only if it is a counter. Any other reads as `null`.
+    Outline,
+}
+
+impl Detail {
+    /// Returns the detail for a reader that may or may not want values.
+    pub fn with_values(wants_values: bool) -> Self {
+        if wants_values {
+            Self::Value
+        } else {
+            Self::Outline
+        }
+    }
+}
+
+/// The part that gives a key its type and deadline.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Lead {
+    /// The type of the cells, or `None` if the version or a string leads.
+    pub(super) cell_type: Option<ValueType>,
+    pub(super) life: Life,
+    pub(super) until: Timestamp,
+}
+
+impl Lead {
+    /// Returns the type of the key's value.
+    pub(super) fn value_type(self, parts: &Parts) -> ValueType {
+        self.cell_type.unwrap_or(parts.base().value_type)
+    }
+}
+
+impl KeyCells {
+    pub(super) fn live_parts(&self, now: Timestamp) -> Option<LiveParts<'_>> {
+        Some(LiveParts::at(now, self.parts.as_ref()?, &self.lives))
+    }
+
+    /// Returns the leading part at `now`, or `None` if the key is absent.
+    pub(super) fn lead(&self, now: Timestamp) -> Option<Lead> {
+        let until = self.lives.term().live_until();
+        if now < until {
+            return Some(Lead {
+                cell_type: None,
+                life: self.lives.leading_life()?,
+                until,
+            });
+        }
+        let keys = self.live_groups(now).map(|group| group.key);
+        let first = keys.min_by_key(|key| (key.value_type, Reverse(key.deadline), key.life))?;
+        Some(Lead {
+            cell_type: Some(first.value_type),
+            life: first.life,
+            until: first.deadline,
+        })
+    }
+
+    /// Returns the state of the key at `now`. `version` is the key's own, and `id` is any write
+    /// that the result should include. `merge` gets the fingerprint, and returns the result of
+    /// [`KeyCells::merge`] or an equal one.
+    pub(crate) fn read(
+        &self,
+        key: &Key,
+        version: Option<&Version>,
+        id: WriteId,
+        now: Timestamp,
+        detail: Detail,
+        merge: impl FnOnce(u64) -> Value,
+    ) -> Version {
+        let parts = self.parts.as_ref();
+        let mut writes = parts.map_or_else(Dependencies::default, |it| it.writes.to_dependencies());
+        let mut observe = |id: WriteId| writes.clock.raise(id.writer, id.timestamp);
+        self.lives.visit_ids(&mut observe);
+        self.lives.version_id().into_iter().for_each(observe);
+        let mut deps = self.deps();
+        if let Some(version) = version {
+            deps.merge(&version.deps);
+        }
+        deps.merge(&writes);
+        let lead = self.lead(now);
+        let ends = self.ends_after(now);
+        let saved = self
+            .later_box_field(now)
+            .map(StoredCell::id)
+            .or(self.lives.value_id());
+        let live_version = self.lives.value_at(now).and(saved);
+        let cells_hash = self.parts_hash_of(now.next()..=Timestamp::MAX);
+        let fingerprint = fingerprint(key, live_version).wrapping_add(cells_hash);
+        let value =
+            |lead| (self.ready_value(lead, now, detail)).unwrap_or_else(|| merge(fingerprint));
+        let merged = Merged {
+            value: lead.map(value),
+            deadline: lead.map(|it| it.until).filter(|it| *it < Timestamp::MAX),
+            changes_at: Some(ends.first).filter(|first| *first < ends.last),
+            expired_upto: self.expired_upto(now),
+            fingerprint,
+            writes,
+        };
+        let newest = self.newest().max(self.lives.version_id());
+        Version {
+            id: newest.map_or(id, |it| it.max(id)),
+            deps: Arc::new(deps),
+            content: Content::Merged(Arc::new(merged)),
+        }
+    }
+
+    /// Returns the value at `now` and the time at which it expires, unless the key is absent.
+    pub(crate) fn value_at(&self, now: Timestamp) -> Option<(Value, Timestamp)> {
+        let lead = self.lead(now)?;
+        let ready = self.ready_value(lead, now, Detail::Value);
+        Some((ready.unwrap_or_else(|| self.merge(now)), lead.until))
+    }
+
+    /// See [`Counter::named_increments`]. Any other value has none.
+    pub(crate) fn increments_at(&self, now: Timestamp) -> Vec<(&str, i128)> {
+        match (self.live_parts(now), self.lead(now)) {
+            (Some(live), Some(lead))
+                if lead.value_type(live.parts) == ValueType::Counter
+                    && Number(live).sum(lead.value_type(live.parts)).is_none() =>
+            {
+                Counter(live).named_increments()
+            }
+            _ => Vec::new(),
+        }
+    }
+
+    /// Returns `None` unless the key is a list or a stream at `now`.
+    pub(crate) fn element_kind_at(&self, now: Timestamp) -> Option<ElementKind> {
+        match self.lead(now)?.cell_type? {
+            ValueType::Elements(kind) => Some(kind),
+            _ => None,
+        }
+    }
+
+    /// Returns the latest deadline of a part that a reader at `now` does not see, or zero.
+    fn expired_upto(&self, now: Timestamp) -> Timestamp {
+        let term = self.lives.term();
+        let of_version = (term.live_until() <= now).then_some(term.deadline);
+        let of_parts = self
+            .parts
+            .as_ref()
+            .map(|it| it.expired_upto().max(it.groups().expired_upto(now)));
+        of_version.max(of_parts).unwrap_or_default()
+    }
+
+    /// Returns the bounds of the deadlines of the parts that a reader at `now` sees.
+    fn ends_after(&self, now: Timestamp) -> TimeBounds {
+        let mut ends = TimeBounds::default();
+        let of_version = Some(self.lives.term().live_until()).filter(|end| now < *end);
+        for end in self
+            .live_groups(now)
+            .map(Group::live_until)
+            .chain(of_version)
+        {
+            ends.include(end);
+        }
+        ends
+    }
+
+    /// Returns the patch of a box that is later than the box's rewrite. A node that was cut off
+    /// before it heard of level 4 saves by such patches, and the last save must win.
+    pub(super) fn later_box_field(&self, now: Timestamp) -> Option<&StoredCell> {
+        let leader = self.lives.leader()?;
+        let cells = self.lives.value_at(now).and(self.live_parts(now))?.cells();
+        let mut boxed = cells.take_while(|it| is_box_name(it.name().label()));
+        boxed.find(|it| it.life() == leader.life && it.id() > leader.cell.id)
+    }
+
+    /// Returns the value of the key, unless it needs a [merge](Self::merge).
+    fn ready_value(&self, lead: Lead, now: Timestamp, detail: Detail) -> Option<Value> {
+        let Some(live) = self.live_parts(now) else {
+            return self.lives.value_at(now).cloned();
+        };
+        if let Some(field) = self.later_box_field(now) {
+            let content = str::from_utf8(field.json()).unwrap_or("null");
+            return Some(Value::from_trusted(&format!(
+                r#"{{"{}":{content}}}"#,
+                field.label()
+            )));
+        }
+        if let Some(sum) = Number(live).sum(lead.value_type(live.parts)) {
+            return Some(Value::from_trusted(&sum.text()));
+        }
+        let value_type = lead.value_type(live.parts);
+        let has_cells = live.groups().any(|it| it.key.value_type == value_type);
+        // A tombstone that hides nothing must not change the text, because its collection would.
+        if let Some(version) = live
+            .version()
+            .filter(|_| !has_cells && live.parts.hidden().count == 0)
+        {
+            return Some(version.clone());
+        }
+        match (value_type, detail) {
+            (ValueType::Counter, _) => Some(Value::from_trusted(
+                itoa::Buffer::new().format(Counter(live).sum()),
+            )),
+            (ValueType::Object | ValueType::Set | ValueType::Elements(_), Detail::Value) => None,
+            _ => Some(Value::from_trusted("null")),
+        }
+    }
+
+    /// Returns the value of a collection with cells. Takes time in proportion to its size.
+    pub(crate) fn merge(&self, now: Timestamp) -> Value {
+        let (Some(live), Some(lead)) = (self.live_parts(now), self.lead(now)) else {
+            return Value::from_trusted("null");
+        };
+        Value::from_trusted(&match lead.value_type(live.parts) {
+            ValueType::Object => Object(live).merge(),
+            value_type @ ValueType::Elements(kind) => Elements(Collection {
+                value_type,
+                version: None,
+                cells: Some(live),
+            })
+            .merge(kind),
+            _ => Set(live).merge(),
+        })
+    }
+
+    /// Returns the bytes of the version and the cells that a merge at `now` reads.
+    pub(crate) fn merge_bytes_at(&self, now: Timestamp) -> usize {
+        self.lives.value().map_or(0, Value::size) + self.cell_bytes(now)
+    }
+
+    /// Returns the bytes of the version and of all cells, including tombstones.
+    pub(crate) fn merge_bytes(&self) -> usize {
+        self.lives.value().map_or(0, Value::size)
+            + self.parts.as_ref().map_or(0, |parts| parts.bytes())
+    }
+}

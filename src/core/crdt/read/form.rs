@@ -1,0 +1,55 @@
+//! Describes how patches have formed a key's value, for editors and restores.
+
+use serde::{Deserialize, Serialize};
+
+use crate::core::crdt::KeyCells;
+use crate::core::crdt::counter::Counter;
+use crate::core::crdt::counter::number::Number;
+use crate::core::id::timestamp::Timestamp;
+use crate::core::write::cell::ValueType;
+use crate::core::write::patch::ReservedId;
+
+/// The facts about a value that depends on patches.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PatchedForm {
+    /// Any type with parts.
+    pub value_type: ValueType,
+    /// The time of the patch that created the key. `None` if the value builds on a PUT.
+    pub created: Option<Timestamp>,
+    /// True if a touch has set the deadline.
+    pub is_touched: bool,
+    /// The amount of the increment [`ReservedId::Initial`], or 0.
+    pub initial: i128,
+    /// The amount of the increment [`ReservedId::Restored`].
+    pub restored: Option<i128>,
+}
+
+impl KeyCells {
+    /// Returns `None` if the key is absent at `now`, or reads exactly as its PUT has written it.
+    pub(crate) fn form(&self, now: Timestamp) -> Option<PatchedForm> {
+        let live = self.live_parts(now)?;
+        let lead = self.lead(now)?;
+        let value_type = lead.value_type(live.parts);
+        let groups = live.groups().filter(|it| it.key.value_type == value_type);
+        let began = groups.map(|it| it.key.life.began()).min();
+        // No patch of an HTTP client could make a fraction.
+        let is_fraction = Number(live)
+            .sum(lead.value_type(live.parts))
+            .is_some_and(|it| it.text().contains('.'));
+        if began.is_none() && live.parts.hidden().count == 0 || is_fraction {
+            return None;
+        }
+        let created = match began.filter(|_| lead.cell_type.is_some()) {
+            // Below level 3 a life has no beginning, and the oldest cell comes closest.
+            Some(Timestamp::ZERO) => live.cells().map(|it| it.first_id().timestamp).min(),
+            began => began,
+        };
+        Some(PatchedForm {
+            value_type,
+            created,
+            is_touched: self.lives.lease(lead.life).is_some(),
+            initial: Counter(live).initial().unwrap_or(0),
+            restored: Counter(live).amount_of(ReservedId::Restored.label()),
+        })
+    }
+}

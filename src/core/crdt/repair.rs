@@ -1,0 +1,192 @@
+//! Selects the cells that a repair sends, and those that a full repair removes.
+
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::lives::leases::Lease;
+use super::parts::cell_list::LifeFilter;
+use super::stored::StoredCell;
+use super::{CellHeader, KeyCells};
+use crate::core::clock::vector_clock::VectorClock;
+use crate::core::id::timestamp::Timestamp;
+use crate::core::id::writer::WriteId;
+use crate::core::write::Write;
+use crate::core::write::cell::{Cell, CellChange, CellName, NameRef};
+
+/// The bytes that a page is charged for a cell that is examined and not sent.
+const SKIPPED_CELL_BYTES: usize = 8;
+
+/// The most leases in a page, of those that its fragments list. Without its lease, a life has a
+/// group for each deadline of its cells, and the latest lives may be large.
+const EARLY_LEASES: usize = 64;
+
+/// The state of a peer that asks for cells.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct CellQuery<'a> {
+    pub(crate) clock: &'a VectorClock,
+    /// The peer has all cells up to this timestamp. `None` in a full repair, which lists them too.
+    pub(crate) complete_upto: Option<Timestamp>,
+    /// True if the ranges of names go on through the leases and strings.
+    pub(crate) ranges_have_lives: bool,
+}
+
+impl CellQuery<'_> {
+    fn wants(self, id: &WriteId) -> bool {
+        self.complete_upto
+            .is_none_or(|upto| id.timestamp > upto && !self.clock.covers(id))
+    }
+}
+
+/// The cells that a peer needs from one range of names.
+#[derive(Debug, Default)]
+pub(crate) struct CellRange {
+    pub(crate) changes: Vec<CellChange>,
+    /// The last name of the range; `None` if it reaches the end of the key.
+    pub(crate) upto: Option<CellName>,
+    pub(crate) examined: usize,
+}
+
+/// The names and first IDs of the cells that a peer has for one key.
+#[derive(Debug)]
+pub(crate) struct ListedCells<'a> {
+    listed: BTreeSet<(NameRef<'a>, WriteId)>,
+    peer_clock: &'a VectorClock,
+}
+
+impl<'a> ListedCells<'a> {
+    pub(crate) fn new(write: Option<&'a Write>, peer_clock: &'a VectorClock) -> Self {
+        let changes = write.and_then(|it| it.version.content.cell_changes());
+        let identities = changes
+            .into_iter()
+            .flat_map(|it| it.iter())
+            .map(CellChange::identity);
+        Self {
+            listed: identities
+                .map(|(name, first)| (name.into(), first))
+                .collect(),
+            peer_clock,
+        }
+    }
+
+    /// Returns the names of those `cells` that the peer has had and does not list.
+    fn omitted<'b>(&self, cells: impl Iterator<Item = CellHeader<'b>>) -> Vec<CellName> {
+        let covered = cells.filter(|it| self.peer_clock.covers(&it.first_id));
+        let omitted = covered.filter(|it| !self.listed.contains(&(it.name, it.first_id)));
+        omitted.map(|it| it.name.to_name()).collect()
+    }
+}
+
+impl KeyCells {
+    /// Estimates the size of the leases and strings in a page, without their values.
+    pub(crate) fn life_bytes(&self) -> usize {
+        self.lives.cell_count() * Write::CELL_WEIGHT
+    }
+
+    /// Returns the leases and strings that a peer needs ahead of the [ranges](Self::range_for).
+    pub(crate) fn lives_for(&self, peer: CellQuery) -> Vec<CellChange> {
+        let change = |cell: Arc<Cell>| {
+            peer.wants(&cell.id)
+                .then(|| CellChange::storing(cell, |id| peer.clock.covers(id)))
+        };
+        if !peer.ranges_have_lives {
+            return self
+                .lives
+                .written_since(None, peer.complete_upto)
+                .filter_map(change)
+                .collect();
+        }
+        let leases = self.lives.leases();
+        let latest = leases.written_since(leases.len().saturating_sub(EARLY_LEASES), None);
+        latest.map(Lease::to_cell).filter_map(change).collect()
+    }
+
+    /// Returns the other cells that a peer needs beyond the name `after`, until they reach
+    /// `bytes_max`.
+    pub(crate) fn range_for(
+        &self,
+        peer: CellQuery,
+        after: Option<&CellName>,
+        bytes_max: usize,
+    ) -> CellRange {
+        let mut range = CellRange::default();
+        let after = after.map(NameRef::from);
+        let parts = self
+            .parts
+            .iter()
+            .flat_map(|it| it.cells().written_since(after, peer.complete_upto));
+        let lives = peer
+            .ranges_have_lives
+            .then(|| self.lives.written_since(after, peer.complete_upto));
+        let lives = lives
+            .into_iter()
+            .flatten()
+            .map(|it| Cow::Owned(StoredCell::from(it)));
+        let mut cells = parts.map(Cow::Borrowed).chain(lives);
+        let mut bytes = 0;
+        while let Some(cell) = cells.next() {
+            range.examined += 1;
+            if peer.wants(&cell.id()) {
+                let change = CellChange::storing(cell.to_cell(), |id| peer.clock.covers(id));
+                bytes += change.bytes() + Write::CELL_WEIGHT;
+                range.changes.push(change);
+            } else {
+                bytes += SKIPPED_CELL_BYTES;
+            }
+            if bytes >= bytes_max {
+                range.upto = cells.next().map(|_| cell.to_name());
+                break;
+            }
+        }
+        range
+    }
+
+    /// Returns the leases and strings that a full repair removes from a range of names.
+    pub(crate) fn unlisted_lives(
+        &self,
+        peer: &ListedCells,
+        after: Option<&CellName>,
+        upto: Option<&CellName>,
+    ) -> Vec<CellName> {
+        let headers = self.lives.headers_after(after.map(NameRef::from));
+        peer.omitted(headers.take_while(|it| upto.is_none_or(|last| it.name <= last.into())))
+    }
+
+    /// Returns the other cells that it removes from a range of names. Tombstones that hide nothing
+    /// are left to the collection, which takes any number of them in bounded steps.
+    pub(crate) fn unlisted_parts(
+        &self,
+        peer: &ListedCells,
+        after: Option<&CellName>,
+        upto: Option<&CellName>,
+    ) -> Vec<CellName> {
+        let [after, upto] = [after, upto].map(|name| name.map(NameRef::from));
+        let cells = self.parts.iter().flat_map(|it| {
+            it.cells()
+                .effective(after, upto, LifeFilter::ALL, it.base())
+        });
+        peer.omitted(cells.map(StoredCell::header))
+    }
+
+    /// Returns up to `count_max` cells that began by `horizon`, each with its first ID. They
+    /// follow the name `after`.
+    pub(crate) fn begun_by(
+        &self,
+        horizon: Timestamp,
+        after: Option<&CellName>,
+        count_max: usize,
+    ) -> Vec<(CellName, WriteId)> {
+        let after = after.map(NameRef::from);
+        let parts = self
+            .parts
+            .iter()
+            .flat_map(|it| it.cells().written_since(after, None));
+        let all = parts
+            .map(StoredCell::header)
+            .chain(self.lives.headers_after(after));
+        let old = all.filter(|it| it.first_id.timestamp <= horizon && Some(it.name) > after);
+        old.take(count_max)
+            .map(|it| (it.name.to_name(), it.first_id))
+            .collect()
+    }
+}

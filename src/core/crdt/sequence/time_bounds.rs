@@ -1,0 +1,64 @@
+//! The earliest and the latest of some times, for the summaries of sequences.
+
+use std::ops::RangeInclusive;
+
+use super::Share;
+use crate::core::id::timestamp::Timestamp;
+
+/// Without any time, `first` lies after `last`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct TimeBounds {
+    pub(crate) first: Timestamp,
+    pub(crate) last: Timestamp,
+}
+
+impl Default for TimeBounds {
+    fn default() -> Self {
+        Self {
+            first: Timestamp::MAX,
+            last: Timestamp::ZERO,
+        }
+    }
+}
+
+impl TimeBounds {
+    pub(crate) fn include(&mut self, time: Timestamp) {
+        self.first = self.first.min(time);
+        self.last = self.last.max(time);
+    }
+
+    pub(crate) fn add(&mut self, other: Self) {
+        self.first = self.first.min(other.first);
+        self.last = self.last.max(other.last);
+    }
+
+    pub(crate) fn is_empty(self) -> bool {
+        self.first > self.last
+    }
+
+    pub(crate) fn encloses(self, time: Timestamp) -> bool {
+        self.first <= time && time <= self.last
+    }
+
+    /// Returns the share of the times that lie in `range`.
+    pub(crate) fn share_in(self, range: &RangeInclusive<Timestamp>) -> Share {
+        if self.is_empty() || self.last < *range.start() || self.first > *range.end() {
+            Share::Nothing
+        } else if range.contains(&self.first) && range.contains(&self.last) {
+            Share::All
+        } else {
+            Share::Unknown
+        }
+    }
+
+    /// Returns the share of the times that meet a condition, which must change at most once as the
+    /// time grows.
+    pub(crate) fn share_where(self, condition: impl Fn(Timestamp) -> bool) -> Share {
+        match (condition(self.first), condition(self.last)) {
+            _ if self.is_empty() => Share::Nothing,
+            (false, false) => Share::Nothing,
+            (true, true) => Share::All,
+            _ => Share::Unknown,
+        }
+    }
+}

@@ -1,0 +1,115 @@
+//! The label and the short value of a field or member, in at most one allocation.
+//!
+//! Most texts leave four of their bytes unused. These hold the *offset*: the milliseconds by which
+//! the cell's deadline is later than that of its template.
+
+use triomphe::Arc;
+
+use crate::core::accounting::weights;
+
+/// With this many bytes, a [`PartText`] takes three words.
+const INLINE_BYTES: usize = 21;
+/// An inline text that ends by this index has its offset from there on.
+const OFFSET_START: usize = INLINE_BYTES - size_of::<u32>();
+
+/// A label, followed by the JSON of a field's value. Cheap to clone.
+#[derive(Debug, Clone)]
+pub(crate) enum PartText {
+    Inline {
+        label_end: u8,
+        end: u8,
+        bytes: [u8; INLINE_BYTES],
+    },
+    Shared {
+        json_length: u16,
+        offset_ms: u32,
+        bytes: Arc<[u8]>,
+    },
+    /// The cell holds its own name and content.
+    Unused,
+}
+
+impl PartText {
+    /// Returns a text with an offset of zero. `json` must be shorter than 64 KiB.
+    #[expect(clippy::cast_possible_truncation, reason = "an inline text is short")]
+    pub(crate) fn new(label: &str, json: &[u8]) -> Self {
+        let label = label.as_bytes();
+        let end = label.len() + json.len();
+        if end > INLINE_BYTES {
+            return Self::Shared {
+                json_length: u16::try_from(json.len()).expect("only short values are copied"),
+                offset_ms: 0,
+                bytes: [label, json].concat().as_slice().into(),
+            };
+        }
+        let mut bytes = [0; INLINE_BYTES];
+        bytes[..label.len()].copy_from_slice(label);
+        bytes[label.len()..end].copy_from_slice(json);
+        Self::Inline {
+            label_end: label.len() as u8,
+            end: end as u8,
+            bytes,
+        }
+    }
+
+    /// Sets the offset if the text has room for it. Otherwise the offset stays zero.
+    pub(super) fn with_offset(mut self, ms: u32) -> Self {
+        match &mut self {
+            Self::Inline { end, bytes, .. } if usize::from(*end) <= OFFSET_START => {
+                bytes[OFFSET_START..].copy_from_slice(&ms.to_ne_bytes());
+            }
+            Self::Shared { offset_ms, .. } => *offset_ms = ms,
+            Self::Inline { .. } | Self::Unused => {}
+        }
+        self
+    }
+
+    pub(super) fn offset_ms(&self) -> u32 {
+        match self {
+            Self::Inline { end, bytes, .. } if usize::from(*end) <= OFFSET_START => {
+                bytes.last_chunk().copied().map_or(0, u32::from_ne_bytes)
+            }
+            Self::Shared { offset_ms, .. } => *offset_ms,
+            Self::Inline { .. } | Self::Unused => 0,
+        }
+    }
+
+    #[inline]
+    pub(crate) fn label(&self) -> &[u8] {
+        match self {
+            Self::Inline {
+                label_end, bytes, ..
+            } => &bytes[..usize::from(*label_end)],
+            Self::Shared {
+                json_length, bytes, ..
+            } => &bytes[..bytes.len() - usize::from(*json_length)],
+            Self::Unused => &[],
+        }
+    }
+
+    pub(crate) fn label_text(&self) -> &str {
+        str::from_utf8(self.label()).expect("the bytes are from a str")
+    }
+
+    pub(crate) fn json(&self) -> &[u8] {
+        match self {
+            Self::Inline {
+                label_end,
+                end,
+                bytes,
+            } => &bytes[usize::from(*label_end)..usize::from(*end)],
+            Self::Shared {
+                json_length, bytes, ..
+            } => &bytes[bytes.len() - usize::from(*json_length)..],
+            Self::Unused => &[],
+        }
+    }
+
+    /// Returns the memory of the allocation.
+    pub(crate) fn weight(&self) -> usize {
+        match self {
+            Self::Shared { bytes, .. } => weights::allocation(bytes.len()),
+            Self::Inline { .. } | Self::Unused => 0,
+        }
+    }
+}

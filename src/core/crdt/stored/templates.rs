@@ -1,0 +1,88 @@
+//! The templates that the [stored cells](StoredCell) of one key share.
+
+use std::cmp::Ordering;
+use std::sync::Arc;
+
+use super::StoredCell;
+use crate::core::accounting::weights;
+use crate::core::crdt::sequence::Sequence;
+use crate::core::write::cell::{Cell, CellContent, CellName};
+use crate::core::write::life::LifeTag;
+
+/// The templates in the order of their deadlines and traits, each with its number of cells. Some
+/// texts have no room for a deadline, so a key may have as many templates as cells.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Templates(Sequence<(Arc<Cell>, usize)>);
+
+fn traits(cell: &Cell) -> impl Ord {
+    let life = match cell.name {
+        CellName::FieldOf(_, life) => Some(life),
+        _ => None,
+    };
+    let name = (cell.name.value_type(), life);
+    let content = (
+        cell.is_tombstone(),
+        matches!(cell.content, CellContent::Removed),
+    );
+    let share = match (&cell.name, cell.share()) {
+        (CellName::Share(label, name), Some(share)) => {
+            Some((label.is_some(), name, &share.first.writer))
+        }
+        _ => None,
+    };
+    (content, name, &cell.id.writer, &cell.tag, share)
+}
+
+/// Compares `template` with the one that `cell` needs.
+fn compare(template: &Arc<Cell>, cell: &StoredCell) -> Ordering {
+    if Arc::ptr_eq(template, &cell.shared) {
+        return Ordering::Equal;
+    }
+    let order = template.deadline.cmp(&cell.template_deadline());
+    order.then_with(|| traits(template).cmp(&traits(&cell.shared)))
+}
+
+impl Templates {
+    /// Gives a new cell its template, if it takes one.
+    pub(crate) fn share(&mut self, cell: &mut StoredCell) {
+        if !cell.takes_template() {
+            return;
+        }
+        let index = self.position(cell);
+        let found = self.0.get(index);
+        if found.is_none_or(|(it, _)| compare(it, cell).is_ne()) {
+            self.0.insert(index, (cell.to_template(), 0), &());
+        }
+        cell.shared = self.0.update(index, |(template, users)| {
+            *users += 1;
+            template.clone()
+        });
+    }
+
+    /// Reverses [`Templates::share`].
+    pub(crate) fn release(&mut self, cell: &StoredCell) {
+        if cell.takes_template() {
+            let index = self.position(cell);
+            if self.0[index].1 == 1 {
+                self.0.remove(index, &());
+            } else {
+                self.0.update(index, |(_, users)| *users -= 1);
+            }
+        }
+    }
+
+    fn position(&self, cell: &StoredCell) -> usize {
+        self.0.partition_point(|(it, _)| compare(it, cell).is_lt())
+    }
+
+    /// Iterates over the tags of the last few templates, beginning with the latest deadline.
+    pub(crate) fn latest_tags(&self) -> impl Iterator<Item = &LifeTag> {
+        const COUNT: usize = 64;
+        let indexes = (0..self.0.len()).rev().take(COUNT);
+        indexes.filter_map(|index| self.0[index].0.tag.as_ref())
+    }
+
+    pub(crate) fn weight(&self) -> usize {
+        self.0.len() * weights::CELL
+    }
+}

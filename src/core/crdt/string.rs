@@ -1,0 +1,4 @@
+//! Redis strings.
+
+pub(super) mod lone_string;
+pub(super) mod save;

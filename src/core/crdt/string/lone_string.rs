@@ -1,0 +1,304 @@
+//! The form at rest of a key that has one string and nothing else, as nearly every session has.
+//!
+//! Invariant: unpacking gives back exactly the state that was packed. A save or a touch in place
+//! gives the state that the working form would have, which a property test checks.
+
+use std::sync::Arc;
+
+use crate::core::accounting::summary::StoreSummary;
+use crate::core::accounting::weights;
+use crate::core::clock::watermark::Watermark;
+use crate::core::crdt::KeyCells;
+use crate::core::crdt::lives::Lives;
+use crate::core::crdt::lives::leases::{Lease, ValueCopy};
+use crate::core::crdt::lives::strings::Leader;
+use crate::core::crdt::parts::causes::Causes;
+use crate::core::id::Key;
+use crate::core::id::timestamp::Timestamp;
+use crate::core::id::writer::{WriteId, Writer};
+use crate::core::write::cell::{Cell, CellChange, CellContent, CellName};
+use crate::core::write::life::Life;
+use crate::core::write::{Content, Dependencies, Merged, Value, Version, fingerprint};
+
+/// A write ID whose writer all keys share.
+#[derive(Debug, Clone)]
+struct SharedId {
+    timestamp: Timestamp,
+    writer: Arc<Writer>,
+}
+
+impl SharedId {
+    fn get(&self) -> WriteId {
+        WriteId {
+            timestamp: self.timestamp,
+            writer: *self.writer,
+        }
+    }
+}
+
+#[derive(Debug, Clone)]
+struct StringRecord {
+    value: Value,
+    origin: SharedId,
+    save: SharedId,
+    /// The deadline of the cell itself.
+    deadline: Timestamp,
+    deps: Causes,
+    /// The lease and its deadline, unless the save has written it.
+    touch: Option<Box<(SharedId, Timestamp)>>,
+}
+
+/// The flags lie outside the allocation, which they would push into a larger size class.
+#[derive(Debug, Clone)]
+pub(crate) struct LoneString {
+    record: Box<StringRecord>,
+    is_rewrite: bool,
+    is_removed: bool,
+    has_lease: bool,
+}
+
+fn contents(cells: &KeyCells) -> Option<(&Leader, Option<&Lease>)> {
+    cells.lives.lone_string().filter(|_| cells.parts.is_none())
+}
+
+/// Returns the lease, unless it has the write ID and the deadline of the string.
+fn separate_touch<'a>(leader: &Leader, lease: Option<&'a Lease>) -> Option<&'a Lease> {
+    let cell = &leader.cell;
+    lease.filter(|it| it.id != cell.id || it.deadline != cell.deadline.unwrap_or(Timestamp::MAX))
+}
+
+/// Packing and changes.
+impl LoneString {
+    /// Returns `None` if the key has other cells, or another version.
+    pub(crate) fn of(
+        cells: &KeyCells,
+        mut share: impl FnMut(Writer) -> Arc<Writer>,
+    ) -> Option<Self> {
+        let (leader, lease) = contents(cells)?;
+        let cell = &leader.cell;
+        let mut shared = |id: WriteId| SharedId {
+            timestamp: id.timestamp,
+            writer: share(id.writer),
+        };
+        let record = StringRecord {
+            value: cell.value()?.clone(),
+            origin: shared(cell.name.string_origin()?),
+            deadline: cell.deadline.unwrap_or(Timestamp::MAX),
+            deps: cells.deps.clone(),
+            save: shared(cell.id),
+            touch: separate_touch(leader, lease).map(|it| Box::new((shared(it.id), it.deadline))),
+        };
+        Some(Self {
+            record: Box::new(record),
+            is_rewrite: matches!(cell.name, CellName::Rewrite(_)),
+            is_removed: leader.is_removed,
+            has_lease: lease.is_some(),
+        })
+    }
+
+    /// Returns the memory of this form without the value and the clock, if `cells` can take it.
+    pub(crate) fn weight_for(cells: &KeyCells) -> Option<usize> {
+        let (leader, lease) = contents(cells)?;
+        Some(
+            weights::LONE_STRING
+                + separate_touch(leader, lease).map_or(0, |_| weights::SEPARATE_TOUCH),
+        )
+    }
+
+    pub(crate) fn unpack(&self) -> KeyCells {
+        let origin = self.record.origin.get();
+        let cell = Cell {
+            name: if self.is_rewrite {
+                CellName::Rewrite(origin)
+            } else {
+                CellName::String(origin)
+            },
+            id: self.record.save.get(),
+            deadline: Some(self.record.deadline).filter(|it| *it < Timestamp::MAX),
+            content: CellContent::Field(self.record.value.clone()),
+            tag: None,
+        };
+        let lease = self.touch().map(|(id, deadline)| Lease {
+            life: Life::begun_by(origin),
+            id: id.get(),
+            deadline,
+            copy: ValueCopy::Missing,
+        });
+        let mut lives = Lives::of_lone_string(cell, lease);
+        if self.is_removed {
+            lives.expire(self.deadline());
+        }
+        KeyCells {
+            lives,
+            parts: None,
+            deps: self.record.deps.clone(),
+        }
+    }
+
+    /// Like [`KeyCells::apply`], for a save or a touch that has a deadline, continues this string's
+    /// life, and is later than its cells. Returns `None` and changes nothing for any other write.
+    pub(crate) fn apply(
+        &mut self,
+        changes: &[CellChange],
+        deps: &Dependencies,
+        share: impl FnOnce(Writer) -> Arc<Writer>,
+    ) -> Option<Timestamp> {
+        let (value, lease) = self.continuation(changes)?;
+        let deadline = lease.deadline.filter(|it| *it < Timestamp::MAX)?;
+        let old_deadline = self.deadline();
+        let record = &mut *self.record;
+        let id = SharedId {
+            timestamp: lease.id.timestamp,
+            writer: share(lease.id.writer),
+        };
+        self.has_lease = true;
+        record.deps.merge_for(changes, deps);
+        if let Some(value) = value {
+            record.value = value.clone();
+            record.save = id;
+            record.deadline = deadline;
+            record.touch = None;
+            return Some(Timestamp::ZERO);
+        }
+        record.touch = Some(Box::new((id, deadline)));
+        Some(if deadline == old_deadline {
+            Timestamp::MAX
+        } else {
+            deadline.min(old_deadline)
+        })
+    }
+
+    /// Returns the new value, if any, and the lease of a write that [`LoneString::apply`] takes.
+    fn continuation<'c>(&self, changes: &'c [CellChange]) -> Option<(Option<&'c Value>, &'c Cell)> {
+        let origin = self.record.origin.get();
+        let (value, lease) = match changes {
+            [CellChange::Set(lease)] => (None, lease),
+            [string, CellChange::Set(lease)] => {
+                let string = string.cell().filter(|it| {
+                    it.name == CellName::String(origin)
+                        && it.id == lease.id
+                        && it.deadline == lease.deadline
+                })?;
+                (Some(string.value()?), lease)
+            }
+            _ => return None,
+        };
+        let is_continued = self.is_session()
+            && lease.name == CellName::Lease(Life::begun_by(origin))
+            && lease.content == CellContent::Lease(None)
+            && lease.id > self.record.save.get()
+            && self.touch().is_none_or(|(id, _)| lease.id > id.get());
+        is_continued.then_some((value, lease))
+    }
+
+    /// See [`KeyCells::prune`].
+    pub(crate) fn prune(&mut self, gc_horizon: Timestamp, stable: &Watermark) -> usize {
+        self.record.deps.prune(gc_horizon, stable)
+    }
+
+    /// Moves the string to new allocations, and returns the number of copied bytes.
+    pub(crate) fn reallocate(&mut self) -> usize {
+        *self = Self::clone(self);
+        self.record.value.reallocate()
+    }
+}
+
+/// Queries. Each has the result of its namesake in [`KeyCells`].
+impl LoneString {
+    /// Returns `None` if the key is absent, or has a version.
+    pub(crate) fn read(&self, key: &Key, now: Timestamp) -> Option<Version> {
+        if self.is_rewrite || self.live_until() <= now {
+            return None;
+        }
+        let save = self.record.save.get();
+        let touch = self.touch().map_or(save, |(id, _)| id.get());
+        let mut writes = Dependencies::default();
+        writes.clock.raise(save.writer, save.timestamp);
+        if self.record.touch.is_some() {
+            writes.clock.raise(touch.writer, touch.timestamp);
+        }
+        let mut deps = self.record.deps.to_dependencies();
+        deps.merge(&writes);
+        let merged = Merged {
+            value: Some(self.record.value.clone()),
+            deadline: Some(self.deadline()).filter(|it| *it < Timestamp::MAX),
+            changes_at: None,
+            expired_upto: Timestamp::ZERO,
+            fingerprint: fingerprint(key, Some(save)),
+            writes,
+        };
+        Some(Version {
+            id: save.max(touch),
+            deps: Arc::new(deps),
+            content: Content::Merged(Arc::new(merged)),
+        })
+    }
+
+    /// Returns `None` unless the string [is a session](LoneString::is_session).
+    pub(crate) fn summary(&self, key: &Key, cutoff: Timestamp) -> Option<StoreSummary> {
+        if !self.is_session() {
+            return None;
+        }
+        let record = &self.record;
+        let bytes = weights::LONE_STRING
+            + record.touch.as_ref().map_or(0, |_| weights::SEPARATE_TOUCH)
+            + weights::text(key.as_bytes().len())
+            + record.deps.weight()
+            + weights::allocation(record.value.size());
+        let hash = (self.deadline() >= cutoff).then(|| fingerprint(key, Some(record.save.get())));
+        Some(StoreSummary {
+            keys: 1,
+            cells: self.len() as u64,
+            bytes: bytes as u64,
+            expiring_hash: hash.unwrap_or(0),
+            ..StoreSummary::default()
+        })
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        1 + usize::from(self.touch().is_some())
+    }
+
+    pub(crate) fn newest(&self) -> Timestamp {
+        let touched_at = self.touch().map(|(id, _)| id.timestamp);
+        self.record
+            .save
+            .timestamp
+            .max(touched_at.unwrap_or_default())
+    }
+
+    pub(crate) fn live_until(&self) -> Timestamp {
+        if self.is_removed {
+            Timestamp::ZERO
+        } else {
+            self.deadline()
+        }
+    }
+
+    pub(crate) fn has_unpruned(&self) -> bool {
+        self.record.deps.has_entries()
+    }
+
+    pub(crate) fn unleased_content(&self) -> Option<Content> {
+        self.is_rewrite
+            .then(|| Content::Expired(self.record.origin.timestamp))
+    }
+
+    /// True if the string has a value and a deadline, and its key has no version.
+    fn is_session(&self) -> bool {
+        !self.is_rewrite && !self.is_removed && self.deadline() < Timestamp::MAX
+    }
+
+    fn touch(&self) -> Option<(&SharedId, Timestamp)> {
+        match self.record.touch.as_deref() {
+            Some((id, deadline)) => Some((id, *deadline)),
+            None => self
+                .has_lease
+                .then_some((&self.record.save, self.record.deadline)),
+        }
+    }
+
+    fn deadline(&self) -> Timestamp {
+        self.touch().map_or(self.record.deadline, |(_, it)| it)
+    }
+}

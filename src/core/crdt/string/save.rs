@@ -1,0 +1,122 @@
+//! Chooses the write that a Redis SET becomes (ADR 46).
+//!
+//! A session store saves on every page view. As a PUT, such a save would undo a logout that it has
+//! not seen, and erase the session of another site.
+
+use crate::core::accounting::weights;
+use crate::core::crdt::KeyCells;
+use crate::core::crdt::stored::StoredCell;
+use crate::core::id::timestamp::Timestamp;
+use crate::core::write::Value;
+use crate::core::write::boxes::is_box_name;
+use crate::core::write::cell::{CellName, NameRef, ValueType};
+use crate::core::write::plan::{PatchPlan, PlannedString};
+
+/// The write that a save becomes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum SaveKind {
+    Put,
+    Touch,
+    /// A string cell or a rewrite.
+    Cell,
+}
+
+/// A key as a save finds it.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Save<'a> {
+    cells: &'a KeyCells,
+    now: Timestamp,
+}
+
+impl<'a> Save<'a> {
+    pub(crate) fn over(cells: &'a KeyCells, now: Timestamp) -> Self {
+        Self { cells, now }
+    }
+
+    /// Returns the write for `value`, after which the key has this `deadline`.
+    pub(crate) fn kind(self, value: &Value, deadline: Option<Timestamp>) -> SaveKind {
+        let lead = self.cells.lead(self.now);
+        // The latest write of lasting data wins.
+        if deadline.is_none() && lead.is_none_or(|it| it.until == Timestamp::MAX) {
+            return SaveKind::Put;
+        }
+        let takes_string = self.takes_string();
+        let value_type = lead
+            .zip(self.cells.parts.as_ref())
+            .map(|(it, parts)| it.value_type(parts));
+        if (takes_string || value_type == Some(ValueType::Counter))
+            && self
+                .cells
+                .value_at(self.now)
+                .is_some_and(|(old, _)| old.is_same_string(value))
+        {
+            SaveKind::Touch
+        } else if takes_string && value.is_raw() {
+            SaveKind::Cell
+        } else {
+            SaveKind::Put
+        }
+    }
+
+    /// False if the key has fields, members or increments, which only a version erases.
+    fn takes_string(self) -> bool {
+        let is_boxed =
+            |it: &StoredCell| matches!(it.name(), NameRef::Field(label, _) if is_box_name(label));
+        match self.old_value() {
+            Some(_) if self.cells.lives.leader().is_some() => self
+                .cells
+                .live_parts(self.now)
+                .is_none_or(|it| it.number_shares().next().is_none()),
+            Some(version) => version.is_string() && self.parts().all(is_boxed),
+            None => self.cells.lead(self.now).is_none() && self.parts().all(is_boxed),
+        }
+    }
+
+    /// Completes the plan of a [`SaveKind::Cell`], and returns the most that it adds to the store.
+    pub(crate) fn plan(self, value: Value, plan: &mut PatchPlan) -> usize {
+        let lives = &self.cells.lives;
+        let leader = lives.leader().map(|it| it.cell.name.clone());
+        let name = self
+            .old_value()
+            .and(leader.or(lives.version_id().map(CellName::Rewrite)));
+        let others = lives
+            .rivals(self.now)
+            .filter(|it| Some(*it) != name.as_ref());
+        plan.ended = others.cloned().collect();
+        if let Some(CellName::Rewrite(_)) = name {
+            let boxed = self.parts().take_while(|it| is_box_name(it.name().label()));
+            plan.ended.extend(boxed.map(StoredCell::to_name));
+        }
+        for (_, copy) in &mut plan.leases {
+            *copy = None;
+        }
+        let structure = match self.old_value().and(lives.leader()) {
+            Some(_) => weights::SEPARATE_TOUCH,
+            None => weights::KEY_CELLS + 2 * weights::CELL,
+        };
+        let room = structure + self.growth(&value);
+        plan.string = Some(Box::new(PlannedString { name, value }));
+        room
+    }
+
+    /// Returns the bytes by which `value` exceeds those that it replaces.
+    pub(crate) fn growth(self, value: &Value) -> usize {
+        let freed = self
+            .old_value()
+            .map_or(0, |old| match self.cells.lives.leader() {
+                Some(_) => weights::allocation(old.size()),
+                None => weights::allocation(self.cells.merge_bytes()),
+            });
+        weights::allocation(value.size()).saturating_sub(freed)
+    }
+
+    fn old_value(self) -> Option<&'a Value> {
+        self.cells.lives.value_at(self.now)
+    }
+
+    /// Returns the parts that have a value, even if they have expired.
+    fn parts(self) -> impl Iterator<Item = &'a StoredCell> {
+        let cells = self.cells.parts.iter().flat_map(|it| it.effective_cells());
+        cells.filter(|it| !it.is_tombstone())
+    }
+}

@@ -1,0 +1,8 @@
+//! The protocol that only the Redis port needs.
+
+pub(crate) mod history;
+pub mod home;
+mod overdue;
+pub mod publications;
+pub mod span;
+pub mod waiters;

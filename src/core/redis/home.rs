@@ -1,0 +1,1171 @@
+//! Chooses the node that runs the Redis commands of a site or of the global keys (protocol §27).
+//!
+//! Each node takes the most senior of itself and its linked peers for the *home*. Nodes that hear
+//! the same reports agree, so there is no election. A node that recovers becomes the most junior,
+//! so there is no failback. A peer also counts as linked by a *detour* through a third node.
+//!
+//! A site's home also runs the commands for the keys that are assigned to its site, and *stands in*
+//! for a site that is out of reach. It takes those keys over from the nodes of the other sites.
+//!
+//! Invariant: a node runs decisions only after each linked peer has confirmed that it runs none, or
+//! has failed to do so for [`TAKEOVER_MS`]. Two linked nodes thus never decide at once.
+
+mod detour_search;
+mod health;
+mod queues;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+pub use self::detour_search::{CARRIER_AGE_MS, Carrier, DetourAttempt, DetourSearch};
+use self::health::HealthTracker;
+pub use self::queues::TakeoverRefusal;
+use super::span::SPAN_MAX_US;
+use crate::core::Millis;
+pub use crate::core::id::Scope;
+use crate::core::id::timestamp::Timestamp;
+use crate::core::id::{Address, Zone};
+use crate::core::replica::ReplicaHealth;
+use crate::core::wire::relay::{
+    Condition, HomeRole, QueueReport, Seniority, SiteMember, SiteReport,
+};
+
+/// The interval of [`Homes::tick`].
+pub const TICK_MS: Millis = 100;
+/// A home waits this long for its running commands before it hands over, and for the end of a long
+/// span.
+pub const HANDOVER_MS: Millis = 4_000;
+/// Decisions wait this long for a linked peer's handover, and so do plain commands in a planned
+/// stop.
+pub const TAKEOVER_MS: Millis = HANDOVER_MS + SPAN_MAX_US / 1_000;
+/// Plain commands otherwise wait this long for a home that is not ready.
+const PATIENCE_MS: Millis = 1_000;
+/// After a start or a pause, a node waits this long for its peers before it chooses itself.
+const SEEK_MS: Millis = 2_000;
+/// A started node that hears none of its peers makes no decision for this long. A new pod's network
+/// and name lookups can take seconds to work.
+const FIRST_CONTACT_MS: Millis = 10_000;
+/// Plain commands avoid a home for this long after it has failed them.
+const AVOID_MS: Millis = 3_000;
+/// A home stays for this long without a connection, because a reset one is replaced at once.
+const RECONNECT_MS: Millis = 250;
+/// A peer that sends no report for this long after a handshake has no site.
+const REPORT_MS: Millis = 1_000;
+/// Clients may give up during a stall of this length, even if the links outlast it.
+const STALL_MS: Millis = 1_000;
+/// A node gives way after this time on a detour within its site, and a home after twice as long.
+/// The other end of the detour therefore does not succeed it.
+const DETOUR_MS: Millis = 400;
+/// A balancer leaves a node that has reached its home by a detour for this long.
+const LONG_DETOUR_MS: Millis = 2_000;
+/// The links of a returning node settle within this time.
+const RETURN_MS: Millis = 6_000;
+/// A home dates its isolation back by this much. If its only peer was isolated with it, the home
+/// then stays after the heal, and its clients need not wait for their writes to reach the other.
+const HOME_LEAD_MS: Millis = 500;
+
+/// The way that a command must take now.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum NextHop {
+    /// This node is the home.
+    Here,
+    /// This node is about to be the home. The command waits.
+    HereSoon,
+    /// The command goes to this peer.
+    To(Address),
+    /// No home is ready. The command waits.
+    Unknown,
+    /// The command runs here, although this node is not the home. No decision does.
+    Fallback,
+    /// The command needs the home of a queue whose site is out of reach.
+    OutOfReach,
+}
+
+/// Numbers the periods in which a node keeps one choice of a home.
+pub type Tenure = u64;
+
+#[derive(Debug, Clone, Default)]
+struct SitePeer {
+    /// `None` for a node without a site.
+    report: Option<SiteReport>,
+    /// True if the report stems from the present connection.
+    is_linked: bool,
+    /// The report outlasts its connection up to this time.
+    expected_until: Millis,
+    /// `None` without a connection.
+    connected_at: Option<Millis>,
+    /// True if the connection leads through a third node.
+    is_detour: bool,
+    /// For each scope, the last of this node's tenures for which the peer has handed over.
+    handed_over: [Tenure; Scope::ALL.len()],
+}
+
+#[derive(Debug, Clone, Default)]
+struct HomeChoice {
+    /// `None` while the node seeks a home.
+    home: Option<Address>,
+    tenure: Tenure,
+    began_at: Millis,
+    /// The last time at which the home was chosen or ready.
+    trusted_at: Millis,
+    /// A home that plain commands avoid, and the end of that.
+    avoided: Option<(Address, Millis)>,
+}
+
+/// One node's view of the homes.
+#[derive(Debug, Clone)]
+pub struct Homes {
+    own: Address,
+    report: SiteReport,
+    /// The role in [`Scope::Assigned`], which no report has.
+    assigned_role: HomeRole,
+    health: HealthTracker,
+    /// The other members of the cluster, also those that are down.
+    members: BTreeSet<Address>,
+    peers: BTreeMap<Address, SitePeer>,
+    choices: [HomeChoice; Scope::ALL.len()],
+    /// The time of the first [observation](Self::observe), before which there is no home.
+    started_at: Option<Millis>,
+    /// Until the node has the other sites' writes from before its start or its latest pause, the
+    /// last time at which it has heard one of them, or else that event.
+    awaits_sites_since: Option<Millis>,
+    /// True from the loss of all links, or from a pause, until the node has caught up again.
+    was_alone: bool,
+    /// The node's latest write, as of the last observation.
+    last_written: Timestamp,
+    /// While the node is alone, its seniority includes its service up to this time.
+    credited_until: Millis,
+    /// The end of the latest pause.
+    woke_at: Option<Millis>,
+    /// The same, or the end of a later stall that was too short to break a link.
+    resumed_at: Option<Millis>,
+    ticked_at: Millis,
+    /// A longer gap between two ticks is a pause.
+    pause_ms: Millis,
+    /// The wall time at which the monotonic clock read zero.
+    epoch_ms: u64,
+}
+
+/// Events.
+impl Homes {
+    /// Returns the view of a node whose links break after a silence of `link_break_ms`.
+    pub fn new(own: Address, member: SiteMember, link_break_ms: Millis) -> Self {
+        let report = SiteReport {
+            member,
+            seniority: Seniority {
+                condition: Condition::Starting,
+                since_ms: 0,
+            },
+            roles: [HomeRole::Sender; 2],
+            queues: QueueReport::default(),
+        };
+        Self {
+            own,
+            report,
+            assigned_role: HomeRole::Sender,
+            health: HealthTracker::default(),
+            members: BTreeSet::new(),
+            peers: BTreeMap::new(),
+            choices: Default::default(),
+            started_at: None,
+            awaits_sites_since: None,
+            was_alone: false,
+            last_written: Timestamp::ZERO,
+            credited_until: 0,
+            woke_at: None,
+            resumed_at: None,
+            ticked_at: 0,
+            pause_ms: link_break_ms + TICK_MS,
+            epoch_ms: 0,
+        }
+    }
+
+    /// Records the state of the node's replica, and the other members of its cluster.
+    pub fn observe(&mut self, health: ReplicaHealth, members: BTreeSet<Address>, now: Millis) {
+        self.epoch_ms = health.wall_ms.saturating_sub(now);
+        self.peers
+            .retain(|address, it| it.connected_at.is_some() || members.contains(address));
+        self.members = members;
+        if self.started_at.is_none() {
+            self.started_at = Some(now);
+            self.awaits_sites_since = Some(now);
+            self.ticked_at = now;
+            self.enter(Condition::Starting, now);
+        }
+        let is_home = self.home(Scope::Site) == Some(self.own);
+        if health.has_caught_up && self.has_recovered_from_pause(now) {
+            self.awaits_sites_since = None;
+        }
+        if self.should_give_way(is_home, now) {
+            self.health.fall_behind(now);
+        }
+        let condition = self.health.observe(health, is_home, now);
+        // A lone node that forgets its peers has nothing to catch up with, but is still alone.
+        let has_returned = !self.health.is_behind()
+            && !self.is_waking(now)
+            && self.peers.values().any(|it| it.is_linked);
+        self.was_alone = self.is_alone(now) || self.was_alone && !has_returned;
+        if let Some(condition) = condition.filter(|it| *it != self.report.seniority.condition) {
+            let lead_ms = if is_home && health.is_isolated {
+                HOME_LEAD_MS
+            } else {
+                0
+            };
+            self.enter(condition, now.saturating_sub(lead_ms));
+        }
+        self.credit_service(health.last_written, now);
+        self.review(now);
+    }
+
+    /// Passes on the time.
+    pub fn tick(&mut self, now: Millis) {
+        self.ticked_at = now;
+        self.review(now);
+    }
+
+    /// Returns true once if the process has been paused. It must precede each other event, because
+    /// one can come before the first tick.
+    pub fn detect_pause(&mut self, now: Millis) -> bool {
+        let was_paused = self.is_outdated(now);
+        if self.has_stalled(now) {
+            self.resumed_at = Some(now);
+        }
+        if was_paused {
+            self.woke_at = Some(now);
+            // The peers have ended their links, but this node's ends may not have timed out yet.
+            self.was_alone |= self.has_site_peers();
+            if self.hears_other_site() {
+                self.awaits_sites_since = Some(now);
+                // The site may keep its home, but another one may have stood in for that.
+                self.change_home(Scope::Assigned, None, now);
+            }
+            self.health.fall_behind(now);
+            self.enter(self.report.seniority.condition.max(Condition::Behind), now);
+            self.tick(now);
+        }
+        was_paused
+    }
+
+    /// Gives the node's homes up for good, unless no other node can take them.
+    pub fn stop(&mut self, now: Millis) {
+        self.enter(Condition::Stopping, now);
+        self.review(now);
+    }
+
+    /// Records a new connection to `peer`, which counts as a link once it has brought a report.
+    pub fn connect(&mut self, peer: Address, now: Millis) {
+        self.disconnect(peer, now);
+        self.peers.entry(peer).or_default().connected_at = Some(now);
+    }
+
+    /// Like [`Homes::connect`], for a detour. One that replaces another keeps its age.
+    pub fn connect_by_detour(&mut self, peer: Address, now: Millis) {
+        let earlier = self
+            .peers
+            .get(&peer)
+            .filter(|it| it.is_detour)
+            .and_then(|it| it.connected_at);
+        self.disconnect(peer, now);
+        let entry = self.peers.entry(peer).or_default();
+        entry.connected_at = earlier.or(Some(now));
+        entry.is_detour = true;
+    }
+
+    /// Keeps a peer that has just lost its link for as long as a detour with this round trip needs.
+    pub fn await_detour(&mut self, peer: Address, round_trip_ms: Millis, now: Millis) {
+        if let Some(entry) = self.peers.get_mut(&peer)
+            && entry
+                .current_report(now)
+                .is_some_and(|it| it.seniority.condition != Condition::Stopping)
+        {
+            entry.expected_until = now + RECONNECT_MS.max(round_trip_ms + TICK_MS);
+        }
+    }
+
+    /// Records the end of the connection to `peer`.
+    pub fn disconnect(&mut self, peer: Address, now: Millis) {
+        if let Some(entry) = self.peers.get_mut(&peer) {
+            if std::mem::take(&mut entry.is_linked) {
+                entry.expected_until = now + RECONNECT_MS;
+            }
+            entry.connected_at = None;
+            entry.is_detour = false;
+            entry.handed_over.fill(0);
+        }
+        self.review(now);
+    }
+
+    /// Records a report from the present connection to `peer`.
+    pub fn receive(&mut self, peer: Address, report: SiteReport, now: Millis) {
+        self.merge_takeovers(&report);
+        if let Some(entry) = self.peers.get_mut(&peer) {
+            entry.report = Some(report);
+            entry.is_linked = true;
+        }
+        self.review(now);
+    }
+
+    /// Records that `peer` has answered the request that [`Homes::due_handover`] asked for.
+    pub fn finish_handover(&mut self, scope: Scope, peer: Address, tenure: Tenure, now: Millis) {
+        if let Some(entry) = self.peers.get_mut(&peer) {
+            entry.handed_over[scope as usize] = tenure;
+        }
+        self.review(now);
+    }
+
+    /// Keeps plain commands from `home` for a while.
+    pub fn avoid(&mut self, scope: Scope, home: Address, now: Millis) {
+        self.choices[scope as usize].avoided = Some((home, now + AVOID_MS));
+    }
+
+    /// Makes the node the most junior one in `condition`, whatever the clocks of the others say.
+    fn enter(&mut self, condition: Condition, now: Millis) {
+        let reports = self.peers.values().filter_map(|it| it.report.as_ref());
+        let times = reports.map(|it| it.seniority.since_ms.saturating_add(1));
+        if self.report.seniority.condition != Condition::Stopping {
+            self.report.seniority = Seniority {
+                condition,
+                since_ms: times.fold(self.epoch_ms + now, u64::max),
+            };
+        }
+    }
+
+    /// Makes a lone node more senior for as long as it takes writes. A balancer may have sent all
+    /// clients to it, and after the heal they would wait for their writes to reach another home.
+    fn credit_service(&mut self, last_written: Timestamp, now: Millis) {
+        let has_written = std::mem::replace(&mut self.last_written, last_written) != last_written;
+        if !self.is_alone(now) || self.report.seniority.condition != Condition::Behind {
+            self.credited_until = now;
+        } else if has_written {
+            let served_ms = now - std::mem::replace(&mut self.credited_until, now);
+            let since_ms = &mut self.report.seniority.since_ms;
+            *since_ms = since_ms.saturating_sub(served_ms);
+        }
+    }
+
+    /// Ends the wait for the other sites if there are none, or if they have long been silent.
+    fn review_other_sites(&mut self, now: Millis) {
+        let Some(since) = self.awaits_sites_since else {
+            return;
+        };
+        let mut known = self.peers.values().filter_map(|it| it.report.as_ref());
+        let is_only_site = known.all(|it| self.shares(Scope::Site, it))
+            && self.members.iter().all(|it| {
+                self.peers
+                    .get(it)
+                    .is_some_and(|it| it.report.is_some() || it.has_no_site(now))
+            });
+        if self.hears_other_site() {
+            self.awaits_sites_since = Some(now);
+        } else if is_only_site || now >= since + FIRST_CONTACT_MS {
+            self.awaits_sites_since = None;
+        }
+    }
+
+    fn review(&mut self, now: Millis) {
+        self.review_other_sites(now);
+        self.review_takeovers();
+        for scope in Scope::ALL {
+            let home = match scope {
+                Scope::Assigned => self
+                    .home(Scope::Site)
+                    .filter(|_| self.report.member.assigns_keys),
+                Scope::Site | Scope::Global => self.most_senior(scope, now),
+            };
+            if home != self.home(scope) {
+                self.change_home(scope, home, now);
+            }
+            if self.role(scope) == HomeRole::Successor && self.may_take_over(scope, now) {
+                *self.role_mut(scope) = HomeRole::Home;
+            }
+            if self.role_of_home(scope) != HomeRole::Sender {
+                self.choices[scope as usize].trusted_at = now;
+            }
+        }
+    }
+
+    fn role_mut(&mut self, scope: Scope) -> &mut HomeRole {
+        match scope {
+            Scope::Assigned => &mut self.assigned_role,
+            Scope::Site | Scope::Global => &mut self.report.roles[scope as usize],
+        }
+    }
+
+    fn change_home(&mut self, scope: Scope, home: Option<Address>, now: Millis) {
+        // After a pause, the fault is this node's own.
+        if let Some(former) = self.home(scope)
+            && self.peers.get(&former).is_some_and(|it| !it.is_linked)
+            && !self.is_waking(now)
+        {
+            self.avoid(scope, former, now);
+        }
+        let choice = &mut self.choices[scope as usize];
+        choice.home = home;
+        choice.tenure += 1;
+        choice.began_at = now;
+        choice.trusted_at = now;
+        *self.role_mut(scope) = if home == Some(self.own) {
+            HomeRole::Successor
+        } else {
+            HomeRole::Sender
+        };
+    }
+}
+
+/// Queries.
+impl Homes {
+    /// Returns the way of a decision or of a plain command.
+    pub fn next_hop(&self, scope: Scope, is_decision: bool, now: Millis) -> NextHop {
+        match self.role(scope) {
+            HomeRole::Successor if is_decision || self.holds_plain(scope, now) => NextHop::HereSoon,
+            HomeRole::Successor | HomeRole::Home => NextHop::Here,
+            HomeRole::Sender => self.hop_to_peer(scope, is_decision, now),
+        }
+    }
+
+    /// Returns the way of a command for keys that are assigned to `site`, once it has passed this
+    /// site's home. A decision gets [`NextHop::Fallback`] if this node has ceased to be that home.
+    pub fn hop_for_assigned(&self, site: &Zone, is_decision: bool, now: Millis) -> NextHop {
+        if self.nodes_of(site, now).next().is_none() {
+            return match self.assigned_role {
+                HomeRole::Successor if is_decision => NextHop::HereSoon,
+                HomeRole::Successor | HomeRole::Home => NextHop::Here,
+                HomeRole::Sender => NextHop::Fallback,
+            };
+        }
+        let avoided = self.choices[Scope::Assigned as usize].avoided;
+        match self.home_of_other(site, now) {
+            Some(home) if !is_decision && avoided.is_some_and(|it| it.0 == home && now < it.1) => {
+                NextHop::Fallback
+            }
+            Some(home) => NextHop::To(home),
+            None => NextHop::Unknown,
+        }
+    }
+
+    /// Returns the linked node that takes itself for the home of another site.
+    pub fn home_of_other(&self, site: &Zone, now: Millis) -> Option<Address> {
+        let nodes = self.nodes_of(site, now);
+        let homes = nodes.filter(|(address, it)| {
+            self.peers[address].is_linked && it.role(Scope::Site) != HomeRole::Sender
+        });
+        homes.min_by_key(|(_, it)| it.seniority).map(|it| it.0)
+    }
+
+    /// Iterates over the nodes of another site that are within reach.
+    fn nodes_of(&self, site: &Zone, now: Millis) -> impl Iterator<Item = (Address, &SiteReport)> {
+        self.peers_in(Scope::Assigned, now)
+            .filter(move |(_, it)| it.member.site == *site)
+    }
+
+    fn hop_to_peer(&self, scope: Scope, is_decision: bool, now: Millis) -> NextHop {
+        let choice = &self.choices[scope as usize];
+        let Some(home) = choice.home else {
+            return NextHop::Unknown;
+        };
+        let is_ready = self.role_of_home(scope) != HomeRole::Sender;
+        let is_avoided = choice.avoided.is_some_and(|it| it.0 == home && now < it.1);
+        let is_overdue =
+            !is_ready && now >= choice.trusted_at + PATIENCE_MS && !self.expects_detours(now);
+        if !is_decision && (is_avoided || is_overdue) {
+            NextHop::Fallback
+        } else if is_ready {
+            NextHop::To(home)
+        } else {
+            NextHop::Unknown
+        }
+    }
+
+    /// Returns the node that this one takes for the home.
+    pub fn home(&self, scope: Scope) -> Option<Address> {
+        self.choices[scope as usize].home
+    }
+
+    /// Returns this node's own role.
+    pub fn role(&self, scope: Scope) -> HomeRole {
+        match scope {
+            Scope::Assigned => self.assigned_role,
+            Scope::Site | Scope::Global => self.report.role(scope),
+        }
+    }
+
+    /// Returns the role that the home reports; `Sender` unless it is a linked peer.
+    pub fn role_of_home(&self, scope: Scope) -> HomeRole {
+        let peer = self.home(scope).and_then(|it| self.peers.get(&it));
+        let report = peer.and_then(|it| it.report.as_ref().filter(|_| it.is_linked));
+        report.map_or(HomeRole::Sender, |it| it.role(scope))
+    }
+
+    /// Returns the report from the present connection to `peer`.
+    pub fn report_of(&self, peer: Address) -> Option<&SiteReport> {
+        self.peers
+            .get(&peer)
+            .filter(|it| it.is_linked)?
+            .report
+            .as_ref()
+    }
+
+    /// Iterates over the members that have reported on their present connections.
+    fn linked(&self) -> impl Iterator<Item = (Address, &SiteReport)> {
+        let members = self.members.iter();
+        members.filter_map(|it| Some((*it, self.report_of(*it)?)))
+    }
+
+    /// True if a linked node will go on serving clients after this one has stopped.
+    pub fn has_staying_peer(&self) -> bool {
+        self.linked()
+            .any(|it| it.1.seniority.condition != Condition::Stopping)
+    }
+
+    /// Returns the node's latest write, as of the last observation.
+    pub fn last_written(&self) -> Timestamp {
+        self.last_written
+    }
+
+    /// Returns a number that changes whenever this node chooses another home in `scope`.
+    pub fn tenure(&self, scope: Scope) -> Tenure {
+        self.choices[scope as usize].tenure
+    }
+
+    /// True if `peer` has no link, and no cut from its whole `site` explains that: another node of
+    /// the site is within reach, or the peer is no longer a member.
+    pub fn is_gone(&self, peer: Address, site: &Zone) -> bool {
+        let mut within_reach = self.linked().map(|it| it.1).chain([&self.report]);
+        self.report_of(peer).is_none()
+            && (within_reach.any(|it| it.member.site == *site) || !self.members.contains(&peer))
+    }
+
+    /// True if the node has no link at all while another of its site may run, or none to its home.
+    /// After a pause or a time without any link, it must also have caught up.
+    pub fn is_cut_off(&self, now: Millis) -> bool {
+        let choice = &self.choices[Scope::Site as usize];
+        let home = choice.home.and_then(|it| self.peers.get(&it));
+        self.was_alone
+            || self.is_alone(now)
+            || self.is_outdated(now) && self.has_site_peers()
+            || home.is_some_and(|it| {
+                it.has_detour_for(LONG_DETOUR_MS, now) || now >= choice.trusted_at + PATIENCE_MS
+            })
+    }
+
+    fn is_alone(&self, now: Millis) -> bool {
+        self.peers
+            .values()
+            .all(|it| it.connected_at.is_none() && now >= it.expected_until)
+            && self.has_site_peers()
+    }
+
+    /// True if another member could take over this node's home in `scope`.
+    pub fn has_successors(&self, scope: Scope) -> bool {
+        match scope {
+            Scope::Site => self.has_site_peers(),
+            Scope::Global | Scope::Assigned => !self.members.is_empty(),
+        }
+    }
+
+    /// True while this node is about to be a home, and a linked peer has yet to hand over.
+    pub fn awaits_handover(&self, scope: Scope, now: Millis) -> bool {
+        self.role(scope) == HomeRole::Successor
+            && now < self.choices[scope as usize].began_at + TAKEOVER_MS
+            && self.awaited(scope, now).next().is_some()
+    }
+
+    /// True if another member may serve this node's site.
+    fn has_site_peers(&self) -> bool {
+        self.members.iter().any(|member| {
+            let report = self.peers.get(member).and_then(|it| it.report.as_ref());
+            report.is_none_or(|it| {
+                self.shares(Scope::Site, it) && it.seniority.condition != Condition::Stopping
+            })
+        })
+    }
+
+    /// True if decisions here wait for those that a peer reports. A site's established home has
+    /// decided without them so far, and their writes are on a link that has yet to settle.
+    pub fn adopts_decisions(&self, scope: Scope) -> bool {
+        scope == Scope::Global || self.role(scope) != HomeRole::Home
+    }
+
+    /// Returns the condition that `peer` has reported on its present connection.
+    pub fn condition_of(&self, peer: Address) -> Option<Condition> {
+        Some(self.report_of(peer)?.seniority.condition)
+    }
+
+    /// True if `peer` has a link of its own, and reports no defect.
+    pub fn is_fit(&self, peer: Address) -> bool {
+        self.condition_of(peer) == Some(Condition::Healthy) && !self.peers[&peer].is_detour
+    }
+
+    /// Returns the peers that the node reaches by a detour.
+    pub fn detours(&self) -> impl Iterator<Item = Address> {
+        self.peers
+            .iter()
+            .filter(|(_, it)| it.is_detour)
+            .map(|(peer, _)| *peer)
+    }
+
+    /// Returns the report for the peers.
+    pub fn report(&self) -> &SiteReport {
+        &self.report
+    }
+
+    /// Returns the peers that share `scope` with this node, and are or just were linked.
+    pub fn peers_in(
+        &self,
+        scope: Scope,
+        now: Millis,
+    ) -> impl Iterator<Item = (Address, &SiteReport)> {
+        let members = self.members.iter();
+        members
+            .filter_map(move |it| Some((*it, self.peers.get(it)?.current_report(now)?)))
+            .filter(move |(_, report)| self.shares(scope, report))
+    }
+
+    /// Returns the peers of any site that report a slow disk, or have just returned. A write at
+    /// those would not reach the owner that has stood in, so neither could serve the next command.
+    pub fn slow_peers(&self, now: Millis) -> Vec<Address> {
+        let is_healthy = self.report.seniority.condition == Condition::Healthy;
+        let is_slow =
+            |peer: &SitePeer| match peer.current_report(now).map(|it| it.seniority.condition) {
+                Some(Condition::SlowDisk) => true,
+                Some(Condition::Healthy | Condition::Stopping) => false,
+                Some(Condition::Behind | Condition::Starting) => {
+                    is_healthy && peer.connected_at.is_some_and(|it| now < it + RETURN_MS)
+                }
+                // Its link may return before the caller asks again.
+                None => is_healthy && peer.report.is_some(),
+            };
+        let slow = self.peers.iter().filter(|(_, it)| is_slow(it));
+        slow.map(|(address, _)| *address).collect()
+    }
+
+    /// Returns this node's tenure as the home, if it has yet to get the handover of `peer`.
+    pub fn due_handover(&self, scope: Scope, peer: Address) -> Option<Tenure> {
+        let entry = self.peers.get(&peer)?;
+        let tenure = self.choices[scope as usize].tenure;
+        let is_due = self.role(scope) != HomeRole::Sender
+            && self.shares(scope, entry.report.as_ref()?)
+            && entry.handed_over[scope as usize] != tenure;
+        is_due.then_some(tenure)
+    }
+
+    /// True once the homes that this node has given up have successors that serve. It keeps a home
+    /// that no other node can take.
+    pub fn are_successors_ready(&self, former_roles: [HomeRole; 2]) -> bool {
+        Scope::CHOSEN.into_iter().all(|scope| {
+            former_roles[scope as usize] == HomeRole::Sender
+                || self.role(scope) != HomeRole::Sender
+                || self.role_of_home(scope) == HomeRole::Home
+        })
+    }
+
+    /// True if the process has been paused, and that is yet to be [detected](Self::detect_pause).
+    pub fn is_outdated(&self, now: Millis) -> bool {
+        self.started_at.is_some() && now > self.ticked_at + self.pause_ms
+    }
+
+    /// Like [`Homes::is_outdated`], also for a stall that is too short to break a link.
+    pub fn has_stalled(&self, now: Millis) -> bool {
+        self.started_at.is_some() && now > self.ticked_at + self.pause_ms.min(STALL_MS)
+    }
+
+    /// True if the process has been paused after `time`.
+    pub fn has_paused_since(&self, time: Millis, now: Millis) -> bool {
+        self.is_outdated(now) || self.woke_at > Some(time)
+    }
+
+    /// True shortly after a pause or a stall.
+    pub fn is_waking(&self, now: Millis) -> bool {
+        self.resumed_at.is_some_and(|it| now < it + SEEK_MS)
+    }
+
+    fn shares(&self, scope: Scope, peer: &SiteReport) -> bool {
+        let own = &self.report.member;
+        match scope {
+            Scope::Site => own.site == peer.member.site,
+            Scope::Global => own.has_global_keys && peer.member.has_global_keys,
+            Scope::Assigned => {
+                own.assigns_keys && peer.member.assigns_keys && own.site != peer.member.site
+            }
+        }
+    }
+
+    /// True while a detour may yet bring a started node the first report of a member.
+    fn expects_detours(&self, now: Millis) -> bool {
+        let is_unheard = |member| {
+            let peer = self.peers.get(member);
+            peer.is_none_or(|it| it.is_detour && it.report.is_none())
+        };
+        self.started_at
+            .is_some_and(|it| now < it + CARRIER_AGE_MS + PATIENCE_MS)
+            && self.peers.values().any(|it| it.is_linked)
+            && self.members.iter().any(is_unheard)
+    }
+
+    fn most_senior(&self, scope: Scope, now: Millis) -> Option<Address> {
+        let is_seeking =
+            now < self.woke_at.or(self.started_at)? + SEEK_MS || self.expects_detours(now);
+        let own = self.shares(scope, &self.report).then_some(self.own)?;
+        let is_home = self.home(scope) == Some(own);
+        // A home that falls behind with the loss of its last link must not wait for that peer.
+        let needs_link = is_home && self.report.seniority.condition == Condition::Behind;
+        let peers = self.peers_in(scope, now);
+        let (_, home) = peers
+            .filter(|(address, _)| !needs_link || self.peers[address].is_linked)
+            .map(|(address, it)| (it.seniority, address))
+            .fold((self.report.seniority, own), Ord::min);
+        let has_chosen_itself = self.woke_at.is_none() && is_home;
+        (home != own || !is_seeking || has_chosen_itself || self.hears_all(scope, now))
+            .then_some(home)
+    }
+
+    /// True if each member has reported on its present connection, or is outside `scope`.
+    fn hears_all(&self, scope: Scope, now: Millis) -> bool {
+        let is_known = |peer: &SitePeer| match &peer.report {
+            Some(report) => peer.is_linked || !self.shares(scope, report),
+            None => peer.has_no_site(now),
+        };
+        let mut members = self.members.iter();
+        members.all(|it| self.peers.get(it).is_some_and(is_known))
+    }
+
+    fn awaited(&self, scope: Scope, now: Millis) -> impl Iterator<Item = &SiteReport> {
+        let peers = self.peers_in(scope, now);
+        peers.filter_map(move |(peer, report)| self.due_handover(scope, peer).map(|_| report))
+    }
+
+    fn may_take_over(&self, scope: Scope, now: Millis) -> bool {
+        let mut reports = self.peers.values().filter_map(|it| it.report.as_ref());
+        let has_had_contact = reports.any(|it| self.shares(scope, it))
+            || self.hears_all(scope, now)
+            || now >= self.started_at.unwrap_or(now) + FIRST_CONTACT_MS;
+        let is_overdue = now >= self.choices[scope as usize].began_at + TAKEOVER_MS;
+        has_had_contact
+            && !self.awaits_other_sites(scope)
+            && (is_overdue || self.awaited(scope, now).next().is_none())
+    }
+
+    /// True while another site may have used the keys of `scope` without this node's knowledge.
+    pub fn awaits_other_sites(&self, scope: Scope) -> bool {
+        scope != Scope::Site && self.awaits_sites_since.is_some()
+    }
+
+    fn hears_other_site(&self) -> bool {
+        self.linked().any(|it| !self.shares(Scope::Site, it.1))
+    }
+
+    /// True unless the node may lack what another site wrote during its latest pause. A connection
+    /// from before the pause shows nothing until it has outlasted the waking.
+    fn has_recovered_from_pause(&self, now: Millis) -> bool {
+        self.woke_at.is_none()
+            || !self.is_waking(now) && !self.health.is_behind() && self.hears_other_site()
+    }
+
+    /// True if the node lacks a link within its site, and has one to a healthy node of it.
+    fn should_give_way(&self, is_home: bool, now: Millis) -> bool {
+        let patience_ms = if is_home { 2 * DETOUR_MS } else { DETOUR_MS };
+        let site = || {
+            self.peers_in(Scope::Site, now)
+                .map(|(address, report)| (&self.peers[&address], report))
+        };
+        site().any(|(peer, _)| peer.has_detour_for(patience_ms, now))
+            && site().any(|(peer, report)| {
+                !peer.is_detour && report.seniority.condition == Condition::Healthy
+            })
+    }
+
+    /// True while plain commands wait for the handover too.
+    fn holds_plain(&self, scope: Scope, now: Millis) -> bool {
+        let is_recent = now < self.choices[scope as usize].began_at + PATIENCE_MS;
+        self.awaits_other_sites(scope)
+            || self
+                .awaited(scope, now)
+                .any(|it| is_recent || it.seniority.condition == Condition::Stopping)
+    }
+}
+
+impl SitePeer {
+    fn has_no_site(&self, now: Millis) -> bool {
+        self.report.is_none() && self.connected_at.is_some_and(|it| now >= it + REPORT_MS)
+    }
+
+    fn has_detour_for(&self, ms: Millis, now: Millis) -> bool {
+        self.is_detour && self.connected_at.is_some_and(|it| now >= it + ms)
+    }
+
+    fn current_report(&self, now: Millis) -> Option<&SiteReport> {
+        let is_current = self.is_linked || now < self.expected_until;
+        self.report.as_ref().filter(|_| is_current)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    //! The choices of node 1, whose site also has nodes 2 and 3.
+
+    use super::*;
+    use crate::core::testing::member;
+
+    const SITE: Scope = Scope::Site;
+
+    fn address(node: u16) -> Address {
+        member(node).address()
+    }
+
+    fn settings(site: &str) -> SiteMember {
+        SiteMember {
+            site: site.parse().unwrap(),
+            has_global_keys: true,
+            endpoint: ("host".to_owned(), 6379),
+            sentinel_port: None,
+            assigns_keys: true,
+        }
+    }
+
+    fn report(condition: Condition, since_ms: u64, role: HomeRole) -> SiteReport {
+        SiteReport {
+            member: settings("east"),
+            seniority: Seniority {
+                condition,
+                since_ms,
+            },
+            roles: [role; 2],
+            queues: QueueReport::default(),
+        }
+    }
+
+    struct Node {
+        homes: Homes,
+        health: ReplicaHealth,
+        now: Millis,
+    }
+
+    impl Node {
+        fn started() -> Self {
+            let mut node = Self {
+                homes: Homes::new(address(1), settings("east"), 500),
+                health: ReplicaHealth {
+                    is_in_long_span: false,
+                    wall_ms: 1_000,
+                    has_caught_up: true,
+                    is_isolated: false,
+                    lag_ms: Some(0),
+                    disk_wait_ms: 0,
+                    is_disk_full: false,
+                    last_written: Timestamp::ZERO,
+                },
+                now: 0,
+            };
+            node.pass(TICK_MS);
+            node
+        }
+
+        /// Returns a healthy node that follows node 2, and is senior to node 3.
+        fn second() -> Self {
+            let mut node = Self::started();
+            node.link(2, report(Condition::Healthy, 1, HomeRole::Home));
+            node.pass(SEEK_MS);
+            node.link(3, report(Condition::Healthy, 9_000_000, HomeRole::Sender));
+            node
+        }
+
+        fn home() -> Self {
+            let mut node = Self::second();
+            node.link(2, report(Condition::Behind, 1, HomeRole::Sender));
+            node.hand_over(2);
+            node.hand_over(3);
+            assert_eq!(node.routes(), [NextHop::Here; 2]);
+            node
+        }
+
+        fn pass(&mut self, ms: Millis) {
+            for _ in 0..ms.div_ceil(TICK_MS) {
+                self.now += TICK_MS;
+                self.homes.tick(self.now);
+                self.homes
+                    .observe(self.health, [2, 3].map(address).into(), self.now);
+            }
+        }
+
+        fn link(&mut self, peer: u16, report: SiteReport) {
+            self.homes.connect(address(peer), self.now);
+            self.homes.receive(address(peer), report, self.now);
+        }
+
+        fn hand_over(&mut self, peer: u16) {
+            let tenure = self.homes.due_handover(SITE, address(peer)).unwrap();
+            self.homes
+                .finish_handover(SITE, address(peer), tenure, self.now);
+        }
+
+        /// Returns the routes of a plain command and of a decision.
+        fn routes(&self) -> [NextHop; 2] {
+            [false, true].map(|it| self.homes.next_hop(SITE, it, self.now))
+        }
+    }
+
+    #[test]
+    fn a_node_that_starts_alone_serves_plain_commands_long_before_it_decides() {
+        let mut node = Node::started();
+        assert_eq!(node.routes(), [NextHop::Unknown; 2]);
+        node.pass(SEEK_MS);
+        assert_eq!(node.routes(), [NextHop::Here, NextHop::HereSoon]);
+        node.pass(FIRST_CONTACT_MS);
+        assert_eq!(node.routes(), [NextHop::Here; 2]);
+    }
+
+    #[test]
+    fn plain_commands_wait_for_a_late_handover_only_in_a_planned_stop() {
+        for (condition, plain) in [
+            (Condition::Stopping, NextHop::HereSoon),
+            (Condition::SlowDisk, NextHop::Here),
+        ] {
+            let mut node = Node::second();
+            node.link(2, report(condition, 1, HomeRole::Sender));
+            node.hand_over(3);
+            assert_eq!(node.routes(), [NextHop::HereSoon; 2]);
+            node.pass(PATIENCE_MS);
+            assert_eq!(node.routes(), [plain, NextHop::HereSoon]);
+            node.hand_over(2);
+            assert_eq!(node.routes(), [NextHop::Here; 2]);
+        }
+    }
+
+    #[test]
+    fn a_home_that_recovers_does_not_return_although_its_clock_is_slow() {
+        let defects: [fn(&mut ReplicaHealth); 3] = [
+            |it| it.is_isolated = true,
+            |it| it.disk_wait_ms = 1_000,
+            |it| it.is_disk_full = true,
+        ];
+        for defect in defects {
+            let mut node = Node::home();
+            let health = node.health;
+            defect(&mut node.health);
+            node.pass(TICK_MS);
+            assert_eq!(node.homes.home(SITE), Some(address(3)));
+            node.health = health;
+            node.pass(5_000);
+            assert_eq!(node.homes.report().seniority.condition, Condition::Healthy);
+            assert_eq!(node.homes.home(SITE), Some(address(3)));
+        }
+    }
+
+    #[test]
+    fn a_node_that_wakes_seeks_a_home_and_is_behind_until_it_has_the_missed_writes() {
+        let mut node = Node::home();
+        node.now += 5_000;
+        node.health.lag_ms = None;
+        assert!(node.homes.detect_pause(node.now));
+        for peer in [2, 3] {
+            node.homes.disconnect(address(peer), node.now);
+        }
+        node.pass(1_500);
+        assert_eq!(node.routes(), [NextHop::Unknown; 2]);
+        node.link(3, report(Condition::Healthy, 1, HomeRole::Home));
+        assert_eq!(node.routes(), [NextHop::To(address(3)); 2]);
+        node.pass(60_000);
+        assert_eq!(node.homes.report().seniority.condition, Condition::Behind);
+    }
+
+    #[test]
+    fn a_disk_does_not_recover_between_two_slow_syncs() {
+        let mut node = Node::home();
+        node.health.disk_wait_ms = 2_000;
+        node.pass(TICK_MS);
+        node.health.disk_wait_ms = 0;
+        node.pass(2_500);
+        assert_eq!(node.homes.report().seniority.condition, Condition::SlowDisk);
+    }
+
+    #[test]
+    fn a_node_that_wakes_before_its_link_awaits_the_site_that_it_had_heard() {
+        for has_heard in [true, false] {
+            let mut node = Node::second();
+            let mut far = report(Condition::Healthy, 0, HomeRole::Home);
+            far.member = settings("west");
+            node.link(3, far);
+            if !has_heard {
+                node.homes.disconnect(address(3), node.now);
+            }
+            node.now += 5_000;
+            assert!(node.homes.detect_pause(node.now));
+            node.pass(500);
+            for peer in [2, 3] {
+                node.homes.disconnect(address(peer), node.now);
+            }
+            node.pass(FIRST_CONTACT_MS / 2);
+            let hop = |node: &Node| node.homes.next_hop(Scope::Global, true, node.now);
+            assert_eq!(hop(&node) == NextHop::HereSoon, has_heard);
+            assert_eq!(node.routes(), [NextHop::Here; 2]);
+            node.pass(FIRST_CONTACT_MS);
+            assert_eq!(hop(&node), NextHop::Here);
+        }
+    }
+
+    #[test]
+    fn only_plain_commands_avoid_a_home_whose_link_was_broken() {
+        let home = NextHop::To(address(2));
+        for (outage_ms, plain) in [(TICK_MS, home), (1_000, NextHop::Fallback)] {
+            let mut node = Node::second();
+            node.homes.disconnect(address(2), node.now);
+            assert_eq!(node.routes(), [NextHop::Unknown; 2]);
+            node.pass(outage_ms);
+            node.link(2, report(Condition::Healthy, 1, HomeRole::Home));
+            assert_eq!(node.routes(), [plain, home]);
+            node.pass(AVOID_MS);
+            assert_eq!(node.routes(), [home; 2]);
+        }
+    }
+
+    #[test]
+    fn only_plain_commands_fall_back_from_a_peer_that_follows_another_home() {
+        let mut node = Node::second();
+        node.link(2, report(Condition::Healthy, 1, HomeRole::Sender));
+        assert_eq!(node.routes(), [NextHop::Unknown; 2]);
+        node.pass(PATIENCE_MS);
+        assert_eq!(node.routes(), [NextHop::Fallback, NextHop::Unknown]);
+    }
+
+    #[test]
+    fn a_node_of_another_site_can_be_only_the_global_home() {
+        let mut node = Node::second();
+        let mut far = report(Condition::Healthy, 0, HomeRole::Home);
+        far.member = settings("west");
+        node.link(3, far);
+        let homes = Scope::CHOSEN.map(|it| node.homes.home(it).unwrap());
+        assert_eq!(homes, [2, 3].map(address));
+    }
+
+    /// Links node 3 as the home of the site west.
+    fn link_west(node: &mut Node, role: HomeRole) {
+        let mut far = report(Condition::Healthy, 9_000_000, role);
+        far.member = settings("west");
+        node.link(3, far);
+    }
+
+    /// Returns the routes of a plain command and of a decision, for keys of `site`.
+    fn assigned_routes(node: &Node, site: &str) -> [NextHop; 2] {
+        [false, true].map(|it| {
+            node.homes
+                .hop_for_assigned(&site.parse().unwrap(), it, node.now)
+        })
+    }
+
+    #[test]
+    fn a_home_stands_in_for_another_site_only_while_that_is_out_of_reach() {
+        let mut node = Node::home();
+        assert_eq!(assigned_routes(&node, "west"), [NextHop::Here; 2]);
+        link_west(&mut node, HomeRole::Sender);
+        assert_eq!(assigned_routes(&node, "west"), [NextHop::Unknown; 2]);
+        link_west(&mut node, HomeRole::Home);
+        assert_eq!(assigned_routes(&node, "west"), [NextHop::To(address(3)); 2]);
+        assert_eq!(assigned_routes(&node, "east"), [NextHop::Here; 2]);
+        assert!(
+            node.homes
+                .due_handover(Scope::Assigned, address(3))
+                .is_some()
+        );
+        node.homes.disconnect(address(3), node.now);
+        assert_eq!(assigned_routes(&node, "west"), [NextHop::Unknown; 2]);
+        node.pass(RECONNECT_MS);
+        assert_eq!(assigned_routes(&node, "west"), [NextHop::Here; 2]);
+    }
+
+    #[test]
+    fn a_started_home_decides_on_assigned_keys_once_it_has_the_other_sites_writes() {
+        let mut node = Node::started();
+        node.health.has_caught_up = false;
+        node.homes = Homes::new(address(1), settings("east"), 500);
+        node.pass(TICK_MS);
+        link_west(&mut node, HomeRole::Home);
+        node.pass(2 * FIRST_CONTACT_MS);
+        assert_eq!(
+            assigned_routes(&node, "east"),
+            [NextHop::Here, NextHop::HereSoon]
+        );
+        node.health.has_caught_up = true;
+        node.pass(TICK_MS);
+        assert_eq!(assigned_routes(&node, "east"), [NextHop::Here; 2]);
+    }
+
+    #[test]
+    fn after_a_pause_the_only_node_of_a_site_decides_nothing_on_assigned_keys_at_first() {
+        let mut node = Node::started();
+        node.homes = Homes::new(address(1), settings("east"), 500);
+        node.homes
+            .observe(node.health, [address(3)].into(), node.now);
+        link_west(&mut node, HomeRole::Home);
+        node.now += TAKEOVER_MS;
+        node.homes.tick(node.now);
+        node.homes
+            .observe(node.health, [address(3)].into(), node.now);
+        assert_eq!(assigned_routes(&node, "east"), [NextHop::Here; 2]);
+
+        node.now += 5_000;
+        assert!(node.homes.detect_pause(node.now));
+        assert_eq!(node.homes.role(Scope::Site), HomeRole::Home);
+        assert_eq!(
+            assigned_routes(&node, "east"),
+            [NextHop::Here, NextHop::HereSoon]
+        );
+    }
+
+    #[test]
+    fn a_node_without_links_is_cut_off_unless_its_peers_have_stopped_as_planned() {
+        for (condition, is_cut_off) in [(Condition::Healthy, true), (Condition::Stopping, false)] {
+            let mut node = Node::home();
+            for peer in [2, 3] {
+                assert!(!node.homes.is_cut_off(node.now));
+                node.link(peer, report(condition, 9_000_000, HomeRole::Sender));
+                node.homes.disconnect(address(peer), node.now);
+            }
+            node.health.is_isolated = true;
+            node.pass(RECONNECT_MS);
+            assert_eq!(node.homes.is_cut_off(node.now), is_cut_off);
+            node.link(2, report(Condition::Healthy, 1, HomeRole::Home));
+            node.pass(SEEK_MS);
+            assert_eq!(node.homes.is_cut_off(node.now), is_cut_off);
+            node.health.is_isolated = false;
+            node.pass(TICK_MS);
+            assert!(!node.homes.is_cut_off(node.now));
+        }
+    }
+
+    #[test]
+    fn a_paused_node_is_cut_off_until_it_has_caught_up_although_its_links_seem_up() {
+        let mut node = Node::second();
+        node.now += 5_000;
+        assert!(node.homes.is_cut_off(node.now));
+        assert!(node.homes.detect_pause(node.now));
+        node.pass(SEEK_MS / 2);
+        assert!(node.homes.is_cut_off(node.now));
+        node.health.is_isolated = true;
+        node.pass(SEEK_MS);
+        assert!(node.homes.is_cut_off(node.now));
+        node.health.is_isolated = false;
+        node.pass(TICK_MS);
+        assert!(!node.homes.is_cut_off(node.now));
+    }
+
+    #[test]
+    fn a_pause_does_not_cut_off_the_only_node() {
+        let mut node = Node::started();
+        node.homes = Homes::new(address(1), settings("east"), 500);
+        node.homes.observe(node.health, BTreeSet::new(), node.now);
+        node.now += 5_000;
+        assert!(!node.homes.is_cut_off(node.now));
+        assert!(node.homes.detect_pause(node.now));
+        assert!(!node.homes.is_cut_off(node.now));
+    }
+
+    #[test]
+    fn a_lone_node_stays_cut_off_when_it_forgets_its_peers() {
+        let mut node = Node::second();
+        for peer in [2, 3] {
+            node.homes.disconnect(address(peer), node.now);
+        }
+        node.pass(RECONNECT_MS);
+        node.homes.observe(node.health, BTreeSet::new(), node.now);
+        assert!(node.homes.is_cut_off(node.now));
+    }
+}

@@ -1,0 +1,54 @@
+//! Decides for which earlier writes a pushed write must wait (protocol §3).
+
+use crate::core::clock::range_state::RangeState;
+use crate::core::id::writer::{ShardRange, WriteId};
+use crate::core::sharding::placement::{Slot, slot_of};
+use crate::core::write::cell::CellChange;
+use crate::core::write::{PushedWrite, Write};
+
+/// True if `own` has applied the writer's write before `pushed`.
+pub(crate) fn follows(own: &RangeState, pushed: &PushedWrite) -> bool {
+    let previous = pushed.previous();
+    previous.is_none_or(|previous| own.coverage.clock.covers(&previous))
+}
+
+/// True if `range_state` is not waiting for any dependency that the write must follow.
+pub(super) fn has_causes(range_state: &RangeState, write: &Write) -> bool {
+    let has_base = || write.version.deps.base <= range_state.coverage.watermark.highest();
+    awaited_causes(range_state, write).next().is_none()
+        && (patched_slot(range_state, write).is_none() || has_base())
+}
+
+/// Returns the slot of a patch, if `range_state` has it. One read shows a patch together with the
+/// key's other cells, so the patch must follow all its causes in that slot.
+fn patched_slot(range_state: &RangeState, write: &Write) -> Option<Slot> {
+    let slot = write.is_patch().then(|| slot_of(&write.key));
+    slot.filter(|slot| range_state.slots.contains(*slot))
+}
+
+/// Returns the dependencies for which `range_state` is waiting: those in the write's own shard
+/// range, and for a patch also those from before a reshard. The writer's own earlier writes are
+/// left to [`follows`], because they may belong to the same span.
+pub(crate) fn awaited_causes(
+    range_state: &RangeState,
+    write: &Write,
+) -> impl Iterator<Item = WriteId> {
+    let writer = write.id().writer;
+    let range = writer.range;
+    let slot = patched_slot(range_state, write);
+    let counts = move |it: ShardRange| it == range || slot.is_some_and(|slot| it.contains(slot));
+    let causes = write.version.deps.clock.iter();
+    let causes = causes.map(|(writer, timestamp)| WriteId { timestamp, writer });
+    let causes = causes.filter(move |cause| {
+        cause.writer != writer && counts(cause.writer.range) && range_state.coverage.awaits(cause)
+    });
+    causes.chain(slot.and_then(|_| missing_origin(range_state, write)))
+}
+
+/// Returns the first write of a string or share that `write` continues, if the replica lacks one.
+/// It waits for that even below the watermark, because it would take the cell for erased.
+fn missing_origin(range_state: &RangeState, write: &Write) -> Option<WriteId> {
+    let changes = write.version.content.cell_changes()?.iter();
+    let mut origins = changes.filter_map(CellChange::origin);
+    origins.find(|it| it.writer != write.id().writer && !range_state.coverage.clock.covers(it))
+}

@@ -1,0 +1,623 @@
+//! Decides when to write a checkpoint to the write-ahead log, and when to sync it (protocol §14).
+//! Also decides whether the disk has room for a value, before the replica accepts it.
+
+use std::sync::Arc;
+
+use crate::core::Millis;
+use crate::core::wire::{Level, ProgressReport};
+
+/// When checkpoints are synced to disk. This determines the durability of an acknowledged write.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SyncPolicy {
+    /// Every checkpoint is synced, so an acknowledged write survives a power failure.
+    Always,
+    /// The log is synced at this interval, in milliseconds. An acknowledged write always survives a
+    /// process crash. It survives a power failure only once the next sync has completed.
+    Interval(Millis),
+    /// Like `Interval`, but a sync follows its checkpoint, and later checkpoints pass it for a
+    /// limited time.
+    Background(Millis),
+    /// Syncing is left to the operating system. An acknowledged write survives a process crash, but
+    /// may be lost in a power failure.
+    Never,
+}
+
+/// The interval between checkpoints while no data changes. These checkpoints save the replica's
+/// progress timestamps, which change too often to write a checkpoint for each change.
+const PROGRESS_EVERY_MS: Millis = 1_000;
+
+/// The least time from one checkpoint to the next if no client waits for it. A checkpoint costs far
+/// more than a write within it, so a peer's stream of pushes shares few checkpoints.
+const GATHER_MS: Millis = 10;
+
+/// A checkpoint is deferred for further clients' writes at most this long. The last turn of the
+/// other tasks may exceed that.
+const DEFERRAL_MS: Millis = 2;
+/// The most writes of clients, and the most promised room, that a deferred checkpoint gathers. A
+/// larger checkpoint saves little more.
+const DEFERRED_WRITES_MAX: usize = 128;
+const DEFERRED_BYTES_MAX: u64 = 256 << 10;
+
+/// Checkpoints pass a sync in the background for this long, and then wait for it. That bounds the
+/// writes which a power failure can lose.
+const PASSING_MAX_MS: Millis = 2_000;
+
+/// A disk that spends this long on one checkpoint counts as hung.
+pub const DISK_HUNG_AFTER_MS: Millis = 10_000;
+
+/// A checkpoint with writes of this size is large, as after a long span. The disk keeps pace with
+/// it if it takes 10 MiB in a second.
+const LARGE_BYTES: u64 = 4 << 20;
+const LARGE_BYTES_PER_MS: u64 = 10 << 10;
+
+/// The bytes that a value needs in the log besides its text: its key, its metadata and a
+/// checkpoint.
+const VALUE_OVERHEAD_BYTES: u64 = 256;
+
+/// A repair requests no further page while this many bytes of its pages wait for the disk.
+const REPAIR_BACKLOG_MAX: usize = 2 << 20;
+
+/// The origin of a value. Each origin has its own limit on a filling disk.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ValueSource {
+    /// A client's PUT.
+    Client,
+    /// A push or a repair.
+    Peer,
+}
+
+/// The number of bytes by which new values may grow the log. Deletes have no limit, because they
+/// are the way to free room.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct DiskRoom {
+    /// The limit for clients' writes.
+    pub for_clients: u64,
+    /// The limit for pushes and repairs. It is never the smaller one.
+    pub for_peers: u64,
+}
+
+impl DiskRoom {
+    /// The room of a disk that is far from full.
+    pub const UNLIMITED: Self = Self {
+        for_clients: u64::MAX,
+        for_peers: u64::MAX,
+    };
+
+    /// True if not even the smallest value of a client fits.
+    pub fn is_full(self) -> bool {
+        self.for_clients <= log_bytes(0)
+    }
+}
+
+/// A checkpoint that is on the disk.
+#[derive(Debug, Clone)]
+pub struct WrittenCheckpoint {
+    /// The replication progress as of the checkpoint. Heartbeats may now report it to peers.
+    pub report: Arc<ProgressReport>,
+    /// The checkpoint's level. Its format is synced, even if the checkpoint is not.
+    pub level: Level,
+    /// The room that the disk has for further values.
+    pub room: DiskRoom,
+    /// True if log compaction needs another checkpoint, even if no data changes.
+    pub is_compacting: bool,
+}
+
+/// Returns how long a deferred checkpoint waits for the commands that queue behind a group. They
+/// run one by one, so a single turn of the thread brings none of their writes.
+pub fn deferral_for(followers: usize) -> Millis {
+    const FOLLOWERS_PER_MS: u64 = 6;
+    (followers as u64 / FOLLOWERS_PER_MS).min(DEFERRAL_MS)
+}
+
+/// Returns the growth of the log by a value. Compaction rewrites as many bytes as the value has.
+fn log_bytes(value_bytes: usize) -> u64 {
+    2 * (value_bytes as u64 + VALUE_OVERHEAD_BYTES)
+}
+
+/// The changes that no checkpoint holds yet.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Changes {
+    None,
+    /// They wait for further changes to join them.
+    Gathering,
+    /// They need a checkpoint as soon as one can begin.
+    Due,
+}
+
+/// The clients' writes that wait for the next checkpoint.
+#[derive(Debug, Default)]
+struct WriteGroup {
+    writes: usize,
+    /// The number of writes at the latest deferral.
+    deferred_writes: usize,
+    /// The time of the first deferral.
+    deferred_at: Option<Millis>,
+}
+
+/// A sync that runs in the background.
+#[derive(Debug)]
+struct RunningSync {
+    /// The progress that heartbeats may report afterwards.
+    report: Arc<ProgressReport>,
+    /// For how long the running process has waited for it.
+    waited_ms: Millis,
+}
+
+/// Schedules checkpoints, one at a time. Changes made during a checkpoint go into the next one.
+#[derive(Debug)]
+pub(crate) struct PersistSchedule {
+    sync: SyncPolicy,
+    /// `Some` while a checkpoint is being written; the flag is true if it will be synced.
+    in_progress: Option<bool>,
+    running_sync: Option<RunningSync>,
+    /// True if the caller has been asked to begin a checkpoint and has not done so yet.
+    is_requested: bool,
+    changes: Changes,
+    group: WriteGroup,
+    /// True if the last checkpoint was not synced.
+    is_unsynced: bool,
+    started_at: Millis,
+    synced_at: Millis,
+    /// For how long the running process has waited for the checkpoint in progress.
+    waited_ms: Millis,
+    /// A disk that keeps pace may be busy with a large checkpoint until this time.
+    busy_until: Millis,
+    /// The room that the disk had after the last checkpoint.
+    room: DiskRoom,
+    /// The room promised to the values in the checkpoint that is being written.
+    promised_in_progress: u64,
+    /// The room promised to the values that wait for the next checkpoint.
+    promised: u64,
+    /// Clients' writes are refused while more room than this is promised.
+    promised_max: u64,
+    /// The bytes of repair pages in the checkpoint that is being written.
+    repaired_in_progress: usize,
+    /// The bytes of repair pages that wait for the next checkpoint.
+    repaired: usize,
+}
+
+impl PersistSchedule {
+    /// Returns a schedule whose first checkpoint is due at once.
+    pub(crate) fn new(sync: SyncPolicy, now: Millis) -> Self {
+        Self {
+            sync,
+            in_progress: None,
+            running_sync: None,
+            is_requested: false,
+            changes: Changes::Due,
+            group: WriteGroup::default(),
+            is_unsynced: false,
+            started_at: now,
+            synced_at: now,
+            waited_ms: 0,
+            busy_until: now,
+            room: DiskRoom::UNLIMITED,
+            promised_in_progress: 0,
+            promised: 0,
+            promised_max: u64::MAX,
+            repaired_in_progress: 0,
+            repaired: 0,
+        }
+    }
+
+    /// Makes the disk count as [behind](Self::is_behind) while more than `bytes` of values wait
+    /// for it.
+    #[must_use]
+    pub(crate) fn with_backlog_max(self, bytes: usize) -> Self {
+        Self {
+            promised_max: log_bytes(bytes),
+            ..self
+        }
+    }
+
+    /// True while too many values wait for the disk. Their requests do not bound them, because a
+    /// client may leave before its response.
+    pub(crate) fn is_behind(&self) -> bool {
+        self.promised_in_progress + self.promised > self.promised_max
+    }
+
+    /// Records that the store has got a repair page of this size.
+    pub(crate) fn record_page(&mut self, bytes: usize) {
+        self.repaired += bytes;
+    }
+
+    /// True while a repair must wait for the disk. Otherwise a copy that is faster than the disk
+    /// would pile up in memory.
+    pub(crate) fn holds_repairs(&self) -> bool {
+        self.repaired_in_progress + self.repaired >= REPAIR_BACKLOG_MAX
+    }
+
+    /// Promises room on the disk to values of these sizes in bytes. Returns false, and promises
+    /// nothing, if they do not all fit beside the values that are not written yet.
+    pub(crate) fn claim_room(
+        &mut self,
+        source: ValueSource,
+        sizes: impl Iterator<Item = usize>,
+    ) -> bool {
+        let room = match source {
+            ValueSource::Client => self.room.for_clients,
+            ValueSource::Peer => self.room.for_peers,
+        };
+        let needed: u64 = sizes.map(log_bytes).sum();
+        let fits = needed <= room.saturating_sub(self.promised_in_progress + self.promised);
+        if fits {
+            self.promised += needed;
+        }
+        fits
+    }
+
+    /// Like [`claim_room`](Self::claim_room), for a peer's values that arrive together with
+    /// `deletes` deletes. Values that take no more room than those deletes always fit. Otherwise
+    /// one small value could keep out the deletes that would free the disk.
+    pub(crate) fn claim_room_beside_deletes(
+        &mut self,
+        sizes: impl Iterator<Item = usize> + Clone,
+        deletes: usize,
+    ) -> bool {
+        let needed: u64 = sizes.clone().map(log_bytes).sum();
+        self.claim_room(ValueSource::Peer, sizes) || needed <= deletes as u64 * log_bytes(0)
+    }
+
+    /// Returns the bytes of clients' values that still fit. See [`log_bytes`].
+    pub(crate) fn room_for_values(&self) -> u64 {
+        self.room
+            .for_clients
+            .saturating_sub(self.promised_in_progress + self.promised)
+            / 2
+    }
+
+    /// Records the room that the disk has after the checkpoint in progress.
+    pub(crate) fn set_room(&mut self, room: DiskRoom) {
+        self.room = room;
+        self.promised_in_progress = 0;
+    }
+
+    /// Records that data has changed. Returns true if the caller must schedule a call of
+    /// [`begin`](Self::begin). Returns false if a checkpoint is already in progress or requested.
+    pub(crate) fn mark_dirty(&mut self) -> bool {
+        self.changes = Changes::Due;
+        self.in_progress.is_none() && !std::mem::replace(&mut self.is_requested, true)
+    }
+
+    /// Like [`mark_dirty`](Self::mark_dirty), for a write of this node.
+    pub(crate) fn mark_written(&mut self) -> bool {
+        self.group.writes += 1;
+        self.mark_dirty()
+    }
+
+    /// True if the requested checkpoint should let the other tasks run first, because their last
+    /// turn has brought writes (ADR 52). The caller must then ask again.
+    pub(crate) fn defer(&mut self, now: Millis) -> bool {
+        let group = &mut self.group;
+        let earlier = std::mem::replace(&mut group.deferred_writes, group.writes);
+        earlier < group.writes
+            && group.writes < DEFERRED_WRITES_MAX
+            && self.promised < DEFERRED_BYTES_MAX
+            && now - *group.deferred_at.get_or_insert(now) < DEFERRAL_MS
+    }
+
+    /// Records changes for which no client waits. Returns the time after which the caller must
+    /// [end the gathering](Self::end_gathering), or `None` if they join earlier changes.
+    pub(crate) fn gather(&mut self, now: Millis) -> Option<Millis> {
+        if self.changes != Changes::None {
+            return None;
+        }
+        self.changes = Changes::Gathering;
+        Some((self.started_at + GATHER_MS).saturating_sub(now))
+    }
+
+    /// Like [`mark_dirty`](Self::mark_dirty) if changes are being gathered; otherwise false.
+    pub(crate) fn end_gathering(&mut self) -> bool {
+        self.changes == Changes::Gathering && self.mark_dirty()
+    }
+
+    /// Begins a checkpoint if one is due and none is in progress. Returns `Some(true)` if it must
+    /// be synced, `Some(false)` if not, and `None` if no checkpoint begins.
+    pub(crate) fn begin(&mut self, now: Millis) -> Option<bool> {
+        self.is_requested = false;
+        let is_sync_overdue = self.running_sync.is_some() && now - self.synced_at >= PASSING_MAX_MS;
+        if self.in_progress.is_some() || is_sync_overdue {
+            return None;
+        }
+        let sync = match self.sync {
+            SyncPolicy::Always => true,
+            SyncPolicy::Interval(every) => now - self.synced_at >= every,
+            SyncPolicy::Background(every) => {
+                self.running_sync.is_none() && now - self.synced_at >= every
+            }
+            SyncPolicy::Never => false,
+        };
+        let is_due = self.changes == Changes::Due || now - self.started_at >= PROGRESS_EVERY_MS;
+        if !(is_due || sync && self.is_unsynced) {
+            return None;
+        }
+        self.changes = Changes::None;
+        self.group = WriteGroup::default();
+        self.started_at = now;
+        self.in_progress = Some(sync);
+        self.expect_writes(self.promised / 2, now);
+        self.promised_in_progress = std::mem::take(&mut self.promised);
+        self.repaired_in_progress = std::mem::take(&mut self.repaired);
+        Some(sync)
+    }
+
+    /// Gives the disk time for writes of this size that reach it together. A peer's span has
+    /// claimed its room earlier, push by push.
+    pub(crate) fn expect_writes(&mut self, bytes: u64, now: Millis) {
+        if bytes >= LARGE_BYTES {
+            let expected_ms = DISK_HUNG_AFTER_MS.min(bytes / LARGE_BYTES_PER_MS);
+            self.busy_until = self.busy_until.max(now + expected_ms);
+        }
+    }
+
+    /// Records the progress in a checkpoint that has just [begun](Self::begin) with a sync. Returns
+    /// true if that sync runs in the background.
+    pub(crate) fn begin_sync(&mut self, report: &Arc<ProgressReport>) -> bool {
+        if let SyncPolicy::Background(_) = self.sync {
+            self.synced_at = self.started_at;
+            self.running_sync = Some(RunningSync {
+                report: report.clone(),
+                waited_ms: 0,
+            });
+        }
+        self.running_sync.is_some()
+    }
+
+    /// Records the end of a sync in the background, and returns the progress that is now durable.
+    pub(crate) fn finish_sync(&mut self, is_durable: bool) -> Option<Arc<ProgressReport>> {
+        if !is_durable {
+            self.is_unsynced = true;
+            self.in_progress = self.in_progress.map(|_| false);
+        }
+        self.running_sync
+            .take()
+            .map(|it| it.report)
+            .filter(|_| is_durable)
+    }
+
+    /// Records a tick of a timer with this period. Ticks measure the wait for the disk, because a
+    /// clock would also count the time for which the process was paused.
+    pub(crate) fn tick(&mut self, period_ms: Millis, now: Millis) {
+        if self.in_progress.is_some() {
+            self.waited_ms = (self.waited_ms + period_ms).min(now - self.started_at);
+        }
+        if let Some(sync) = &mut self.running_sync {
+            sync.waited_ms = (sync.waited_ms + period_ms).min(now - self.synced_at);
+        }
+    }
+
+    /// Returns the time that the checkpoint in progress has taken, or the sync that holds one up.
+    fn waited_ms(&self) -> Millis {
+        let of_sync = self.running_sync.as_ref().map(|it| it.waited_ms);
+        self.waited_ms
+            .max(of_sync.filter(|it| *it >= PASSING_MAX_MS).unwrap_or(0))
+    }
+
+    /// Like [`waited_ms`](Self::waited_ms), but 0 while a large checkpoint explains the wait.
+    pub(crate) fn unexplained_wait_ms(&self, now: Millis) -> Millis {
+        if now < self.busy_until {
+            0
+        } else {
+            self.waited_ms()
+        }
+    }
+
+    /// True while the checkpoint in progress is overdue. A full disk does not count: it waits for
+    /// room, and its node already refuses values.
+    pub(crate) fn is_hung(&self) -> bool {
+        self.waited_ms() >= DISK_HUNG_AFTER_MS && !self.is_full()
+    }
+
+    /// True if the disk had no room for a client's value after the last checkpoint.
+    pub(crate) fn is_full(&self) -> bool {
+        self.room.is_full()
+    }
+
+    /// Records that the checkpoint is written. Returns `(durable, dirty)`: whether the node may
+    /// report the checkpoint to peers as persisted, and whether data has changed since the
+    /// checkpoint began.
+    pub(crate) fn finish(&mut self) -> (bool, bool) {
+        let synced = self.in_progress.take().unwrap_or_default();
+        self.is_unsynced = !synced;
+        self.waited_ms = 0;
+        self.repaired_in_progress = 0;
+        if synced {
+            self.synced_at = self.started_at;
+        }
+        let is_durable = match self.sync {
+            SyncPolicy::Always | SyncPolicy::Interval(_) => synced,
+            SyncPolicy::Background(_) => false,
+            SyncPolicy::Never => true,
+        };
+        (is_durable, self.changes == Changes::Due)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::core::testing::{heartbeat, replica};
+
+    #[test]
+    fn changes_during_a_checkpoint_go_into_the_next_one() {
+        let mut schedule = PersistSchedule::new(SyncPolicy::Always, 0);
+        assert_eq!(schedule.begin(1), Some(true));
+        assert!(!schedule.mark_dirty(), "a checkpoint is in progress");
+        assert_eq!(schedule.begin(2), None);
+        assert_eq!(schedule.finish(), (true, true));
+        assert_eq!(schedule.begin(3), Some(true));
+        assert_eq!(schedule.finish(), (true, false));
+        assert!(
+            schedule.mark_dirty() && !schedule.mark_dirty(),
+            "a checkpoint is requested only once"
+        );
+        assert_eq!(schedule.begin(4), Some(true));
+        assert_eq!(schedule.finish(), (true, false));
+        assert_eq!(schedule.begin(5), None);
+    }
+
+    #[test]
+    fn a_checkpoint_is_deferred_only_while_writes_keep_arriving() {
+        let mut schedule = PersistSchedule::new(SyncPolicy::Always, 0);
+        assert!(
+            schedule.mark_dirty() && !schedule.defer(0),
+            "no client writes"
+        );
+        for now in [0, 100] {
+            for _ in 0..3 {
+                schedule.mark_written();
+                assert!(schedule.defer(now));
+            }
+            assert!(!schedule.defer(now));
+            assert_eq!(schedule.begin(now), Some(true));
+            schedule.finish();
+        }
+    }
+
+    #[test]
+    fn endless_writes_defer_a_checkpoint_only_up_to_a_time_a_count_and_a_size() {
+        let deferrals = |ms_apart: Millis, bytes: usize| {
+            let mut schedule = PersistSchedule::new(SyncPolicy::Never, 0);
+            let defers = |number: &Millis| {
+                schedule.claim_room(ValueSource::Client, [bytes].into_iter());
+                schedule.mark_written();
+                schedule.defer(number * ms_apart)
+            };
+            (0..1_000).take_while(defers).count()
+        };
+        assert_eq!(deferrals(1, 0) as Millis, DEFERRAL_MS);
+        assert_eq!(deferrals(0, 0), DEFERRED_WRITES_MAX - 1);
+        assert_eq!(deferrals(0, 1 << 20), 0);
+    }
+
+    #[test]
+    fn changes_that_no_client_awaits_are_gathered_only_after_a_recent_checkpoint() {
+        let mut schedule = PersistSchedule::new(SyncPolicy::Never, 0);
+        schedule.begin(100);
+        assert_eq!(schedule.gather(101), Some(GATHER_MS - 1));
+        assert_eq!(schedule.finish(), (true, false));
+        assert_eq!((schedule.gather(102), schedule.begin(102)), (None, None));
+        assert!(schedule.end_gathering());
+        assert_eq!(schedule.begin(103), Some(false));
+        schedule.finish();
+        assert!(!schedule.end_gathering(), "nothing has changed since");
+        assert_eq!(schedule.gather(103 + GATHER_MS), Some(0));
+    }
+
+    #[test]
+    fn the_last_checkpoint_is_synced_even_without_further_changes() {
+        let mut schedule = PersistSchedule::new(SyncPolicy::Interval(100), 0);
+        assert_eq!(schedule.begin(50), Some(false));
+        assert_eq!(schedule.finish(), (false, false));
+        assert_eq!(schedule.begin(99), None);
+        assert_eq!(schedule.begin(100), Some(true));
+        assert_eq!(schedule.finish(), (true, false));
+        assert_eq!(schedule.begin(300), None);
+        assert_eq!(schedule.begin(1_100), Some(true), "progress");
+    }
+
+    #[test]
+    fn values_that_are_not_written_yet_count_against_the_room() {
+        let mut schedule = PersistSchedule::new(SyncPolicy::Always, 0);
+        let room = DiskRoom {
+            for_clients: 3 * log_bytes(1_000),
+            for_peers: 4 * log_bytes(1_000),
+        };
+        schedule.set_room(room);
+        let claim = |schedule: &mut PersistSchedule, source, values| {
+            schedule.claim_room(source, std::iter::repeat_n(1_000, values))
+        };
+        assert!(claim(&mut schedule, ValueSource::Client, 2));
+        schedule.begin(1);
+        assert!(!claim(&mut schedule, ValueSource::Client, 2));
+        assert!(claim(&mut schedule, ValueSource::Peer, 2));
+        assert!(!claim(&mut schedule, ValueSource::Peer, 1));
+        assert!(claim(&mut schedule, ValueSource::Peer, 0), "only deletes");
+        schedule.set_room(room);
+        assert!(claim(&mut schedule, ValueSource::Client, 1));
+        assert!(!claim(&mut schedule, ValueSource::Client, 1));
+    }
+
+    #[test]
+    fn without_syncing_every_checkpoint_counts_as_durable() {
+        let mut schedule = PersistSchedule::new(SyncPolicy::Never, 0);
+        assert_eq!(schedule.begin(1), Some(false));
+        assert_eq!(schedule.finish(), (true, false));
+        assert_eq!(schedule.begin(1_000), None);
+        assert_eq!(schedule.begin(1_001), Some(false));
+    }
+
+    #[test]
+    fn a_full_disk_takes_a_small_value_that_comes_with_deletes() {
+        let mut schedule = PersistSchedule::new(SyncPolicy::Never, 0);
+        schedule.set_room(DiskRoom {
+            for_clients: 0,
+            for_peers: 0,
+        });
+        assert!(schedule.claim_room_beside_deletes([1].into_iter(), 24));
+        assert!(!schedule.claim_room_beside_deletes([1].into_iter(), 0));
+        assert!(!schedule.claim_room_beside_deletes([500_000].into_iter(), 24));
+    }
+
+    #[test]
+    fn a_large_checkpoint_explains_a_wait_in_proportion_to_its_size() {
+        let reported_wait = |mebibytes: usize, now: Millis| {
+            let mut schedule = PersistSchedule::new(SyncPolicy::Always, 0);
+            schedule.claim_room(ValueSource::Peer, [mebibytes << 20].into_iter());
+            schedule.begin(0);
+            schedule.tick(now, now);
+            schedule.unexplained_wait_ms(now)
+        };
+        assert_eq!(reported_wait(1, 50), 50);
+        assert_eq!(reported_wait(20, 2_000), 0);
+        assert_eq!(reported_wait(20, 2_100), 2_100);
+        assert_eq!(reported_wait(60, 6_000), 0);
+        assert_eq!(reported_wait(500, 10_000), 10_000);
+    }
+
+    #[test]
+    fn a_large_span_of_a_peer_explains_the_wait_for_a_running_checkpoint() {
+        let mut schedule = PersistSchedule::new(SyncPolicy::Always, 0);
+        schedule.begin(0);
+        schedule.expect_writes(20 << 20, 100);
+        schedule.tick(2_000, 2_000);
+        assert_eq!(schedule.unexplained_wait_ms(2_000), 0);
+        assert_eq!(schedule.unexplained_wait_ms(2_200), 2_000);
+    }
+
+    #[test]
+    fn neither_a_paused_process_nor_a_wait_for_room_is_a_hung_disk() {
+        let no_room = DiskRoom {
+            for_clients: 0,
+            for_peers: 0,
+        };
+        for (room, ticks, is_hung) in [
+            (DiskRoom::UNLIMITED, 40, true),
+            (DiskRoom::UNLIMITED, 1, false),
+            (no_room, 40, false),
+        ] {
+            let mut schedule = PersistSchedule::new(SyncPolicy::Always, 0);
+            schedule.set_room(room);
+            schedule.begin(0);
+            (1..=ticks).for_each(|tick| schedule.tick(250, tick * 10_000 / ticks));
+            assert_eq!(schedule.is_hung(), is_hung);
+        }
+    }
+
+    #[test]
+    fn checkpoints_pass_a_background_sync_for_2_s_and_only_its_success_makes_one_durable() {
+        let report = heartbeat(&replica(1, &[]), 0).report.clone();
+        for is_durable in [true, false] {
+            let mut schedule = PersistSchedule::new(SyncPolicy::Background(100), 0);
+            assert_eq!(schedule.begin(100), Some(true));
+            assert!(schedule.begin_sync(&report) && !schedule.finish().0);
+            schedule.mark_dirty();
+            assert_eq!(schedule.begin(2_099), Some(false));
+            assert!(!schedule.finish().0);
+            schedule.mark_dirty();
+            assert_eq!(schedule.begin(2_100), None);
+            assert_eq!(schedule.finish_sync(is_durable).is_some(), is_durable);
+            assert_eq!(schedule.begin(2_101), Some(true));
+        }
+    }
+}

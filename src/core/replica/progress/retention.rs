@@ -1,0 +1,142 @@
+//! Decides for how long tombstones outlast the GC horizon (protocol §8).
+//!
+//! Invariant: the tombstones stay until the stable watermark has passed the return of the last
+//! member that was away, because all owners then have its writes.
+//!
+//! Such a member may hold an older write to a deleted key. A replica's own start counts as a
+//! return: it may have missed one while it was down.
+//!
+//! The member may also have touched a key that has expired here. It can know only the keys from
+//! before the *cut*: the last time that it was in the view, or else the time of its forgetting.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::watermarks::Watermarks;
+use crate::core::Millis;
+use crate::core::clock::watermark::Watermark;
+use crate::core::id::timestamp::Timestamp;
+use crate::core::id::writer::Member;
+use crate::core::membership::cluster::ClusterState;
+use crate::core::replica::peers::Peers;
+use crate::core::store::DeleteRetention;
+
+/// Allows for the writes between a tick and a member's departure from the view.
+const CUT_MARGIN_MS: u64 = 1_000;
+
+/// The dates of the members' absences.
+#[derive(Debug)]
+pub(crate) struct Retention {
+    /// The tombstones of DELETEs stay until the stable watermark has passed this timestamp.
+    keep_deletes_until: Timestamp,
+    /// The latest timestamp that each member may have received.
+    last_in_view: BTreeMap<Member, Timestamp>,
+    /// The latest cut of the absences for which tombstones are being kept, if there is one.
+    cut: Option<Timestamp>,
+    /// The last stable watermark from before those absences; empty if they predate this run.
+    stable_before_cut: Arc<Watermark>,
+}
+
+impl Retention {
+    pub(crate) fn new() -> Self {
+        Self {
+            keep_deletes_until: Timestamp::MAX,
+            last_in_view: BTreeMap::new(),
+            cut: None,
+            stable_before_cut: Arc::default(),
+        }
+    }
+
+    /// Keeps the deletes if `next` shows that a member was forgotten automatically. The nodes that
+    /// were cut off with that member learn of its absence only when it is over.
+    pub(crate) fn note_absences(&mut self, before: &ClusterState, next: &ClusterState) {
+        let is_known = |decision| before.forget_decisions().any(|it| it == decision);
+        if (next.forget_decisions()).any(|it| !it.1.by_operator && !is_known(it)) {
+            self.keep_deletes_until = Timestamp::MAX;
+        }
+    }
+
+    /// Dates the cut. `latest` is the largest timestamp that the replica knows.
+    pub(crate) fn record_view(&mut self, peers: &Peers, latest: Timestamp) {
+        let cluster = peers.cluster();
+        self.last_in_view
+            .retain(|it, _| cluster.is_member(*it) || cluster.is_away(*it));
+        let bound = Timestamp::from_ms(latest.ms() + CUT_MARGIN_MS);
+        for member in cluster.members().filter(|it| peers.is_up(*it)) {
+            let received = self.last_in_view.entry(member).or_insert(bound);
+            if peers.may_exchange_writes(member) {
+                *received = bound;
+            }
+        }
+        for (member, decision) in cluster.forget_decisions().filter(|it| !it.1.by_operator) {
+            let seen = self
+                .last_in_view
+                .get(&member)
+                .filter(|_| cluster.is_away(member));
+            self.cut = self.cut.max(Some(*seen.unwrap_or(&decision.decided_at)));
+        }
+    }
+
+    /// Returns the latest start of a life that an absent member may have touched, if any.
+    pub(crate) fn cut(&self) -> Option<Timestamp> {
+        self.cut
+    }
+
+    /// Returns the part of the stable watermark that holds for the absent members too.
+    pub(crate) fn shared<'a>(&'a self, watermarks: &'a Watermarks) -> &'a Arc<Watermark> {
+        match self.cut {
+            Some(_) => &self.stable_before_cut,
+            None => watermarks.stable(),
+        }
+    }
+
+    /// Returns whether the store must keep the deletes.
+    pub(crate) fn decide(
+        &mut self,
+        peers: &Peers,
+        watermarks: &Watermarks,
+        now: Millis,
+        wall_ms: u64,
+    ) -> DeleteRetention {
+        if peers.cluster().away_members().next().is_some() {
+            self.keep_deletes_until = Timestamp::MAX;
+            return DeleteRetention::MemberAway;
+        }
+        // The first tick dates the return. Later ones correct a date from a clock that was ahead.
+        let present = Timestamp::from_ms(peers.slowest_reachable_clock_ms(wall_ms, now));
+        self.keep_deletes_until =
+            (self.keep_deletes_until).min(present.max(watermarks.closed_timestamp()));
+        let retention = if watermarks.stable_upto(peers.cluster()) <= self.keep_deletes_until {
+            DeleteRetention::AwaitingWatermark
+        } else {
+            self.cut = None;
+            DeleteRetention::Unneeded
+        };
+        self.stable_before_cut = self.shared(watermarks).clone();
+        retention
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::core::replica::tests::bootstrapped;
+    use crate::core::testing::wall;
+
+    #[test]
+    fn deletes_are_kept_until_the_stable_watermark_has_passed_the_start() {
+        let mut replica = bootstrapped(1, &[]);
+        let mut retention = Retention::new();
+        let decisions = [100, 200].map(|ms| {
+            replica.tick(ms, wall(ms));
+            retention.decide(&replica.peers, &replica.watermarks, ms, ms)
+        });
+        assert_eq!(
+            decisions,
+            [
+                DeleteRetention::AwaitingWatermark,
+                DeleteRetention::Unneeded
+            ]
+        );
+    }
+}

@@ -1,0 +1,207 @@
+//! Notices that a shard has lost data, for the operator (protocol §7).
+//!
+//! When a peer's generation ends, its last report is a *legacy*: writes that the cluster once had.
+//! The legacy is dropped in the slots where any member has these writes. In the other slots they
+//! are lost once an owner's watermark has passed them.
+//!
+//! Only a node that outlives the loss can tell. From level 4 on, its checkpoints hold the legacies
+//! that are lost, but not those that are still in doubt.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use super::loss_reports::LostWrites;
+use crate::core::Millis;
+use crate::core::clock::range_state::RangeState;
+use crate::core::clock::vector_clock::VectorClock;
+use crate::core::id::ShardId;
+use crate::core::id::writer::ShardRange;
+use crate::core::membership::cluster::ClusterState;
+use crate::core::replica::delivery::held_slots::HeldSlots;
+use crate::core::replica::peers::Peers;
+use crate::core::sharding::map::ShardMap;
+use crate::core::sharding::slots::SlotSet;
+
+/// A loss is reported for three days, which outlasts a weekend.
+const REPORT_MS: Millis = 3 * 86_400_000;
+/// Beyond this number of legacies, the oldest is dropped.
+const LEGACIES_MAX: usize = 256;
+
+#[derive(Debug)]
+struct Legacy {
+    /// The slots in which no member is known to have the writes.
+    slots: SlotSet,
+    clock: VectorClock,
+    /// When the writes were found to be lost, if they are.
+    lost_at: Option<Discovery>,
+}
+
+/// The time at which a loss was noticed.
+#[derive(Debug, Clone, Copy)]
+struct Discovery {
+    wall_ms: u64,
+    /// The monotonic time since which this process has known of the loss.
+    known_since: Millis,
+    /// True if an earlier process noticed it.
+    is_restored: bool,
+}
+
+/// A shard's latest loss of data.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ShardLoss {
+    /// The time since the node noticed it.
+    pub age_ms: Millis,
+    /// The monotonic time of that; `None` if it was before the start of this process.
+    pub found_at: Option<Millis>,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct DataLosses {
+    legacies: VecDeque<Legacy>,
+    /// The legacies that were lost at the last review, in the form for checkpoints.
+    lost: Arc<[LostWrites]>,
+}
+
+impl DataLosses {
+    /// Continues to report the losses of a checkpoint.
+    pub(crate) fn resumed(lost: Arc<[LostWrites]>, now: Millis) -> Self {
+        let restore = |writes: &LostWrites| Legacy {
+            slots: writes.slots.clone(),
+            clock: writes.clock.clone(),
+            lost_at: Some(Discovery {
+                wall_ms: writes.found_wall_ms,
+                known_since: now,
+                is_restored: true,
+            }),
+        };
+        let legacies = lost.iter().map(restore).collect();
+        Self { legacies, lost }
+    }
+
+    pub(crate) fn lost(&self) -> &Arc<[LostWrites]> {
+        &self.lost
+    }
+
+    /// Ends the present reports. A legacy that is still in doubt may cause a new one.
+    pub(crate) fn dismiss(&mut self) {
+        self.legacies.retain(|it| it.lost_at.is_none());
+        self.lost = Arc::default();
+    }
+
+    /// Keeps the last reports of the generations that have ended in `next`.
+    pub(crate) fn record_ended_runs(&mut self, peers: &Peers, next: &ClusterState) {
+        let reports = peers.others().filter_map(|peer| peers.reports(peer));
+        let ended = reports.filter(|it| next.has_ended(it.latest.from));
+        let states = ended.flat_map(|it| &it.latest.report.range_states);
+        for state in states.filter(|it| !it.coverage.clock.is_empty()) {
+            if self.legacies.len() == LEGACIES_MAX {
+                self.legacies.pop_front();
+            }
+            self.legacies.push_back(Legacy {
+                slots: state.slots.clone(),
+                clock: state.coverage.clock.clone(),
+                lost_at: None,
+            });
+        }
+    }
+
+    /// Compares the legacies with the latest state of each member. Returns true if that has changed
+    /// the lost ones.
+    pub(crate) fn review(
+        &mut self,
+        peers: &Peers,
+        own: &HeldSlots,
+        now: Millis,
+        wall_ms: u64,
+    ) -> bool {
+        let states = || {
+            let reports = peers.others().filter_map(|peer| peers.reports(peer));
+            let reported = reports.flat_map(|it| &it.latest.report.range_states);
+            reported.chain(own.iter())
+        };
+        let knows_all = || peers.have_all_reported() && peers.cluster().away_members().count() == 0;
+        self.legacies.retain_mut(|legacy| {
+            states().for_each(|state| legacy.find_in(state));
+            if knows_all() && states().any(|state| legacy.is_given_up_by(state)) {
+                legacy.lost_at.get_or_insert(Discovery {
+                    wall_ms,
+                    known_since: now,
+                    is_restored: false,
+                });
+            }
+            // Until the peers have reported their clocks, a wrong one here must not erase a loss.
+            let is_over =
+                |at: Discovery| at.report(now, wall_ms).is_none() && peers.have_all_reported();
+            !legacy.slots.is_empty() && !legacy.lost_at.is_some_and(is_over)
+        });
+        let lost: Vec<_> = self
+            .legacies
+            .iter()
+            .filter_map(Legacy::lost_writes)
+            .collect();
+        let has_changed = *lost != *self.lost;
+        if has_changed {
+            self.lost = lost.into();
+        }
+        has_changed
+    }
+
+    /// Returns the latest loss of each shard that has one to report.
+    pub(crate) fn by_shard(
+        &self,
+        map: &ShardMap,
+        now: Millis,
+        wall_ms: u64,
+    ) -> BTreeMap<ShardId, ShardLoss> {
+        let latest = |shard| {
+            let range = ShardRange::new(shard, map.shard_count())?;
+            let legacies = self.legacies.iter();
+            let own =
+                legacies.filter(|it| it.lost_at.is_some() && it.slots.intersects_range(range));
+            let losses = own.filter_map(|it| it.lost_at?.report(now, wall_ms));
+            Some((shard, losses.min_by_key(|it| it.age_ms)?))
+        };
+        map.shards().filter_map(latest).collect()
+    }
+}
+
+impl Discovery {
+    /// Returns `None` once the report's time is over. The wall clock can jump, so it counts only
+    /// across a restart.
+    fn report(self, now: Millis, wall_ms: u64) -> Option<ShardLoss> {
+        let mut age_ms = now - self.known_since;
+        if self.is_restored {
+            age_ms = age_ms.max(wall_ms.saturating_sub(self.wall_ms));
+        }
+        let found_at = (!self.is_restored).then_some(self.known_since);
+        (age_ms < REPORT_MS).then_some(ShardLoss { age_ms, found_at })
+    }
+}
+
+impl Legacy {
+    fn lost_writes(&self) -> Option<LostWrites> {
+        self.lost_at.map(|at| LostWrites {
+            slots: self.slots.clone(),
+            clock: self.clock.clone(),
+            found_wall_ms: at.wall_ms,
+        })
+    }
+
+    fn find_in(&mut self, state: &RangeState) {
+        let common = self.slots.intersection(&state.slots);
+        let clock = &state.coverage.clock;
+        // The writers that end after a loss make an unknown stable part look complete.
+        let is_evidence = self.lost_at.is_none()
+            || clock.stable().is_resolved() && self.clock.stable().is_resolved()
+            || clock.stable().highest() <= self.clock.highest();
+        if is_evidence && !common.is_empty() && clock.may_cover(&self.clock, &common) {
+            self.slots = self.slots.difference(&common);
+        }
+    }
+
+    fn is_given_up_by(&self, state: &RangeState) -> bool {
+        state.slots.intersects(&self.slots)
+            && state.bootstrapped
+            && state.coverage.watermark.lowest() >= self.clock.highest()
+    }
+}

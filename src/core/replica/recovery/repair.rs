@@ -1,0 +1,442 @@
+//! Anti-entropy, here called *repair*: a replica asks a peer for the writes that its vector clock
+//! does not cover (protocol §4).
+//!
+//! A replica uses repairs to copy its initial data or new slots, and to catch up after a partition
+//! or a lost push. Repairs also spread old data that returns to the cluster. A response holds all
+//! missing writes for the first of the requested slots, as many slots as fit. The replica applies
+//! it at once and then requests the remaining slots.
+//!
+//! A request has no time limit here. The caller must report the end of every request, and fails one
+//! that makes no progress.
+//!
+//! A replica never applies a write that its clock covers, so a deleted value cannot return.
+
+mod missing;
+mod open_page;
+pub(crate) mod requests;
+mod window;
+
+use self::missing::Arrivals;
+use self::open_page::OpenPage;
+use self::requests::{Purpose, RepairInFlight, Source};
+use super::merging::has_missed_deletes;
+use crate::core::Millis;
+use crate::core::id::timestamp::Timestamp;
+use crate::core::id::writer::Member;
+use crate::core::membership::cluster::NodeIdentity;
+use crate::core::replica::Replica;
+use crate::core::replica::delivery::pushes::release_buffered;
+use crate::core::replica::peers::stability::PeerReports;
+use crate::core::replica::progress::stable_clocks::ClockPageOutcome;
+use crate::core::sharding::placement::slot_of;
+use crate::core::sharding::slots::SlotSet;
+use crate::core::store::Paging;
+use crate::core::store::{Fragment, FragmentQuery, PageQuery, PageRest, StagingStep};
+use crate::core::wire::{
+    DETOUR_VERSION, MEMORY_VERSION, RepairPage, RepairQuery, RepairRefusal, RepairRequest,
+    RepairResponse, RequestedRange,
+};
+use crate::core::write::Write;
+
+/// How a replica responds to a repair request.
+#[derive(Debug)]
+pub(crate) enum RepairPlan {
+    /// The caller must have the store run these queries, and then respond with the resulting page
+    /// of versions.
+    ReadPage {
+        queries: Vec<PageQuery>,
+        paging: Paging,
+    },
+    ReadFragment(FragmentQuery),
+    /// The response is ready and needs nothing from the store.
+    Respond(RepairResponse),
+}
+
+/// The result of processing the response to a repair request.
+#[derive(Debug)]
+pub(crate) enum RepairOutcome {
+    /// The request failed, or the response was ignored: the request was abandoned, or the peer has
+    /// begun a later generation (run).
+    Discarded,
+    /// The replica needs more of the peer's vector clock before it can fetch writes. The caller may
+    /// send the next request at once.
+    ClockFetch,
+    /// The store has to stage a part of an open page.
+    Stage(StagingStep),
+    /// The store has to apply the page first. It then applies the listed writes, which were
+    /// buffered until their dependencies arrived.
+    Apply(RepairPage, Vec<Write>),
+}
+
+impl Replica {
+    /// Returns the peer to ask for missing data, and the request to send. Returns `None` if no
+    /// repair is needed or enough requests are in flight.
+    pub(crate) fn next_repair(&mut self, now: Millis) -> Option<(Member, RepairRequest)> {
+        let from = self.identity();
+        if let Some((sent, query)) = self.requests.next_fragment() {
+            let request = RepairRequest {
+                from,
+                number: sent.number,
+                page_bytes: sent.page_bytes(),
+                query: RepairQuery::Fragment(query),
+            };
+            return Some((sent.peer.member, request));
+        }
+        if self.requests.room() == 0 {
+            return None;
+        }
+        if self.requests.is_idle() {
+            self.bootstrap.review(&self.peers, &mut self.slots, now);
+        }
+        let next = self.next_writes_query(now);
+        let (source, query) = next.or_else(|| self.next_clock_source())?;
+        let peer = NodeIdentity {
+            member: source.peer,
+            generation: self.peers.cluster().generation(source.peer),
+        };
+        let sent = self.requests.send(peer, source.purpose, source.slots, now);
+        let request = RepairRequest {
+            from,
+            number: sent.number,
+            page_bytes: sent.page_bytes(),
+            query,
+        };
+        Some((source.peer, request))
+    }
+
+    /// Returns the next query for writes, with its peer and slots. Returns `None` also if a part of
+    /// the peer's clock must be fetched first.
+    fn next_writes_query(&mut self, now: Millis) -> Option<(Source, RepairQuery)> {
+        if self.stable_clocks.is_fetching() {
+            return None;
+        }
+        let held = self
+            .slots
+            .assigned()
+            .slots()
+            .union(&self.slots.handoff().slots());
+        self.peers.set_held_slots(held);
+        let Some(mut source) = self.repair_source(now) else {
+            self.requests.reset_turns();
+            return None;
+        };
+        let reports = self.peers.reports(source.peer)?;
+        if let Some(unknown) = self.stable_clocks.unknown_clock(&self.slots, reports) {
+            self.stable_clocks
+                .begin_fetch(source.peer, unknown.coverage.clock.stable().id());
+            return None;
+        }
+        let round_trip_ms = self.peers.link(source.peer).round_trip_ms;
+        let is_wide = self.starts_wide(source.purpose);
+        source.slots = self.requests.claim(&source, round_trip_ms, is_wide)?;
+        let ranges = self.requested_ranges(&source.slots, reports);
+        let full = source.purpose == Purpose::Compare;
+        if ranges.is_empty() {
+            None
+        } else if self.peers.link(source.peer).version >= Some(DETOUR_VERSION) {
+            Some((source, RepairQuery::PagedCells { ranges, full }))
+        } else if self.peers.link(source.peer).version >= Some(MEMORY_VERSION) {
+            Some((source, RepairQuery::PagedWrites { ranges, full }))
+        } else {
+            Some((source, RepairQuery::Writes { ranges, full }))
+        }
+    }
+
+    /// True if a repair with a distant peer begins with several requests.
+    fn starts_wide(&self, purpose: Purpose) -> bool {
+        let cluster = self.peers.cluster();
+        match purpose {
+            Purpose::Bootstrap => true,
+            // Most of these fit into one page.
+            Purpose::CatchUp => false,
+            // A reshard waits for catch-ups, and those wait for all requests in flight.
+            Purpose::Compare => cluster.newest_map().id() == cluster.active_map().id(),
+        }
+    }
+
+    /// Returns the next query for clock entries, once no other request is in flight.
+    fn next_clock_source(&mut self) -> Option<(Source, RepairQuery)> {
+        if !self.requests.is_idle() {
+            return None;
+        }
+        let (peer, query) = self.stable_clocks.next_query()?;
+        let source = Source {
+            peer,
+            purpose: Purpose::CatchUp,
+            slots: SlotSet::empty(),
+        };
+        Some((source, query))
+    }
+
+    /// Returns this replica's vector clocks for `slots`, to send in a repair request. A message
+    /// refers to a clock's old entries by an ID, so each clock is rewritten to use an ID that the
+    /// peer knows.
+    fn requested_ranges(&self, slots: &SlotSet, peer: &PeerReports) -> Vec<RequestedRange> {
+        let mut ranges = Vec::new();
+        for theirs in self
+            .stable_clocks
+            .resolved(&peer.latest.report.range_states)
+        {
+            for own in self
+                .slots
+                .assigned()
+                .within(&slots.intersection(&theirs.slots))
+            {
+                let clock = &own.coverage.clock;
+                ranges.push(RequestedRange {
+                    clock: clock.relative_to(&theirs.coverage.clock, &own.slots),
+                    slots: own.slots,
+                });
+            }
+        }
+        ranges
+    }
+
+    /// True while a repair in progress may leave the slots inconsistent with each other. One slot
+    /// may then hold a write whose dependency has not yet arrived in another slot.
+    pub fn is_repairing(&self) -> bool {
+        let is_split = self.slots.assigned().iter().nth(1).is_some();
+        let mut in_flight = self.requests.in_flight().iter();
+        in_flight.any(|request| request.purpose != Purpose::Compare || is_split)
+    }
+
+    /// Returns the most urgent repair that is due.
+    fn repair_source(&self, now: Millis) -> Option<Source> {
+        let peers: Vec<_> = self.peers.sharing(now).collect();
+        let purposes = [Purpose::Bootstrap, Purpose::CatchUp, Purpose::Compare];
+        purposes.into_iter().find_map(|purpose| {
+            let sources = peers.iter().filter_map(|reports| {
+                let peer = reports.latest.from.member;
+                let slots = self.due(purpose, reports, now);
+                let source = Source {
+                    peer,
+                    purpose,
+                    slots,
+                };
+                (!source.slots.is_empty()).then(|| (source, self.peers.link(peer).round_trip_ms))
+            });
+            self.requests.choose(sources.collect())
+        })
+    }
+
+    /// Returns the slots to request from `peer` for this purpose.
+    fn due(&self, purpose: Purpose, peer: &PeerReports, now: Millis) -> SlotSet {
+        match purpose {
+            Purpose::Bootstrap => self.bootstrap.offered_slots(&self.slots, peer),
+            Purpose::CatchUp => match self.stable_clocks.unknown_clock(&self.slots, peer) {
+                Some(range_state) => range_state.slots.clone(),
+                None => self.arrivals().missing_slots(peer, now),
+            },
+            Purpose::Compare => self.merging.full_repair_slots(self.peers.cluster(), peer),
+        }
+    }
+
+    fn arrivals(&self) -> Arrivals<'_> {
+        Arrivals {
+            peers: &self.peers,
+            slots: &self.slots,
+            buffer: &self.buffer,
+            stable_clocks: &self.stable_clocks,
+        }
+    }
+
+    /// Decides how to respond to a peer's repair request.
+    pub(crate) fn plan_repair(&mut self, request: RepairRequest, now: Millis) -> RepairPlan {
+        self.slots.record_repair_served(now);
+        self.register_own_clocks(now);
+        let paging = match request.query {
+            RepairQuery::PagedCells { .. } => Paging::AllCells,
+            RepairQuery::PagedWrites { .. } => Paging::Parts,
+            _ => Paging::WholeKeys,
+        };
+        let (ranges, full) = match request.query {
+            RepairQuery::Writes { ranges, full }
+            | RepairQuery::PagedWrites { ranges, full }
+            | RepairQuery::PagedCells { ranges, full } => (ranges, full),
+            RepairQuery::Fragment(query) => return RepairPlan::ReadFragment(query),
+            RepairQuery::StableClock { id, skip } => {
+                return RepairPlan::Respond(self.stable_clocks.page(id, skip, now));
+            }
+        };
+        let mut queries = Vec::new();
+        for RequestedRange { slots, mut clock } in ranges {
+            if !self.stable_clocks.resolve(&self.slots, &mut clock, now) {
+                return RepairPlan::Respond(RepairResponse::Refused(RepairRefusal::UnknownClock));
+            }
+            let held = self.slots.assigned().within(&slots);
+            let held = held.chain(self.slots.handoff().within(&slots));
+            queries.extend(held.map(|range_state| PageQuery {
+                range_state,
+                peer_clock: clock.clone(),
+                full,
+            }));
+        }
+        RepairPlan::ReadPage { queries, paging }
+    }
+
+    /// Processes the response to the repair request with this number. `response` is `None` if the
+    /// request failed.
+    pub(crate) fn receive_repair(
+        &mut self,
+        number: u64,
+        response: Option<RepairResponse>,
+        now: Millis,
+    ) -> RepairOutcome {
+        let Some(mut request) = self.requests.take(number) else {
+            return RepairOutcome::Discarded;
+        };
+        let peer = request.peer.member;
+        let outcome = match response.filter(|_| self.peers.is_current(request.peer)) {
+            response if request.open_page.is_some() => {
+                self.continue_page(&mut request, response, now)
+            }
+            Some(RepairResponse::OpenPage(page, rest)) => {
+                self.open_page(page, rest, &mut request, now)
+            }
+            Some(RepairResponse::Page(page)) => self.apply_page(page, &request, now),
+            Some(RepairResponse::Clock(entries)) => {
+                match self.stable_clocks.receive_page(&entries, now) {
+                    ClockPageOutcome::Accepted => RepairOutcome::ClockFetch,
+                    ClockPageOutcome::Discarded => RepairOutcome::Discarded,
+                }
+            }
+            Some(RepairResponse::Refused(_) | RepairResponse::Fragment(_)) | None => {
+                RepairOutcome::Discarded
+            }
+        };
+        if request.open_page.is_some() {
+            self.requests.keep(request);
+        } else if matches!(outcome, RepairOutcome::Discarded) {
+            self.requests.end_turn(peer, now);
+        }
+        outcome
+    }
+
+    fn open_page(
+        &mut self,
+        mut page: RepairPage,
+        rest: PageRest,
+        request: &mut RepairInFlight,
+        now: Millis,
+    ) -> RepairOutcome {
+        if !self.adapt_page(&mut page, request.peer.member, now) {
+            return RepairOutcome::ClockFetch;
+        }
+        let step = page.parts.first().map(|part| StagingStep::Begin {
+            number: request.number,
+            keys: rest.keys.clone(),
+            writes: page.writes.clone(),
+            peer: Box::new(part.range_state.clone()),
+            full: part.full,
+        });
+        request.open_page = OpenPage::new(page, rest, now).map(Box::new);
+        let step = step.filter(|_| request.open_page.is_some());
+        step.map_or(RepairOutcome::Discarded, RepairOutcome::Stage)
+    }
+
+    /// Processes the response to a query for a fragment. Drops the open page if it cannot continue.
+    fn continue_page(
+        &mut self,
+        request: &mut RepairInFlight,
+        response: Option<RepairResponse>,
+        now: Millis,
+    ) -> RepairOutcome {
+        let Some(RepairResponse::Fragment(fragment)) = response else {
+            request.open_page.take_if(|page| !page.record_failure(now));
+            return RepairOutcome::Discarded;
+        };
+        if let Some(page) = &mut request.open_page
+            && let Some(fragment) = fragment.and_then(|it| self.adapt_fragment(it, page))
+        {
+            page.record(&fragment, now);
+            return RepairOutcome::Stage(StagingStep::Continue(request.number, fragment));
+        }
+        request.open_page = None;
+        RepairOutcome::Discarded
+    }
+
+    fn adapt_fragment(&mut self, mut fragment: Fragment, page: &OpenPage) -> Option<Fragment> {
+        let own = self
+            .slots
+            .assigned()
+            .get(slot_of(page.key_of(&fragment)?))?;
+        fragment.adapt(|id| own.coverage.clock.covers(id));
+        self.levels.learn_from(fragment.write.as_slice());
+        self.time.observe(fragment.write.as_slice());
+        Some(fragment)
+    }
+
+    /// Leaves only the new writes in a page. Returns false if its clocks must be fetched first.
+    fn adapt_page(&mut self, page: &mut RepairPage, peer: Member, now: Millis) -> bool {
+        for part in &mut page.parts {
+            let clock = &mut part.range_state.coverage.clock;
+            if !self.stable_clocks.resolve(&self.slots, clock, now) {
+                // The peer's stable part has changed since its last heartbeat.
+                self.stable_clocks.begin_fetch(peer, clock.stable().id());
+                return false;
+            }
+        }
+        page.adapt(|key, id| {
+            let range_state = self.slots.assigned().get(slot_of(key));
+            range_state.is_none_or(|it| it.coverage.clock.covers(id))
+        });
+        true
+    }
+
+    fn apply_page(
+        &mut self,
+        mut page: RepairPage,
+        request: &RepairInFlight,
+        now: Millis,
+    ) -> RepairOutcome {
+        let peer = request.peer.member;
+        if !self.adapt_page(&mut page, peer, now) {
+            return RepairOutcome::ClockFetch;
+        }
+        self.levels.learn_from(&page.writes);
+        self.time.observe(&page.writes);
+        self.look_for_returning_data(&page, now);
+        // The store resets its watches before it applies returning data.
+        page.merge_mark = self.merging.marks().latest;
+        page.previous_states = self.slots.assigned().iter().cloned().collect();
+        let repaired = self.slots.merge_page(&page);
+        self.bootstrap.record_page(&repaired);
+        if request.purpose == Purpose::Compare
+            && self
+                .merging
+                .record_full_repair(self.peers.cluster(), peer, &repaired)
+        {
+            self.digests.mark_repaired(peer);
+        }
+        let round_trip_ms = self.peers.link(peer).round_trip_ms;
+        self.requests
+            .record_page(request, &repaired, round_trip_ms, now);
+        self.digests.discard_own_digest();
+        RepairOutcome::Apply(page, release_buffered(&mut self.slots, &mut self.buffer))
+    }
+
+    /// Starts a merge if a page shows that either side has missed old writes or deletes.
+    fn look_for_returning_data(&mut self, page: &RepairPage, now: Millis) {
+        let provisional = self.bootstrap.provisional();
+        let mut parts = page.parts.iter();
+        let has_missed = parts.any(|part| has_missed_deletes(&self.slots, provisional, part));
+        if has_missed {
+            // A replica that still had one of those tombstones may have erased the open totals.
+            self.writer.end_totals(self.time.hlc());
+        }
+        let closed = self.possibly_closed_upto(now);
+        self.merging
+            .inspect_page(&self.peers, &self.slots, page, has_missed, closed);
+    }
+
+    /// Returns the latest time that any watermark may have passed.
+    pub(crate) fn possibly_closed_upto(&self, now: Millis) -> Timestamp {
+        // Watermarks trail the slowest member's clock.
+        let slowest_ms = self
+            .peers
+            .slowest_clock_ms(self.time.vote().extrapolated_ms(now));
+        Timestamp::from_ms(slowest_ms)
+            .max(self.watermarks.closed_timestamp())
+            .max(self.stable_upto())
+    }
+}

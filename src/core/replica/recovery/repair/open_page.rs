@@ -1,0 +1,121 @@
+//! A page whose large keys are still arriving in fragments (protocol §4, ADR 38).
+//!
+//! The page's request stays in flight until the last fragment, so no other repair changes its slot.
+//! The replica adopts the page's clock only then.
+//!
+//! After a failure, another peer could serve the slot at once, but would begin again. The replica
+//! therefore repeats the request for a time that grows with the work that it would lose.
+
+use std::collections::VecDeque;
+
+use crate::core::Millis;
+use crate::core::id::Key;
+use crate::core::id::timestamp::Timestamp;
+use crate::core::sharding::placement::slot_of;
+use crate::core::store::{Fragment, FragmentQuery, PageRest, RepairPage, StagedPage};
+use crate::core::write::cell::{CellChange, CellName};
+
+const PATIENCE_PER_MS_OF_WORK: u64 = 4;
+/// The sender keeps its snapshot for longer than this.
+const PATIENCE_MAX_MS: Millis = 20_000;
+
+#[derive(Debug)]
+pub(crate) struct OpenPage {
+    page: RepairPage,
+    id: u64,
+    /// The keys that are not complete yet.
+    keys: VecDeque<Key>,
+    /// The end of the latest fragment of the first of them.
+    after: Option<CellName>,
+    is_requested: bool,
+    opened_at: Millis,
+    progressed_at: Millis,
+    /// See [`StagedPage::oldest`].
+    oldest: Timestamp,
+    /// The size of the new cells that are no tombstones.
+    value_bytes: usize,
+}
+
+impl OpenPage {
+    /// Returns `None` unless the page has one slot, and `rest` names keys of that slot.
+    pub(crate) fn new(page: RepairPage, rest: PageRest, now: Millis) -> Option<Self> {
+        let [part] = &page.parts[..] else {
+            return None;
+        };
+        let slots = &part.range_state.slots;
+        let is_valid = slots.len() == 1
+            && !rest.keys.is_empty()
+            && rest.keys.iter().all(|key| slots.contains(slot_of(key)));
+        is_valid.then(|| Self {
+            page,
+            id: rest.id,
+            keys: rest.keys.into(),
+            after: None,
+            is_requested: false,
+            opened_at: now,
+            progressed_at: now,
+            oldest: Timestamp::MAX,
+            value_bytes: 0,
+        })
+    }
+
+    /// Returns the query for the next fragment, unless one is on its way.
+    pub(crate) fn next_query(&mut self) -> Option<FragmentQuery> {
+        let key = self.keys.front().filter(|_| !self.is_requested)?.clone();
+        self.is_requested = true;
+        Some(FragmentQuery {
+            id: self.id,
+            key,
+            after: self.after.clone(),
+        })
+    }
+
+    /// Returns the key that `fragment` continues, or `None` if it does not answer the query.
+    pub(super) fn key_of(&self, fragment: &Fragment) -> Option<&Key> {
+        self.keys.front().filter(|key| {
+            (fragment.upto.is_none() || fragment.upto > self.after)
+                && fragment
+                    .write
+                    .iter()
+                    .all(|it| it.is_patch() && it.key == **key)
+        })
+    }
+
+    /// Records a fragment, which must be adapted to the replica's clock.
+    pub(crate) fn record(&mut self, fragment: &Fragment, now: Millis) {
+        let changes = fragment
+            .write
+            .iter()
+            .filter_map(|it| it.version.content.cell_changes());
+        for change in changes.flat_map(|it| it.iter()) {
+            if let CellChange::Set(cell) = change {
+                self.oldest = self.oldest.min(cell.first_id().timestamp);
+                self.value_bytes += usize::from(!cell.is_tombstone()) * cell.bytes();
+            }
+        }
+        self.after.clone_from(&fragment.upto);
+        if self.after.is_none() {
+            self.keys.pop_front();
+        }
+        self.is_requested = false;
+        self.progressed_at = now;
+    }
+
+    /// Records that the latest query has failed. Returns true if it is worth repeating.
+    pub(super) fn record_failure(&mut self, now: Millis) -> bool {
+        self.is_requested = false;
+        let patience_ms = PATIENCE_PER_MS_OF_WORK * (self.progressed_at - self.opened_at);
+        now - self.progressed_at < patience_ms.min(PATIENCE_MAX_MS)
+    }
+
+    pub(crate) fn is_complete(&self) -> bool {
+        self.keys.is_empty()
+    }
+
+    /// Returns the complete page of the request `number`, and the size of its staged values.
+    pub(crate) fn finish(mut self, number: u64) -> (RepairPage, usize) {
+        let oldest = self.oldest;
+        self.page.staged = Some(StagedPage { number, oldest });
+        (self.page, self.value_bytes)
+    }
+}

@@ -1,0 +1,66 @@
+//! The times at which running transactions judge deadlines (protocol §15, ADR 44).
+//!
+//! While a pin exists, the node reports no later wall time. To the cluster it then looks like a
+//! member with a slow clock, so no owner removes a value that the transaction can still see, or
+//! closes a timestamp at which the transaction could still extend one.
+
+use std::sync::{Arc, Weak};
+
+use crate::core::Millis;
+use crate::core::id::timestamp::Timestamp;
+
+/// An older pin holds nothing back, so keys may then expire within its transaction.
+const HOLD_MAX_MS: Millis = 30_000;
+
+/// A time that stays usable for [`Metadata::as_of`](crate::core::metadata::Metadata::as_of) until
+/// this value is dropped.
+#[derive(Debug)]
+pub struct TimePin(Arc<Timestamp>);
+
+impl TimePin {
+    /// Returns the pinned time.
+    pub fn time(&self) -> Timestamp {
+        *self.0
+    }
+}
+
+/// The pins that existed at the last tick or were made since, each with the time of its creation.
+#[derive(Debug, Default)]
+pub(crate) struct TimePins(Vec<(Weak<Timestamp>, Millis)>);
+
+impl TimePins {
+    pub(crate) fn add(&mut self, time: Timestamp, now: Millis) -> TimePin {
+        let pin = Arc::new(time);
+        self.0.push((Arc::downgrade(&pin), now));
+        TimePin(pin)
+    }
+
+    pub(crate) fn prune(&mut self, now: Millis) {
+        self.0
+            .retain(|(pin, since)| pin.strong_count() > 0 && now - since < HOLD_MAX_MS);
+    }
+
+    /// Returns the earliest of `wall_ms` and the pinned times.
+    pub(super) fn hold(&self, wall_ms: u64) -> u64 {
+        let pins = self.0.iter().filter_map(|(pin, _)| pin.upgrade());
+        pins.map(|time| time.ms()).fold(wall_ms, u64::min)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_oldest_pin_holds_the_time_until_it_is_dropped_or_too_old() {
+        let mut pins = TimePins::default();
+        let first = pins.add(Timestamp::from_ms(10), 0);
+        let _second = pins.add(Timestamp::from_ms(20), 0);
+        assert_eq!(pins.hold(99), 10);
+        drop(first);
+        pins.prune(HOLD_MAX_MS - 1);
+        assert_eq!(pins.hold(99), 20);
+        pins.prune(HOLD_MAX_MS);
+        assert_eq!(pins.hold(99), 99);
+    }
+}

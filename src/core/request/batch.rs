@@ -1,0 +1,122 @@
+//! A batch write: which writes travel together, and which may run at the same time (protocol §21).
+//!
+//! A *run* is the writes that one owner executes for one request. Within a run, a *wave* is the
+//! writes that need not wait for each other. A batch is never atomic.
+
+use std::collections::BTreeMap;
+
+use super::ClientWrite;
+use crate::core::id::ShardId;
+use crate::core::sharding::map::ShardMap;
+
+/// The most keys that a snapshot reads, and the most writes of a batch that is not ordered.
+pub const BATCH_MAX: usize = 1_000;
+
+/// The most writes of an ordered batch. Each may take a call of its own.
+pub const ORDERED_BATCH_MAX: usize = 100;
+
+/// The most cells that a batch has on their way to the store. There a cell takes five times the
+/// memory of its parsed form.
+pub const GROUP_CELLS_MAX: usize = 2_000;
+
+/// Returns the runs that may start now, as indexes into `writes`. `pending` lists the writes that
+/// are left, in order. An ordered batch has one run: the first writes that share a shard.
+pub fn next_runs(
+    writes: &[ClientWrite],
+    pending: &[usize],
+    is_ordered: bool,
+    map: &ShardMap,
+) -> BTreeMap<ShardId, Vec<usize>> {
+    let mut runs: BTreeMap<ShardId, Vec<usize>> = BTreeMap::new();
+    for index in pending {
+        let shard = map.shard_of(&writes[*index].key);
+        if is_ordered && !runs.is_empty() && !runs.contains_key(&shard) {
+            break;
+        }
+        runs.entry(shard).or_default().push(*index);
+    }
+    runs
+}
+
+/// Divides a run into waves, as indexes into `writes`. Writes to one key are in successive waves.
+pub fn waves(writes: &[ClientWrite], is_ordered: bool) -> Vec<Vec<usize>> {
+    if is_ordered {
+        return (0..writes.len()).map(|index| vec![index]).collect();
+    }
+    let mut waves: Vec<Vec<usize>> = Vec::new();
+    let mut counts = BTreeMap::new();
+    for (index, write) in writes.iter().enumerate() {
+        let earlier: &mut usize = counts.entry(write.key.as_bytes()).or_default();
+        if *earlier == waves.len() {
+            waves.push(Vec::new());
+        }
+        waves[*earlier].push(index);
+        *earlier += 1;
+    }
+    waves
+}
+
+/// Divides a wave into the groups that go to the store at once. Each has at most
+/// [`GROUP_CELLS_MAX`] cells, or else one patch.
+pub fn groups<'a>(
+    writes: &'a [ClientWrite],
+    mut wave: &'a [usize],
+) -> impl Iterator<Item = &'a [usize]> {
+    std::iter::from_fn(move || {
+        let mut cells = 0;
+        let fitting = wave.iter().take_while(|index| {
+            cells += writes[**index]
+                .change
+                .as_patch()
+                .map_or(0, |it| it.cell_count());
+            cells <= GROUP_CELLS_MAX
+        });
+        wave.split_off(..fitting.count().max(1))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::core::id::Key;
+    use crate::core::testing::member;
+    use crate::core::write::patch::Patch;
+
+    fn deletes<'a>(keys: impl IntoIterator<Item = &'a Key>) -> Vec<ClientWrite> {
+        keys.into_iter().cloned().map(ClientWrite::delete).collect()
+    }
+
+    #[test]
+    fn an_ordered_batch_has_one_run_at_a_time_and_another_one_for_each_shard() {
+        let map = ShardMap::initial((1..=4).map(member), 2).unwrap();
+        let key_in = |shard| {
+            let mut keys = (0..100).filter_map(|n| Key::new(&n.to_string()));
+            keys.find(|it| map.shard_of(it) == ShardId(shard)).unwrap()
+        };
+        let writes = deletes(&[0, 1, 1, 0, 1].map(key_in));
+        let runs = |is_ordered| -> Vec<_> {
+            let runs = next_runs(&writes, &[1, 2, 3, 4], is_ordered, &map);
+            runs.into_values().collect()
+        };
+        assert_eq!(runs(true), [vec![1, 2]]);
+        assert_eq!(runs(false), [vec![3], vec![1, 2, 4]]);
+    }
+
+    #[test]
+    fn writes_to_one_key_are_in_successive_waves() {
+        let writes = deletes(&["a", "b", "a", "a", "b"].map(|it| Key::new(it).unwrap()));
+        assert_eq!(waves(&writes, false), [vec![0, 1], vec![2, 4], vec![3]]);
+        assert_eq!(waves(&writes[..2], true), [[0], [1]]);
+    }
+
+    #[test]
+    fn a_group_has_few_cells_or_one_patch() {
+        let add = |count| {
+            let members = vec![("m".into(), true); count];
+            ClientWrite::patch(crate::core::id::Key::placeholder(), Patch::Members(members))
+        };
+        let writes = [GROUP_CELLS_MAX - 1, 1, 1, GROUP_CELLS_MAX + 1, 1].map(add);
+        let groups: Vec<_> = groups(&writes, &[0, 1, 2, 3, 4]).collect();
+        assert_eq!(groups, [&[0, 1][..], &[2], &[3], &[4]]);
+    }
+}

@@ -1,0 +1,230 @@
+//! Decides when a store evicts, and chooses the keys (protocol §25).
+//!
+//! The choice is CLOCK (Corbató, 1968). A hand moves through the evictable keys in the order of the
+//! key index. It spares a key that is hot or was used since its last visit, and takes any other.
+//! It takes a [claim](crate::core::store::layout::activity::claims) only when the hot keys have cooled down and gone.
+//!
+//! All replicas of a shard reach the threshold with the same write, but only the one whose client
+//! made that write evicts at once. The others wait a moment for its evictions.
+//!
+//! The store only names the victims. The gate deletes them by ordinary replicated writes.
+
+use super::limits::StoreLimits;
+use crate::core::id::Key;
+use crate::core::id::timestamp::Timestamp;
+use crate::core::store::Store;
+use crate::core::store::layout::activity::claims::CLAIM_BYTES_MAX;
+use crate::core::store::layout::activity::recent_use::SHARED_READS_MAX;
+use crate::core::store::layout::contents::Contents;
+use crate::core::store::layout::table::KeyHash;
+
+/// A replica above the threshold waits this many ticks for the evictions of its peers.
+const PATIENT_TICKS: u32 = 4;
+/// The most keys that one call names. Each costs a write ID and a push.
+const VICTIMS_MAX: usize = 256;
+/// The hot keys cool down after this many ticks.
+const COOLING_TICKS: u32 = 20;
+/// After this many revolutions without a victim, the hand rests until the next tick. Only hot keys
+/// are left then, and the collection of tombstones will make room.
+const IDLE_REVOLUTIONS_MAX: u32 = 8;
+/// Claims outlast this many coolings without a victim, which is one more than the hottest key does.
+const CLAIM_COOLINGS: u32 = 5;
+
+/// The event after which a store checks whether it must evict.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum EvictionTrigger {
+    /// A client of this node has written.
+    ClientWrite,
+    /// Pushed or repaired writes, or this node's own evictions, were applied.
+    OtherWrites,
+    /// A heartbeat period has passed.
+    Tick,
+}
+
+/// The state of the eviction.
+#[derive(Debug, Default)]
+pub(crate) struct Eviction {
+    /// The key that the hand has visited last; `None` at the start of a revolution.
+    hand: Option<Key>,
+    is_in_round: bool,
+    /// True from three quarters of the threshold on, until the store has fallen to half of it.
+    is_near_threshold: bool,
+    /// The time at which a member was found down. Keys that are filled later are unknown to it.
+    outage_began: Option<Timestamp>,
+    /// The number of ticks since the store was last at or below the threshold.
+    ticks_above: u32,
+    ticks_since_cooling: u32,
+    /// The size of the hot keys that the hand has spared in this revolution.
+    hot_bytes: u64,
+    /// The part of those that are sessions, which another site may be using.
+    session_bytes: u64,
+    /// The revolutions that have ended since the last victim or tick.
+    idle_revolutions: u32,
+    /// The revolutions since the last victim that have cooled the hot keys.
+    idle_coolings: u32,
+    /// The part of the store that a reshard keeps free. Tombstones may use it meanwhile.
+    pub(crate) spare_bytes: u64,
+}
+
+impl Eviction {
+    /// Passes on the time. Returns claims and the reads since the last tick, for the other owners.
+    pub(crate) fn tick(&mut self, store: &Store) -> Vec<u32> {
+        let Some(recent_use) = &store.contents().recent_use else {
+            return Vec::new();
+        };
+        let reads = recent_use.take_reads();
+        self.idle_revolutions = 0;
+        self.ticks_since_cooling = (self.ticks_since_cooling + 1) % COOLING_TICKS;
+        if self.ticks_since_cooling == 0 {
+            recent_use.cool();
+        }
+        recent_use.add_reads(&reads);
+        let mut shared = recent_use.claims.borrow_mut().tick(|key| {
+            store.meter().count_keys(1);
+            may_be_lock(store.contents(), KeyHash::of(key), key)
+        });
+        shared.extend(reads);
+        shared.truncate(SHARED_READS_MAX);
+        shared
+    }
+
+    /// Records whether a member is down at `now`.
+    pub(crate) fn note_outage(&mut self, is_any_down: bool, now: Timestamp) {
+        self.outage_began = is_any_down.then(|| self.outage_began.unwrap_or(now));
+    }
+
+    /// Begins or ends a round of evictions. Returns true if the caller must
+    /// [choose victims](Self::choose_victims).
+    pub(crate) fn review(
+        &mut self,
+        store: &Store,
+        trigger: EvictionTrigger,
+        limits: StoreLimits,
+    ) -> bool {
+        let contents = store.contents();
+        let Some(recent_use) = &contents.recent_use else {
+            return false;
+        };
+        let bytes = store
+            .usage()
+            .bytes_after_collection(limits, self.spare_bytes);
+        let threshold = limits.eviction_threshold();
+        // Every key of a filling store has its bit, so the first victims would be arbitrary.
+        if !self.is_near_threshold && bytes > threshold / 4 * 3 {
+            recent_use.clear_bits();
+            self.is_near_threshold = true;
+        }
+        self.is_near_threshold &= bytes > threshold / 2;
+        if bytes <= threshold {
+            self.ticks_above = 0;
+            self.is_in_round &= bytes > limits.eviction_target();
+        } else {
+            let tick = u32::from(trigger == EvictionTrigger::Tick);
+            self.ticks_above = self.ticks_above.saturating_add(tick);
+            self.is_in_round |= trigger == EvictionTrigger::ClientWrite
+                || self.ticks_above >= PATIENT_TICKS
+                || bytes > threshold.midpoint(limits.evictable_ceiling());
+        }
+        self.is_in_round && contents.ledger.owned_summary().evictable_keys > 0
+    }
+
+    /// Returns the keys whose deletion ends the round, as far as the step's budget allows. The
+    /// caller must have them deleted, or give them up, before it calls again.
+    pub(crate) fn choose_victims(&mut self, store: &Store, limits: StoreLimits) -> Vec<Key> {
+        let mut victims = Vec::new();
+        let contents = store.contents();
+        let usage = store.usage();
+        let excess = usage
+            .bytes_after_collection(limits, self.spare_bytes)
+            .saturating_sub(limits.eviction_target());
+        let has_work =
+            excess > 0 && contents.listing().is_some() && usage.owned_summary().evictable_keys > 0;
+        // The first revolution may only clear the bits.
+        while has_work && self.idle_revolutions < IDLE_REVOLUTIONS_MAX && !contents.meter.is_spent()
+        {
+            self.hand = self.sweep(store, excess, &mut victims);
+            if self.hand.is_none() {
+                self.end_revolution(store);
+            }
+            if !victims.is_empty() {
+                self.idle_revolutions = 0;
+                self.idle_coolings = 0;
+                break;
+            }
+        }
+        victims
+    }
+
+    /// Cools the hot keys if they leave too little of the cache to new ones.
+    fn end_revolution(&mut self, store: &Store) {
+        self.idle_revolutions += 1;
+        self.session_bytes = 0;
+        if std::mem::take(&mut self.hot_bytes) > store.usage().reclaimable_bytes() / 2
+            && let Some(recent_use) = &store.contents().recent_use
+        {
+            recent_use.cool();
+            self.idle_coolings = self.idle_coolings.saturating_add(1);
+        }
+    }
+
+    /// Moves the hand until the victims have `excess` bytes, or its revolution ends. Returns the
+    /// new position of the hand.
+    fn sweep(&mut self, store: &Store, mut excess: u64, victims: &mut Vec<Key>) -> Option<Key> {
+        let contents = store.contents();
+        let session_bytes_max = store.usage().reclaimable_bytes() / 2;
+        let listing = contents.listing()?;
+        let recent_use = contents.recent_use.as_ref()?;
+        let after = self.hand.as_ref().map_or("", Key::as_str);
+        let prefixes = contents.ledger.evictable.iter();
+        for key in prefixes.flat_map(|prefix| listing.after(prefix, after)) {
+            contents.meter.count_keys(1);
+            let hash = KeyHash::of(key);
+            let was_used = recent_use.take(hash);
+            let is_claimed = self.idle_coolings < CLAIM_COOLINGS
+                && recent_use.claims.borrow().contains(hash.short())
+                && may_be_lock(contents, hash, key);
+            if is_claimed || recent_use.is_hot(hash) {
+                self.hot_bytes += owned_size(contents, hash, key).unwrap_or(0);
+            } else if self.session_bytes < session_bytes_max
+                && self
+                    .outage_began
+                    .is_some_and(|it| is_saved_session(contents, key, it))
+            {
+                let bytes = owned_size(contents, hash, key).unwrap_or(0);
+                self.session_bytes += bytes;
+                self.hot_bytes += bytes;
+            } else if !was_used && let Some(bytes) = owned_size(contents, hash, key) {
+                victims.push(key.clone());
+                excess = excess.saturating_sub(bytes);
+            }
+            if excess == 0 || victims.len() == VICTIMS_MAX || contents.meter.is_spent() {
+                return Some(key.clone());
+            }
+        }
+        None
+    }
+}
+
+/// True for a session that a member may be using since it went down. It cannot share its reads.
+fn is_saved_session(contents: &Contents, key: &Key, outage_began: Timestamp) -> bool {
+    contents.sessions.contains(key)
+        && contents
+            .version_id(key)
+            .is_none_or(|it| it.timestamp <= outage_began)
+        && contents
+            .patched(key)
+            .is_some_and(|it| it.cells().has_lease())
+}
+
+/// True if the key is small, and the removal of expired values has left it.
+fn may_be_lock(contents: &Contents, hash: KeyHash, key: &Key) -> bool {
+    owned_size(contents, hash, key).is_some_and(|it| it <= CLAIM_BYTES_MAX)
+}
+
+/// Returns the bytes of a key; `None` if it has no value, or if this node does not own it.
+fn owned_size(contents: &Contents, hash: KeyHash, key: &Key) -> Option<u64> {
+    let sizes = contents
+        .ledger
+        .summary_of_key(hash, contents.slot(hash.slot()), key);
+    (sizes.keys > 0 && !contents.ledger.exempt.contains(hash.slot())).then_some(sizes.bytes)
+}

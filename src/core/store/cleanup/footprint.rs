@@ -1,0 +1,59 @@
+//! Adapts the store to the resident memory of the process (protocol §24).
+//!
+//! When values change their size, the allocator keeps pages that are nearly empty. A pass that
+//! copies every value fills some of those pages, and frees the others. Evicting frees few of them,
+//! so the store first stops growing, and shrinks only slowly until writes have to wait.
+
+use crate::core::accounting::memory::{MemoryPressure, MemoryUse};
+use crate::core::sharding::placement::{SLOTS, Slot};
+use crate::core::store::keyspace::Keyspace;
+
+#[derive(Debug, Default)]
+pub(crate) struct Footprint {
+    /// The store's bytes, with the copies of a reshard, above which it evicts for lack of memory.
+    bytes_max: Option<u64>,
+    is_short: bool,
+    /// The next slot to copy; `None` between passes.
+    next_slot: Option<Slot>,
+    /// The least resident memory beyond the store's account since the last pass.
+    least_overhead: u64,
+}
+
+impl Footprint {
+    /// Takes a measurement. Returns true if the store must [defragment](Self::defragment).
+    pub(crate) fn measure(&mut self, memory: MemoryUse, store_bytes: u64) -> bool {
+        let is_evicting = memory.pressure >= MemoryPressure::Evict;
+        self.bytes_max = is_evicting.then(|| self.bytes_max.unwrap_or(store_bytes));
+        self.is_short = memory.pressure >= MemoryPressure::RefuseGrowth;
+        let overhead = memory.resident.saturating_sub(store_bytes);
+        if memory.pressure >= MemoryPressure::Defragment
+            && overhead > self.least_overhead + memory.limit / 32
+        {
+            self.next_slot.get_or_insert(0);
+        }
+        if self.next_slot.is_some() || overhead < self.least_overhead {
+            self.least_overhead = overhead;
+        }
+        self.next_slot.is_some()
+    }
+
+    /// Lowers the bound a little, because the pressure has lasted.
+    pub(crate) fn tick(&mut self) {
+        let divisor = if self.is_short { 16 } else { 64 };
+        self.bytes_max = self.bytes_max.map(|bytes| bytes - bytes / divisor);
+    }
+
+    pub(crate) fn bytes_max(&self) -> Option<u64> {
+        self.bytes_max
+    }
+
+    /// Continues the pass, as far as the step's budget allows.
+    pub(crate) fn defragment(&mut self, keyspace: &mut Keyspace) {
+        while !keyspace.contents().meter.is_spent()
+            && let Some(slot) = self.next_slot
+        {
+            keyspace.reallocate(slot);
+            self.next_slot = Some(slot + 1).filter(|next| *next < SLOTS);
+        }
+    }
+}

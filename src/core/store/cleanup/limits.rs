@@ -1,0 +1,298 @@
+//! The store's limit on bytes, and its budget for tombstones (protocol §8).
+//!
+//! Only the slots of the active shard map count against the limit. The copies that a reshard makes
+//! are temporary, and a reshard is refused if the memory has no room for them.
+//!
+//! The budget lies below the limit, so that the cluster can forget a member that is down, and
+//! collect tombstones, before they leave no room for values.
+//!
+//! Evictable keys yield to all others: their bytes do not count when another key needs room. Their
+//! tombstones count only while they cannot be collected. A heal, which unites two full caches,
+//! therefore refuses no other write.
+
+use serde::{Deserialize, Serialize};
+
+use super::retained_tombstones::TombstoneSizes;
+use crate::core::accounting::summary::StoreSummary;
+use crate::core::store::layout::ledger::Ledger;
+
+/// A round ends a 256th of the limit below the threshold, so that not every write starts one. The
+/// bound keeps the writes of one round from filling a peer's outbox.
+const SLACK_MAX_BYTES: u64 = 256 << 10;
+
+/// An entry is *tiny* if it takes less room than this number of its tombstones.
+const TINY_TOMBSTONES: u64 = 3;
+
+/// The part of its limit to which a store evicts, because a reshard unites it with others.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct CacheShare {
+    thousandths: u32,
+}
+
+impl CacheShare {
+    /// Returns the share for a change of the shard count, or `None` unless that falls.
+    pub fn of_reshard(before: u32, after: u32) -> Option<Self> {
+        (after < before).then(|| Self {
+            thousandths: after.saturating_mul(1_000) / before,
+        })
+    }
+
+    /// Returns this share of `bytes`.
+    pub fn of(self, bytes: u64) -> u64 {
+        bytes / 1_000 * u64::from(self.thousandths.min(1_000))
+    }
+}
+
+/// The settings that bound a store.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct StoreLimits {
+    /// The store is full when its owned slots hold this many bytes.
+    pub bytes: u64,
+    /// The largest possible budget, as a number of tombstones.
+    pub tombstones: u64,
+}
+
+/// The room that a store has left.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct FreeBytes {
+    /// The room for the keys that are not evictable.
+    pub lasting: u64,
+    /// The room for evictable keys; unlimited if the store has no such prefixes.
+    pub evictable: u64,
+    /// The bytes that touches may add once the store is full. Without its deadline, a key would
+    /// keep the store full.
+    pub reserve: u64,
+    /// The room for the writes of a group that has begun: `lasting`, and the rest of the reserve.
+    pub lasting_in_group: u64,
+    /// The same for evictable keys.
+    pub evictable_in_group: u64,
+    /// True if evictions will restore the room for evictable keys whenever it is used up.
+    pub can_evict: bool,
+}
+
+impl FreeBytes {
+    /// Returns this room for a store without evictable prefixes or a reserve.
+    pub const fn of(lasting: u64) -> Self {
+        Self {
+            lasting,
+            evictable: u64::MAX,
+            reserve: 0,
+            lasting_in_group: lasting,
+            evictable_in_group: u64::MAX,
+            can_evict: false,
+        }
+    }
+}
+
+impl StoreLimits {
+    /// Above this size, a store evicts.
+    pub fn eviction_threshold(self) -> u64 {
+        self.bytes - self.bytes / 10
+    }
+
+    /// Returns limits whose threshold for evictions is at most `bytes`.
+    pub(crate) fn evicting_above(self, bytes: u64) -> Self {
+        let bytes = self.bytes.min(bytes.saturating_add(bytes / 9));
+        Self { bytes, ..self }
+    }
+
+    /// A round of evictions ends at this size.
+    pub fn eviction_target(self) -> u64 {
+        self.eviction_threshold() - (self.bytes / 256).min(SLACK_MAX_BYTES)
+    }
+
+    /// While lasting values exceed this size, the oldest of the kept expired keys go.
+    pub(super) fn keeping_threshold(self) -> u64 {
+        self.bytes - self.bytes / 4
+    }
+
+    /// Groups, new deadlines and the tombstones of tiny entries may exceed the limit by this much.
+    fn reserve(self) -> u64 {
+        self.bytes / 10
+    }
+
+    /// The writes of evictable keys take a store up to this size.
+    pub fn evictable_ceiling(self) -> u64 {
+        self.bytes - self.bytes / 20
+    }
+}
+
+/// The sizes of a store, and the room that they leave under given limits.
+#[derive(Debug)]
+pub struct StoreUsage<'a> {
+    pub(crate) ledger: &'a Ledger,
+    /// The expired keys that are kept for a member that is away. They count as values.
+    pub(crate) kept: TombstoneSizes,
+    pub(crate) is_collection_held_back: bool,
+    /// True while the process is too near its memory limit for the store to grow.
+    pub(crate) is_memory_short: bool,
+}
+
+impl StoreUsage<'_> {
+    /// Returns the bytes of the values and tombstones that count against the limit.
+    pub fn owned_bytes(&self) -> u64 {
+        self.ledger.owned_bytes()
+    }
+
+    /// Returns the summary of the slots that count against the limit.
+    pub fn owned_summary(&self) -> StoreSummary {
+        self.ledger.owned_summary()
+    }
+
+    /// Returns the bytes of all tombstones.
+    pub fn tombstone_bytes(&self) -> u64 {
+        self.ledger.summary.tombstone_bytes
+    }
+
+    /// Returns the part of the [owned bytes](Self::owned_bytes) that yields to other keys.
+    pub fn reclaimable_bytes(&self) -> u64 {
+        if self.is_collection_held_back {
+            return self.evictable_value_bytes();
+        }
+        self.ledger.summary.evictable_bytes - self.ledger.exempt_summary.evictable_bytes
+    }
+
+    /// Returns the owned bytes without the evictable tombstones that are about to be collected.
+    ///
+    /// Tombstones that take over half of the room above the threshold count all the same, so that
+    /// further evictions keep that room free. `spare` bytes of the store lie beyond `limits`.
+    pub(super) fn bytes_after_collection(&self, limits: StoreLimits, spare: u64) -> u64 {
+        let headroom = limits.evictable_ceiling() - limits.eviction_threshold();
+        let uncounted = self.collectable_bytes().min(spare + headroom / 2);
+        self.owned_bytes() - uncounted.max(self.tiny_tombstone_bytes())
+    }
+
+    fn collectable_bytes(&self) -> u64 {
+        self.reclaimable_bytes() - self.evictable_value_bytes()
+    }
+
+    /// Returns the collectable bytes if the average entry is tiny, and otherwise zero. Evicting
+    /// such entries to make room for their tombstones would empty the cache.
+    fn tiny_tombstone_bytes(&self) -> u64 {
+        let all = &self.ledger.summary;
+        let tombstone = all.tombstone_bytes / all.tombstones.max(1);
+        let values = all.evictable_bytes - all.evictable_tombstone_bytes;
+        if values
+            < all
+                .evictable_keys
+                .saturating_mul(TINY_TOMBSTONES * tombstone)
+        {
+            self.collectable_bytes()
+        } else {
+            0
+        }
+    }
+
+    fn evictable_value_bytes(&self) -> u64 {
+        let values = |it: &StoreSummary| it.evictable_bytes - it.evictable_tombstone_bytes;
+        values(&self.ledger.summary) - values(&self.ledger.exempt_summary)
+    }
+
+    /// Returns the room that is left for writes.
+    pub fn free_bytes(&self, limits: StoreLimits) -> FreeBytes {
+        let reclaimable = self.reclaimable_bytes();
+        let fixed = self.owned_bytes() - reclaimable;
+        let mut free = FreeBytes::of(limits.bytes.saturating_sub(fixed));
+        free.reserve = limits.reserve();
+        let with_reserve = limits.bytes.saturating_add(free.reserve);
+        free.lasting_in_group = with_reserve.saturating_sub(fixed);
+        if !self.ledger.evictable.is_empty() {
+            let ceiling = self.evictable_ceiling(limits);
+            let uncounted = self.tiny_tombstone_bytes().min(limits.reserve());
+            free.evictable = ceiling.saturating_sub(self.owned_bytes() - uncounted);
+            free.evictable_in_group = with_reserve.saturating_sub(self.owned_bytes() - uncounted);
+            free.can_evict = fixed < ceiling;
+        }
+        if self.is_memory_short {
+            free.evictable = 0;
+            // Groups that have begun finish, and no further one may count on the reserve.
+            free.evictable_in_group = free.evictable_in_group.min(free.reserve / 4);
+            // The cache gives way before any other key is refused.
+            if reclaimable < limits.bytes / 16 {
+                free.lasting = 0;
+                free.lasting_in_group = free.lasting_in_group.min(free.reserve / 4);
+                free.can_evict = false;
+            }
+        }
+        free
+    }
+
+    fn evictable_ceiling(&self, limits: StoreLimits) -> u64 {
+        // Each further evictable key would become a tombstone that takes the room of other keys.
+        // The margin above the budget covers the seconds that the cluster takes to forget.
+        let is_clogged = self.is_collection_held_back
+            && self.budgeted().bytes >= self.tombstone_bytes_max(limits) / 2 * 3;
+        if is_clogged {
+            0
+        } else {
+            limits.evictable_ceiling()
+        }
+    }
+
+    /// True if the tombstones have used up their budget.
+    pub fn is_crowded(&self, limits: StoreLimits) -> bool {
+        self.budgeted().count >= limits.tombstones
+            || self.budgeted().bytes >= self.tombstone_bytes_max(limits)
+    }
+
+    /// Returns how many tombstones of the present average size fit into the budget.
+    pub(super) fn tombstone_budget(&self, limits: StoreLimits) -> u64 {
+        let average = self.budgeted().bytes.checked_div(self.budgeted().count);
+        let fitting = self.tombstone_bytes_max(limits) / average.unwrap_or(0).max(1);
+        fitting.min(limits.tombstones)
+    }
+
+    /// Returns the bytes of the expired keys that are kept for a member that is away.
+    pub fn kept_bytes(&self) -> u64 {
+        self.kept.bytes
+    }
+
+    /// Returns the bytes of the values that are not evictable, and of the kept expired keys.
+    pub(super) fn lasting_bytes(&self) -> u64 {
+        let others = self.budgeted().bytes + self.evictable_value_bytes();
+        self.owned_bytes().saturating_sub(others)
+    }
+
+    /// Returns the tombstones that count against the budget.
+    fn budgeted(&self) -> TombstoneSizes {
+        TombstoneSizes {
+            count: self
+                .ledger
+                .summary
+                .tombstones
+                .saturating_sub(self.kept.count),
+            bytes: self.tombstone_bytes().saturating_sub(self.kept.bytes),
+        }
+    }
+
+    /// Returns a third of the bytes that lasting values leave free, but at least a sixteenth of the
+    /// limit. A heal unites the tombstones of two sides, and must still leave room for writes.
+    fn tombstone_bytes_max(&self, limits: StoreLimits) -> u64 {
+        let values = self.lasting_bytes();
+        (limits.bytes.saturating_sub(values) / 3).max(limits.bytes.div_ceil(16))
+    }
+}
+
+/// The limits that the store was last reported to have reached. Only changes are reported.
+#[derive(Debug, Default)]
+pub struct LimitReporter {
+    is_full: bool,
+    is_disk_full: bool,
+    is_crowded: bool,
+}
+
+impl LimitReporter {
+    /// Returns whether the store or its disk is full, if that or the state of the disk has changed.
+    pub fn report_full(&mut self, free: FreeBytes, is_disk_full: bool) -> Option<bool> {
+        let is_full = is_disk_full || free.lasting == 0;
+        let has_changed = (self.is_full, self.is_disk_full) != (is_full, is_disk_full);
+        self.is_full = is_full;
+        self.is_disk_full = is_disk_full;
+        has_changed.then_some(is_full)
+    }
+
+    /// Returns whether the store [is crowded](StoreUsage::is_crowded), if that has changed.
+    pub fn report_crowded(&mut self, is_crowded: bool) -> Option<bool> {
+        (std::mem::replace(&mut self.is_crowded, is_crowded) != is_crowded).then_some(is_crowded)
+    }
+}

@@ -1,0 +1,80 @@
+//! Removes expired values while no majority has checked the node's clock (protocol §15, ADR 45).
+//!
+//! A value whose whole time to live has passed since the node's start has expired, even if that
+//! clock is wrong. The other values keep their slots due, so the queue of slots cannot find the
+//! next one. A pass therefore visits all due slots, and then rests in proportion to its work.
+
+use super::expiry::slots_expiring_by;
+use crate::core::accounting::schedule::Cleanup;
+use crate::core::id::Key;
+use crate::core::id::timestamp::Timestamp;
+use crate::core::sharding::placement::Slot;
+use crate::core::store::keyspace::Keyspace;
+use crate::core::store::layout::contents::Contents;
+use crate::core::store::layout::table::Row;
+
+/// The passes spend no more than this on their search in an average tick, in keys of the meter.
+const SEARCH_PER_TICK: u64 = 10_000;
+
+/// The values that may be removed beyond the checked time.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct PresumedExpiry {
+    /// Their deadline is at most this time.
+    pub upto: Timestamp,
+    /// The longest time to live with which they got that deadline.
+    pub ttl_max_ms: u64,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct PresumedPass {
+    remaining: Vec<Slot>,
+    /// The work for which the pass has yet to rest.
+    searched: u64,
+}
+
+impl PresumedPass {
+    pub(crate) fn tick(&mut self, contents: &Contents, rule: PresumedExpiry) {
+        self.searched = self.searched.saturating_sub(SEARCH_PER_TICK);
+        if self.searched == 0 && self.remaining.is_empty() {
+            self.remaining = slots_expiring_by(contents, rule.upto).collect();
+        }
+    }
+
+    /// Continues the pass, as far as the step's budget allows.
+    pub(crate) fn run(&mut self, keyspace: &mut Keyspace, rule: PresumedExpiry) {
+        while !keyspace.contents().meter.is_spent()
+            && let Some(&slot) = self.remaining.last()
+        {
+            let before = keyspace.contents().meter.total();
+            let keys = rule.keys_in(keyspace.contents(), slot);
+            self.searched += keyspace.contents().meter.total() - before;
+            for key in keys {
+                keyspace.expire(&key, rule.upto);
+                if keyspace.contents().meter.is_spent() {
+                    return;
+                }
+            }
+            keyspace.reschedule(slot, Cleanup::Expire);
+            self.remaining.pop();
+        }
+    }
+}
+
+impl PresumedExpiry {
+    fn keys_in(self, contents: &Contents, slot: Slot) -> Vec<Key> {
+        let data = contents.scan(slot);
+        let plain = data.versions.due(Cleanup::Expire, self.upto).filter(|row| {
+            let ttl_ms = row.due_at().ms().saturating_sub(row.id().timestamp.ms());
+            ttl_ms <= self.ttl_max_ms && data.is_plain(row.key())
+        });
+        let patched = data
+            .cells
+            .due(Cleanup::Expire, self.upto)
+            .filter(|(_, it)| {
+                contents.meter.count_keys(1);
+                contents.cells_of(it).longest_ttl_ms(self.upto) <= self.ttl_max_ms
+            });
+        let keys = plain.map(Row::key).chain(patched.map(|(key, _)| key));
+        keys.cloned().collect()
+    }
+}

@@ -1,0 +1,162 @@
+//! The tombstones that stay below the GC horizon for a member that is away (protocol §8).
+//!
+//! They leave the ledger's queues, or their slots would be due in every step. Each scan of a slot
+//! counts them again, so a key that is overwritten stays counted until the next one.
+
+use std::collections::BTreeMap;
+
+use crate::core::accounting::schedule::{ByCleanup, Cleanup, SlotQueue};
+use crate::core::id::Key;
+use crate::core::id::timestamp::Timestamp;
+use crate::core::sharding::placement::Slot;
+use crate::core::sharding::slots::SlotSet;
+use crate::core::store::layout::contents::Contents;
+use crate::core::store::layout::table::KeyHash;
+
+/// Selects the tombstones to keep. Those of evictable keys are never among them.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum KeepRule {
+    Nothing,
+    All,
+    /// Keeps all but those of the keys that are assigned to a site.
+    Unassigned,
+    /// Keeps the expired versions and lives that began at or before this time.
+    BegunBy(Timestamp),
+}
+
+impl KeepRule {
+    /// Returns the rule for one key.
+    pub(super) fn for_key(self, key: &Key, contents: &Contents) -> Self {
+        match self {
+            Self::Nothing => Self::Nothing,
+            _ if contents.ledger.evictable.contains(key) => Self::Nothing,
+            Self::Unassigned if contents.assigned.contains(key) => Self::Nothing,
+            Self::Unassigned | Self::All | Self::BegunBy(_) => self,
+        }
+    }
+
+    /// True for the tombstone of a version or life that `began` then. Other tombstones have no such
+    /// time.
+    pub(super) fn keeps(self, began: Option<Timestamp>) -> bool {
+        match self {
+            Self::Nothing => false,
+            Self::All | Self::Unassigned => true,
+            Self::BegunBy(cut) => began.is_some_and(|began| began <= cut),
+        }
+    }
+}
+
+/// A number of tombstones, and their bytes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) struct TombstoneSizes {
+    pub(crate) count: u64,
+    pub(crate) bytes: u64,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct KeptTombstones {
+    /// The slots, each by its oldest kept tombstone.
+    queues: ByCleanup<SlotQueue>,
+    /// The same for the DELETEs and removals in assigned keys alone.
+    assigned: SlotQueue,
+    expired_by_slot: BTreeMap<Slot, TombstoneSizes>,
+    /// The sum of `expired_by_slot`.
+    expired: TombstoneSizes,
+}
+
+impl KeptTombstones {
+    /// Returns the sizes of the kept keys that have expired.
+    pub(crate) fn expired(&self) -> TombstoneSizes {
+        self.expired
+    }
+
+    /// Returns the slots with kept tombstones that `rule` would not keep.
+    pub(crate) fn queue(&self, cleanup: Cleanup, rule: KeepRule) -> &SlotQueue {
+        match rule {
+            KeepRule::Unassigned => &self.assigned,
+            _ => &self.queues[cleanup],
+        }
+    }
+
+    /// Records the tombstones of one kind that `rule` keeps in a slot. Returns the time at which
+    /// the first of the others is due.
+    pub(crate) fn review(
+        &mut self,
+        contents: &Contents,
+        slot: Slot,
+        cleanup: Cleanup,
+        rule: KeepRule,
+    ) -> Timestamp {
+        let data = contents.scan(slot);
+        let mut first_kept = Timestamp::MAX;
+        let mut first_assigned = Timestamp::MAX;
+        let mut first_other = Timestamp::MAX;
+        let mut sizes = TombstoneSizes::default();
+        let mut add_key = |key: &Key, kept: Timestamp, other: Timestamp| {
+            first_kept = first_kept.min(kept);
+            first_other = first_other.min(other);
+            if contents.assigned.contains(key) {
+                first_assigned = first_assigned.min(kept);
+            }
+            contents.meter.count_scan(4);
+            if kept < Timestamp::MAX && cleanup == Cleanup::CollectExpired {
+                let summary = contents.ledger.summary_of_key(KeyHash::of(key), data, key);
+                sizes.count += summary.tombstones;
+                sizes.bytes += summary.tombstone_bytes;
+            }
+        };
+        if let KeepRule::Nothing = rule {
+            first_other = data.next_due(cleanup);
+        } else {
+            let rows = data.versions.due(cleanup, Timestamp::MAX);
+            for row in rows.filter(|row| data.is_plain(row.key())) {
+                let rule = rule.for_key(row.key(), contents);
+                if rule.keeps(Some(row.id().timestamp)) {
+                    add_key(row.key(), row.due_at(), Timestamp::MAX);
+                } else {
+                    add_key(row.key(), Timestamp::MAX, row.due_at());
+                }
+            }
+            for (key, patched) in data.cells.due(cleanup, Timestamp::MAX) {
+                let rule = rule.for_key(key, contents);
+                let cells = contents.cells_of(patched);
+                let kept = cells
+                    .garbage()
+                    .first_collection(cleanup, |began| rule.keeps(began));
+                let other = cells
+                    .garbage()
+                    .first_collection(cleanup, |began| !rule.keeps(began));
+                add_key(key, kept, other);
+            }
+        }
+        self.queues[cleanup].set(slot, first_kept);
+        if cleanup == Cleanup::CollectExpired {
+            self.set_expired(slot, sizes);
+        } else {
+            self.assigned.set(slot, first_assigned);
+        }
+        first_other
+    }
+
+    /// Drops the records of slots that have left the store.
+    pub(crate) fn release(&mut self, slots: &SlotSet) {
+        for slot in slots.iter() {
+            for cleanup in Cleanup::ALL {
+                self.queues[cleanup].set(slot, Timestamp::MAX);
+            }
+            self.assigned.set(slot, Timestamp::MAX);
+            self.set_expired(slot, TombstoneSizes::default());
+        }
+    }
+
+    fn set_expired(&mut self, slot: Slot, sizes: TombstoneSizes) {
+        let before = if sizes == TombstoneSizes::default() {
+            self.expired_by_slot.remove(&slot)
+        } else {
+            self.expired_by_slot.insert(slot, sizes)
+        };
+        let before = before.unwrap_or_default();
+        self.expired.count = self.expired.count + sizes.count - before.count;
+        self.expired.bytes = self.expired.bytes + sizes.bytes - before.bytes;
+    }
+}

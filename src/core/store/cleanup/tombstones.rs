@@ -1,0 +1,265 @@
+//! The collection of tombstones (protocol §6 and §8).
+//!
+//! No member has a write that a tombstone below the GC horizon must meet, but a node that is away
+//! may have one. Two kinds therefore outlast the horizon while such a write can still arrive:
+//!
+//! - DELETEs and removed parts must suppress its older writes. They get half of the budget. Those
+//!   in assigned keys go first, or finished jobs would displace every logout.
+//! - Expired keys from before the cut must meet its touches. They count as values.
+//!
+//! Other expired keys are the bulk that made the cluster forget the node, and go as usual. So do
+//! the tombstones of elements, and those of evictable keys, which `late_writes` protects instead.
+
+use super::limits::{StoreLimits, StoreUsage};
+use super::retained_tombstones::{KeepRule, KeptTombstones};
+use crate::core::accounting::schedule::Cleanup;
+use crate::core::crdt::Garbage;
+use crate::core::id::Key;
+use crate::core::id::timestamp::Timestamp;
+use crate::core::request::PARTS_PER_STEP;
+use crate::core::sharding::placement::Slot;
+use crate::core::store::keyspace::Keyspace;
+use crate::core::store::layout::contents::Contents;
+use crate::core::store::layout::patched_key::PatchedKey;
+
+/// Whether the store must keep the tombstones of DELETEs below the GC horizon, and why.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum DeleteRetention {
+    /// No member is away, and all owners have the writes of those that were.
+    #[default]
+    Unneeded,
+    /// A member is away.
+    MemberAway,
+    /// A member may have just returned, and its writes may still be spreading. All DELETEs stay, or
+    /// those that the member brings would displace the ones that its writes must meet.
+    AwaitingWatermark,
+}
+
+/// The result of [`Store::collect_garbage`](crate::core::store::Store::collect_garbage).
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Collection {
+    /// The number of collected tombstones.
+    pub tombstones: usize,
+    /// True if any of them was that of a DELETE which a member that is away can now undo.
+    pub has_dropped_deletes: bool,
+    /// True if any of them was that of an expired key which such a member may have touched.
+    pub has_dropped_expired: bool,
+}
+
+/// One step of the collection up to the GC horizon `upto`.
+pub(crate) struct Collector<'a> {
+    pub(crate) keyspace: &'a mut Keyspace,
+    pub(crate) kept: &'a mut KeptTombstones,
+    pub(crate) upto: Timestamp,
+    pub(crate) retention: DeleteRetention,
+    pub(crate) cut: Option<Timestamp>,
+}
+
+impl Collector<'_> {
+    /// Collects the tombstones that no member needs, and returns their number.
+    pub(crate) fn collect_unneeded(&mut self) -> usize {
+        let mut collected = 0;
+        for cleanup in [Cleanup::CollectExpired, Cleanup::CollectDeleted] {
+            while !self.is_spent()
+                && let Some(slot) = self.first_due(cleanup)
+            {
+                let rule = self.rule(cleanup);
+                collected += collect_in(self.keyspace, slot, cleanup, rule, self.upto, usize::MAX);
+                self.reschedule(slot, cleanup);
+            }
+        }
+        collected
+    }
+
+    /// Like [`Self::collect_unneeded`], but also drops the kept tombstones that have no room.
+    pub(crate) fn collect(&mut self, limits: StoreLimits) -> Collection {
+        let unneeded = self.collect_unneeded();
+        let expired = self.drop_oldest(Cleanup::CollectExpired, KeepRule::Nothing, |usage| {
+            if usage.lasting_bytes() > limits.keeping_threshold() {
+                u64::MAX
+            } else {
+                0
+            }
+        });
+        let deletes_max = self.usage().tombstone_budget(limits) / 2;
+        let mut deletes = 0;
+        for rule in [KeepRule::Unassigned, KeepRule::Nothing] {
+            deletes += self.drop_oldest(Cleanup::CollectDeleted, rule, |usage| {
+                usage.ledger.summary.deletes.saturating_sub(deletes_max)
+            });
+        }
+        Collection {
+            tombstones: unneeded + expired + deletes,
+            has_dropped_deletes: deletes > 0,
+            has_dropped_expired: expired > 0,
+        }
+    }
+
+    /// Collects the kept tombstones that `rule` does not keep, oldest first, while `excess` allows
+    /// any.
+    fn drop_oldest(
+        &mut self,
+        cleanup: Cleanup,
+        rule: KeepRule,
+        excess: impl Fn(StoreUsage) -> u64,
+    ) -> usize {
+        let mut collected = 0;
+        while self.retention == DeleteRetention::MemberAway
+            && !self.is_spent()
+            && let excess @ 1.. = excess(self.usage()).try_into().unwrap_or(usize::MAX)
+            && let Some((_, slot)) = self.nth_kept(cleanup, rule, 0)
+        {
+            let upto = self
+                .nth_kept(cleanup, rule, 1)
+                .map_or(self.upto, |(time, _)| time);
+            collected += collect_in(self.keyspace, slot, cleanup, rule, upto, excess);
+            self.reschedule(slot, cleanup);
+        }
+        collected
+    }
+
+    fn rule(&self, cleanup: Cleanup) -> KeepRule {
+        match (self.retention, cleanup) {
+            (DeleteRetention::Unneeded, _) => KeepRule::Nothing,
+            (_, Cleanup::CollectDeleted) => KeepRule::All,
+            _ => self.cut.map_or(KeepRule::Nothing, KeepRule::BegunBy),
+        }
+    }
+
+    /// Returns a slot that may have tombstones to collect. The kept ones are due once their rule
+    /// has ended.
+    fn first_due(&self, cleanup: Cleanup) -> Option<Slot> {
+        let has_ended = matches!(self.rule(cleanup), KeepRule::Nothing);
+        let kept = self
+            .nth_kept(cleanup, KeepRule::Nothing, 0)
+            .filter(|_| has_ended);
+        let other = || self.keyspace.contents().first_due(cleanup, self.upto);
+        kept.map(|(_, slot)| slot).or_else(other)
+    }
+
+    fn nth_kept(&self, cleanup: Cleanup, rule: KeepRule, n: usize) -> Option<(Timestamp, Slot)> {
+        self.kept.queue(cleanup, rule).due(self.upto).nth(n)
+    }
+
+    fn reschedule(&mut self, slot: Slot, cleanup: Cleanup) {
+        let rule = self.rule(cleanup);
+        let due_at = self
+            .kept
+            .review(self.keyspace.contents(), slot, cleanup, rule);
+        self.keyspace.schedule(slot, cleanup, due_at);
+    }
+
+    fn usage(&self) -> StoreUsage<'_> {
+        StoreUsage {
+            ledger: &self.keyspace.contents().ledger,
+            kept: self.kept.expired(),
+            is_collection_held_back: false,
+            is_memory_short: false,
+        }
+    }
+
+    fn is_spent(&self) -> bool {
+        self.keyspace.contents().meter.is_spent()
+    }
+}
+
+/// Collects the oldest tombstones of `slot` up to `upto` that `rule` does not keep, but
+/// at most `count_max`.
+fn collect_in(
+    keyspace: &mut Keyspace,
+    slot: Slot,
+    cleanup: Cleanup,
+    rule: KeepRule,
+    upto: Timestamp,
+    count_max: usize,
+) -> usize {
+    let allowance = keyspace.contents().meter.allowance();
+    let count_max = count_max.min(allowance);
+    let mut count = 0;
+    let oldest = oldest_garbage(keyspace.contents(), slot, cleanup, rule, upto, count_max);
+
+    // The search alone can use up the budget in a crowded slot.
+    let work_max = keyspace
+        .contents()
+        .meter
+        .total()
+        .saturating_add(allowance as u64);
+    for (due_at, key, garbage) in oldest {
+        // Other garbage of the key must wait, because a key has one position for its sweep.
+        while let Some(swept) = keyspace.sweep(&key, &garbage, due_at) {
+            count += swept;
+            if count >= count_max || keyspace.contents().meter.total() >= work_max {
+                return count;
+            }
+        }
+        count += keyspace.collect(key, &garbage, due_at);
+        if count >= count_max || keyspace.contents().meter.total() >= work_max {
+            break;
+        }
+    }
+    let patched = due_patched_keys(keyspace.contents(), slot, cleanup, rule, upto);
+    for key in patched.map(|(key, _)| key.clone()).collect::<Vec<_>>() {
+        keyspace.refresh_collection_times(&key);
+    }
+    count
+}
+
+/// Iterates over the patched keys that may have garbage up to `upto` which `rule` does not keep.
+fn due_patched_keys(
+    contents: &Contents,
+    slot: Slot,
+    cleanup: Cleanup,
+    rule: KeepRule,
+    upto: Timestamp,
+) -> impl Iterator<Item = (&Key, &PatchedKey)> {
+    let due = contents.slot(slot).cells.due(cleanup, upto);
+    due.filter(move |(key, patched)| match rule.for_key(key, contents) {
+        KeepRule::Nothing => true,
+        KeepRule::All | KeepRule::Unassigned => false,
+        rule @ KeepRule::BegunBy(_) => {
+            contents
+                .cells_of(patched)
+                .garbage()
+                .first_collection(cleanup, |began| !rule.keeps(began))
+                <= upto
+        }
+    })
+}
+
+fn oldest_garbage(
+    contents: &Contents,
+    slot: Slot,
+    cleanup: Cleanup,
+    rule: KeepRule,
+    upto: Timestamp,
+    count_max: usize,
+) -> Vec<(Timestamp, Key, Garbage)> {
+    let data = contents.scan(slot);
+    let rows = data.versions.due(cleanup, upto);
+    let plain = rows.filter(|row| {
+        let rule = rule.for_key(row.key(), contents);
+        data.is_plain(row.key()) && !rule.keeps(Some(row.id().timestamp))
+    });
+    let mut due: Vec<_> = (plain.map(|row| (row.due_at(), row.key(), Garbage::Value))).collect();
+    let listed_max = due.len() + PARTS_PER_STEP;
+    for (key, patched) in due_patched_keys(contents, slot, cleanup, rule, upto) {
+        // Many keys with much garbage would use up the step before it collects any.
+        if due.len() >= listed_max {
+            break;
+        }
+        let rule = rule.for_key(key, contents);
+        let cells = contents.cells_of(patched);
+        let garbage = cells
+            .garbage()
+            .due(cleanup, upto, |began| !rule.keeps(began), count_max);
+        contents.meter.count_scan(1 + garbage.len());
+        due.extend(
+            garbage
+                .into_iter()
+                .map(|(due_at, garbage)| (due_at, key, garbage)),
+        );
+    }
+    due.sort_by_key(|(due_at, ..)| *due_at);
+    let oldest = due.into_iter().take(count_max);
+    (oldest.map(|(due_at, key, garbage)| (due_at, key.clone(), garbage))).collect()
+}

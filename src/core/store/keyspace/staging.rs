@@ -1,0 +1,245 @@
+//! The requester's side of a repair within a key (protocol §4, ADR 38).
+//!
+//! The fragments of an open page go into a copy of the key, which no reader sees. That copy also
+//! follows the key's own changes, and takes the key's place together with the page. It shares the
+//! unchanged cells with the key. Expiry and pruning catch up with it afterwards.
+//!
+//! Invariant: up to the name that the fragments have reached, the copy has the cells that the key
+//! would have if the whole page were applied now.
+
+use serde::{Deserialize, Serialize};
+
+use crate::core::clock::range_state::RangeState;
+use crate::core::crdt::{KeyCells, ListedCells};
+use crate::core::id::Key;
+use crate::core::id::timestamp::Timestamp;
+use crate::core::store::layout::contents::Contents;
+use crate::core::write::cell::{CellChange, CellName};
+use crate::core::write::{Content, Write};
+
+/// The cells of a large key within one range of names.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Fragment {
+    /// The cells as a page would hold them; `None` if the requester needs none.
+    pub write: Option<Write>,
+    /// The last name of the range; `None` in the key's last fragment.
+    pub upto: Option<CellName>,
+}
+
+/// Work for the store on behalf of the open page of the request `number`. All writes must be
+/// adapted to the replica's clock.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum StagingStep {
+    /// Makes the copies.
+    Begin {
+        /// The number of the request.
+        number: u64,
+        /// The page's large keys.
+        keys: Vec<Key>,
+        /// The page's writes, which include the versions and leases of those keys.
+        writes: Vec<Write>,
+        /// The sender's state.
+        peer: Box<RangeState>,
+        /// True in a full repair.
+        full: bool,
+    },
+    /// Applies the next fragment of the request with this number.
+    Continue(u64, Fragment),
+}
+
+/// The staged cells of a complete page.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct StagedPage {
+    /// The number of the request.
+    pub number: u64,
+    /// The earliest first ID of any new cell; [`Timestamp::MAX`] if there is none.
+    pub oldest: Timestamp,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+enum Progress {
+    /// The end of the latest fragment, if there was one.
+    Upto(Option<CellName>),
+    Complete,
+}
+
+#[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
+pub(crate) struct StagedKey {
+    number: u64,
+    pub(crate) key: Key,
+    pub(crate) cells: KeyCells,
+    pub(crate) peer: RangeState,
+    full: bool,
+    progress: Progress,
+    /// True once a fragment has had a lease or a string. The fragments then list all of those.
+    has_lives: bool,
+    /// True if a fragment has brought a cell.
+    pub(super) has_additions: bool,
+    /// True if the copy may lack a cell that the key has.
+    pub(super) has_removals: bool,
+}
+
+impl StagedKey {
+    fn apply_fragment(&mut self, fragment: Fragment, contents: &Contents) {
+        let changes = fragment
+            .write
+            .as_ref()
+            .and_then(|it| it.version.content.cell_changes());
+        self.has_lives |= changes
+            .and_then(|it| it.last())
+            .is_some_and(|it| !it.identity().0.is_part());
+        if self.full
+            && let Progress::Upto(after) = &self.progress
+        {
+            let listed = ListedCells::new(fragment.write.as_ref(), &self.peer.coverage.clock);
+            let upto = fragment.upto.as_ref();
+            let mut names = self.cells.unlisted_parts(&listed, after.as_ref(), upto);
+            if self.has_lives {
+                names.extend(self.cells.unlisted_lives(&listed, after.as_ref(), upto));
+            }
+            for name in names {
+                contents.meter.count_keys(1);
+                self.cells.remove(&name);
+                self.has_removals = true;
+            }
+        }
+        if let Some(write) = &fragment.write
+            && let Content::Patch(changes) = &write.version.content
+        {
+            contents.meter.count_keys(changes.len());
+            self.has_additions |= self.cells.apply(changes, &write.version.deps).is_some();
+        }
+        self.progress = match fragment.upto {
+            None => Progress::Complete,
+            upto => Progress::Upto(upto),
+        };
+    }
+
+    fn follow(&mut self, write: &Write) {
+        let Content::Patch(changes) = &write.version.content else {
+            if self.cells.version_id() < Some(write.id()) {
+                self.cells.set_version(Some(&write.version));
+            }
+            return;
+        };
+        let open: Vec<_> = changes
+            .iter()
+            .filter(|it| !self.is_settled(it))
+            .cloned()
+            .collect();
+        self.has_removals |= open.len() < changes.len();
+        self.cells.apply(&open, &write.version.deps);
+    }
+
+    fn has_passed(&self, name: &CellName) -> bool {
+        match &self.progress {
+            Progress::Upto(upto) => Some(name) <= upto.as_ref(),
+            Progress::Complete => true,
+        }
+    }
+
+    /// True if a fragment has already shown the outcome of a delayed change at the peer. The peer
+    /// may have removed that cell, and collected the tombstone.
+    fn is_settled(&self, change: &CellChange) -> bool {
+        self.full
+            && change.cell().is_some_and(|cell| {
+                (cell.name.is_part() || self.has_lives)
+                    && self.has_passed(&cell.name)
+                    && self.peer.coverage.clock.covers(&cell.id)
+            })
+    }
+}
+
+/// The copies of all open pages, each page's in the order of its keys.
+#[derive(Debug, Default)]
+pub(crate) struct Staging(Vec<StagedKey>);
+
+impl Staging {
+    pub(super) fn perform(&mut self, step: StagingStep, contents: &Contents) {
+        match step {
+            StagingStep::Begin {
+                number,
+                keys,
+                writes,
+                peer,
+                full,
+            } => {
+                for key in keys {
+                    let mut staged = StagedKey {
+                        number,
+                        cells: contents.cells_or_none(&key).into_owned(),
+                        key: key.clone(),
+                        peer: RangeState::clone(&peer),
+                        full,
+                        progress: Progress::Upto(None),
+                        has_lives: false,
+                        has_additions: false,
+                        has_removals: false,
+                    };
+                    // After the fragments, a new version would make the copy count all cells again.
+                    for write in writes.iter().filter(|it| it.key == key) {
+                        staged.follow(write);
+                    }
+                    self.0.push(staged);
+                }
+            }
+            StagingStep::Continue(number, fragment) => {
+                let mut keys = self.0.iter_mut();
+                if let Some(staged) =
+                    keys.find(|it| it.number == number && it.progress != Progress::Complete)
+                {
+                    staged.apply_fragment(fragment, contents);
+                }
+            }
+        }
+    }
+
+    /// Applies a write of the store to the copy of its key.
+    pub(crate) fn follow(&mut self, write: &Write) {
+        for staged in self.0.iter_mut().filter(|it| it.key == write.key) {
+            staged.follow(write);
+        }
+    }
+
+    /// Removes a cell that the store is about to remove, unless a fragment has replaced it.
+    pub(super) fn follow_removal(&mut self, key: &Key, name: &CellName, contents: &Contents) {
+        for staged in self.0.iter_mut().filter(|it| it.key == *key) {
+            let first_id = |cells: &KeyCells| cells.get(name).map(|it| it.first_id());
+            if first_id(&staged.cells) == first_id(&contents.cells_or_none(key)) {
+                staged.cells.remove(name);
+            }
+        }
+    }
+
+    /// True if the fragments of `page` have listed the leases and strings of `key`.
+    pub(crate) fn has_lives_of(&self, page: Option<StagedPage>, key: &Key) -> bool {
+        let number = page.map(|it| it.number);
+        self.0
+            .iter()
+            .any(|it| Some(it.number) == number && it.key == *key && it.has_lives)
+    }
+
+    pub(crate) fn keys_of(&self, number: u64) -> Vec<Key> {
+        let staged = self.0.iter().filter(|it| it.number == number);
+        staged.map(|it| it.key.clone()).collect()
+    }
+
+    /// Removes and returns the copies of a complete page.
+    pub(crate) fn take(&mut self, number: u64) -> Vec<StagedKey> {
+        let staged: Vec<_> = self.0.extract_if(.., |it| it.number == number).collect();
+        debug_assert!(
+            !staged.is_empty() && staged.iter().all(|it| it.progress == Progress::Complete)
+        );
+        staged
+    }
+
+    /// Drops the copies of all requests but these.
+    pub(crate) fn retain(&mut self, numbers: &[u64]) {
+        self.0.retain(|it| numbers.contains(&it.number));
+    }
+
+    pub(crate) fn cell_count(&self) -> usize {
+        self.0.iter().map(|it| it.cells.len()).sum()
+    }
+}

@@ -1,0 +1,93 @@
+//! The cache of small keys that stay in their working form after a change (ADR 37).
+//!
+//! Unpacking and packing a key costs more than a change of it, so an active key stays unpacked. The
+//! cache is first in, first out. Its budget is a part of the store's free room, so it gives way as
+//! the store fills.
+//!
+//! Invariant: the entries of a small key in the working form weigh at least as much as that form.
+
+use std::collections::VecDeque;
+
+use crate::core::id::Key;
+use crate::core::sharding::placement::Slot;
+
+/// This holds about 20,000 small hashes.
+const BYTES_MAX: u64 = 32 << 20;
+/// The cache takes at most one byte in this many of the store's free room.
+const FREE_ROOM_SHARE: u64 = 4;
+/// A key is packed after this many ticks, which is half a minute by default.
+pub(crate) const TICKS_MAX: u32 = 120;
+/// Until the next tick, this many entries stay even without a budget.
+pub(crate) const ENTRIES_MIN: usize = 256;
+
+/// The charge for the unpacking of a key, or for its later growth.
+#[derive(Debug)]
+struct BusyEntry {
+    key: Key,
+    slot: Slot,
+    bytes: usize,
+    added_at_tick: u32,
+}
+
+/// The queue has up to twice the room that its entries need.
+const ENTRY_BYTES: usize = 2 * size_of::<BusyEntry>();
+
+#[derive(Debug, Default)]
+pub(crate) struct BusyKeys {
+    /// Oldest first. An entry may outlast the working form of its key.
+    entries: VecDeque<BusyEntry>,
+    bytes: usize,
+    /// Zero until the first tick, so a store that is loading keeps no cache.
+    budget: usize,
+    ticks: u32,
+}
+
+impl BusyKeys {
+    /// Records that the working form of `key` has appeared or grown, by `bytes`.
+    pub(crate) fn charge(&mut self, slot: Slot, key: &Key, bytes: usize) {
+        let bytes = bytes + ENTRY_BYTES;
+        self.bytes += bytes;
+        self.entries.push_back(BusyEntry {
+            key: key.clone(),
+            slot,
+            bytes,
+            added_at_tick: self.ticks,
+        });
+    }
+
+    /// Ages the entries, and adapts the budget to the store's `free_bytes`.
+    pub(crate) fn tick(&mut self, free_bytes: u64) {
+        self.ticks = self.ticks.wrapping_add(1);
+        let budget = BYTES_MAX.min(free_bytes / FREE_ROOM_SHARE);
+        self.budget = budget.try_into().unwrap_or(usize::MAX);
+        self.entries.shrink_to(2 * self.entries.len());
+    }
+
+    /// True if the oldest key must be packed, unless it is among the `spared` latest ones.
+    pub(crate) fn has_due(&self, spared: usize) -> bool {
+        let is_old = |it: &BusyEntry| self.ticks.wrapping_sub(it.added_at_tick) >= TICKS_MAX;
+        self.entries.len() > spared
+            && (self.bytes > self.budget || self.entries.front().is_some_and(is_old))
+    }
+
+    /// Removes the oldest key if it [is due](Self::has_due). The caller must pack it.
+    pub(crate) fn pop_due(&mut self, spared: usize) -> Option<(Slot, Key)> {
+        if !self.has_due(spared) {
+            return None;
+        }
+        let entry = self.entries.pop_front()?;
+        self.bytes -= entry.bytes;
+        Some((entry.slot, entry.key))
+    }
+
+    /// Adds the entries of a store with other keys.
+    pub(crate) fn absorb(&mut self, other: Self) {
+        self.bytes += other.bytes;
+        self.entries.extend(other.entries);
+    }
+
+    /// Returns an upper bound of the memory that the cache takes.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.bytes as u64
+    }
+}

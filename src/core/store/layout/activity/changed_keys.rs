@@ -1,0 +1,88 @@
+//! The changed keys, from which feeds, blocked pops and transactions learn of writes and repairs.
+
+use std::collections::{BTreeSet, VecDeque};
+
+use super::watch_stamps::WatchStamps;
+use crate::core::id::Key;
+use crate::core::id::timestamp::Timestamp;
+
+/// A key that a write or a repair has changed.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ChangedKey {
+    /// The key.
+    pub key: Key,
+    /// A reader at an earlier time sees the same value as before. After a touch this is the earlier
+    /// of the two deadlines, and otherwise zero.
+    pub visible_from: Timestamp,
+}
+
+/// The changes that the store's caller has not taken yet.
+#[derive(Debug, Default)]
+pub struct ChangedKeys {
+    /// All changes, for the feeds; `None` until that is enabled.
+    all: Option<VecDeque<ChangedKey>>,
+    /// The keys whose next change is wanted.
+    awaited: BTreeSet<Key>,
+    /// Those that have changed.
+    arrived: Vec<Key>,
+    /// The keys that Redis clients watch.
+    pub stamps: WatchStamps,
+}
+
+impl ChangedKeys {
+    /// Starts or stops recording the keys that a write or a repair changes. The expiry of a value,
+    /// the collection of a tombstone and the release of a slot do not count.
+    pub fn set_enabled(&mut self, is_enabled: bool) {
+        self.all = is_enabled.then(|| self.all.take().unwrap_or_default());
+    }
+
+    /// Returns the number of recorded changes that the caller has not taken yet.
+    pub fn count(&self) -> usize {
+        self.all.as_ref().map_or(0, VecDeque::len)
+    }
+
+    /// Takes the oldest recorded change.
+    pub fn pop(&mut self) -> Option<ChangedKey> {
+        let keys = self.all.as_mut()?;
+        if keys.is_empty() {
+            // A burst must not leave a large queue behind.
+            keys.shrink_to(16);
+        }
+        keys.pop_front()
+    }
+
+    /// Drops the recorded changes.
+    pub fn clear(&mut self) {
+        self.all.iter_mut().for_each(VecDeque::clear);
+    }
+
+    /// Asks for the next change of `key`, or ends that.
+    pub fn set_awaited(&mut self, key: Key, is_awaited: bool) {
+        if is_awaited {
+            self.awaited.insert(key);
+        } else {
+            self.awaited.remove(&key);
+        }
+    }
+
+    /// Takes an awaited key that has changed.
+    pub fn pop_awaited(&mut self) -> Option<Key> {
+        self.arrived.pop()
+    }
+
+    pub(crate) fn record(&mut self, key: &Key, visible_from: Timestamp) {
+        self.stamps.note_change(key);
+        self.record_keeping_stamp(key, visible_from);
+    }
+
+    /// Like [`ChangedKeys::record`], for the delete of an absent key, which fails no transaction.
+    pub(crate) fn record_keeping_stamp(&mut self, key: &Key, visible_from: Timestamp) {
+        if !self.awaited.is_empty() {
+            self.arrived.extend(self.awaited.take(key));
+        }
+        if let Some(keys) = &mut self.all {
+            let key = key.clone();
+            keys.push_back(ChangedKey { key, visible_from });
+        }
+    }
+}

@@ -1,0 +1,118 @@
+//! Records the use of evictable keys, by the hashes of their names.
+//!
+//! - One bit for each key tells whether it was used since the eviction last passed it.
+//! - The *hot* keys are those that any owner has read lately. Their bits would not protect them,
+//!   because the eviction can pass a key twice between two reads.
+//!
+//! Both lie outside the slots, so a read changes nothing that a snapshot may share. Keys with equal
+//! hashes only make the choice of victims less exact.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::claims::Claims;
+use crate::core::store::layout::table::KeyHash;
+
+/// A key takes at least 104 bytes of the store, so fewer than a third of the bits are in use.
+const STORE_BYTES_PER_BIT: u64 = 32;
+/// The table then has 128 MiB.
+const WORDS_MAX: u64 = 1 << 24;
+
+/// The most reads that a replica shares at one tick. Frequent keys are the likeliest among them.
+pub const SHARED_READS_MAX: usize = 1_000;
+/// Beyond this number, the hot keys cool down early.
+const HOT_KEYS_MAX: usize = 8_192;
+/// A key that is not read again is cold after four halvings.
+const HEAT_MAX: u8 = 15;
+
+#[derive(Debug)]
+pub(crate) struct RecentUse {
+    bits: RefCell<Vec<u64>>,
+    /// The keys that clients have read here since the last tick.
+    reads: RefCell<BTreeSet<u32>>,
+    /// The hot keys, each with the number of ticks in which an owner has read it.
+    heat: RefCell<BTreeMap<u32, u8>>,
+    pub(crate) claims: RefCell<Claims>,
+}
+
+impl RecentUse {
+    /// Returns an empty record for a store with this limit.
+    pub(crate) fn new(store_bytes: u64) -> Self {
+        let words = (store_bytes / STORE_BYTES_PER_BIT / 64).clamp(64, WORDS_MAX);
+        Self {
+            bits: RefCell::new(vec![0; words.try_into().unwrap_or(1)]),
+            reads: RefCell::default(),
+            heat: RefCell::default(),
+            claims: RefCell::new(Claims::new(store_bytes)),
+        }
+    }
+
+    pub(crate) fn note_write(&self, hash: KeyHash) {
+        self.set(hash.short());
+    }
+
+    pub(crate) fn note_read(&self, hash: KeyHash) {
+        self.set(hash.short());
+        let mut reads = self.reads.borrow_mut();
+        if reads.len() + self.claims.borrow().per_tick() < SHARED_READS_MAX {
+            reads.insert(hash.short());
+        }
+    }
+
+    /// Returns the reads since the last call, for the other owners.
+    pub(crate) fn take_reads(&self) -> Vec<u32> {
+        Vec::from_iter(self.reads.take())
+    }
+
+    /// Records the reads that one owner has had in one tick.
+    pub(crate) fn add_reads(&self, hashes: &[u32]) {
+        for hash in hashes {
+            self.set(*hash);
+            let mut hot = self.heat.borrow_mut();
+            let heat = hot.entry(*hash).or_default();
+            *heat = HEAT_MAX.min(*heat + 1);
+        }
+        while self.heat.borrow().len() > HOT_KEYS_MAX {
+            self.cool();
+        }
+    }
+
+    /// Halves the heat of all keys.
+    pub(crate) fn cool(&self) {
+        self.reads.borrow_mut().clear();
+        self.heat.borrow_mut().retain(|_, heat| {
+            *heat /= 2;
+            *heat > 0
+        });
+    }
+
+    pub(crate) fn is_hot(&self, hash: KeyHash) -> bool {
+        self.heat.borrow().contains_key(&hash.short())
+            || self.reads.borrow().contains(&hash.short())
+    }
+
+    fn set(&self, hash: u32) {
+        let mut words = self.bits.borrow_mut();
+        let (index, mask) = place(hash, words.len());
+        words[index] |= mask;
+    }
+
+    /// Clears the bits of all keys.
+    pub(crate) fn clear_bits(&self) {
+        self.bits.replace_with(|words| vec![0; words.len()]);
+    }
+
+    /// Clears the bit of a key. Returns true if it was set.
+    pub(crate) fn take(&self, hash: KeyHash) -> bool {
+        let mut words = self.bits.borrow_mut();
+        let (index, mask) = place(hash.short(), words.len());
+        let was_set = words[index] & mask != 0;
+        words[index] &= !mask;
+        was_set
+    }
+}
+
+fn place(hash: u32, words: usize) -> (usize, u64) {
+    let bit = hash as usize;
+    (bit / 64 % words, 1 << (bit % 64))
+}

@@ -1,0 +1,32 @@
+//! Predicts the weight of a key that has not been written yet.
+
+use crate::core::accounting::weights::{
+    CELL, CELL_ENTRY, GROUP, KEY_CELLS, LONE_STRING, MARK, PACKED_CELL, PACKED_KEY, PACKED_LIVES,
+    PARTS, RANK, RECORD, SEPARATE_TOUCH, allocation, text,
+};
+use crate::core::crdt::{SMALL_BYTES_MAX, SMALL_CELLS_MAX};
+use crate::core::request::RedisType;
+
+/// Estimates the weight of a key of the Redis port. `bytes` are those of its stored string, or of
+/// the names and contents of its `parts`.
+pub(crate) fn estimated_weight(
+    kind: RedisType,
+    key_bytes: usize,
+    parts: usize,
+    bytes: usize,
+) -> usize {
+    let rank = if kind == RedisType::SortedSet || kind.element_kind().is_some() {
+        RANK
+    } else {
+        0
+    };
+    let structures = match kind {
+        // The first save of an imported string adds a cell beside its version.
+        RedisType::String => RECORD + MARK + LONE_STRING + SEPARATE_TOUCH,
+        _ if parts <= SMALL_CELLS_MAX && bytes <= SMALL_BYTES_MAX => {
+            PACKED_KEY + PACKED_LIVES + parts * PACKED_CELL
+        }
+        _ => KEY_CELLS + PARTS + GROUP + CELL + parts * (CELL_ENTRY + allocation(0) + rank),
+    };
+    structures + text(key_bytes) + bytes
+}

@@ -1,0 +1,239 @@
+//! A key with cells, as the store keeps it between changes.
+//!
+//! Only this module knows that layout. [`KeyCells`] is the working form, which has the rules. Other
+//! modules borrow it for one read through [`PatchedKey::cells`], or for one change through
+//! [`PatchedKey::edit`], and cannot assume that the key is stored in that form. The facts that
+//! scans and the ledger need of many keys have methods of their own.
+
+use std::borrow::Cow;
+
+use super::table::SharedParts;
+use crate::core::accounting::schedule::{ByCleanup, Cleanup};
+use crate::core::accounting::summary::StoreSummary;
+use crate::core::clock::watermark::Watermark;
+use crate::core::crdt::{KeyCells, LoneString, PackedCells};
+use crate::core::id::Key;
+use crate::core::id::timestamp::Timestamp;
+use crate::core::write::cell::CellChange;
+use crate::core::write::{Content, Dependencies, Write};
+
+#[derive(Debug, Clone)]
+enum Form {
+    /// The form of a key that is large or busy, or has only been touched.
+    Working(Box<KeyCells>),
+    Packed(Box<PackedCells>),
+    String(LoneString),
+}
+
+#[derive(Debug, Clone)]
+pub(crate) struct PatchedKey {
+    key: Key,
+    form: Form,
+    /// A copy of [`KeyCells::cleanup_times`], so that a scan of the slot follows no pointer.
+    due: ByCleanup<Timestamp>,
+}
+
+/// Changes.
+impl PatchedKey {
+    pub(crate) fn new(key: Key, cells: KeyCells) -> Self {
+        Self {
+            key,
+            due: cells.cleanup_times(),
+            form: Form::Working(Box::new(cells)),
+        }
+    }
+
+    /// Runs `change` on the working form. The key stays in that form until it is packed.
+    pub(crate) fn edit<T>(&mut self, change: impl FnOnce(&mut KeyCells) -> T) -> T {
+        self.unpack();
+        let Form::Working(cells) = &mut self.form else {
+            unreachable!("the key was just unpacked");
+        };
+        let result = change(cells);
+        cells.shrink();
+        self.due = cells.cleanup_times();
+        result
+    }
+
+    /// See [`KeyCells::apply`]. A session's save or touch needs no unpacking.
+    pub(crate) fn apply(
+        &mut self,
+        changes: &[CellChange],
+        deps: &Dependencies,
+        shared: &mut SharedParts,
+    ) -> Option<Timestamp> {
+        if let Form::String(string) = &mut self.form
+            && let Some(visible_from) = string.apply(changes, deps, |it| shared.writer(it))
+        {
+            self.due[Cleanup::Expire] = string.live_until();
+            return Some(visible_from);
+        }
+        self.edit(|cells| cells.apply(changes, deps))
+    }
+
+    pub(crate) fn unpack(&mut self) {
+        if let Cow::Owned(cells) = self.cells() {
+            self.form = Form::Working(Box::new(cells));
+        }
+    }
+
+    /// Packs the key if it is small. That changes neither its summary nor the result of any read.
+    pub(crate) fn pack(&mut self, shared: &mut SharedParts) {
+        let Form::Working(cells) = &self.form else {
+            return;
+        };
+        if let Some(string) = LoneString::of(cells, |writer| shared.writer(writer)) {
+            self.form = Form::String(string);
+        } else if let Some(packed) = PackedCells::of(cells) {
+            self.form = Form::Packed(Box::new(packed));
+        }
+    }
+
+    /// Packs a key that has only a string. That form takes the next save, so it needs no cache.
+    pub(crate) fn pack_if_string(&mut self, shared: &mut SharedParts) {
+        if self.as_working().is_some_and(KeyCells::is_lone_string) {
+            self.pack(shared);
+        }
+    }
+
+    /// Moves a packed key to new allocations, and returns the bytes of a copied string.
+    pub(crate) fn reallocate(&mut self) -> usize {
+        match &mut self.form {
+            Form::Working(_) => {}
+            Form::Packed(packed) => self.form = Form::Packed(packed.clone()),
+            Form::String(string) => return string.reallocate(),
+        }
+        0
+    }
+
+    /// Replaces the stable entries up to `gc_horizon` with a `base`. Returns the part of the
+    /// summary that has gone.
+    pub(crate) fn prune(&mut self, gc_horizon: Timestamp, stable: &Watermark) -> StoreSummary {
+        let bytes = match &mut self.form {
+            Form::Working(cells) => cells.prune(gc_horizon, stable),
+            Form::Packed(packed) => packed.prune(gc_horizon, stable),
+            Form::String(string) => string.prune(gc_horizon, stable),
+        } as u64;
+        let is_dead = self.live_until() == Timestamp::ZERO;
+        StoreSummary {
+            bytes,
+            tombstone_bytes: if is_dead { bytes } else { 0 },
+            ..StoreSummary::default()
+        }
+    }
+}
+
+/// Queries.
+impl PatchedKey {
+    /// Returns the working form for a read.
+    pub(crate) fn cells(&self) -> Cow<'_, KeyCells> {
+        match &self.form {
+            Form::Working(cells) => Cow::Borrowed(cells),
+            Form::Packed(packed) => Cow::Owned(packed.unpack()),
+            Form::String(string) => Cow::Owned(string.unpack()),
+        }
+    }
+
+    /// Returns the number of cells that each call of [`PatchedKey::cells`] unpacks.
+    pub(crate) fn packed_len(&self) -> usize {
+        match &self.form {
+            Form::Working(_) => 0,
+            Form::Packed(packed) => packed.len(),
+            Form::String(string) => string.len(),
+        }
+    }
+
+    /// Returns the string of a key that is at rest, and has nothing else.
+    pub(crate) fn as_lone_string(&self) -> Option<&LoneString> {
+        match &self.form {
+            Form::String(string) => Some(string),
+            Form::Working(_) | Form::Packed(_) => None,
+        }
+    }
+
+    pub(crate) fn as_working(&self) -> Option<&KeyCells> {
+        match &self.form {
+            Form::Working(cells) => Some(cells),
+            Form::Packed(_) | Form::String(_) => None,
+        }
+    }
+
+    /// Returns the memory of the working form if the key is small and has that form, or else zero.
+    pub(crate) fn busy_weight(&self) -> usize {
+        let busy = self.as_working().filter(|it| it.is_small());
+        busy.map_or(0, KeyCells::working_weight)
+    }
+
+    pub(crate) fn key(&self) -> &Key {
+        &self.key
+    }
+
+    /// Returns the times of the next cleanups, including that of the key's version.
+    pub(crate) fn due(&self) -> &ByCleanup<Timestamp> {
+        &self.due
+    }
+
+    /// Returns the number of cells, including leases.
+    pub(crate) fn len(&self) -> usize {
+        match &self.form {
+            Form::Working(cells) => cells.len(),
+            Form::Packed(packed) => packed.len(),
+            Form::String(string) => string.len(),
+        }
+    }
+
+    /// Returns the latest timestamp of any lease, and of any patch that was applied.
+    pub(crate) fn newest(&self) -> Option<Timestamp> {
+        match &self.form {
+            Form::Working(cells) => cells.newest().map(|id| id.timestamp),
+            Form::Packed(packed) => Some(packed.newest()),
+            Form::String(string) => Some(string.newest()),
+        }
+    }
+
+    /// Returns the time from which the key is absent.
+    pub(crate) fn live_until(&self) -> Timestamp {
+        match &self.form {
+            Form::Working(cells) => cells.live_until(),
+            Form::Packed(packed) => packed.live_until,
+            Form::String(string) => string.live_until(),
+        }
+    }
+
+    /// Returns the content of the version as its PUT has written it, if a lease may override that.
+    pub(crate) fn unleased_content(&self) -> Option<Content> {
+        match &self.form {
+            Form::Working(cells) => cells.unleased_content(),
+            Form::Packed(packed) => packed.unleased_content(),
+            Form::String(string) => string.unleased_content(),
+        }
+    }
+
+    /// True while the clocks have entries that [`KeyCells::prune`] may drop later.
+    pub(crate) fn has_unpruned(&self) -> bool {
+        match &self.form {
+            Form::Working(cells) => cells.has_unpruned(),
+            Form::Packed(packed) => packed.has_unpruned(),
+            Form::String(string) => string.has_unpruned(),
+        }
+    }
+
+    /// Returns the cells' part of their slot's summary, whose digest has this `cutoff`.
+    pub(crate) fn summary(&self, cutoff: Timestamp) -> StoreSummary {
+        let of_string = self
+            .as_lone_string()
+            .and_then(|it| it.summary(&self.key, cutoff));
+        of_string.unwrap_or_else(|| self.cells().summary(&self.key, cutoff))
+    }
+
+    /// Returns the writes that recreate all cells. Each is small, because a member takes far more
+    /// memory in a write than in the store.
+    pub(crate) fn to_writes(&self) -> Box<dyn Iterator<Item = Write> + '_> {
+        match self.cells() {
+            Cow::Borrowed(cells) => Box::new(cells.to_writes(&self.key)),
+            Cow::Owned(cells) => {
+                Box::new(cells.to_writes(&self.key).collect::<Vec<_>>().into_iter())
+            }
+        }
+    }
+}

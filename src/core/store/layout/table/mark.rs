@@ -1,0 +1,33 @@
+//! The time and the kind of a record's cleanup, in one word.
+
+use crate::core::accounting::schedule::Cleanup;
+use crate::core::id::timestamp::Timestamp;
+
+/// The number of low bits that hold the kind. A timestamp has only 53.
+const KIND_BITS: u32 = 2;
+
+/// A record's deadline, or the timestamp of a DELETE. The default marks a permanent value.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(super) struct Mark(u64);
+
+impl Mark {
+    pub(super) fn new(cleanup: Cleanup, time: Timestamp) -> Self {
+        Self(time.as_u64() << KIND_BITS | Self::kind(cleanup))
+    }
+
+    fn kind(cleanup: Cleanup) -> u64 {
+        cleanup as u64 + 1
+    }
+
+    pub(super) fn is_set(self) -> bool {
+        self != Self::default()
+    }
+
+    pub(super) fn is_for(self, cleanup: Cleanup) -> bool {
+        self.0 % (1 << KIND_BITS) == Self::kind(cleanup)
+    }
+
+    pub(super) fn time(self) -> Timestamp {
+        Timestamp::try_from(self.0 >> KIND_BITS).unwrap_or(Timestamp::MAX)
+    }
+}

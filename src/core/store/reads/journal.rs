@@ -1,0 +1,283 @@
+//! The journal: the writes that a replica has applied lately, including superseded ones.
+//!
+//! The store has one version of each key. A snapshot that reads a shard again would get newer
+//! versions, with newer causes in other shards, and might never end. With the journal, it gets only
+//! the writes that it depends on (protocol §20).
+//!
+//! For a key with cells, it gets the value without the patches that it does not depend on. The
+//! journal therefore keeps the cells that each patch has replaced.
+//! A snapshot that depends on the first write of a span gets all of that span.
+//!
+//!
+//! The journal runs only while snapshots need further rounds, and holds no state of any one read.
+
+use std::borrow::Cow;
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::queries::Outline;
+use super::snapshot_read::{PageBudget, PartReader, Versions};
+use crate::core::Millis;
+use crate::core::clock::watermark::Watermark;
+use crate::core::crdt::AnswerBudget;
+use crate::core::id::Key;
+use crate::core::id::writer::Writer;
+use crate::core::sharding::placement::slot_of;
+use crate::core::store::Store;
+use crate::core::store::layout::contents::Contents;
+use crate::core::write::cell::{Cell, CellName};
+use crate::core::write::{Dependencies, SpanBounds, Version, Write};
+
+/// Beyond this weight the oldest writes go, and a read from before them gets current versions.
+const JOURNAL_MAX_BYTES: usize = 16 << 20;
+/// The journal ends this long after its last use.
+const IDLE_MAX_MS: Millis = 5_000;
+
+/// A moment in the journal of one run of a replica.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct JournalPosition {
+    /// The replica's writer. Any other has a different journal.
+    pub writer: Writer,
+    index: u64,
+}
+
+/// The place of an earlier part, which a repeated request wants to update.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Resume {
+    /// The moment at which the part was read.
+    pub position: JournalPosition,
+    /// The [end](Versions::end) of the part.
+    pub end: Option<Key>,
+}
+
+/// A write in the journal.
+#[derive(Debug)]
+struct Applied {
+    write: Write,
+    /// For each change of a patch, the cell that had its name before. Empty for a version of a key
+    /// with cells, and `None` for a version of a plain key.
+    replaced: Option<Box<[Option<Arc<Cell>>]>>,
+}
+
+impl Applied {
+    fn weight(&self) -> usize {
+        let cells = self.replaced.iter().flatten().flatten();
+        self.write.weight()
+            + cells
+                .map(|cell| cell.bytes() + Write::CELL_WEIGHT)
+                .sum::<usize>()
+    }
+}
+
+/// A bounded queue of applied writes.
+#[derive(Debug, Default)]
+pub struct Journal {
+    writes: VecDeque<Applied>,
+    /// Each span with an index that no position before its writes exceeds.
+    spans: VecDeque<(u64, SpanBounds)>,
+    /// The index of the first write. A position before it is invalid.
+    start: u64,
+    bytes: usize,
+    /// The time of the last use, while the journal runs.
+    used_at: Option<Millis>,
+    now: Millis,
+}
+
+impl Journal {
+    /// Starts the journal, or keeps it running.
+    pub fn keep_running(&mut self) {
+        self.used_at = Some(self.now);
+    }
+
+    /// Passes on the time, and ends a journal that is idle.
+    pub fn advance(&mut self, now: Millis) {
+        self.now = now;
+        if self.used_at.take_if(|at| now > *at + IDLE_MAX_MS).is_some() {
+            self.invalidate();
+        }
+    }
+
+    /// Records spans whose writes have just been applied, or are applied next.
+    pub fn record_spans(&mut self, spans: Vec<SpanBounds>) {
+        if self.is_running() {
+            let end = self.end();
+            self.spans.extend(spans.into_iter().map(|it| (end, it)));
+        }
+    }
+
+    pub(crate) fn is_running(&self) -> bool {
+        self.used_at.is_some()
+    }
+
+    /// Appends a version if the journal runs. `has_cells` tells whether its key has any.
+    pub(crate) fn record(&mut self, write: &Write, has_cells: bool) {
+        if self.is_running() {
+            let write = write.clone();
+            let replaced = has_cells.then(Box::default);
+            self.push(Applied { write, replaced });
+        }
+    }
+
+    /// Appends a patch to a journal that runs, with the cell that each of its changes finds.
+    pub(crate) fn record_patch(&mut self, write: &Write, replaced: Box<[Option<Arc<Cell>>]>) {
+        let write = write.clone();
+        let replaced = Some(replaced);
+        self.push(Applied { write, replaced });
+    }
+
+    fn push(&mut self, applied: Applied) {
+        self.bytes += applied.weight();
+        self.writes.push_back(applied);
+        while self.bytes > JOURNAL_MAX_BYTES
+            && let Some(oldest) = self.writes.pop_front()
+        {
+            self.bytes -= oldest.weight();
+            self.start += 1;
+        }
+        while self.spans.front().is_some_and(|it| it.0 < self.start) {
+            self.spans.pop_front();
+        }
+    }
+
+    /// Invalidates all positions. A repair needs this, because it skips superseded writes.
+    pub(crate) fn invalidate(&mut self) {
+        self.start = self.end() + 1;
+        self.writes = VecDeque::new();
+        self.spans = VecDeque::new();
+        self.bytes = 0;
+    }
+
+    /// Returns the present position, if the journal runs.
+    pub fn position(&self, writer: Writer) -> Option<JournalPosition> {
+        let index = self.end();
+        self.used_at.map(|_| JournalPosition { writer, index })
+    }
+
+    /// Returns the total weight of the writes.
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    fn end(&self) -> u64 {
+        self.start + self.writes.len() as u64
+    }
+
+    /// Returns `cut` with the rest of each span since `position` whose first write it covers.
+    fn with_whole_spans(&self, cut: &Dependencies, position: JournalPosition) -> Dependencies {
+        let mut whole = cut.clone();
+        for (_, SpanBounds { first, last }) in self
+            .spans
+            .iter()
+            .rev()
+            .take_while(|it| it.0 >= position.index)
+        {
+            if first.timestamp <= cut.clock.get(&first.writer).max(cut.base) {
+                whole.clock.raise(first.writer, *last);
+            }
+        }
+        whole
+    }
+
+    /// Returns the writes since `position`, or `None` if it is invalid.
+    fn since(&self, position: JournalPosition) -> Option<impl Iterator<Item = &Applied>> {
+        let skipped = usize::try_from(position.index.checked_sub(self.start)?).ok()?;
+        Some(self.writes.iter().skip(skipped))
+    }
+}
+
+impl Resume {
+    /// Returns the state of each selected key after the writes since the part that `cut` covers, if
+    /// there are any. Returns `None` if the position is invalid, if those states exceed a page, or
+    /// if a key has had both a new version and cells.
+    pub fn changes(
+        &self,
+        store: &Store,
+        writer: Writer,
+        cut: &Dependencies,
+        reader: PartReader<'_>,
+    ) -> Option<Versions> {
+        let position = Some(self.position).filter(|it| it.writer == writer)?;
+        let cut = store.keyspace.journal().with_whole_spans(cut, position);
+        let is_covered = |it: &Applied| {
+            let id = it.write.id();
+            id.timestamp <= cut.clock.get(&id.writer).max(cut.base)
+        };
+        let is_selected = |key: &Key| {
+            reader.selection.contains(key, self.end.as_ref()) && reader.range.contains(slot_of(key))
+        };
+        let mut by_key: BTreeMap<&Key, Vec<&Applied>> = BTreeMap::new();
+        let later = store.keyspace.journal().since(position)?;
+        for applied in later.filter(|it| is_selected(&it.write.key)) {
+            by_key.entry(&applied.write.key).or_default().push(applied);
+        }
+        // A change must keep its ID even if it is stable, to replace the entry of the earlier part.
+        let stable = &Watermark::default();
+        let reader = PartReader { stable, ..reader };
+        let mut changes = Versions::default();
+        let mut budget = PageBudget::new(usize::MAX);
+        let mut answers = AnswerBudget::of_step();
+        for (key, writes) in by_key {
+            let covered = writes.iter().filter(|it| is_covered(it));
+            let Some(newest) = covered.map(|it| &it.write).max_by_key(|it| it.id()) else {
+                continue;
+            };
+            if budget.is_spent() {
+                return None;
+            }
+            let outline = if writes.iter().all(|it| it.replaced.is_none()) {
+                Outline {
+                    state: Version::clone(&newest.version),
+                    cells: None,
+                }
+            } else {
+                replay_patches(store.contents(), newest, &writes, is_covered, reader)?
+            };
+            let state = reader.complete(store.contents(), key, outline, &mut answers)?;
+            reader.add(&mut changes, key, &state);
+            budget.spend(changes.entries.last());
+        }
+        Some(changes)
+    }
+}
+
+/// Undoes `patches`, which are all writes to one key since a position, and repeats the covered
+/// ones. The result depends only on those, of which `newest` is the last: the reader has
+/// observed the rest. Returns `None` if one of the writes is a version, or its first rewrite.
+fn replay_patches(
+    contents: &Contents,
+    newest: &Write,
+    patches: &[&Applied],
+    is_covered: impl Fn(&Applied) -> bool,
+    reader: PartReader<'_>,
+) -> Option<Outline<'static>> {
+    let mut cells = contents.cells_or_none(&newest.key).into_owned();
+    contents.meter.count_scan(cells.len());
+    for patch in patches.iter().rev() {
+        let changes = patch.write.version.content.cell_changes()?.iter();
+        for (change, replaced) in changes.zip(patch.replaced.iter().flatten()) {
+            match replaced {
+                Some(cell) => drop(cells.insert(cell.clone())),
+                // The rewrite has freed the version's value.
+                None if matches!(change.identity().0, CellName::Rewrite(_)) => return None,
+                None => cells.remove(change.identity().0),
+            }
+        }
+    }
+    let mut deps = Dependencies::default();
+    for patch in patches.iter().filter(|it| is_covered(it)) {
+        let version = &patch.write.version;
+        cells.apply(version.content.cell_changes()?, &version.deps);
+        deps.merge(&version.deps);
+        deps.clock.raise(version.id.writer, version.id.timestamp);
+    }
+    let id = newest.id();
+    let detail = reader.selection.detail();
+    let content = (contents.merged(&newest.key, &cells, id, reader.now, detail)).content;
+    let deps = Arc::new(deps);
+    Some(Outline {
+        state: Version { id, deps, content },
+        cells: Some(Cow::Owned(cells)),
+    })
+}

@@ -1,0 +1,129 @@
+//! Finds the Redis cache entries that two sites have written without seeing each other (ADR 46).
+//!
+//! The later value may stem from older data, and would be served until it expires. A miss is always
+//! right for a cache, so the entry is evicted. Only one replica may notice the conflict, and the
+//! eviction is therefore an ordinary write.
+
+use std::collections::BTreeSet;
+
+use super::page::RepairPage;
+use crate::core::Millis;
+use crate::core::accounting::databases::is_redis_key;
+use crate::core::accounting::prefixes::KeyPrefixes;
+use crate::core::id::Key;
+use crate::core::id::timestamp::Timestamp;
+use crate::core::sharding::placement::slot_of;
+use crate::core::store::layout::contents::Contents;
+use crate::core::write::{Content, Version, Write};
+
+/// Allows for queues and for clocks that differ, beyond the round trip between two racing SETs.
+const RACE_MARGIN_MS: Millis = 50;
+
+/// The most keys that are evicted at a time. Each costs a write ID and a push.
+const EVICTIONS_MAX: usize = 256;
+
+/// True for an evictable key of the Redis port.
+pub fn is_cache_entry(key: &Key, evictable: &KeyPrefixes) -> bool {
+    evictable.contains(key) && is_redis_key(key)
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Conflicts {
+    /// See [`GarbageBounds::race_ms`](crate::core::store::GarbageBounds::race_ms).
+    pub(crate) race_ms: Option<Millis>,
+    /// The stored keys that await their eviction. The gate may refuse that for a while.
+    keys: BTreeSet<Key>,
+}
+
+impl Conflicts {
+    /// True if `write` may conflict with its key's version.
+    pub(crate) fn concerns(&self, contents: &Contents, write: &Write) -> bool {
+        self.race_ms.is_some()
+            && is_cache_entry(&write.key, &contents.ledger.evictable)
+            && !write.is_patch()
+    }
+
+    /// Examines a pushed write before it is applied.
+    pub(crate) fn inspect_push(&mut self, contents: &Contents, write: &Write) {
+        let race_ms = self.race_ms.unwrap_or(0) + RACE_MARGIN_MS;
+        self.inspect(contents, write, |winner, loser| {
+            let seen_upto = winner
+                .deps
+                .clock
+                .get(&loser.id.writer)
+                .max(winner.deps.base);
+            // Sites that refill an entry at once would otherwise evict each other's for ever.
+            let is_race = winner.id.timestamp.ms() - loser.id.timestamp.ms() <= race_ms
+                && loser.content != Content::Tombstone;
+            loser.id.timestamp > seen_upto && !is_race
+        });
+    }
+
+    /// Examines an adapted page before it is applied.
+    pub(crate) fn inspect_page(&mut self, contents: &Contents, page: &RepairPage) {
+        for write in &page.writes {
+            self.inspect(contents, write, |winner, loser| {
+                let mut states = page.parts.iter().map(|it| &it.range_state);
+                let peer = states.find(|it| it.slots.contains(slot_of(&write.key)));
+                // The page's version is new here, so only the peer can have had both.
+                peer.is_some_and(|it| {
+                    ![winner, loser]
+                        .iter()
+                        .all(|both| it.coverage.clock.covers(&both.id))
+                })
+            });
+        }
+    }
+
+    fn inspect(
+        &mut self,
+        contents: &Contents,
+        write: &Write,
+        are_concurrent: impl Fn(&Version, &Version) -> bool,
+    ) {
+        if self.concerns(contents, write)
+            && contents
+                .version_id(&write.key)
+                .is_some_and(|it| it.writer != write.id().writer)
+            && let Some(own) = &contents.version(&write.key)
+        {
+            let new = &*write.version;
+            let (winner, loser) = if own.id > new.id {
+                (own, new)
+            } else {
+                (new, own)
+            };
+            let value = winner.content.value();
+            if value.is_some() && are_concurrent(winner, loser) && value != loser.content.value() {
+                self.keys.insert(write.key.clone());
+            }
+        }
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.keys.len()
+    }
+
+    /// Returns the next keys to evict. They stay due until [`Conflicts::record_evictions`].
+    pub(crate) fn victims(&mut self, contents: &Contents) -> Vec<Key> {
+        let mut victims = Vec::new();
+        while victims.len() < EVICTIONS_MAX
+            && !contents.meter.is_spent()
+            && let Some(key) = self.keys.pop_first()
+        {
+            if contents.has_value(&key, Timestamp::ZERO)
+                && !contents.ledger.exempt.contains(slot_of(&key))
+            {
+                victims.push(key);
+            }
+        }
+        self.keys.extend(victims.iter().cloned());
+        victims
+    }
+
+    pub(crate) fn record_evictions(&mut self, evictions: &[Write]) {
+        for eviction in evictions {
+            self.keys.remove(&eviction.key);
+        }
+    }
+}

@@ -1,0 +1,9 @@
+//! The store with keys that have cells.
+
+mod cell_histories;
+mod cells;
+mod collections;
+mod lives;
+mod shortcuts;
+
+use super::*;
