@@ -24,8 +24,8 @@ use crate::core::wire::forward::{
 };
 use crate::core::wire::link::Frame;
 use crate::core::wire::{
-    DETOUR_VERSION, LIVES_VERSION, LONG_SPAN_VERSION, PATCH_VERSION, PROTOCOL, QUEUE_VERSION,
-    SPAN_VERSION, STRINGS_VERSION,
+    DETOUR_VERSION, INCARNATIONS_VERSION, LONG_SPAN_VERSION, PATCH_VERSION, PROTOCOL,
+    QUEUE_VERSION, SPAN_VERSION, STRINGS_VERSION,
 };
 use crate::core::write::Dependencies;
 
@@ -112,8 +112,8 @@ pub fn is_outdated(owner: Address, operation: &ForwardedOperation, topology: &To
         SPAN_VERSION
     } else if is_read_of_level_4(operation) || writes().any(ClientWrite::needs_strings) {
         STRINGS_VERSION
-    } else if writes().any(|write| write.options.needs_lives()) {
-        LIVES_VERSION
+    } else if writes().any(|write| write.options.needs_incarnations()) {
+        INCARNATIONS_VERSION
     } else if is_batch || writes().any(|write| write.change.writes_cells()) {
         PATCH_VERSION
     } else {
@@ -153,7 +153,7 @@ pub fn operation_for<'a>(
     let options = WriteOptions::default();
     // If the link has just ended, an older owner refuses the options, and the next one is tried.
     if operation.writes().iter().all(|it| it.options == options)
-        || (topology.version_for(owner)).is_none_or(|version| version >= LIVES_VERSION)
+        || (topology.version_for(owner)).is_none_or(|version| version >= INCARNATIONS_VERSION)
     {
         return Cow::Borrowed(operation);
     }
@@ -183,7 +183,7 @@ pub fn response_in(version: u8, mut response: ForwardResponse) -> ForwardRespons
         ForwardResponse::Failed(error @ OwnerError::Evicting) if version < CACHE_VERSION => {
             *error = OwnerError::StoreFull;
         }
-        _ if version >= LIVES_VERSION => {}
+        _ if version >= INCARNATIONS_VERSION => {}
         ForwardResponse::Kvs(response) => response.ttl_ms = None,
         ForwardResponse::Run(run) => {
             (run.receipts.iter_mut().flatten()).for_each(|receipt| receipt.ttl_ms = None);

@@ -8,7 +8,7 @@
 //!
 //! [`KeyCells`] has three kinds of state:
 //!
-//! - The [`Lives`] are the key's version, leases and strings. They decide which whole value counts,
+//! - The [`Incarnations`] are the key's version, TTL overrides and strings. They decide which whole value counts,
 //!   and when each part expires.
 //! - The [`Parts`] are the other cells, and sums over them. The sums make a patch cost only as much
 //!   as it changes. A key that has only been touched has no parts, and its value is never parsed.
@@ -19,18 +19,18 @@
 //! [`Planner`] checks a write, and [`KeyGarbage`] finds what can be collected. The Redis port reads
 //! and edits single parts through a [`KeyView`].
 //!
-//! Invariant: the sums of the parts agree with the lives. Every change of the lives is therefore
-//! followed by [`Parts::follow`] or [`Parts::recounted`]. Likewise, each lease knows whether
-//! anything belongs to its life.
+//! Invariant: the sums of the parts agree with the incarnations. Every change of the incarnations is therefore
+//! followed by [`Parts::follow`] or [`Parts::recounted`]. Likewise, each TTL override knows whether
+//! anything belongs to its incarnation.
 //!
-//! No request and no step visits all ended lives, which an outage lets grow without bound (ADR 53).
+//! No request and no step visits all ended incarnations, which an outage lets grow without bound (ADR 53).
 
 mod collection;
 mod counter;
 mod garbage;
+mod incarnations;
 mod key_view;
 pub(crate) mod list;
-mod lives;
 mod object;
 mod packed;
 mod parts;
@@ -47,18 +47,18 @@ use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-pub(crate) use self::collection::version_parts::PartSpans;
+pub(crate) use self::collection::version_parts::PartRanges;
 pub(crate) use self::counter::adding::CheckedAddition;
 pub(crate) use self::garbage::Garbage;
 use self::garbage::{KeyGarbage, Sweep};
+use self::incarnations::Incarnations;
 pub use self::key_view::KeyView;
 pub(crate) use self::key_view::answering::AnswerBudget;
 pub use self::key_view::editing::ResolvedEdit;
-use self::lives::Lives;
 pub(crate) use self::packed::PackedCells;
 use self::parts::Parts;
+use self::parts::buckets::{ExpiryBucket, ExpiryBuckets};
 use self::parts::causes::Causes;
-use self::parts::groups::{Group, Groups};
 pub(crate) use self::parts::{SMALL_BYTES_MAX, SMALL_CELLS_MAX};
 pub(crate) use self::plan::Planner;
 pub use self::query::{PatchContext, PatchQuery};
@@ -77,7 +77,7 @@ use super::id::Key;
 use super::id::timestamp::Timestamp;
 use super::id::writer::{Member, WriteId};
 use super::write::cell::{Cell, CellChange, CellName, NameRef};
-use super::write::life::Life;
+use super::write::incarnation::Incarnation;
 use super::write::patch::WHOLE_BYTES_MAX;
 use super::write::{Content, Dependencies, Value, Version, Write, fingerprint};
 
@@ -90,8 +90,8 @@ const CONTRIBUTIONS_EXAMINED_MAX: usize = 10_000;
 /// The cells of one key. A copy shares the parts until one of the two changes them.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct KeyCells {
-    lives: Lives,
-    /// `None` while the key has no cell other than leases and strings.
+    incarnations: Incarnations,
+    /// `None` while the key has no cell other than TTL overrides and strings.
     parts: Option<Arc<Parts>>,
     /// These outlast overwritten cells, because a total has the causes of all its increments.
     deps: Causes,
@@ -109,12 +109,12 @@ impl KeyCells {
     /// Returns the state of a key with this version and no cells.
     pub(crate) fn over(version: Option<&Version>) -> Self {
         let mut cells = Self::default();
-        cells.lives.set_version(version);
+        cells.incarnations.set_version(version);
         cells
     }
 
     /// Applies the changes of one write. Returns the earliest time at which a reader can tell that:
-    /// zero for a new value, and [`Timestamp::MAX`] for a lease of nothing. Returns `None` if no
+    /// zero for a new value, and [`Timestamp::MAX`] for a TTL override of nothing. Returns `None` if no
     /// change had an effect.
     pub(crate) fn apply(
         &mut self,
@@ -148,83 +148,100 @@ impl KeyCells {
         } else {
             self.id_of(&cell.name).map(|old| old < cell.id)
         };
-        is_later.unwrap_or(!matches!(change, CellChange::Continue(_))) && self.lives.admits(cell)
+        is_later.unwrap_or(!matches!(change, CellChange::Continue(_)))
+            && self.incarnations.admits(cell)
     }
 
     /// Stores a cell in place of any with its name. Returns the time from which readers can tell.
     pub(crate) fn insert(&mut self, cell: Arc<Cell>) -> Timestamp {
         if cell.name.is_part() {
             let cell = stored::StoredCell::from(cell);
-            let life = cell.life();
-            let lives = &self.lives;
-            let parts = self.parts.get_or_insert_with(|| Parts::over(lives).into());
-            let old = Arc::make_mut(parts).insert(cell, lives);
-            self.review_lease(Some(life));
-            self.review_lease(old.map(|it| it.life()).filter(|it| *it != life));
+            let incarnation = cell.incarnation();
+            let incarnations = &self.incarnations;
+            let parts = self
+                .parts
+                .get_or_insert_with(|| Parts::over(incarnations).into());
+            let old = Arc::make_mut(parts).insert(cell, incarnations);
+            self.review_ttl_override(Some(incarnation));
+            self.review_ttl_override(
+                old.map(|it| it.incarnation())
+                    .filter(|it| *it != incarnation),
+            );
             return Timestamp::ZERO;
         }
-        let leased = match cell.name {
-            CellName::Lease(life) => Some(life),
+        let overridden = match cell.name {
+            CellName::TtlOverride(incarnation) => Some(incarnation),
             _ => None,
         };
-        let life = leased.or(cell.name.string_origin().map(Life::begun_by));
-        let lease_count = self.lives.leases().len();
-        let before = self.lives.term();
-        let value_id = self.lives.value_id();
-        self.lives.insert(cell);
-        if lease_count == 1 {
-            self.review_leases();
+        let incarnation = overridden.or(cell.name.string_origin().map(Incarnation::begun_by));
+        let ttl_override_count = self.incarnations.ttl_overrides().len();
+        let before = self.incarnations.term();
+        let value_id = self.incarnations.value_id();
+        self.incarnations.insert(cell);
+        if ttl_override_count == 1 {
+            self.review_ttl_overrides();
         } else {
-            self.review_lease(life);
+            self.review_ttl_override(incarnation);
         }
-        if value_id != self.lives.value_id() {
+        if value_id != self.incarnations.value_id() {
             self.recount();
             return Timestamp::ZERO;
         }
-        let after = self.lives.term();
+        let after = self.incarnations.term();
         let mut visible_from = Timestamp::MAX;
         if before != after {
             visible_from = before.live_until().min(after.live_until());
         }
         if let Some(parts) = &mut self.parts {
-            visible_from =
-                visible_from.min(Arc::make_mut(parts).follow(before, leased, &self.lives));
+            visible_from = visible_from.min(Arc::make_mut(parts).follow(
+                before,
+                overridden,
+                &self.incarnations,
+            ));
         }
         visible_from
     }
 
     /// Removes a cell without leaving a tombstone.
     pub(crate) fn remove(&mut self, name: &CellName) {
-        if let CellName::Lease(life) = name {
-            self.lives.remove(name);
-            if self.garbage().uses(*life) {
+        if let CellName::TtlOverride(incarnation) = name {
+            self.incarnations.remove(name);
+            if self.garbage().uses(*incarnation) {
                 self.recount();
             }
         } else if let Some(origin) = name.string_origin() {
-            let before = (self.lives.value_id(), self.lives.term());
-            self.lives.remove(name);
-            self.review_lease(Some(Life::begun_by(origin)));
-            if before != (self.lives.value_id(), self.lives.term()) {
+            let before = (self.incarnations.value_id(), self.incarnations.term());
+            self.incarnations.remove(name);
+            self.review_ttl_override(Some(Incarnation::begun_by(origin)));
+            if before != (self.incarnations.value_id(), self.incarnations.term()) {
                 self.follow_value();
             }
         } else if let Some(parts) = &mut self.parts {
-            let old = Arc::make_mut(parts).remove(name.into(), &self.lives);
-            self.review_lease(old.map(|it| it.life()));
+            let old = Arc::make_mut(parts).remove(name.into(), &self.incarnations);
+            self.review_ttl_override(old.map(|it| it.incarnation()));
         }
     }
 
-    /// Notes in the lease of `life` whether anything belongs to that life.
-    fn review_lease(&mut self, life: Option<Life>) {
-        if let Some(life) = life.filter(|_| self.lives.leases().len() > 1) {
-            self.lives.set_lease_used(life, self.garbage().uses(life));
+    /// Notes in the TTL override of `incarnation` whether anything belongs to that incarnation.
+    fn review_ttl_override(&mut self, incarnation: Option<Incarnation>) {
+        if let Some(incarnation) =
+            incarnation.filter(|_| self.incarnations.ttl_overrides().len() > 1)
+        {
+            self.incarnations
+                .set_ttl_override_used(incarnation, self.garbage().uses(incarnation));
         }
     }
 
-    fn review_leases(&mut self) {
-        if self.lives.leases().len() > 1 {
-            let lives: Vec<_> = self.lives.leases().iter().map(|it| it.life).collect();
-            for life in lives {
-                self.review_lease(Some(life));
+    fn review_ttl_overrides(&mut self) {
+        if self.incarnations.ttl_overrides().len() > 1 {
+            let incarnations: Vec<_> = self
+                .incarnations
+                .ttl_overrides()
+                .iter()
+                .map(|it| it.incarnation)
+                .collect();
+            for incarnation in incarnations {
+                self.review_ttl_override(Some(incarnation));
             }
         }
     }
@@ -232,14 +249,14 @@ impl KeyCells {
     /// Adopts the key's new version, and erases the cells that are older than it. Returns the
     /// number of cells that it has counted again.
     pub(crate) fn set_version(&mut self, version: Option<&Version>) -> usize {
-        let former = self.lives.version_id().map(Life::begun_by);
-        self.lives.set_version(version);
+        let former = self.incarnations.version_id().map(Incarnation::begun_by);
+        self.incarnations.set_version(version);
         let recounted = self.follow_value();
         if version.is_none() {
-            self.review_lease(former);
+            self.review_ttl_override(former);
             return recounted;
         }
-        self.review_leases();
+        self.review_ttl_overrides();
         self.len()
     }
 
@@ -248,7 +265,7 @@ impl KeyCells {
     fn follow_value(&mut self) -> usize {
         // The tombstone of a DELETE is collected while its key is being filled again.
         if let Some(parts) = &mut self.parts
-            && self.lives.value_id().is_none()
+            && self.incarnations.value_id().is_none()
             && parts.is_large()
             && parts.is_independent_of_version()
         {
@@ -256,7 +273,7 @@ impl KeyCells {
             return 0;
         }
         self.recount();
-        self.len() - self.lives.cell_count()
+        self.len() - self.incarnations.cell_count()
     }
 
     /// Returns the next cells of `garbage` in a large key, which may be none. Returns `None` once
@@ -270,18 +287,18 @@ impl KeyCells {
     /// Removes the values whose deadline is at most `upto`. The cells stay whole, because a
     /// concurrent touch or PUT may still move their deadline, but count as tombstones.
     pub(crate) fn expire(&mut self, upto: Timestamp) {
-        let before = self.lives.term();
-        self.lives.expire(upto);
+        let before = self.incarnations.term();
+        self.incarnations.expire(upto);
         if let Some(parts) = &mut self.parts {
             let parts = Arc::make_mut(parts);
-            parts.follow(before, None, &self.lives);
-            parts.expire(upto, &self.lives);
+            parts.follow(before, None, &self.incarnations);
+            parts.expire(upto, &self.incarnations);
         }
     }
 
     fn recount(&mut self) {
         if let Some(parts) = &mut self.parts {
-            *parts = parts.recounted(&self.lives).into();
+            *parts = parts.recounted(&self.incarnations).into();
         }
     }
 
@@ -308,25 +325,25 @@ impl KeyCells {
 
 /// Queries.
 impl KeyCells {
-    /// Returns the number of cells, including leases.
+    /// Returns the number of cells, including TTL overrides.
     pub(crate) fn len(&self) -> usize {
-        self.lives.cell_count() + self.parts.as_ref().map_or(0, |it| it.cells().len())
+        self.incarnations.cell_count() + self.parts.as_ref().map_or(0, |it| it.cells().len())
     }
 
     /// Returns the names and IDs of all cells.
     pub(crate) fn headers(&self) -> impl Iterator<Item = CellHeader<'_>> {
-        self.lives
+        self.incarnations
             .headers_after(None)
             .chain(self.stored_cells().map(stored::StoredCell::header))
     }
 
     pub(crate) fn version_id(&self) -> Option<WriteId> {
-        self.lives.version_id()
+        self.incarnations.version_id()
     }
 
     /// True if the key has been touched, or saved with a new deadline.
-    pub(crate) fn has_lease(&self) -> bool {
-        self.lives.leases().len() > 0
+    pub(crate) fn has_ttl_override(&self) -> bool {
+        self.incarnations.ttl_overrides().len() > 0
     }
 
     /// True if the value at `now` is too large for one response.
@@ -357,34 +374,35 @@ impl KeyCells {
 
     pub(crate) fn get(&self, name: &CellName) -> Option<Arc<Cell>> {
         let part = || Some(self.parts.as_ref()?.cells().get(name.into())?.to_cell());
-        self.lives.get(name).or_else(part)
+        self.incarnations.get(name).or_else(part)
     }
 
     fn id_of(&self, name: &CellName) -> Option<WriteId> {
         let part = || Some(self.parts.as_ref()?.cells().get(name.into())?.id());
-        self.lives.id_of(name).or_else(part)
+        self.incarnations.id_of(name).or_else(part)
     }
 
-    /// Returns the largest write ID of any lease or string, and of any patch that was applied.
+    /// Returns the largest write ID of any TTL override or string, and of any patch that was applied.
     pub(crate) fn newest(&self) -> Option<WriteId> {
         let mut newest = self.parts.as_ref().and_then(|it| it.newest);
-        self.lives.visit_ids(|id| newest = newest.max(Some(id)));
+        self.incarnations
+            .visit_ids(|id| newest = newest.max(Some(id)));
         newest
     }
 
-    /// See [`Lives::record_content`].
+    /// See [`Incarnations::record_content`].
     pub(crate) fn record_content(&self) -> Option<(Option<&Value>, Timestamp)> {
-        self.lives.record_content()
+        self.incarnations.record_content()
     }
 
-    /// Returns the content of the version as its PUT has written it, if a lease may override that.
-    pub(crate) fn unleased_content(&self) -> Option<Content> {
-        self.lives.unleased_content()
+    /// Returns the content of the version as its PUT has written it, if a TTL override may override that.
+    pub(crate) fn original_content(&self) -> Option<Content> {
+        self.incarnations.original_content()
     }
 
     pub(crate) fn garbage(&self) -> KeyGarbage<'_> {
         KeyGarbage {
-            lives: &self.lives,
+            incarnations: &self.incarnations,
             parts: self.parts.as_deref(),
         }
     }
@@ -400,28 +418,28 @@ impl KeyCells {
     /// True if a value that is not removed yet has a deadline beyond `after` and up to `upto`.
     pub(crate) fn expires_between(&self, after: Timestamp, upto: Timestamp) -> bool {
         let deadlines = after.next()..=upto.min(Timestamp::MAX.previous());
-        deadlines.contains(&self.lives.term().live_until())
+        deadlines.contains(&self.incarnations.term().live_until())
             || self
-                .groups()
+                .buckets()
                 .is_some_and(|it| it.ending_in(deadlines).next().is_some())
     }
 
-    /// Returns the bounds of the times up to which the version and the groups have a value.
+    /// Returns the bounds of the times up to which the version and the buckets have a value.
     fn ends(&self) -> TimeBounds {
-        let mut ends = self.groups().map(Groups::ends).unwrap_or_default();
-        let until = self.lives.term().live_until();
+        let mut ends = self.buckets().map(ExpiryBuckets::ends).unwrap_or_default();
+        let until = self.incarnations.term().live_until();
         if until > Timestamp::ZERO {
             ends.include(until);
         }
         ends
     }
 
-    fn groups(&self) -> Option<&Groups> {
-        self.parts.as_deref().map(Parts::groups)
+    fn buckets(&self) -> Option<&ExpiryBuckets> {
+        self.parts.as_deref().map(Parts::buckets)
     }
 
-    fn live_groups(&self, now: Timestamp) -> impl Iterator<Item = &Group> {
-        self.groups()
+    fn live_buckets(&self, now: Timestamp) -> impl Iterator<Item = &ExpiryBucket> {
+        self.buckets()
             .into_iter()
             .flat_map(move |it| it.live_at(now))
     }
@@ -429,21 +447,23 @@ impl KeyCells {
     /// Returns the longest time to live of the parts that [`KeyCells::expire`] would remove.
     pub(crate) fn longest_ttl_ms(&self, upto: Timestamp) -> u64 {
         let version = self
-            .lives
-            .leading_life()
-            .zip(Some(self.lives.term().live_until()));
-        let groups = self.groups().into_iter().flat_map(|it| it.expiring(upto));
-        let ends = groups
+            .incarnations
+            .leading_incarnation()
+            .zip(Some(self.incarnations.term().live_until()));
+        let buckets = self.buckets().into_iter().flat_map(|it| it.expiring(upto));
+        let ends = buckets
             .filter(|it| !it.follows_version)
-            .map(|it| (it.life, it.deadline))
+            .map(|it| (it.incarnation, it.deadline))
             .chain(version);
-        let ttls = ends.filter(|(_, end)| *end <= upto).map(|(life, end)| {
-            let given_at = self
-                .lives
-                .lease(life)
-                .map_or(life.began(), |it| it.id.timestamp);
-            end.ms().saturating_sub(given_at.ms())
-        });
+        let ttls = ends
+            .filter(|(_, end)| *end <= upto)
+            .map(|(incarnation, end)| {
+                let given_at = self
+                    .incarnations
+                    .ttl_override(incarnation)
+                    .map_or(incarnation.began(), |it| it.id.timestamp);
+                end.ms().saturating_sub(given_at.ms())
+            });
         ttls.max().unwrap_or(0)
     }
 
@@ -452,16 +472,19 @@ impl KeyCells {
         self.ends().last
     }
 
-    /// Sums the hashes of the cells and of the hidden names that end at these times. Leases
+    /// Sums the hashes of the cells and of the hidden names that end at these times. TTL overrides
     /// have no hash, so a touch changes no fingerprint.
     pub(crate) fn hash_of(&self, key: &Key, ends: RangeInclusive<Timestamp>) -> u64 {
         let leader = self
-            .lives
+            .incarnations
             .leader()
             .filter(|it| !it.is_removed && ends.contains(&it.deadline));
         let string = leader.map_or(0, |it| {
             // This cancels the hash of a PUT's record, which another replica may have collected.
-            let put = self.lives.version_life().and(self.version_id());
+            let put = self
+                .incarnations
+                .version_incarnation()
+                .and(self.version_id());
             let record = put.map_or(0, |id| fingerprint(key, Some(id)));
             fingerprint(key, Some(it.cell.id)).wrapping_sub(record)
         });
@@ -474,21 +497,23 @@ impl KeyCells {
             return 0;
         };
         let is_selected = |end| end > Timestamp::ZERO && ends.contains(&end);
-        let mut sum = parts.groups().hash_of(&ends);
-        if is_selected(self.lives.term().live_until()) {
+        let mut sum = parts.buckets().hash_of(&ends);
+        if is_selected(self.incarnations.term().live_until()) {
             sum = sum.wrapping_add(parts.hidden().hash);
         }
-        // Of the parts that follow a string, readers see only the shares of its life. Another replica
+        // Of the parts that follow a string, readers see only the shares of its incarnation. Another replica
         // may have collected the rest.
-        if let Some(leader) = self.lives.leader() {
-            let is_unseen = |it: &&Group| it.sums.shares == 0 || it.key.life != leader.life;
-            for group in parts
-                .groups()
+        if let Some(leader) = self.incarnations.leader() {
+            let is_unseen = |it: &&ExpiryBucket| {
+                it.sums.shares == 0 || it.key.incarnation != leader.incarnation
+            };
+            for bucket in parts
+                .buckets()
                 .followers()
                 .filter(is_unseen)
                 .filter(|it| is_selected(it.live_until()))
             {
-                sum = sum.wrapping_sub(group.sums.hash);
+                sum = sum.wrapping_sub(bucket.sums.hash);
             }
         }
         sum
@@ -500,11 +525,11 @@ impl KeyCells {
             return StoreSummary::default();
         }
         // The record of a version shares its text of the key.
-        let own_key = self.lives.version_id().is_none().then_some(key);
+        let own_key = self.incarnations.version_id().is_none().then_some(key);
         let bytes = self.structure_weight()
             + own_key.map_or(0, |key| weights::text(key.as_bytes().len()))
             + self.deps.weight()
-            + self.lives.value_weight();
+            + self.incarnations.value_weight();
         let has_value = self.live_until() > Timestamp::ZERO;
         let mut tombstones = self.garbage().tombstone_summary();
         if !has_value {
@@ -533,13 +558,13 @@ impl KeyCells {
 
     /// True if the key has one string and nothing else.
     pub(crate) fn is_lone_string(&self) -> bool {
-        self.parts.is_none() && self.lives.lone_string().is_some()
+        self.parts.is_none() && self.incarnations.lone_string().is_some()
     }
 
     /// Returns the memory of the parts and of the fixed structures, in the working form.
     pub(crate) fn working_weight(&self) -> usize {
         let parts = self.parts.as_deref().map_or(0, Parts::weight);
-        weights::KEY_CELLS + parts + self.lives.structure_weight()
+        weights::KEY_CELLS + parts + self.incarnations.structure_weight()
     }
 
     /// Returns the memory of the parts and of the fixed structures, in the form at rest.
@@ -550,8 +575,12 @@ impl KeyCells {
         let Some(parts) = self.parts.as_ref().filter(|it| it.is_small()) else {
             return self.working_weight();
         };
-        let lives = usize::from(!self.lives.is_empty()) * weights::PACKED_LIVES;
-        weights::PACKED_KEY + lives + parts.packed_weight() + self.lives.structure_weight()
+        let incarnations =
+            usize::from(!self.incarnations.is_empty()) * weights::PACKED_INCARNATIONS;
+        weights::PACKED_KEY
+            + incarnations
+            + parts.packed_weight()
+            + self.incarnations.structure_weight()
     }
 
     /// Returns the dependencies of the patches and touches, apart from those that every owner has.
@@ -582,7 +611,7 @@ impl KeyCells {
     pub(crate) fn to_writes(&self, key: &Key) -> impl Iterator<Item = Write> {
         let parts = self.stored_cells().map(stored::StoredCell::to_cell);
         let mut changes = self
-            .lives
+            .incarnations
             .written_since(None, None)
             .chain(parts)
             .map(CellChange::Set);

@@ -5,7 +5,7 @@
 //! 1. The node must be serving, have room, and know the time.
 //! 2. The replica must have the request's dependencies. Otherwise the request waits (`waiting`).
 //! 3. A read goes to the store. A write is checked by the store if it depends on its key's state,
-//!    reserves its `room`, and gets its ID (`writing`).
+//!    reserves its `room`, and gets its ID (`pipeline`).
 //!
 //! Invariants:
 //! - The store gets a write before any request that depends on it, if the caller performs the
@@ -20,25 +20,25 @@ mod effect;
 mod key_map;
 mod node_state;
 pub mod parking;
+mod patch_queues;
 mod pauses;
+mod pipeline;
 mod request;
 mod room;
-mod turns;
 mod waiting;
-mod writing;
 
 pub use self::checks::CheckStamp;
 use self::effect::Effects;
-pub use self::effect::{Commit, GateEffect, GateEvent, Occurrence, PendingWrite, WriteCheck};
+pub use self::effect::{Commit, GateEffect, GateEvent, GateMetric, PendingWrite, WriteCheck};
 pub use self::node_state::NodeState;
 use self::pauses::PauseDetector;
+use self::pipeline::{WriteContext, WritePipeline};
 pub use self::request::{
     ClientOutcome, ClientResponse, FeedStart, GateRequest, GroupRequest, Operation, ReplyChannel,
     ReplyTo,
 };
 pub use self::room::{GroupRoom, RoomReport, RoomReporter};
-use self::waiting::WaitingRoom;
-use self::writing::{WriteContext, Writing};
+use self::waiting::ParkedRequests;
 use crate::core::Millis;
 use crate::core::clock::wall_time::{TimeSupport, WallTime};
 use crate::core::id::Key;
@@ -72,8 +72,8 @@ pub struct GateConfig {
 /// The requests that are in progress at one node. `C` is their [`ReplyChannel`].
 #[derive(Debug)]
 pub struct Gate<C> {
-    waiting: WaitingRoom<C>,
-    writing: Writing<C>,
+    waiting: ParkedRequests<C>,
+    pipeline: WritePipeline<C>,
     pauses: PauseDetector,
     is_disk_full: bool,
     effects: Effects<C>,
@@ -83,9 +83,9 @@ impl<C: ReplyChannel> Gate<C> {
     /// Returns the gate of a node that starts at `now`.
     pub fn new(config: GateConfig, now: Millis) -> Self {
         Self {
-            writing: Writing::new(config.max_drift_ms, config.roles.clone()),
+            pipeline: WritePipeline::new(config.max_drift_ms, config.roles.clone()),
             pauses: PauseDetector::new(config.tick_ms, now),
-            waiting: WaitingRoom::new(config),
+            waiting: ParkedRequests::new(config),
             is_disk_full: false,
             effects: Effects::new(),
         }
@@ -101,12 +101,12 @@ impl<C: ReplyChannel> Gate<C> {
                     node,
                     effects: &mut self.effects,
                 };
-                self.writing.finish_check(check, verdict, &mut context);
+                self.pipeline.finish_check(check, verdict, &mut context);
             }
-            GateEvent::Delivered(writes) => self.writing.apply_writes(writes, &mut self.effects),
+            GateEvent::Delivered(writes) => self.pipeline.apply_writes(writes, &mut self.effects),
             GateEvent::Repaired(page, released) => {
-                self.writing.apply_page(page, &mut self.effects);
-                self.writing.apply_writes(released, &mut self.effects);
+                self.pipeline.apply_page(page, &mut self.effects);
+                self.pipeline.apply_writes(released, &mut self.effects);
             }
             GateEvent::Staged(step) => self.effects.push(GateEffect::Stage(step)),
             GateEvent::Tick => self.pauses.tick(node.now),
@@ -124,7 +124,7 @@ impl<C: ReplyChannel> Gate<C> {
                 }
             }
             GateEvent::DiskFull(is_full) => self.is_disk_full = is_full,
-            GateEvent::StoreRoom(report) => self.writing.update_room(report),
+            GateEvent::StoreRoom(report) => self.pipeline.update_room(report),
             GateEvent::Evict(keys) => self.evict(keys, node),
         }
         self.release_parked(node);
@@ -154,7 +154,7 @@ impl<C: ReplyChannel> Gate<C> {
             node.replica.admit(RequestScope::All, &request.metadata)?;
         }
         let mut room = self
-            .writing
+            .pipeline
             .room()
             .for_group(request.writes_cache, promised_bytes as u64)?;
         if self.is_disk_full || node.replica.is_out_of_memory() {
@@ -198,7 +198,7 @@ impl<C: ReplyChannel> Gate<C> {
 
     /// Returns the number of patches that wait for an earlier one of their key.
     pub fn waiting_patches(&self) -> usize {
-        self.writing.waiting()
+        self.pipeline.waiting()
     }
 
     /// Evicts as many of `keys` as the node can write now. Half of the mailboxes' room stays for
@@ -216,7 +216,7 @@ impl<C: ReplyChannel> Gate<C> {
             effects: &mut self.effects,
             wall,
         };
-        self.writing.evict(keys, &mut context);
+        self.pipeline.evict(keys, &mut context);
     }
 
     /// Tries each parked request again once its awaited dependency is met.
@@ -318,7 +318,7 @@ impl<C: ReplyChannel> Gate<C> {
         node.room = node.room.saturating_sub(1);
         // A feed that depends on lost writes resets its watch, and reports no loss.
         if admission.has_losses() && !matches!(operation, Operation::OpenFeed(_)) {
-            self.effects.push(GateEffect::Count(Occurrence::LostWrites));
+            self.effects.push(GateEffect::Count(GateMetric::LostWrites));
         }
         let now = node.replica.time_for(&metadata, wall);
         let metadata = admission.without_losses(metadata);
@@ -331,7 +331,7 @@ impl<C: ReplyChannel> Gate<C> {
                     effects: &mut self.effects,
                     wall,
                 };
-                return self.writing.start(
+                return self.pipeline.start(
                     PendingWrite {
                         write,
                         metadata,
@@ -343,7 +343,7 @@ impl<C: ReplyChannel> Gate<C> {
             Operation::Write(_) => {
                 let is_passing = !self.is_disk_full
                     && node.replica.is_out_of_memory()
-                    && self.writing.room().can_evict();
+                    && self.pipeline.room().can_evict();
                 let refusal = if is_passing {
                     ClientRefusal::Evicting
                 } else {

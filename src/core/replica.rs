@@ -51,15 +51,15 @@ use self::lifecycle::Lifecycle;
 use self::peers::Peers;
 use self::peers::level::Levels;
 use self::progress::digests::Digests;
-use self::progress::garbage::Garbage;
+use self::progress::garbage::GcState;
 use self::progress::retention::Retention;
 use self::progress::stable_clocks::StableClocks;
 use self::progress::watermarks::Watermarks;
 use self::recovery::bootstrap::Bootstrap;
 use self::recovery::catch_up::CatchUp;
 use self::recovery::data_losses::DataLosses;
-use self::recovery::merging::{MergeStep, Merging, Return};
-use self::recovery::repair::requests::{Purpose, RepairRequests};
+use self::recovery::merging::{MergeStep, Merging, RejoinKind};
+use self::recovery::repair::requests::{RepairReason, RepairRequests};
 use self::time::Timekeeper;
 use super::accounting::memory::MemoryPressure;
 use crate::core::Millis;
@@ -88,7 +88,7 @@ pub use self::event::{Clocks, Continuation, EndedRepair, ReplicaEvent, Replies};
 pub use self::health::ReplicaHealth;
 pub use self::recovery::catch_up::CatchUpStatus;
 pub use self::recovery::data_losses::ShardLoss;
-pub use self::recovery::loss_reports::{DroppedTombstones, LossReports, LostWrites};
+pub use self::recovery::loss_reports::{DroppedTombstones, LossReports, LostWriteReport};
 use self::recovery::member_progress;
 pub use self::recovery::member_progress::{ClusterCondition, MemberProgress};
 pub use self::recovery::merging::MergeMarks;
@@ -204,7 +204,7 @@ pub struct Replica {
     watch_history: WatchHistory,
     lifecycle: Lifecycle,
     catch_up: CatchUp,
-    garbage: Garbage,
+    garbage: GcState,
     /// `None` if the node has no data directory.
     disk: Option<PersistSchedule>,
     /// The number of keys, tombstones and cells that the store has last reported.
@@ -259,7 +259,7 @@ impl Replica {
             watch_history: WatchHistory::default(),
             lifecycle: Lifecycle::default(),
             catch_up: CatchUp::new(now),
-            garbage: Garbage::default(),
+            garbage: GcState::default(),
             disk: None,
             store_entries: 0,
             span_ceiling_ms: None,
@@ -308,7 +308,7 @@ impl Replica {
         if cluster.was_forgotten(own, before.generation(own))
             && !before.was_forgotten(own, before.generation(own))
         {
-            self.merging.record_return(Return::Forgotten);
+            self.merging.record_return(RejoinKind::Forgotten);
         }
         self.watch_history.record_ended_runs(
             &self.slots,
@@ -366,7 +366,7 @@ impl Replica {
             self.merging
                 .inspect_heartbeat(&self.peers, &self.slots, &heartbeat, closed);
             // Only a touch can extend a key that another replica has collected.
-            if self.level() >= Level::Lives {
+            if self.level() >= Level::Incarnations {
                 self.merging.inspect_return(&self.slots, &heartbeat, closed);
             }
         }
@@ -569,7 +569,7 @@ impl Replica {
         (wall.support != TimeSupport::Pending).then(|| self.time.pin(time, now))
     }
 
-    /// Returns how far a shared client can depend on the writers of the shards that are far behind,
+    /// Returns how far a node session can depend on the writers of the shards that are far behind,
     /// without waiting for a repair. The `outsiders` of its site stand in for no owner in it.
     pub fn backlog(&mut self, outsiders: &BTreeSet<Member>, now: Millis) -> Backlog {
         self.backlogs
@@ -652,7 +652,8 @@ impl Replica {
         let stable_upto = self.stable_upto();
         let step = self.merging.settle(&self.peers, &self.slots, stable_upto);
         if step == MergeStep::Began {
-            self.requests.cancel(|it| it.purpose == Purpose::Compare);
+            self.requests
+                .cancel(|it| it.purpose == RepairReason::Compare);
         }
         step
     }

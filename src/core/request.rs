@@ -18,6 +18,6 @@ pub use self::answer::{Answer, AnswerHead, AnswerPart, Extent};
 pub use self::copy::CopyStep;
 pub use self::edit::{Addition, Edit, PARTS_PER_STEP, Push, ScoreOptions};
 pub use self::outcome::{KeyOutcome, KeyResult};
-pub use self::query::{Edge, ElementSearch, KeyQuery, MemberRange, RedisType};
+pub use self::query::{ElementSearch, KeyQuery, MemberRange, RangeBound, RedisType};
 pub use self::refusal::ClientRefusal;
 pub use self::write::{Change, ClientWrite, Expire, WriteOptions};

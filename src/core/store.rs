@@ -44,9 +44,9 @@ pub use self::cleanup::late_writes::LateEviction;
 pub use self::cleanup::limits::{CacheShare, FreeBytes, LimitReporter, StoreLimits, StoreUsage};
 pub use self::cleanup::presumed_expiry::PresumedExpiry;
 use self::cleanup::pruning::PruningPass;
-use self::cleanup::retained_tombstones::KeptTombstones;
+use self::cleanup::retained_tombstones::RetainedTombstones;
 use self::cleanup::tombstones::Collector;
-pub use self::cleanup::tombstones::{Collection, DeleteRetention};
+pub use self::cleanup::tombstones::{CollectionResult, DeleteRetention};
 pub use self::clients::WritePlan;
 pub use self::jobs::GarbageBounds;
 pub(crate) use self::jobs::{Job, JobEffect, Jobs};
@@ -115,7 +115,7 @@ pub enum ApplyOutcome {
 #[derive(Debug, Default)]
 pub struct Store {
     keyspace: Keyspace,
-    kept: KeptTombstones,
+    kept: RetainedTombstones,
     pruning: PruningPass,
     conflicts: Conflicts,
     /// True while a member that is down keeps the store from collecting tombstones.
@@ -401,7 +401,11 @@ impl Store {
 
     /// Like [`Store::collect_tombstones`], but keeps those that a member which is away may need, as
     /// far as `limits` leave room.
-    pub fn collect_garbage(&mut self, bounds: &GarbageBounds, limits: StoreLimits) -> Collection {
+    pub fn collect_garbage(
+        &mut self,
+        bounds: &GarbageBounds,
+        limits: StoreLimits,
+    ) -> CollectionResult {
         self.collector(bounds).collect(limits)
     }
 

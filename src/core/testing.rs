@@ -248,7 +248,7 @@ pub(crate) fn write_for(
     now: Timestamp,
 ) -> Option<Write> {
     let context = PatchContext {
-        has_lives: true,
+        has_incarnations: true,
         ..PatchContext::of(id.writer)
     };
     write_in(context, store, request, id, now)
@@ -262,7 +262,7 @@ pub(crate) fn write_with_strings(
     now: Timestamp,
 ) -> Option<Write> {
     let context = PatchContext {
-        has_lives: true,
+        has_incarnations: true,
         has_strings: true,
         has_shares: true,
         ..PatchContext::of(id.writer)

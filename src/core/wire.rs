@@ -45,7 +45,7 @@ pub use crate::core::store::{RepairPage, RepairPart};
 use crate::core::write::Write;
 
 pub use self::forward::{ForwardRequest, ForwardResponse};
-pub use self::level::{LIVES_VERSION, Level, PATCH_VERSION, STRINGS_VERSION};
+pub use self::level::{INCARNATIONS_VERSION, Level, PATCH_VERSION, STRINGS_VERSION};
 use self::version::VersionRange;
 
 /// The oldest version of the peer protocol that this release speaks.
@@ -54,7 +54,7 @@ pub const PROTOCOL: u8 = 7;
 /// The first version with open pages, detached values and shared reads.
 pub const MEMORY_VERSION: u8 = 10;
 
-/// The first protocol version with detours, delegated commands, and leases and strings in
+/// The first protocol version with detours, delegated commands, and TTL overrides and strings in
 /// fragments.
 pub const DETOUR_VERSION: u8 = 12;
 
@@ -358,7 +358,7 @@ pub enum RepairQuery {
     },
     /// Asks for further cells of an open page. The request repeats the number of that page's.
     Fragment(FragmentQuery),
-    /// Like `PagedWrites`, but the fragments may also have leases and strings. Only from protocol
+    /// Like `PagedWrites`, but the fragments may also have TTL overrides and strings. Only from protocol
     /// 12 on.
     PagedCells {
         /// The slots to repair.

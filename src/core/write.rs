@@ -4,15 +4,15 @@
 //! one with the larger write ID is current (last writer wins, protocol §3).
 //!
 //! The write of a PUT has a [`value`]. The write of a [`patch`] has a [`cell`] for each part of the
-//! value that it changes. The cells follow from a [`plan`], and belong to a [`life`].
+//! value that it changes. The cells follow from a [`plan`], and belong to a [`incarnation`].
 
 pub mod boxes;
 pub mod cell;
 mod cell_name;
 pub mod decimal;
 pub mod element;
+pub mod incarnation;
 pub(crate) mod label;
-pub mod life;
 pub mod patch;
 pub mod plan;
 pub mod score;

@@ -7,14 +7,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::core::clock::Clock;
 use crate::core::clock::vector_clock::StableClock;
-use crate::core::replica::{DroppedTombstones, LossReports, LostWrites};
+use crate::core::replica::{DroppedTombstones, LossReports, LostWriteReport};
 
 /// The order of the fields is part of the stored format.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct LossRecord {
     dropped: DroppedTombstones,
     /// `None` if unchanged since the previous checkpoint of the segment.
-    lost: Option<Vec<LostWrites>>,
+    lost: Option<Vec<LostWriteReport>>,
     /// The stable parts of the clocks in `lost`, as far as the node knows more than their IDs. It
     /// needs them to see that the writes have returned.
     stable_clocks: Vec<Arc<Clock>>,

@@ -174,12 +174,12 @@ pub struct ReadWaiver {
     pub reply: Reply<Waiver>,
 }
 
-/// Service → `Causality`: asks which writes a shared client would have to await a repair for.
+/// Service → `Causality`: asks which writes a node session would have to await a repair for.
 #[derive(Debug)]
 pub struct ReadBacklog {
     /// The members outside this node's site, which stand in for no owner in it.
     pub outsiders: BTreeSet<Member>,
-    /// Receives the writes for which the shared client should not wait.
+    /// Receives the writes for which the node session should not wait.
     pub reply: Reply<Backlog>,
 }
 

@@ -7,6 +7,7 @@
 mod carried_expiry;
 pub(crate) mod command;
 mod group;
+pub(crate) mod key_locks;
 mod listed;
 pub(crate) mod origin;
 pub(crate) mod queue;
@@ -17,7 +18,6 @@ mod runs;
 pub(crate) mod script;
 pub(crate) mod seating;
 pub(crate) mod transaction;
-pub(crate) mod turns;
 
 use std::cell::OnceCell;
 use std::rc::Rc;
@@ -30,11 +30,11 @@ use tokio::time::{Instant, sleep, timeout};
 
 use self::command::Command;
 use self::group::GroupRun;
+use self::key_locks::{KeyLockGuard, KeyLockKind, KeyLocks};
 use self::origin::Origin;
 use self::queue::CommandQueue;
 use self::runs::Run;
 use self::transaction::Transaction;
-use self::turns::{KeyTurns, Turn, TurnKind};
 use super::commands::call::{Call, Outcome};
 use super::commands::context::{Context, NextExpiry};
 use super::commands::increments;
@@ -51,7 +51,7 @@ use super::state::watches::Watches;
 use crate::core::id::{Address, Key, ShardId};
 use crate::core::roles::KeyHome;
 use crate::metrics::Metrics;
-use crate::service::{Caller, Router, SharedClient, StepCause};
+use crate::service::{Caller, NodeSession, Router, StepCause};
 
 /// A command starts again for this long while its key changes, or while it finds no memory.
 const REPEAT_TIME: Duration = Duration::from_secs(3);
@@ -185,11 +185,11 @@ enum Within<'r> {
 #[derive(Debug)]
 pub(crate) struct Executor {
     pub(crate) port: Arc<PortState>,
-    pub(crate) store: SharedClient,
+    pub(crate) store: NodeSession,
     /// The same with [`PortState::global_metadata`].
-    pub(crate) global_store: SharedClient,
+    pub(crate) global_store: NodeSession,
 
-    pub(crate) turns: Arc<KeyTurns>,
+    pub(crate) key_locks: Arc<KeyLocks>,
     /// Those of the commands that this node serves.
     signatures: Vec<Signature>,
     /// The queue of the connections that have long work.
@@ -201,8 +201,8 @@ pub(crate) struct Executor {
 }
 
 impl Executor {
-    pub(crate) fn new(port: Arc<PortState>, turns: Arc<KeyTurns>, router: Router) -> Self {
-        let mut store = SharedClient::new(router, port.metadata.clone());
+    pub(crate) fn new(port: Arc<PortState>, key_locks: Arc<KeyLocks>, router: Router) -> Self {
+        let mut store = NodeSession::new(router, port.metadata.clone());
         let has_site = port.site.is_some();
         if let Some(site) = &port.site {
             store.serve_site(site.handle.clone());
@@ -216,7 +216,7 @@ impl Executor {
             global_store: store.with_history(port.global_metadata.clone()),
 
             port,
-            turns,
+            key_locks,
             store,
         }
     }
@@ -299,10 +299,10 @@ impl Executor {
         if unit.is_group(context) {
             return Box::pin(group::execute(self, context, unit, origin, diversion)).await;
         }
-        let turn = self.join_turn(context, unit);
+        let key_lock = self.join_key_lock(context, unit);
         // A transaction that is no group has one command, and counts as its EXEC.
-        let divert = |turn: &Turn| {
-            let node = turn
+        let divert = |key_lock: &KeyLockGuard| {
+            let node = key_lock
                 .start()
                 .and_then(|_| diversion(context, unit.commands(), DiversionCause::Queued))?;
             Some(Execution::Diverted(
@@ -311,12 +311,12 @@ impl Executor {
                 DiversionCause::Queued,
             ))
         };
-        if let Some(elsewhere) = divert(&turn) {
+        if let Some(elsewhere) = divert(&key_lock) {
             return Ok(elsewhere);
         }
-        self.await_turn(&turn).await?;
+        self.await_key_lock(&key_lock).await?;
         // The commands that came before may have found a distant owner.
-        if let Some(elsewhere) = divert(&turn) {
+        if let Some(elsewhere) = divert(&key_lock) {
             return Ok(elsewhere);
         }
         let single = |outcome| Answered { count: 1, outcome };
@@ -341,42 +341,43 @@ impl Executor {
         result.map(Execution::Done)
     }
 
-    fn join_turn(&self, context: &Context, unit: Unit) -> Turn<'_> {
-        let turns = &self.turns;
+    fn join_key_lock(&self, context: &Context, unit: Unit) -> KeyLockGuard<'_> {
+        let key_locks = &self.key_locks;
         let (keys, is_exclusive) = match unit {
-            Unit::Command(command, _) => {
-                (turns.hashes(&command.keys), command.is_exclusive(context))
-            }
-            Unit::Run(run) => (turns.hashes(run.keys()), run.is_exclusive(context)),
-            Unit::Transaction(..) => (turns.hashes(unit.keys(context)), true),
+            Unit::Command(command, _) => (
+                key_locks.hashes(&command.keys),
+                command.is_exclusive(context),
+            ),
+            Unit::Run(run) => (key_locks.hashes(run.keys()), run.is_exclusive(context)),
+            Unit::Transaction(..) => (key_locks.hashes(unit.keys(context)), true),
         };
         let kind = if is_exclusive {
-            TurnKind::Exclusive
+            KeyLockKind::Exclusive
         } else {
-            TurnKind::Shared
+            KeyLockKind::Shared
         };
-        turns.join(keys, kind)
+        key_locks.join(keys, kind)
     }
 
     /// Waits for the turn of commands that another node runs.
-    pub(crate) async fn take_turn(
+    pub(crate) async fn take_key_lock(
         &self,
         keys: impl Iterator<Item = &Key>,
-        kind: TurnKind,
-    ) -> CommandResult<Turn<'_>> {
-        let turn = self.turns.join(self.turns.hashes(keys), kind);
-        self.await_turn(&turn).await?;
-        Ok(turn)
+        kind: KeyLockKind,
+    ) -> CommandResult<KeyLockGuard<'_>> {
+        let key_lock = self.key_locks.join(self.key_locks.hashes(keys), kind);
+        self.await_key_lock(&key_lock).await?;
+        Ok(key_lock)
     }
 
     /// Waits for the start of a turn, and until none of its keys is claimed.
-    async fn await_turn(&self, turn: &Turn<'_>) -> CommandResult {
-        if let Some(start) = turn.start() {
+    async fn await_key_lock(&self, key_lock: &KeyLockGuard<'_>) -> CommandResult {
+        if let Some(start) = key_lock.start() {
             let wait = Box::pin(timeout(self.port.client_timeout(), start));
-            wait.await.map_err(|_| CommandError::NoTurn)?;
+            wait.await.map_err(|_| CommandError::NoKeyLock)?;
         }
-        if !turn.try_resume() {
-            Box::pin(turn.resume()).await;
+        if !key_lock.try_resume() {
+            Box::pin(key_lock.resume()).await;
         }
         Ok(())
     }

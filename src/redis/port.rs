@@ -13,8 +13,8 @@ use super::activity::ActivityReport;
 use super::connection::socket::{self, ClientStream};
 use super::connection::{self, Arrival};
 use super::exec::Executor;
+use super::exec::key_locks::KeyLocks;
 use super::exec::origin::SEND_BYTES;
-use super::exec::turns::KeyTurns;
 use super::site::events;
 use super::site::threads::RelayThreads;
 use super::site::waiters::hold::PopHold;
@@ -23,7 +23,7 @@ use super::state::shutdown::StopDelay;
 use super::state::statistics::Counted;
 use crate::metrics::Metrics;
 use crate::service::site::SitePort;
-use crate::service::{NodeHandle, Router, SharedClient, Succession};
+use crate::service::{NodeHandle, NodeSession, Router, Succession};
 
 /// This leaves the node time to pass on its writes and sync its disk before its stop is overdue.
 const SITE_STOP_TIME: Duration = Duration::from_secs(6);
@@ -45,7 +45,7 @@ const LOADING: &[u8] = b"-LOADING the node is loading its data directory\r\n";
 #[derive(Debug)]
 pub(crate) struct Port {
     pub(super) state: Arc<PortState>,
-    turns: Arc<KeyTurns>,
+    key_locks: Arc<KeyLocks>,
     threads: RelayThreads,
 }
 
@@ -54,7 +54,7 @@ impl Port {
     pub(crate) fn new(state: PortState, inline_places: Arc<Semaphore>) -> Self {
         Self {
             state: Arc::new(state),
-            turns: Arc::default(),
+            key_locks: Arc::default(),
             threads: RelayThreads::new(inline_places),
         }
     }
@@ -120,7 +120,7 @@ impl Port {
     pub(crate) async fn stop(&self, router: Router, refuse_connections: impl FnOnce()) -> Duration {
         let began_at = Instant::now();
         let state = &self.state;
-        let store = SharedClient::new(router, state.metadata.clone());
+        let store = NodeSession::new(router, state.metadata.clone());
         let closing = state.shutdown.run(&store, refuse_connections);
         let Some(site) = &state.site else {
             closing.await;
@@ -159,7 +159,7 @@ impl Port {
     fn new_executor(&self, router: Router) -> Rc<Executor> {
         Rc::new(Executor::new(
             self.state.clone(),
-            self.turns.clone(),
+            self.key_locks.clone(),
             router,
         ))
     }

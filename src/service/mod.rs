@@ -20,7 +20,7 @@
 //! | `writes` | batches across shards; a shared wait for the disk |
 //! | `operator` | view changes, resharding, the status and exports |
 //! | `router` | [`Router`]: the entry point for clients' requests |
-//! | `shared_client` | one causal client for all callers of the Redis port |
+//! | `node_session` | one causal client for all callers of the Redis port |
 //! | [`site`] | the Redis port's access to the `Site` actor |
 //! | [`peer`] | inbound calls from other nodes |
 
@@ -29,12 +29,12 @@ mod error;
 mod handle;
 mod local;
 mod log_limit;
+mod node_session;
 mod operator;
 pub mod peer;
 mod reads;
 mod router;
 mod routing;
-mod shared_client;
 pub mod site;
 mod succession;
 mod writes;
@@ -43,14 +43,14 @@ pub use self::error::{PeerError, ServiceError};
 pub use self::handle::NodeHandle;
 pub(crate) use self::handle::{HandleEdges, HandleParts};
 pub(crate) use self::log_limit::LogLimiter;
+pub(crate) use self::node_session::group::{Group, GroupPlan, StepCause, Trial};
+pub(crate) use self::node_session::shared_metadata::SharedMetadata;
+pub(crate) use self::node_session::{Caller, NodeSession};
 pub use self::operator::status::SharedPoll;
 pub use self::operator::{admin, catch_up, export};
 pub use self::reads::snapshot::{KeyCount, RequestContext};
 pub use self::reads::watch::{Watch, WatchRequest};
 pub use self::router::{Router, availability, examination};
-pub(crate) use self::shared_client::group::{Group, GroupPlan, StepCause, Trial};
-pub(crate) use self::shared_client::shared_metadata::SharedMetadata;
-pub(crate) use self::shared_client::{Caller, SharedClient};
 pub use self::succession::Succession;
 pub use self::writes::batch::{Batch, BatchResponse};
 pub(crate) use crate::messages::shared_value::SharedValue;

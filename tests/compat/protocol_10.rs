@@ -16,14 +16,14 @@ use causet::core::wire::{
     ForwardRequest, Level, RepairQuery, RepairRequest, RepairResponse, RequestedRange, large_write,
 };
 use causet::core::write::cell::{CellName, ValueType};
-use causet::core::write::life::Life;
+use causet::core::write::incarnation::Incarnation;
 use causet::core::write::patch::Patch;
 use causet::core::write::plan::PatchPlan;
 use causet::core::write::{Content, Value, Write};
 use serde::de::DeserializeOwned;
 
 use crate::fixture::Fixtures;
-use crate::protocol_9::write_with_lives;
+use crate::protocol_9::write_with_incarnations;
 use crate::samples::{self, at, calls, forwarding, key, link, value, write_id};
 use crate::shape::Shape;
 
@@ -68,7 +68,7 @@ fn large_writes() -> [Write; 2] {
     ]);
     let changes = PatchPlan::default().changes(Some(&fields), write_id(133));
     [Content::Value(large), Content::Patch(changes)].map(|content| {
-        let mut write = write_with_lives();
+        let mut write = write_with_incarnations();
         Arc::make_mut(&mut write.version).content = content;
         write
     })
@@ -80,13 +80,15 @@ fn the_hello_keeps_its_bytes_at_each_level() {
         latest: FIXTURES.version,
         ..VersionRange::SUPPORTED.at(level)
     };
-    let hellos = [Level::Plain, Level::Mergeable, Level::Lives].map(offered);
+    let hellos = [Level::Plain, Level::Mergeable, Level::Incarnations].map(offered);
     FIXTURES.assert_hellos(hellos.map(link::hello_and_refusal).as_flattened());
 }
 
 #[test]
 fn the_new_frames_keep_their_bytes() {
-    let writes = large_writes().into_iter().chain([write_with_lives()]);
+    let writes = large_writes()
+        .into_iter()
+        .chain([write_with_incarnations()]);
     let batch = DetachedBatch {
         writer: samples::writer(2),
         previous_timestamp: at(140),
@@ -119,7 +121,7 @@ fn the_requests_for_open_pages_keep_their_bytes() {
         CellName::Member("b".into()),
         CellName::Increment("c".into()),
         CellName::Total(write_id(141)),
-        CellName::Lease(Life::begun_by(write_id(142))),
+        CellName::TtlOverride(Incarnation::begun_by(write_id(142))),
     ];
     let starts = names.map(Some).into_iter().chain([None]);
     let fragments = starts.map(|after| {
@@ -159,7 +161,7 @@ fn open_pages_and_fragments_keep_their_bytes() {
                 },
             ),
             fragment(
-                Some(write_with_lives()),
+                Some(write_with_incarnations()),
                 Some(CellName::Member("red".into())),
             ),
             fragment(None, None),

@@ -18,7 +18,7 @@ use causet::core::wire::forward::{
 };
 use causet::core::wire::{self, Heartbeat, Level, ServingStatus, large_write};
 use causet::core::write::cell::{Cell, CellChange, CellContent, CellName};
-use causet::core::write::life::Life;
+use causet::core::write::incarnation::Incarnation;
 use causet::core::write::{Content, Value, Version, Write};
 
 use crate::fixture::Fixtures;
@@ -87,13 +87,16 @@ fn saves_keep_their_bytes() {
 
 #[test]
 fn the_cells_of_level_4_keep_their_bytes() {
-    let life = Life::begun_by(write_id(151));
+    let incarnation = Incarnation::begun_by(write_id(151));
     let string = CellContent::Field(Value::of_string(b"user", true));
     let cells = [
         (CellName::String(write_id(152)), string.clone()),
         (CellName::Rewrite(write_id(153)), string),
-        (CellName::FieldOf("f".into(), life), CellContent::Removed),
-        (CellName::InitialOf(life), CellContent::Amount(11)),
+        (
+            CellName::FieldOf("f".into(), incarnation),
+            CellContent::Removed,
+        ),
+        (CellName::InitialOf(incarnation), CellContent::Amount(11)),
     ];
     let id = write_id(154);
     let change = |(name, content)| {

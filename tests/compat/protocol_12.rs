@@ -14,7 +14,7 @@ use causet::core::wire::relay::{
 };
 use causet::core::wire::{Level, RepairQuery, RequestedRange};
 use causet::core::write::decimal::Decimal;
-use causet::core::write::plan::{PatchPlan, PlannedLife, PlannedShare};
+use causet::core::write::plan::{PatchPlan, PlannedIncarnation, PlannedShare};
 use causet::core::write::share::{Share, ShareAuthor};
 
 use crate::fixture::Fixtures;
@@ -149,7 +149,7 @@ fn the_cells_of_shares_keep_their_bytes() {
     let author = ShareAuthor::new(samples::writer(1), Timestamp::ZERO);
     let changes = |share, ms| {
         let plan = PatchPlan {
-            life: PlannedLife::New,
+            incarnation: PlannedIncarnation::New,
             shares: [share].into(),
             ..PatchPlan::default()
         };

@@ -6,8 +6,8 @@ use causet::core::id::{Key, Zone};
 use causet::core::wire::ForwardResponse;
 use causet::core::wire::forward::OwnerError;
 use causet::core::wire::relay::{
-    CLOSED, Callback, DELAYED, DetourStep, QueueReport, RelayFrame, Takeover, WaiterMessage,
-    Wanted, carried_frame, decode_head,
+    AwaitedParts, CLOSED, Callback, DELAYED, DetourStep, QueueReport, RelayFrame, Takeover,
+    WaiterMessage, carried_frame, decode_head,
 };
 use causet::core::write::Dependencies;
 
@@ -63,7 +63,10 @@ fn the_frames_of_queues_and_listings_keep_their_bytes() {
     let listing = WaiterMessage::List {
         ticket: 7,
         part: 1,
-        keys: vec![(key("jobs"), Wanted::Element), (key("due"), Wanted::Member)],
+        keys: vec![
+            (key("jobs"), AwaitedParts::Element),
+            (key("due"), AwaitedParts::Member),
+        ],
         waited_us: 300,
     };
     let waiters = [listing, WaiterMessage::Unlist(7, 1)].map(|it| RelayFrame::Waiter(it.into()));

@@ -15,7 +15,7 @@ use causet::core::wire::forward::{
 use causet::core::wire::link::VersionRange;
 use causet::core::wire::{self, ForwardRequest, Heartbeat, Level, ServingStatus};
 use causet::core::write::cell::{Cell, CellChange, CellContent, CellName};
-use causet::core::write::life::{Basis, Life, LifeTag};
+use causet::core::write::incarnation::{Basis, Incarnation, IncarnationTag};
 use causet::core::write::patch::Patch;
 use causet::core::write::{Content, Version, Write};
 use serde::de::DeserializeOwned;
@@ -140,18 +140,20 @@ fn expiring_responses() -> [ForwardResponse; 2] {
     ]
 }
 
-pub(crate) fn write_with_lives() -> Write {
-    let life = Life::begun_by(write_id(132));
+pub(crate) fn write_with_incarnations() -> Write {
+    let incarnation = Incarnation::begun_by(write_id(132));
     let cell = |name, content, basis: Option<Basis>| {
         Arc::new(Cell {
             name,
             id: write_id(133),
             deadline: Some(at(60_007)),
             content,
-            tag: basis.map(|basis| LifeTag { life, basis }),
+            tag: basis.map(|basis| IncarnationTag { incarnation, basis }),
         })
     };
-    let lease = |life, content| CellChange::Set(cell(CellName::Lease(life), content, None));
+    let ttl_override = |incarnation, content| {
+        CellChange::Set(cell(CellName::TtlOverride(incarnation), content, None))
+    };
     let member = |basis| {
         cell(
             CellName::Member("red".into()),
@@ -161,9 +163,12 @@ pub(crate) fn write_with_lives() -> Write {
     };
     let total = CellName::Total(write_id(134));
     let changes = [
-        lease(life, CellContent::Lease(Some(value()))),
-        lease(Life::ending_at(Some(at(60_006))), CellContent::Lease(None)),
-        lease(Life::ending_at(None), CellContent::Expired),
+        ttl_override(incarnation, CellContent::TtlOverride(Some(value()))),
+        ttl_override(
+            Incarnation::ending_at(Some(at(60_006))),
+            CellContent::TtlOverride(None),
+        ),
+        ttl_override(Incarnation::ending_at(None), CellContent::Expired),
         CellChange::Set(member(Basis::Nothing)),
         CellChange::Set(member(Basis::Patch(Box::new(write_id(135))))),
         CellChange::Continue(cell(total, CellContent::Amount(9), Some(Basis::Version))),
@@ -184,7 +189,7 @@ fn the_hello_keeps_its_bytes_at_each_level() {
         latest: FIXTURES.version,
         ..VersionRange::SUPPORTED.at(level)
     };
-    let hellos = [Level::Plain, Level::Mergeable, Level::Lives].map(offered);
+    let hellos = [Level::Plain, Level::Mergeable, Level::Incarnations].map(offered);
     FIXTURES.assert_hellos(hellos.map(link::hello_and_refusal).as_flattened());
 }
 
@@ -196,7 +201,7 @@ fn the_progress_keeps_its_bytes_at_level_3_and_at_a_founding_node() {
         ..link::heartbeat(ServingStatus::Serving)
     };
     let states = [
-        (Level::Lives, false),
+        (Level::Incarnations, false),
         (Level::Plain, true),
         (Level::Mergeable, true),
     ];
@@ -204,8 +209,8 @@ fn the_progress_keeps_its_bytes_at_level_3_and_at_a_founding_node() {
 }
 
 #[test]
-fn leases_and_tagged_cells_keep_their_bytes() {
-    FIXTURES.assert_write_responses(&[Some(write_with_lives())]);
+fn ttl_overrides_and_tagged_cells_keep_their_bytes() {
+    FIXTURES.assert_write_responses(&[Some(write_with_incarnations())]);
 }
 
 #[test]

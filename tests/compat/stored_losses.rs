@@ -7,7 +7,7 @@ use std::sync::Arc;
 use causet::core::clock::vector_clock::VectorClock;
 use causet::core::membership::cluster::ClusterState;
 use causet::core::replica::{
-    DroppedTombstones, LossReports, LostWrites, MergeMarks, ReplicaCheckpoint,
+    DroppedTombstones, LossReports, LostWriteReport, MergeMarks, ReplicaCheckpoint,
 };
 use causet::core::sharding::map::ShardMap;
 use causet::core::sharding::slots::SlotSet;
@@ -28,7 +28,7 @@ fn reports() -> LossReports {
     let mut clock = VectorClock::from(samples::clock());
     clock.stabilize(|_, _| true);
     clock.raise(samples::writer(2), at(900));
-    let lost = LostWrites {
+    let lost = LostWriteReport {
         slots: samples::slots(),
         clock,
         found_wall_ms: at(1_000).ms(),

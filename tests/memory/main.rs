@@ -12,9 +12,9 @@ use causet::core::id::timestamp::Timestamp;
 use causet::core::id::writer::{Generation, Member, ShardRange, WriteId, Writer};
 use causet::core::sharding::placement::slot_of_str;
 use causet::core::store::Store;
-use causet::core::write::life::{Basis, Life, LifeTag};
+use causet::core::write::incarnation::{Basis, Incarnation, IncarnationTag};
 use causet::core::write::patch::Patch;
-use causet::core::write::plan::{PatchPlan, PlannedLife};
+use causet::core::write::plan::{PatchPlan, PlannedIncarnation};
 use causet::core::write::{Content, Dependencies, Value, Version, Write};
 use peak_alloc::PeakAlloc;
 
@@ -41,7 +41,7 @@ enum Kind {
     Value {
         bytes: usize,
     },
-    /// A value of this size, and a lease with its copy.
+    /// A value of this size, and a TTL override with its copy.
     Touched {
         bytes: usize,
     },
@@ -151,7 +151,7 @@ impl Shape {
             timestamp: Timestamp::from_ms(2),
             writer: writer(0),
         };
-        let life = Life::begun_by(WriteId {
+        let incarnation = Incarnation::begun_by(WriteId {
             timestamp: id.timestamp.next(),
             ..id
         });
@@ -175,14 +175,14 @@ impl Shape {
         let basis = Basis::Nothing;
         let mut plan = PatchPlan {
             deadline: self.deadline(),
-            life: PlannedLife::Joined(LifeTag { life, basis }),
+            incarnation: PlannedIncarnation::Joined(IncarnationTag { incarnation, basis }),
             ..PatchPlan::default()
         };
         for patch in self.patches() {
             apply(&|id| Content::Patch(plan.changes(Some(&patch), id)));
         }
         if let Kind::Touched { bytes } = self.kind {
-            plan.leases = vec![(life, Some(string(bytes)))];
+            plan.ttl_overrides = vec![(incarnation, Some(string(bytes)))];
             apply(&|id| Content::Patch(plan.changes(None, id)));
         }
     }

@@ -1,4 +1,4 @@
-//! A key ages through many lives while a member is down, so that none of them is collected. The
+//! A key ages through many incarnations while a member is down, so that none of them is collected. The
 //! counted work of each command, and of each step at the member's return, stays bounded.
 
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use causet::core::crdt::take_cell_visits;
 use causet::core::id::Key;
 use causet::core::id::timestamp::Timestamp;
 use causet::core::request::{
-    Addition, Change, ClientWrite, Edge, Edit, Expire, KeyQuery, MemberRange, RedisType,
+    Addition, Change, ClientWrite, Edit, Expire, KeyQuery, MemberRange, RangeBound, RedisType,
     ScoreOptions,
 };
 use causet::core::sharding::placement::slot_of;
@@ -38,7 +38,7 @@ enum KeyType {
     Hash,
     Set,
     SortedSet,
-    /// A sorted set whose only member has a share in each life.
+    /// A sorted set whose only member has a share in each incarnation.
     Shares,
 }
 
@@ -155,7 +155,10 @@ impl AgeingKey {
         let edit = match self.key_type {
             KeyType::Hash => Edit::Remove(RedisType::Hash, labels),
             KeyType::Set => Edit::Remove(RedisType::Set, labels),
-            _ => Edit::RemoveRange(MemberRange::Scores(Edge::Start, Edge::After(score(round)))),
+            _ => Edit::RemoveRange(MemberRange::Scores(
+                RangeBound::Start,
+                RangeBound::After(score(round)),
+            )),
         };
         self.write(&ClientWrite::edit(self.key.clone(), edit));
     }
@@ -297,7 +300,7 @@ fn assert_bounded_work(key_type: KeyType, ending: Ending, rounds: u64) {
     let case = format!("{key_type:?} after {rounds} of {ending:?}, with {cells} cells");
     for store in [&mut aged.store, &mut member] {
         aged.steps.run_job(store, |it| it.expire(now));
-        // The leases of the last strings become unused only at the end of the first pass.
+        // The TTL overrides of the last strings become unused only at the end of the first pass.
         for _ in 0..2 {
             aged.steps
                 .run_job(store, |it| _ = it.collect_tombstones(now));
@@ -328,14 +331,14 @@ fn age_each_type(rounds: u64) {
 }
 
 #[test]
-fn three_thousand_ended_lives_cost_bounded_work() {
+fn three_thousand_ended_incarnations_cost_bounded_work() {
     age_each_type(3_000);
 }
 
 mod long {
     #[test]
     #[ignore = "second tier"]
-    fn a_hundred_thousand_ended_lives_cost_bounded_work() {
+    fn a_hundred_thousand_ended_incarnations_cost_bounded_work() {
         super::age_each_type(100_000);
     }
 }

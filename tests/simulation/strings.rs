@@ -106,7 +106,7 @@ fn the_oracle_excuses_a_missing_write_only_if_a_fault_took_it() {
 }
 
 #[test]
-fn the_oracle_excuses_the_end_of_a_life_that_was_collected_without_a_forgotten_node() {
+fn the_oracle_excuses_the_end_of_an_incarnation_that_was_collected_without_a_forgotten_node() {
     let script = Script::new(3)
         .send_string(0, LOGIN, set(1, 5_000))
         .inject([Fault::CutOff(vec![2])])

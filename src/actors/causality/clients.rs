@@ -5,7 +5,7 @@ use std::time::Duration;
 use actix::{AsyncContext, Context, Handler};
 
 use super::Causality;
-use crate::core::gate::{ClientOutcome, Commit, GateEffect, GateEvent, NodeState, Occurrence};
+use crate::core::gate::{ClientOutcome, Commit, GateEffect, GateEvent, GateMetric, NodeState};
 use crate::core::replica::ReplicaEvent;
 use crate::core::request::ClientRefusal;
 use crate::core::write::PushedWrite;
@@ -127,9 +127,9 @@ impl Causality {
             GateEffect::Stage(step) => edges.stage_cells.tell(StageCells(step)),
             GateEffect::RequestCheckpoint => edges.persist_tick.tell(PersistTick),
             GateEffect::PublishLevel => self.pass_to_replica(ReplicaEvent::LevelRaised, ctx),
-            GateEffect::Count(Occurrence::Parked) => metrics.requests_parked.inc(),
-            GateEffect::Count(Occurrence::ParkingFull) => metrics.parked_overflows.inc(),
-            GateEffect::Count(Occurrence::LostWrites) => {
+            GateEffect::Count(GateMetric::Parked) => metrics.requests_parked.inc(),
+            GateEffect::Count(GateMetric::ParkingFull) => metrics.parked_overflows.inc(),
+            GateEffect::Count(GateMetric::LostWrites) => {
                 metrics.responses_with_losses.inc();
                 log::debug!("a client depends on lost writes");
             }

@@ -15,7 +15,7 @@ use super::transits::Transits;
 use crate::budget::ResponseBudget;
 use crate::core::Millis;
 use crate::core::id::Address;
-use crate::core::redis::home::{CARRIER_AGE_MS, Carrier, DetourSearch, Homes, TICK_MS};
+use crate::core::redis::home::{CARRIER_AGE_MS, DetourPeer, DetourSearch, Homes, TICK_MS};
 use crate::core::sharding::routing::Topology;
 use crate::core::wire::DETOUR_VERSION;
 use crate::core::wire::relay::{Condition, DetourId, DetourStep, RelayFrame, carried_frame};
@@ -227,13 +227,13 @@ impl Detours {
     }
 
     /// Returns `None` unless the link to `peer` can carry a detour.
-    fn carrier(&self, peer: Address, homes: &Homes, now: Millis) -> Option<Carrier> {
+    fn carrier(&self, peer: Address, homes: &Homes, now: Millis) -> Option<DetourPeer> {
         let (_, began_at) = self.links.get(&peer)?;
         let topology = self.topology.get();
         let is_able = now >= began_at + CARRIER_AGE_MS
             && stays(peer, homes)
             && topology.version_for(peer) >= Some(DETOUR_VERSION);
-        is_able.then(|| Carrier {
+        is_able.then(|| DetourPeer {
             round_trip_ms: 2 * topology.distance_to(peer).round_trip_ms(),
             address: peer,
         })

@@ -6,7 +6,7 @@
 use actix::{ActorFutureExt, AsyncContext, Context, Handler, WrapFuture};
 
 use super::Store;
-use crate::core::store::{Collection, DeleteRetention, Job, JobEffect, KeyCensus};
+use crate::core::store::{CollectionResult, DeleteRetention, Job, JobEffect, KeyCensus};
 use crate::core::wire::Digest;
 use crate::messages::causality::{DigestComputed, DigestReport, EvictKeys};
 use crate::messages::lifecycle::MemoryMeasured;
@@ -85,7 +85,7 @@ impl Store {
         }
     }
 
-    fn report_collection(&mut self, collection: Collection, retention: DeleteRetention) {
+    fn report_collection(&mut self, collection: CollectionResult, retention: DeleteRetention) {
         if let Some(tap) = &self.parts.tap {
             let deletes = self.versions.recent_deletes().newest_first();
             for (key, ended) in deletes.take(collection.tombstones) {

@@ -20,16 +20,16 @@ const SHARED_DEPENDENCIES: usize = 48;
 /// The allocation of a clock in a key with cells, without its entries.
 pub(crate) const CLOCK: usize = 32;
 pub(crate) const CLOCK_ENTRY: usize = 48;
-/// The version and the first lease of a key with cells, and its entry in the slot.
+/// The version and the first TTL override of a key with cells, and its entry in the slot.
 pub(crate) const KEY_CELLS: usize = 256;
-/// A further lease, which also moves the first one to the heap.
-pub(crate) const LEASE: usize = 2 * 96;
-/// The sums of a key with cells other than leases, and the entry of such a key in the key index.
+/// A further TTL override, which also moves the first one to the heap.
+pub(crate) const TTL_OVERRIDE: usize = 2 * 96;
+/// The sums of a key with cells other than TTL overrides, and the entry of such a key in the key index.
 pub(crate) const PARTS: usize = 448;
 /// A packed key without its cells, and its entries in the slot and in the key index.
 pub(crate) const PACKED_KEY: usize = 208;
-/// The version and the first lease of a packed key, if it has either.
-pub(crate) const PACKED_LIVES: usize = 160;
+/// The version and the first TTL override of a packed key, if it has either.
+pub(crate) const PACKED_INCARNATIONS: usize = 160;
 /// A packed cell, without its name and value.
 pub(crate) const PACKED_CELL: usize = 14;
 /// The name of a packed total.
@@ -38,10 +38,10 @@ pub(crate) const PACKED_TOTAL: usize = 18;
 pub(crate) const PACKED_SHARE: usize = 28;
 /// A key with only a string, and its entries in the slot and in the key index.
 pub(crate) const LONE_STRING: usize = 176;
-/// The lease of such a key, unless its latest save has written that.
+/// The TTL override of such a key, unless its latest save has written that.
 pub(crate) const SEPARATE_TOUCH: usize = 32;
 /// The sums over the cells that expire together.
-pub(crate) const GROUP: usize = 128;
+pub(crate) const BUCKET: usize = 128;
 /// A cell's entry in its key.
 pub(crate) const CELL_ENTRY: usize = 48;
 /// A member's entry in the order of its sorted set.

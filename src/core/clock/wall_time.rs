@@ -76,7 +76,7 @@ struct Sample {
 
 /// The result of comparing this node's wall clock with the clocks of the other members.
 #[derive(Debug, Clone, Copy)]
-enum Verdict {
+enum ClockVerdict {
     NoMajority,
     Confirmed,
     /// A majority disagrees with this node's clock. Holds the majority's median time, as an offset
@@ -91,7 +91,7 @@ pub struct ClockVote {
     members: usize,
     samples: BTreeMap<Member, Sample>,
     /// The cached result of comparing the clocks, or `None` if it must be computed again.
-    verdict: Option<Verdict>,
+    verdict: Option<ClockVerdict>,
     /// Two values from the last call of `read`: the local wall clock, and the wall time that the
     /// call returned. Both are offsets from the monotonic clock.
     last: Option<(i64, i64)>,
@@ -154,10 +154,10 @@ impl ClockVote {
         let awaits_peers = self.samples.len() + 1 < self.members;
         let is_pending = awaits_peers && self.pending_until.is_some_and(|until| now < until);
         let (in_use, support) = match verdict {
-            Verdict::Confirmed => (own, TimeSupport::Majority),
-            Verdict::Overruled(median) => (median, TimeSupport::Majority),
-            Verdict::NoMajority if is_pending => (in_use_before, TimeSupport::Pending),
-            Verdict::NoMajority => (own, TimeSupport::OwnClock),
+            ClockVerdict::Confirmed => (own, TimeSupport::Majority),
+            ClockVerdict::Overruled(median) => (median, TimeSupport::Majority),
+            ClockVerdict::NoMajority if is_pending => (in_use_before, TimeSupport::Pending),
+            ClockVerdict::NoMajority => (own, TimeSupport::OwnClock),
         };
         self.pending_until = self
             .pending_until
@@ -184,7 +184,7 @@ impl ClockVote {
         self.pending_until
     }
 
-    fn vote(&self, own: i64) -> Verdict {
+    fn vote(&self, own: i64) -> ClockVerdict {
         let peers = self.samples.values().map(|sample| sample.offset);
         let mut offsets: Vec<i64> = peers.chain([own]).collect();
         offsets.sort_unstable();
@@ -195,9 +195,9 @@ impl ClockVote {
             .map(|group| group[(size - 1) / 2])
             .min_by_key(|median| median.abs_diff(own));
         match nearest {
-            None => Verdict::NoMajority,
-            Some(median) if median.abs_diff(own) <= self.max_drift_ms => Verdict::Confirmed,
-            Some(median) => Verdict::Overruled(median),
+            None => ClockVerdict::NoMajority,
+            Some(median) if median.abs_diff(own) <= self.max_drift_ms => ClockVerdict::Confirmed,
+            Some(median) => ClockVerdict::Overruled(median),
         }
     }
 }

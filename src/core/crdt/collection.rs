@@ -9,15 +9,15 @@ use std::borrow::Cow;
 
 use self::version_parts::{MergedPart, PartRef, VersionParts};
 use super::parts::LiveParts;
-use super::parts::groups::Group;
+use super::parts::buckets::ExpiryBucket;
 use super::parts::ranking::{Ranking, ScoreList};
 use super::parts::sum::PartState;
 use super::stored::StoredCell;
 use super::stored::part_text::PartText;
 use crate::core::request::RedisType;
 use crate::core::write::cell::{FieldCopy, NameRef, ValueType};
+use crate::core::write::incarnation::Incarnation;
 use crate::core::write::label;
-use crate::core::write::life::Life;
 use crate::core::write::score::Score;
 
 /// The live version of a key and its cells. An absent key has neither.
@@ -77,9 +77,9 @@ impl<'a> Collection<'a> {
         }
         let hidden = self.cells.map_or(0, |it| it.parts.hidden().count);
         let in_version = self.version.map_or(0, |it| it.len().saturating_sub(hidden));
-        let in_cells: usize = self.groups().map(|it| it.sums.plain()).sum();
+        let in_cells: usize = self.buckets().map(|it| it.sums.plain()).sum();
         let fields = self.cells.filter(|_| self.value_type == ValueType::Object);
-        let surplus = fields.map_or(0, |it| it.parts.surplus_copies(it.lives, it.now));
+        let surplus = fields.map_or(0, |it| it.parts.surplus_copies(it.incarnations, it.now));
         let added = fields.and_then(|it| it.tally(|tally| tally.added_fields));
         (in_version + in_cells + added.unwrap_or(0)).saturating_sub(surplus)
     }
@@ -96,9 +96,9 @@ impl<'a> Collection<'a> {
         }
     }
 
-    fn groups(self) -> impl Iterator<Item = &'a Group> {
-        let groups = self.cells.into_iter().flat_map(LiveParts::groups);
-        groups.filter(move |it| it.key.value_type == self.value_type)
+    fn buckets(self) -> impl Iterator<Item = &'a ExpiryBucket> {
+        let buckets = self.cells.into_iter().flat_map(LiveParts::buckets);
+        buckets.filter(move |it| it.key.value_type == self.value_type)
     }
 
     /// Returns the part that the port means by `label`. An HTTP client may have spelled it
@@ -135,9 +135,12 @@ impl<'a> Collection<'a> {
         label: Option<&'a str>,
     ) -> impl Iterator<Item = Option<MergedPart<'a>>> {
         let start = match (self.value_type, label) {
-            (ValueType::Object, label) => {
-                label.map(|it| NameRef::Field(it.as_bytes(), FieldCopy::OfLife(&Life::GREATEST)))
-            }
+            (ValueType::Object, label) => label.map(|it| {
+                NameRef::Field(
+                    it.as_bytes(),
+                    FieldCopy::OfIncarnation(&Incarnation::GREATEST),
+                )
+            }),
             (_, Some(label)) => Some(self.name_of(label)),
             (ValueType::Elements(_), None) => Some(self.name_of("")),
             // No label has this byte, so all fields sort before it.
@@ -216,7 +219,7 @@ impl<'a> Collection<'a> {
     }
 
     fn score_lists(self) -> impl Iterator<Item = &'a ScoreList> {
-        self.groups().filter_map(|it| it.scores.as_deref())
+        self.buckets().filter_map(|it| it.scores.as_deref())
     }
 
     fn scores_of_version(self) -> impl Iterator<Item = (Score, Cow<'a, str>)> {

@@ -14,9 +14,9 @@ use super::stored::StoredCell;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::write::cell::NameRef;
 use crate::core::write::decimal::Decimal;
-use crate::core::write::life::{Basis, Life, LifeTag};
+use crate::core::write::incarnation::{Basis, Incarnation, IncarnationTag};
 use crate::core::write::patch::{PatchError, ReservedId};
-use crate::core::write::plan::{Fold, PatchPlan, PlannedLife, RunningTotal};
+use crate::core::write::plan::{Fold, PatchPlan, PlannedIncarnation, RunningTotal};
 
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Counter<'a>(pub(super) LiveParts<'a>);
@@ -30,14 +30,14 @@ impl<'a> Counter<'a> {
             None => self.initial().unwrap_or(0),
         };
         let initials = self.initials().map(StoredCell::amount);
-        let amounts = self.0.groups().map(|group| group.sums.amount);
+        let amounts = self.0.buckets().map(|bucket| bucket.sums.amount);
         amounts.fold(
             initials.fold(start, i128::saturating_sub),
             i128::saturating_add,
         )
     }
 
-    /// Returns the latest of the lives' initial values.
+    /// Returns the latest of the incarnations' initial values.
     pub(super) fn initial(self) -> Option<i128> {
         self.initials()
             .max_by_key(|it| it.id())
@@ -45,13 +45,13 @@ impl<'a> Counter<'a> {
     }
 
     fn initials(self) -> impl Iterator<Item = &'a StoredCell> {
-        // Below level 4, all lives share one cell.
+        // Below level 4, all incarnations share one cell.
         let shared = self
             .0
             .get(NameRef::Increment(ReservedId::Initial.label().as_bytes()));
         let own = self.0.between(
-            NameRef::InitialOf(&Life::LEAST),
-            Some(NameRef::InitialOf(&Life::GREATEST)),
+            NameRef::InitialOf(&Incarnation::LEAST),
+            Some(NameRef::InitialOf(&Incarnation::GREATEST)),
         );
         own.chain(shared)
     }
@@ -91,7 +91,7 @@ impl<'a> Counter<'a> {
             .saturating_add(shares.ok_or(PatchError::WrongType)?.into());
         match id {
             Some(id) if id == ReservedId::Initial.label() => {
-                plan.is_named_by_life = query.context.has_strings;
+                plan.is_named_by_incarnation = query.context.has_strings;
                 plan.repeated_amount = self.initial();
             }
             Some(id) => plan.repeated_amount = self.amount_of(id),
@@ -110,7 +110,8 @@ impl<'a> Counter<'a> {
         let Some(newest) = totals.first() else {
             return;
         };
-        if let (PlannedLife::Joined(tag), Some(own)) = (&mut plan.life, newest.tag()) {
+        if let (PlannedIncarnation::Joined(tag), Some(own)) = (&mut plan.incarnation, newest.tag())
+        {
             tag.basis.clone_from(&own.basis);
         }
         let mut latest = (newest.first_id(), newest.amount());
@@ -149,20 +150,20 @@ impl<'a> Counter<'a> {
     fn open_totals(self, query: PatchQuery, plan: &PatchPlan) -> Vec<&'a StoredCell> {
         let context = query.context;
         let is_open = |cell: &&StoredCell| matches!(cell.name(), NameRef::Total(it) if it.timestamp > context.totals_ended_upto);
-        let is_bound = |tag: &LifeTag| tag.basis != Basis::Nothing;
-        let has_life = |total: &StoredCell| match (&plan.life, total.tag()) {
-            (PlannedLife::Untagged, None) => total.deadline() == plan.deadline,
-            (PlannedLife::Joined(new), Some(old)) => {
-                new.life == old.life && is_bound(new) == is_bound(old)
+        let is_bound = |tag: &IncarnationTag| tag.basis != Basis::Nothing;
+        let has_incarnation = |total: &StoredCell| match (&plan.incarnation, total.tag()) {
+            (PlannedIncarnation::Untagged, None) => total.deadline() == plan.deadline,
+            (PlannedIncarnation::Joined(new), Some(old)) => {
+                new.incarnation == old.incarnation && is_bound(new) == is_bound(old)
             }
             _ => false,
         };
         // Totals sort by their first write, and only shares follow them.
         let totals = self
             .0
-            .between(NameRef::InitialOf(&Life::GREATEST), None)
+            .between(NameRef::InitialOf(&Incarnation::GREATEST), None)
             .filter(is_open);
-        let own = totals.filter(|it| it.id().writer == context.writer && has_life(it));
+        let own = totals.filter(|it| it.id().writer == context.writer && has_incarnation(it));
         let mut own: Vec<_> = own.collect();
         own.reverse();
         let tag = own.first().copied().and_then(StoredCell::tag);

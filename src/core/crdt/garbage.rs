@@ -1,19 +1,19 @@
 //! Decides which cells of a key can be collected, and when (protocol §22).
 //!
-//! - The parts of a life go together, once all have expired. Otherwise a late touch would restore
+//! - The parts of an incarnation go together, once all have expired. Otherwise a late touch would restore
 //!   some of them, and different ones at each replica. In a large key, that takes several steps.
-//! - The version's life includes the cells that expire with it. They would otherwise return under
+//! - The version's incarnation includes the cells that expire with it. They would otherwise return under
 //!   their own deadlines.
 //! - A cell stays while it may hide a field or member of the version. A touch can restore a removed
 //!   value, so no cell goes before a removed version does.
-//! - A lease goes after the last part of its life.
+//! - A TTL override goes after the last part of its incarnation.
 //! - An expired string or version that does not give the key's value goes alone. The one that does
 //!   takes all others with it, or they would return.
 
-use super::lives::{Lives, Ruler};
+use super::incarnations::{DeadlineSource, Incarnations};
 use super::parts::Parts;
-use super::parts::cell_list::LifeFilter;
-use super::parts::groups::{Group, Groups, last_time};
+use super::parts::buckets::{ExpiryBucket, ExpiryBuckets, last_time};
+use super::parts::cell_list::IncarnationFilter;
 use super::stored::StoredCell;
 use crate::core::accounting::schedule::{ByCleanup, Cleanup};
 use crate::core::accounting::summary::StoreSummary;
@@ -21,7 +21,7 @@ use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::WriteId;
 use crate::core::request::PARTS_PER_STEP;
 use crate::core::write::cell::CellName;
-use crate::core::write::life::Life;
+use crate::core::write::incarnation::Incarnation;
 
 /// A unit of collection in a key with cells.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -29,21 +29,23 @@ pub(crate) enum Garbage {
     /// The version or the string that gives the key's value, if there is one. The cells that expire
     /// with it go too, and so do all other strings and a PUT that it has outvoted.
     Value,
-    /// The version while a string of another life leads, and the cells that require it.
+    /// The version while a string of another incarnation leads, and the cells that require it.
     OutvotedVersion,
-    /// The expired cells of a life.
-    Life(Life),
-    /// A tombstone, an unused lease, or a string that does not lead.
+    /// The expired cells of an incarnation.
+    Incarnation(Incarnation),
+    /// A tombstone, an unused TTL override, or a string that does not lead.
     Cell(CellName),
 }
 
 impl Garbage {
-    /// True if all cells of `group` belong to the garbage.
-    fn includes(&self, group: &Group) -> bool {
-        let key = group.key;
+    /// True if all cells of `bucket` belong to the garbage.
+    fn includes(&self, bucket: &ExpiryBucket) -> bool {
+        let key = bucket.key;
         match self {
             Self::Value => key.follows_version,
-            Self::Life(life) => !key.follows_version && key.life == *life && !key.hides,
+            Self::Incarnation(incarnation) => {
+                !key.follows_version && key.incarnation == *incarnation && !key.hides
+            }
             Self::OutvotedVersion | Self::Cell(_) => false,
         }
     }
@@ -63,7 +65,7 @@ pub(crate) struct Sweep {
 /// The parts of one key, as the collection sees them.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct KeyGarbage<'a> {
-    pub(super) lives: &'a Lives,
+    pub(super) incarnations: &'a Incarnations,
     pub(super) parts: Option<&'a Parts>,
 }
 
@@ -84,7 +86,7 @@ impl<'a> KeyGarbage<'a> {
     ) -> Vec<(Timestamp, Garbage)> {
         let mut due = Vec::new();
         if let Some(strings) = self
-            .lives
+            .incarnations
             .strings()
             .filter(|_| cleanup == Cleanup::CollectDeleted && includes(None))
         {
@@ -99,19 +101,30 @@ impl<'a> KeyGarbage<'a> {
         if self.awaits_version() {
             return due;
         }
-        if let Some(groups) = self.groups().filter(|_| cleanup == Cleanup::CollectExpired) {
-            let lives = groups
-                .due_lives(upto, move |began| includes(Some(began)))
+        if let Some(buckets) = self
+            .buckets()
+            .filter(|_| cleanup == Cleanup::CollectExpired)
+        {
+            let incarnations = buckets
+                .due_incarnations(upto, move |began| includes(Some(began)))
                 .take(count_max);
-            due.extend(lives.map(|(due_at, life)| (due_at, Garbage::Life(life))));
+            due.extend(
+                incarnations
+                    .map(|(due_at, incarnation)| (due_at, Garbage::Incarnation(incarnation))),
+            );
         }
         if cleanup == Cleanup::CollectExpired && includes(None) {
-            let leases = self
-                .lives
-                .leases()
+            let ttl_overrides = self
+                .incarnations
+                .ttl_overrides()
                 .unused_upto(upto, |it| self.uses(it))
                 .take(count_max);
-            due.extend(leases.map(|it| (it.id.timestamp, Garbage::Cell(CellName::Lease(it.life)))));
+            due.extend(ttl_overrides.map(|it| {
+                (
+                    it.id.timestamp,
+                    Garbage::Cell(CellName::TtlOverride(it.incarnation)),
+                )
+            }));
         }
         if let Some(parts) = self.parts.filter(|_| includes(None)) {
             let tombstones = parts
@@ -123,20 +136,23 @@ impl<'a> KeyGarbage<'a> {
         due
     }
 
-    /// Returns the start of the version or life that `garbage` ends, if it ends one.
+    /// Returns the start of the version or incarnation that `garbage` ends, if it ends one.
     fn began(self, garbage: &Garbage) -> Option<Timestamp> {
         match garbage {
-            // A member that is away may have touched any of the lives, so the oldest counts.
+            // A member that is away may have touched any of the incarnations, so the oldest counts.
             Garbage::Value => {
                 let version = self
-                    .lives
+                    .incarnations
                     .version_id()
                     .filter(|_| self.includes_version(garbage));
-                let strings = self.lives.string_lives().map(|it| it.life.began());
+                let strings = self
+                    .incarnations
+                    .string_incarnations()
+                    .map(|it| it.incarnation.began());
                 strings.chain(version.map(|id| id.timestamp)).min()
             }
-            Garbage::OutvotedVersion => self.lives.version_id().map(|id| id.timestamp),
-            Garbage::Life(life) => Some(life.began()),
+            Garbage::OutvotedVersion => self.incarnations.version_id().map(|id| id.timestamp),
+            Garbage::Incarnation(incarnation) => Some(incarnation.began()),
             Garbage::Cell(name) => name.string_origin().map(|id| id.timestamp),
         }
     }
@@ -144,14 +160,17 @@ impl<'a> KeyGarbage<'a> {
     /// True if the key's version goes with `garbage`. No string takes a DELETE's tombstone along.
     pub(crate) fn includes_version(self, garbage: &Garbage) -> bool {
         match garbage {
-            Garbage::Value => self.lives.version_life().is_some() || self.lives.leader().is_none(),
+            Garbage::Value => {
+                self.incarnations.version_incarnation().is_some()
+                    || self.incarnations.leader().is_none()
+            }
             Garbage::OutvotedVersion => true,
-            Garbage::Life(_) | Garbage::Cell(_) => false,
+            Garbage::Incarnation(_) | Garbage::Cell(_) => false,
         }
     }
 
     /// Like [`Self::collection_times`], for the garbage of one kind whose [start](Self::began)
-    /// satisfies `includes`. Tombstones and leases have none. The condition must change at most
+    /// satisfies `includes`. Tombstones and TTL overrides have none. The condition must change at most
     /// once as the time grows.
     pub(crate) fn first_collection(
         self,
@@ -170,14 +189,14 @@ impl<'a> KeyGarbage<'a> {
         let mut add =
             |cleanup: Cleanup, due_at: Timestamp| times[cleanup] = due_at.min(times[cleanup]);
         if let Some(parts) = parts {
-            let lives = parts.groups().ended(|began| includes(Some(began)));
-            add(Cleanup::CollectExpired, lives.due.first);
+            let incarnations = parts.buckets().ended(|began| includes(Some(began)));
+            add(Cleanup::CollectExpired, incarnations.due.first);
         }
         if frees_cells && includes(None) {
-            let leases = self.lives.leases().unused(|it| self.uses(it));
-            add(Cleanup::CollectExpired, leases.written.first);
+            let ttl_overrides = self.incarnations.ttl_overrides().unused(|it| self.uses(it));
+            add(Cleanup::CollectExpired, ttl_overrides.written.first);
         }
-        if let Some(strings) = self.lives.strings().filter(|_| includes(None)) {
+        if let Some(strings) = self.incarnations.strings().filter(|_| includes(None)) {
             add(Cleanup::CollectDeleted, strings.ended().written.first);
         }
         for (cleanup, due_at, garbage) in self.ended_values() {
@@ -191,32 +210,38 @@ impl<'a> KeyGarbage<'a> {
     /// Returns the names and write IDs of the cells that make up `garbage`.
     pub(crate) fn cells_of(self, garbage: &Garbage) -> NamedIds {
         let mut cells = Vec::new();
-        if let Some(lives) = self.lives_in(garbage) {
-            cells.extend(self.parts_where(lives, |group, _| garbage.includes(group)));
+        if let Some(incarnations) = self.incarnations_in(garbage) {
+            cells.extend(self.parts_where(incarnations, |bucket, _| garbage.includes(bucket)));
         }
         match garbage {
             Garbage::Cell(name) => {
                 let part = || Some(self.parts?.cells().get(name.into())?.id());
-                let id = self.lives.id_of(name).or_else(part);
+                let id = self.incarnations.id_of(name).or_else(part);
                 cells.extend(id.map(|id| (name.clone(), id)));
             }
-            Garbage::Life(_) => {}
+            Garbage::Incarnation(_) => {}
             Garbage::Value => {
-                for string in self.lives.string_lives() {
+                for string in self.incarnations.string_incarnations() {
                     cells.push((string.cell.name.clone(), string.cell.id));
-                    let lease = self
-                        .lives
-                        .lease(string.life)
+                    let ttl_override = self
+                        .incarnations
+                        .ttl_override(string.incarnation)
                         .filter(|_| !string.is_rewrite());
-                    cells.extend(lease.map(|it| (CellName::Lease(it.life), it.id)));
+                    cells.extend(
+                        ttl_override.map(|it| (CellName::TtlOverride(it.incarnation), it.id)),
+                    );
                 }
             }
             Garbage::OutvotedVersion => {
-                let lives = LifeFilter::of(self.followers().map(|it| it.key.life));
-                cells.extend(self.parts_where(lives, |_, cell| {
-                    self.lives.ruler(cell) == Ruler::VersionByBasis
+                let incarnations =
+                    IncarnationFilter::of(self.followers().map(|it| it.key.incarnation));
+                cells.extend(self.parts_where(incarnations, |_, cell| {
+                    self.incarnations.ruler(cell) == DeadlineSource::VersionByBasis
                 }));
-                let rewrite = self.lives.string_lives().find(|it| it.is_rewrite());
+                let rewrite = self
+                    .incarnations
+                    .string_incarnations()
+                    .find(|it| it.is_rewrite());
                 cells.extend(rewrite.map(|it| (it.cell.name.clone(), it.cell.id)));
             }
         }
@@ -227,17 +252,17 @@ impl<'a> KeyGarbage<'a> {
     /// [`Self::cells_of`] needs no long search.
     pub(super) fn next_cells_of(self, garbage: &Garbage) -> Option<Sweep> {
         let parts = self.parts.filter(|it| it.is_large())?;
-        let lives = self.lives_in(garbage)?;
+        let incarnations = self.incarnations_in(garbage)?;
         let after = parts.swept_upto.as_deref().map(Into::into);
         let examined: Vec<_> = parts
             .cells()
-            .around(after, lives)
+            .around(after, incarnations)
             .take(PARTS_PER_STEP)
             .collect();
         let found = examined.iter().filter(|cell| {
-            lives.passes(cell)
+            incarnations.passes(cell)
                 && parts
-                    .group_of(cell, self.lives)
+                    .bucket_of(cell, self.incarnations)
                     .is_some_and(|it| garbage.includes(it))
         });
         Some(Sweep {
@@ -247,54 +272,56 @@ impl<'a> KeyGarbage<'a> {
         })
     }
 
-    /// Returns the lives of the groups that belong to `garbage`, if there are any.
-    fn lives_in(self, garbage: &Garbage) -> Option<LifeFilter> {
+    /// Returns the incarnations of the buckets that belong to `garbage`, if there are any.
+    fn incarnations_in(self, garbage: &Garbage) -> Option<IncarnationFilter> {
         match garbage {
             Garbage::Value => {
                 self.followers().next()?;
-                Some(LifeFilter::of(self.followers().map(|it| it.key.life)))
+                Some(IncarnationFilter::of(
+                    self.followers().map(|it| it.key.incarnation),
+                ))
             }
-            Garbage::Life(life) => {
-                self.groups()?
-                    .of_life(*life)
+            Garbage::Incarnation(incarnation) => {
+                self.buckets()?
+                    .of_incarnation(*incarnation)
                     .find(|it| garbage.includes(it))?;
-                Some(LifeFilter::of([*life]))
+                Some(IncarnationFilter::of([*incarnation]))
             }
             Garbage::OutvotedVersion | Garbage::Cell(_) => None,
         }
     }
 
-    /// Returns the names and write IDs of the parts that pass `lives` and satisfy `includes`.
+    /// Returns the names and write IDs of the parts that pass `incarnations` and satisfy `includes`.
     fn parts_where(
         self,
-        lives: LifeFilter,
-        includes: impl Fn(&Group, &StoredCell) -> bool,
+        incarnations: IncarnationFilter,
+        includes: impl Fn(&ExpiryBucket, &StoredCell) -> bool,
     ) -> impl Iterator<Item = (CellName, WriteId)> {
         let cells = self
             .parts
             .into_iter()
-            .flat_map(move |it| it.cells().around(None, lives));
+            .flat_map(move |it| it.cells().around(None, incarnations));
         cells
-            .filter(move |it| lives.passes(it))
+            .filter(move |it| incarnations.passes(it))
             .filter_map(move |cell| {
-                let group = self.parts?.group_of(cell, self.lives)?;
-                includes(group, cell).then(|| (cell.to_name(), cell.id()))
+                let bucket = self.parts?.bucket_of(cell, self.incarnations)?;
+                includes(bucket, cell).then(|| (cell.to_name(), cell.id()))
             })
     }
 
-    /// Returns the counts of the tombstones, the expired cells and the unused leases. Those that
+    /// Returns the counts of the tombstones, the expired cells and the unused TTL overrides. Those that
     /// stay because a live part needs them are left out, as the collection cannot free them.
     pub(super) fn tombstone_summary(self) -> StoreSummary {
         let mut summary = StoreSummary::default();
-        if let Some(strings) = self.lives.strings() {
+        if let Some(strings) = self.incarnations.strings() {
             summary.deletes = strings.ended().count as u64;
-            summary.tombstones = if self.lives.term().has_value {
+            summary.tombstones = if self.incarnations.term().has_value {
                 summary.deletes
             } else {
                 strings.len() as u64
             };
         }
-        if self.lives.term().has_value && self.awaits_version() {
+        if self.incarnations.term().has_value && self.awaits_version() {
             return summary;
         }
         if let Some(sums) = self.parts.map(Parts::tombstones) {
@@ -302,36 +329,46 @@ impl<'a> KeyGarbage<'a> {
             summary.deletes += sums.removals as u64;
             summary.tombstone_bytes = sums.weight as u64;
         }
-        if let Some(groups) = self.groups() {
-            let ended = groups.ended(|_| true);
+        if let Some(buckets) = self.buckets() {
+            let ended = buckets.ended(|_| true);
             summary.tombstones += ended.cells as u64;
             summary.tombstone_bytes += ended.weight as u64;
-            if groups.followers().all(|group| group.is_expired) {
-                for group in groups.followers().filter(|group| !group.key.hides) {
-                    summary.tombstones += group.sums.count as u64;
-                    summary.tombstone_bytes += group.sums.weight as u64;
+            if buckets.followers().all(|bucket| bucket.is_expired) {
+                for bucket in buckets.followers().filter(|bucket| !bucket.key.hides) {
+                    summary.tombstones += bucket.sums.count as u64;
+                    summary.tombstone_bytes += bucket.sums.weight as u64;
                 }
             }
         }
-        summary.tombstones += self.lives.leases().unused(|it| self.uses(it)).count as u64;
+        summary.tombstones += self
+            .incarnations
+            .ttl_overrides()
+            .unused(|it| self.uses(it))
+            .count as u64;
         summary
     }
 
-    /// True if the version or any cell with a value belongs to `life`, even if it has expired.
-    pub(super) fn uses(self, life: Life) -> bool {
-        self.lives.version_life() == Some(life)
-            || self.lives.strings().is_some_and(|it| it.has_life(life))
-            || self.groups().is_some_and(|it| it.has_life(life))
+    /// True if the version or any cell with a value belongs to `incarnation`, even if it has expired.
+    pub(super) fn uses(self, incarnation: Incarnation) -> bool {
+        self.incarnations.version_incarnation() == Some(incarnation)
+            || self
+                .incarnations
+                .strings()
+                .is_some_and(|it| it.has_incarnation(incarnation))
+            || self
+                .buckets()
+                .is_some_and(|it| it.has_incarnation(incarnation))
     }
 
-    fn groups(self) -> Option<&'a Groups> {
-        self.parts.map(Parts::groups)
+    fn buckets(self) -> Option<&'a ExpiryBuckets> {
+        self.parts.map(Parts::buckets)
     }
 
-    /// True if no part or lease may be collected before the version is.
+    /// True if no part or TTL override may be collected before the version is.
     fn awaits_version(self) -> bool {
-        self.lives.term().is_removed()
-            || self.lives.is_version_outvoted() && self.lives.version_life().is_some()
+        self.incarnations.term().is_removed()
+            || self.incarnations.is_version_outvoted()
+                && self.incarnations.version_incarnation().is_some()
     }
 
     /// Returns the whole values that have ended or do not lead, each with its kind of collection
@@ -343,11 +380,11 @@ impl<'a> KeyGarbage<'a> {
     }
 
     fn outvoted_strings(self) -> impl Iterator<Item = (Cleanup, Timestamp, Garbage)> {
-        let leading = self.lives.leading_life();
+        let leading = self.incarnations.leading_incarnation();
         let others = self
-            .lives
-            .string_lives()
-            .filter(move |it| Some(it.life) != leading && !it.is_rewrite());
+            .incarnations
+            .string_incarnations()
+            .filter(move |it| Some(it.incarnation) != leading && !it.is_rewrite());
         others.map(|it| {
             (
                 Cleanup::CollectExpired,
@@ -358,33 +395,37 @@ impl<'a> KeyGarbage<'a> {
     }
 
     fn outvoted_version(self) -> Option<(Cleanup, Timestamp, Garbage)> {
-        if !self.lives.is_version_outvoted() {
+        if !self.incarnations.is_version_outvoted() {
             return None;
         }
-        let cleanup = match self.lives.version_life() {
+        let cleanup = match self.incarnations.version_incarnation() {
             Some(_) => Cleanup::CollectExpired,
             None => Cleanup::CollectDeleted,
         };
         let due_at = self
             .followers()
             .map(|it| it.latest)
-            .fold(self.lives.version_due_at()?, Timestamp::max);
+            .fold(self.incarnations.version_due_at()?, Timestamp::max);
         Some((cleanup, due_at, Garbage::OutvotedVersion))
     }
 
-    fn followers(self) -> impl Iterator<Item = &'a Group> {
-        self.groups().into_iter().flat_map(Groups::followers)
+    fn followers(self) -> impl Iterator<Item = &'a ExpiryBucket> {
+        self.buckets()
+            .into_iter()
+            .flat_map(ExpiryBuckets::followers)
     }
 
     fn ended_value(self) -> Option<(Cleanup, Timestamp, Garbage)> {
-        let term = self.lives.term();
+        let term = self.incarnations.term();
         if term.has_value {
             return None;
         }
         let followed_upto = last_time(self.followers());
-        let (cleanup, due_at) = match (self.lives.leader(), self.lives.version_id()) {
+        let (cleanup, due_at) = match (self.incarnations.leader(), self.incarnations.version_id()) {
             (Some(leader), _) => (Cleanup::CollectExpired, leader.due_at),
-            _ if term.is_removed() => (Cleanup::CollectExpired, self.lives.version_due_at()?),
+            _ if term.is_removed() => {
+                (Cleanup::CollectExpired, self.incarnations.version_due_at()?)
+            }
             (None, Some(id)) => (Cleanup::CollectDeleted, id.timestamp),
             _ if followed_upto > Timestamp::ZERO => (Cleanup::CollectExpired, followed_upto),
             _ => return None,

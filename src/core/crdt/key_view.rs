@@ -10,7 +10,7 @@ use self::answering::{AnswerBudget, Answering};
 use self::editing::ResolvedEdit;
 use super::KeyCells;
 use super::collection::Collection;
-use super::collection::version_parts::{MergedPart, PartSpans, VersionParts};
+use super::collection::version_parts::{MergedPart, PartRanges, VersionParts};
 use super::list::Elements;
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
@@ -40,7 +40,7 @@ pub struct KeyView<'a> {
 impl<'a> KeyView<'a> {
     /// Returns the view of a value that expires at `until`. Takes time in proportion to its size.
     pub fn of(value: &Value, until: Timestamp, now: Timestamp) -> Self {
-        Self::of_version(value, until, now, |it| PartSpans::of(it).into())
+        Self::of_version(value, until, now, |it| PartRanges::of(it).into())
     }
 
     /// Like [`KeyView::of`]. `index` may have the places of the value's parts in a cache.
@@ -48,7 +48,7 @@ impl<'a> KeyView<'a> {
         value: &Value,
         until: Timestamp,
         now: Timestamp,
-        index: impl FnOnce(&Value) -> Arc<PartSpans>,
+        index: impl FnOnce(&Value) -> Arc<PartRanges>,
     ) -> Self {
         let version = (!value.is_string()).then(|| VersionParts {
             value: value.clone(),
@@ -71,14 +71,14 @@ impl<'a> KeyView<'a> {
     pub(crate) fn of_cells(
         cells: Cow<'a, KeyCells>,
         now: Timestamp,
-        index: impl FnOnce(&Value) -> Arc<PartSpans>,
+        index: impl FnOnce(&Value) -> Arc<PartRanges>,
     ) -> Option<Self> {
         let lead = cells.lead(now)?;
         let value_type = cells.parts.as_ref().map(|it| lead.value_type(it));
         if value_type == Some(ValueType::Counter) || may_be_string(&cells, now) {
             return Some(Self::of(&cells.value_at(now)?.0, lead.until, now));
         }
-        let mut view = match cells.lives.value_at(now) {
+        let mut view = match cells.incarnations.value_at(now) {
             Some(value) => Self::of_version(value, lead.until, now, index),
             None => Self {
                 value_type: value_type?,
@@ -212,8 +212,8 @@ impl<'a> KeyView<'a> {
 
 /// True if a string or a box gives the value, or patches have made a box.
 fn may_be_string(cells: &KeyCells, now: Timestamp) -> bool {
-    if let Some(value) = cells.lives.value_at(now) {
-        return value.is_string() || cells.lives.has_string_value();
+    if let Some(value) = cells.incarnations.value_at(now) {
+        return value.is_string() || cells.incarnations.has_string_value();
     }
     cells.live_parts(now).is_some_and(|live| {
         let first = live

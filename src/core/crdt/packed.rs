@@ -1,6 +1,6 @@
 //! The cells of a small key at rest (ADR 37).
 //!
-//! The parts lie in one buffer, without the sums that follow from them. The lives and the clocks
+//! The parts lie in one buffer, without the sums that follow from them. The incarnations and the clocks
 //! stay outside, because the former share the version's value and pruning changes the latter.
 //!
 //! Invariant: unpacking gives back exactly the state that was packed.
@@ -8,7 +8,7 @@
 use std::sync::Arc;
 
 use super::KeyCells;
-use super::lives::Lives;
+use super::incarnations::Incarnations;
 use super::parts::Parts;
 use super::parts::causes::Causes;
 use super::parts::codec::{Header, Packer, Unpacker};
@@ -18,8 +18,8 @@ use crate::core::write::Content;
 
 #[derive(Debug, Clone)]
 pub(crate) struct PackedCells {
-    /// `None` without a version and leases.
-    lives: Option<Box<Lives>>,
+    /// `None` without a version and TTL overrides.
+    incarnations: Option<Box<Incarnations>>,
     /// Begins with the [`Header`].
     parts: Box<[u8]>,
     deps: Causes,
@@ -37,10 +37,11 @@ impl PackedCells {
             newest: cells.newest()?.timestamp,
         };
         let live_until = cells.live_until();
-        let mut packer = Packer::new(header, live_until, &cells.lives);
+        let mut packer = Packer::new(header, live_until, &cells.incarnations);
         parts.pack(&mut packer);
         Some(Self {
-            lives: (!cells.lives.is_empty()).then(|| Box::new(cells.lives.clone())),
+            incarnations: (!cells.incarnations.is_empty())
+                .then(|| Box::new(cells.incarnations.clone())),
             parts: packer.finish(),
             deps: cells.deps.clone(),
             writes: parts.writes.clone(),
@@ -49,14 +50,14 @@ impl PackedCells {
     }
 
     pub(crate) fn unpack(&self) -> KeyCells {
-        let lives = self.lives.as_deref().cloned().unwrap_or_default();
+        let incarnations = self.incarnations.as_deref().cloned().unwrap_or_default();
         let mut parts = Parts::unpack(
-            &mut Unpacker::new(&self.parts, self.live_until, &lives),
-            &lives,
+            &mut Unpacker::new(&self.parts, self.live_until, &incarnations),
+            &incarnations,
         );
         parts.writes = self.writes.clone();
         KeyCells {
-            lives,
+            incarnations,
             parts: Some(Arc::new(parts)),
             deps: self.deps.clone(),
         }
@@ -81,7 +82,7 @@ impl PackedCells {
         self.deps.has_entries() || self.writes.has_entries()
     }
 
-    pub(crate) fn unleased_content(&self) -> Option<Content> {
-        self.lives.as_ref()?.unleased_content()
+    pub(crate) fn original_content(&self) -> Option<Content> {
+        self.incarnations.as_ref()?.original_content()
     }
 }

@@ -1,14 +1,14 @@
 //! The fields, members and increments of one key, and the sums over them.
 //!
-//! Each cell counts in one place. A cell with a value counts in its group. A tombstone counts as
-//! garbage, unless it hides a part of the version. All methods that take the [`Lives`] rely on
+//! Each cell counts in one place. A cell with a value counts in its bucket. A tombstone counts as
+//! garbage, unless it hides a part of the version. All methods that take the [`Incarnations`] rely on
 //! getting those by which the cells were counted.
 
 mod base;
+pub(super) mod buckets;
 pub(super) mod causes;
 pub(super) mod cell_list;
 pub(super) mod codec;
-pub(super) mod groups;
 mod live;
 mod overlaps;
 pub(super) mod ranking;
@@ -18,14 +18,14 @@ mod tally;
 use std::collections::BTreeSet;
 
 use self::base::Base;
+use self::buckets::{BucketKey, ExpiryBucket, ExpiryBuckets};
 use self::causes::Causes;
-use self::cell_list::{CellList, LifeFilter};
+use self::cell_list::{CellList, IncarnationFilter};
 use self::codec::{Packer, Unpacker};
-use self::groups::{Group, GroupKey, Groups};
 pub(super) use self::live::LiveParts;
-use self::overlaps::{COUNTED_GROUPS_MAX, Holder, OverlapState, Overlaps};
+use self::overlaps::{COUNTED_BUCKETS_MAX, Holder, OverlapState, Overlaps};
 use self::tally::{Tally, TallyEntry, TallySlot, has_field_shares};
-use super::lives::{Lives, Ruler, Term};
+use super::incarnations::{DeadlineSource, Incarnations, ValueLifetime};
 use super::stored::StoredCell;
 use crate::core::accounting::schedule::{ByCleanup, Cleanup};
 use crate::core::accounting::weights;
@@ -35,7 +35,7 @@ use crate::core::request::PARTS_PER_STEP;
 use crate::core::write::cell::{
     CellName, FIXED_BYTES, FieldCopy, NameRef, SHARE_BYTES, ValueType, WRITE_ID_BYTES,
 };
-use crate::core::write::life::Life;
+use crate::core::write::incarnation::Incarnation;
 use crate::core::write::score::has_marker;
 
 /// A key with more cells or bytes is never packed, because each request would unpack all of it.
@@ -73,7 +73,7 @@ impl Default for Tombstones {
     }
 }
 
-/// The deadlines of the version under which every cell keeps its [`Ruler`].
+/// The deadlines of the version under which every cell keeps its [`DeadlineSource`].
 #[derive(Debug, Clone, Copy)]
 struct RulerBounds {
     /// No cell that follows the version by its date is dated later.
@@ -91,12 +91,12 @@ impl Default for RulerBounds {
     }
 }
 
-/// The cells of a key that are no leases.
+/// The cells of a key that are no TTL overrides.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Parts {
     base: Base,
     cells: CellList,
-    groups: Groups,
+    buckets: ExpiryBuckets,
     overlaps: OverlapState,
     /// `None` until a field has had a share.
     tally: Option<Box<TallySlot>>,
@@ -123,84 +123,103 @@ fn adjust(sum: &mut usize, part: usize, is_added: bool) {
 /// Changes.
 impl Parts {
     /// Returns no cells over the version. Takes time in proportion to the size of its value.
-    pub(super) fn over(lives: &Lives) -> Self {
+    pub(super) fn over(incarnations: &Incarnations) -> Self {
         Self {
-            base: Base::of(lives),
+            base: Base::of(incarnations),
             ..Self::default()
         }
     }
 
     /// Stores a cell in place of any with its name, and returns that one.
-    pub(super) fn insert(&mut self, cell: StoredCell, lives: &Lives) -> Option<StoredCell> {
+    pub(super) fn insert(
+        &mut self,
+        cell: StoredCell,
+        incarnations: &Incarnations,
+    ) -> Option<StoredCell> {
         self.writes.add(cell.id());
         self.newest = self.newest.max(Some(cell.id()));
-        self.store(cell, lives)
+        self.store(cell, incarnations)
     }
 
-    fn store(&mut self, cell: StoredCell, lives: &Lives) -> Option<StoredCell> {
+    fn store(&mut self, cell: StoredCell, incarnations: &Incarnations) -> Option<StoredCell> {
         self.note_share(&cell);
         if self.tally.is_none() {
-            return self.store_in_groups(cell, lives);
+            return self.store_in_buckets(cell, incarnations);
         }
         if cell.is_share() && !cell.is_tombstone() {
-            self.prepare_tally(cell.id().timestamp, lives);
+            self.prepare_tally(cell.id().timestamp, incarnations);
         }
-        self.with_tally(cell.name(), lives, |parts| {
-            parts.store_in_groups(cell.clone(), lives)
+        self.with_tally(cell.name(), incarnations, |parts| {
+            parts.store_in_buckets(cell.clone(), incarnations)
         })
     }
 
-    fn store_in_groups(&mut self, cell: StoredCell, lives: &Lives) -> Option<StoredCell> {
-        if let (NameRef::Field(_, FieldCopy::OfLife(_)), OverlapState::Impossible) =
+    fn store_in_buckets(
+        &mut self,
+        cell: StoredCell,
+        incarnations: &Incarnations,
+    ) -> Option<StoredCell> {
+        if let (NameRef::Field(_, FieldCopy::OfIncarnation(_)), OverlapState::Impossible) =
             (cell.name(), &self.overlaps)
         {
             self.overlaps = OverlapState::Counted(Box::default());
         }
         let contested = self.contested_label(cell.name());
-        self.count_overlap(contested.as_deref(), lives, false);
-        self.count(&cell, lives, true);
+        self.count_overlap(contested.as_deref(), incarnations, false);
+        self.count(&cell, incarnations, true);
         let old = self
             .cells
             .insert(cell, &self.base)
-            .inspect(|it| self.count(it, lives, false));
-        self.count_overlap(contested.as_deref(), lives, true);
-        self.review_overlaps(lives);
+            .inspect(|it| self.count(it, incarnations, false));
+        self.count_overlap(contested.as_deref(), incarnations, true);
+        self.review_overlaps(incarnations);
         old
     }
 
-    pub(super) fn remove(&mut self, name: NameRef<'_>, lives: &Lives) -> Option<StoredCell> {
-        self.with_tally(name, lives, |parts| parts.remove_from_groups(name, lives))
+    pub(super) fn remove(
+        &mut self,
+        name: NameRef<'_>,
+        incarnations: &Incarnations,
+    ) -> Option<StoredCell> {
+        self.with_tally(name, incarnations, |parts| {
+            parts.remove_from_buckets(name, incarnations)
+        })
     }
 
-    fn remove_from_groups(&mut self, name: NameRef<'_>, lives: &Lives) -> Option<StoredCell> {
+    fn remove_from_buckets(
+        &mut self,
+        name: NameRef<'_>,
+        incarnations: &Incarnations,
+    ) -> Option<StoredCell> {
         let contested = self.contested_label(name);
-        self.count_overlap(contested.as_deref(), lives, false);
+        self.count_overlap(contested.as_deref(), incarnations, false);
         let old = self
             .cells
             .remove(name, &self.base)
-            .inspect(|it| self.count(it, lives, false));
-        self.count_overlap(contested.as_deref(), lives, true);
-        self.review_overlaps(lives);
+            .inspect(|it| self.count(it, incarnations, false));
+        self.count_overlap(contested.as_deref(), incarnations, true);
+        self.review_overlaps(incarnations);
         old
     }
 
-    fn review_overlaps(&mut self, lives: &Lives) {
+    fn review_overlaps(&mut self, incarnations: &Incarnations) {
         match self.overlaps {
-            OverlapState::Counted(_) if self.groups.len() > COUNTED_GROUPS_MAX => {
+            OverlapState::Counted(_) if self.buckets.len() > COUNTED_BUCKETS_MAX => {
                 self.overlaps = OverlapState::Uncounted;
             }
-            OverlapState::Uncounted if self.groups.len() <= COUNTED_GROUPS_MAX / 2 => {
+            OverlapState::Uncounted if self.buckets.len() <= COUNTED_BUCKETS_MAX / 2 => {
                 let has_version = self.base.value_type == ValueType::Object;
-                let overlaps = self.find_overlaps(self.groups.iter().collect(), has_version, lives);
+                let overlaps =
+                    self.find_overlaps(self.buckets.iter().collect(), has_version, incarnations);
                 self.overlaps = OverlapState::Counted(overlaps.into());
             }
             _ => {}
         }
     }
 
-    fn count_overlap(&mut self, label: Option<&[u8]>, lives: &Lives, is_added: bool) {
+    fn count_overlap(&mut self, label: Option<&[u8]>, incarnations: &Incarnations, is_added: bool) {
         match (
-            label.map(|it| self.holders(it, LifeFilter::ALL, lives)),
+            label.map(|it| self.holders(it, IncarnationFilter::ALL, incarnations)),
             &mut self.overlaps,
         ) {
             (Some(holders), OverlapState::Counted(overlaps)) if is_added => overlaps.add(holders),
@@ -209,20 +228,20 @@ impl Parts {
         }
     }
 
-    /// Returns the cells that the version of `lives` does not erase, counted again. Takes time in
+    /// Returns the cells that the version of `incarnations` does not erase, counted again. Takes time in
     /// proportion to their number.
-    pub(super) fn recounted(&self, lives: &Lives) -> Self {
-        let mut new = Self::over(lives);
-        let erased_before = lives
+    pub(super) fn recounted(&self, incarnations: &Incarnations) -> Self {
+        let mut new = Self::over(incarnations);
+        let erased_before = incarnations
             .version_id()
             .map_or(Timestamp::ZERO, |it| it.timestamp);
         for cell in self.cells.written_from(erased_before) {
-            if !lives.erases(cell.first_id()) {
-                new.store(cell.clone(), lives);
+            if !incarnations.erases(cell.first_id()) {
+                new.store(cell.clone(), incarnations);
             }
         }
-        new.groups.expire_like(&self.groups);
-        new.review_tally(lives);
+        new.buckets.expire_like(&self.buckets);
+        new.review_tally(incarnations);
         new.expired_upto = self.expired_upto;
         new.writes = self.writes.clone();
         new.newest = self.newest;
@@ -234,15 +253,15 @@ impl Parts {
         self.base = Base::default();
     }
 
-    /// Adapts the sums to a new lease of the `leased` life, or to the removal of a value. `before`
+    /// Adapts the sums to a new TTL override of the `overridden` incarnation, or to the removal of a value. `before`
     /// is the version's earlier state. Returns the earliest time at which a reader can tell.
     pub(super) fn follow(
         &mut self,
-        before: Term,
-        leased: Option<Life>,
-        lives: &Lives,
+        before: ValueLifetime,
+        overridden: Option<Incarnation>,
+        incarnations: &Incarnations,
     ) -> Timestamp {
-        let term = lives.term();
+        let term = incarnations.term();
         let RulerBounds { above, upto } = self.bounds;
         let keeps_rulers =
             term.deadline == before.deadline || above < term.deadline && term.deadline <= upto;
@@ -252,26 +271,26 @@ impl Parts {
         let outlasts_value =
             self.is_large() && term.is_removed() && term.deadline == before.deadline;
         if !(keeps_rulers && keeps_base || outlasts_value) {
-            *self = self.recounted(lives);
+            *self = self.recounted(incarnations);
             return Timestamp::ZERO;
         }
         if let OverlapState::Counted(overlaps) = &mut self.overlaps {
-            overlaps.retime(lives);
+            overlaps.retime(incarnations);
         }
-        let visible_from = self.groups.retime(leased, lives);
-        self.review_tally(lives);
+        let visible_from = self.buckets.retime(overridden, incarnations);
+        self.review_tally(incarnations);
         if keeps_base {
             return visible_from;
         }
-        self.groups.expire_at(term.deadline);
-        self.review_tally(lives);
+        self.buckets.expire_at(term.deadline);
+        self.review_tally(incarnations);
         Timestamp::ZERO
     }
 
     /// Makes the cells whose deadline is at most `upto` count as removed, as far as a step allows.
-    pub(super) fn expire(&mut self, upto: Timestamp, lives: &Lives) {
-        self.groups.expire(upto);
-        self.review_tally(lives);
+    pub(super) fn expire(&mut self, upto: Timestamp, incarnations: &Incarnations) {
+        self.buckets.expire(upto);
+        self.review_tally(incarnations);
     }
 
     /// Makes the times of the next collections exact, after tombstones have gone.
@@ -280,7 +299,7 @@ impl Parts {
     }
 
     /// Adds a cell to all sums, or takes it out of them.
-    fn count(&mut self, cell: &StoredCell, lives: &Lives, is_added: bool) {
+    fn count(&mut self, cell: &StoredCell, incarnations: &Incarnations, is_added: bool) {
         adjust(&mut self.bytes, cell.bytes(), is_added);
         adjust(&mut self.cell_weight, cell.weight(), is_added);
         let hidden = self.base.part(cell.name());
@@ -297,7 +316,7 @@ impl Parts {
                     self.count_tombstone(cell, cleanup, is_added);
                 }
             }
-            None => self.count_value(cell, hidden.is_some(), lives, is_added),
+            None => self.count_value(cell, hidden.is_some(), incarnations, is_added),
         }
     }
 
@@ -312,18 +331,26 @@ impl Parts {
         }
     }
 
-    fn count_value(&mut self, cell: &StoredCell, hides: bool, lives: &Lives, is_added: bool) {
-        let ruler = lives.ruler(cell);
-        let key = group_key(cell, ruler, hides, lives);
+    fn count_value(
+        &mut self,
+        cell: &StoredCell,
+        hides: bool,
+        incarnations: &Incarnations,
+        is_added: bool,
+    ) {
+        let ruler = incarnations.ruler(cell);
+        let key = bucket_key(cell, ruler, hides, incarnations);
         if !is_added {
-            return self.groups.subtract(key, cell);
+            return self.buckets.subtract(key, cell);
         }
-        self.groups.add(key, cell, lives.term());
+        self.buckets.add(key, cell, incarnations.term());
         let date = cell.first_id().timestamp;
         match ruler {
-            Ruler::VersionByDate => self.bounds.above = self.bounds.above.max(date),
-            Ruler::Life if cell.tag().is_some() => self.bounds.upto = self.bounds.upto.min(date),
-            Ruler::Life | Ruler::VersionByBasis => {}
+            DeadlineSource::VersionByDate => self.bounds.above = self.bounds.above.max(date),
+            DeadlineSource::Incarnation if cell.tag().is_some() => {
+                self.bounds.upto = self.bounds.upto.min(date)
+            }
+            DeadlineSource::Incarnation | DeadlineSource::VersionByBasis => {}
         }
     }
 }
@@ -337,10 +364,10 @@ impl Parts {
     }
 
     /// Makes the tally ahead of the first share that is live at `now`, while that is quick.
-    fn prepare_tally(&mut self, now: Timestamp, lives: &Lives) {
-        if !self.groups.live_at(now).any(has_field_shares) {
+    fn prepare_tally(&mut self, now: Timestamp, incarnations: &Incarnations) {
+        if !self.buckets.live_at(now).any(has_field_shares) {
             let old = self.swap_tally(None);
-            let live = LiveParts::at(now, self, lives);
+            let live = LiveParts::at(now, self, incarnations);
             let tally = old
                 .filter(|it| it.serves(live))
                 .unwrap_or_else(|| Tally::of(live));
@@ -352,7 +379,7 @@ impl Parts {
     fn with_tally<T>(
         &mut self,
         name: NameRef<'_>,
-        lives: &Lives,
+        incarnations: &Incarnations,
         change: impl FnOnce(&mut Self) -> T,
     ) -> T {
         let Some(mut tally) = self.swap_tally(None) else {
@@ -364,20 +391,23 @@ impl Parts {
         let field = label.map(|it| {
             (
                 it,
-                TallyEntry::of(it.as_bytes(), LiveParts::at(tally.as_of, self, lives)),
+                TallyEntry::of(
+                    it.as_bytes(),
+                    LiveParts::at(tally.as_of, self, incarnations),
+                ),
             )
         });
         let result = change(self);
-        if tally.follow(field, LiveParts::at(tally.as_of, self, lives)) {
+        if tally.follow(field, LiveParts::at(tally.as_of, self, incarnations)) {
             self.swap_tally(Some(tally));
         }
         result
     }
 
-    /// Drops the tally if an expiry or a lease has changed which parts are live at its time.
-    fn review_tally(&mut self, lives: &Lives) {
+    /// Drops the tally if an expiry or a TTL override has changed which parts are live at its time.
+    fn review_tally(&mut self, incarnations: &Incarnations) {
         let tally = self.swap_tally(None);
-        self.swap_tally(tally.filter(|it| it.serves(LiveParts::at(it.as_of, self, lives))));
+        self.swap_tally(tally.filter(|it| it.serves(LiveParts::at(it.as_of, self, incarnations))));
     }
 
     fn swap_tally(&mut self, new: Option<Tally>) -> Option<Tally> {
@@ -385,14 +415,19 @@ impl Parts {
     }
 }
 
-fn group_key(cell: &StoredCell, ruler: Ruler, hides: bool, lives: &Lives) -> GroupKey {
-    let follows_version = ruler != Ruler::Life;
-    let life = cell.life();
+fn bucket_key(
+    cell: &StoredCell,
+    ruler: DeadlineSource,
+    hides: bool,
+    incarnations: &Incarnations,
+) -> BucketKey {
+    let follows_version = ruler != DeadlineSource::Incarnation;
+    let incarnation = cell.incarnation();
     let own_deadline = cell.deadline().unwrap_or(Timestamp::MAX);
-    GroupKey {
+    BucketKey {
         follows_version,
-        life,
-        deadline: lives.deadline_of(life, follows_version, own_deadline),
+        incarnation,
+        deadline: incarnations.deadline_of(incarnation, follows_version, own_deadline),
         value_type: cell.name().value_type(),
         hides,
     }
@@ -415,7 +450,7 @@ impl Parts {
         self.base.pack(packer);
         packer.put(&self.cells.len());
         self.cells.iter().for_each(|cell| packer.put_cell(cell));
-        self.groups.pack(packer);
+        self.buckets.pack(packer);
         for cleanup in Cleanup::ALL {
             packer.put_time(self.tombstones.due[cleanup]);
         }
@@ -425,18 +460,18 @@ impl Parts {
         packer.put_id(self.newest.expect("parts begin with a cell"));
     }
 
-    pub(super) fn unpack(unpacker: &mut Unpacker, lives: &Lives) -> Self {
+    pub(super) fn unpack(unpacker: &mut Unpacker, incarnations: &Incarnations) -> Self {
         let mut parts = Self {
-            base: Base::unpack(unpacker, lives),
+            base: Base::unpack(unpacker, incarnations),
             ..Self::default()
         };
         for _ in 0..unpacker.take::<usize>() {
             let cell = unpacker.take_cell();
             // The first reader makes the tally of so small a key.
             parts.note_share(&cell);
-            parts.store_in_groups(cell, lives);
+            parts.store_in_buckets(cell, incarnations);
         }
-        parts.groups.unpack(unpacker);
+        parts.buckets.unpack(unpacker);
         for cleanup in Cleanup::ALL {
             parts.tombstones.due[cleanup] = unpacker.take_time();
         }
@@ -477,8 +512,8 @@ impl Parts {
         &self.cells
     }
 
-    pub(super) fn groups(&self) -> &Groups {
-        &self.groups
+    pub(super) fn buckets(&self) -> &ExpiryBuckets {
+        &self.buckets
     }
 
     /// True if a visit of all cells would exceed a step.
@@ -489,61 +524,77 @@ impl Parts {
     /// True if no sum would change without the version.
     pub(super) fn is_independent_of_version(&self) -> bool {
         self.hidden.count == 0
-            && self.groups.followers().next().is_none()
+            && self.buckets.followers().next().is_none()
             && !matches!(&self.overlaps, OverlapState::Counted(it) if it.involve_version())
     }
 
     /// See [`Overlaps::surplus`].
-    pub(super) fn surplus_copies(&self, lives: &Lives, now: Timestamp) -> usize {
+    pub(super) fn surplus_copies(&self, incarnations: &Incarnations, now: Timestamp) -> usize {
         let is_live = |holder| match holder {
-            Holder::Version => lives.value_at(now).is_some(),
-            Holder::Group(key) => self.groups.get(key).is_some_and(|it| now < it.live_until()),
+            Holder::Version => incarnations.value_at(now).is_some(),
+            Holder::Group(key) => self
+                .buckets
+                .get(key)
+                .is_some_and(|it| now < it.live_until()),
         };
         match &self.overlaps {
             OverlapState::Impossible => 0,
             OverlapState::Counted(overlaps) => overlaps.surplus(is_live),
             OverlapState::Uncounted => {
-                let groups = self.groups.live_at(now).collect();
-                self.find_overlaps(groups, is_live(Holder::Version), lives)
+                let buckets = self.buckets.live_at(now).collect();
+                self.find_overlaps(buckets, is_live(Holder::Version), incarnations)
                     .surplus(is_live)
             }
         }
     }
 
-    /// Counts the overlaps among `groups`, and with the version if it `has_version`. Takes time in
-    /// proportion to the fields outside the largest group.
-    fn find_overlaps(&self, mut groups: Vec<&Group>, has_version: bool, lives: &Lives) -> Overlaps {
-        groups.retain(|it| it.key.value_type == ValueType::Object && it.sums.plain() > 0);
-        groups.sort_unstable_by_key(|it| it.sums.plain());
-        let all = LifeFilter::of(groups.iter().map(|it| it.key.life));
-        // Such a group shares fields only with other groups, where the search finds them.
-        groups
+    /// Counts the overlaps among `buckets`, and with the version if it `has_version`. Takes time in
+    /// proportion to the fields outside the largest bucket.
+    fn find_overlaps(
+        &self,
+        mut buckets: Vec<&ExpiryBucket>,
+        has_version: bool,
+        incarnations: &Incarnations,
+    ) -> Overlaps {
+        buckets.retain(|it| it.key.value_type == ValueType::Object && it.sums.plain() > 0);
+        buckets.sort_unstable_by_key(|it| it.sums.plain());
+        let all = IncarnationFilter::of(buckets.iter().map(|it| it.key.incarnation));
+        // Such a bucket shares fields only with other buckets, where the search finds them.
+        buckets
             .pop_if(|it| it.sums.copies == 0 || it.sums.copies == it.sums.plain() && !has_version);
         let mut labels = BTreeSet::new();
-        for group in groups {
-            let life = LifeFilter::of([group.key.life]);
-            let cells = self.cells.around(None, life).filter(|it| life.passes(it));
+        for bucket in buckets {
+            let incarnation = IncarnationFilter::of([bucket.key.incarnation]);
+            let cells = self
+                .cells
+                .around(None, incarnation)
+                .filter(|it| incarnation.passes(it));
             labels.extend(cells.map(|it| it.name().label()));
         }
         let mut overlaps = Overlaps::default();
         for label in labels {
-            overlaps.add(self.holders(label, all, lives));
+            overlaps.add(self.holders(label, all, incarnations));
         }
         overlaps
     }
 
-    /// Returns the holders of the field `label`, among the version and the lives that pass
+    /// Returns the holders of the field `label`, among the version and the incarnations that pass
     /// `filter`.
-    fn holders(&self, label: &[u8], filter: LifeFilter, lives: &Lives) -> Vec<Holder> {
+    fn holders(
+        &self,
+        label: &[u8],
+        filter: IncarnationFilter,
+        incarnations: &Incarnations,
+    ) -> Vec<Holder> {
         let shared = NameRef::Field(label, FieldCopy::Common);
         let is_visible = self.base.part(shared).is_some() && self.cells.get(shared).is_none();
-        let groups = self
+        let buckets = self
             .cells
             .copies_of(label, filter)
             .filter(|it| filter.passes(it) && !it.is_share())
-            .filter_map(|it| self.group_of(it, lives));
-        let groups = groups.map(|it| Holder::Group(it.key));
-        groups
+            .filter_map(|it| self.bucket_of(it, incarnations));
+        let buckets = buckets.map(|it| Holder::Group(it.key));
+        buckets
             .chain(is_visible.then_some(Holder::Version))
             .collect()
     }
@@ -552,7 +603,7 @@ impl Parts {
     fn contested_label(&self, name: NameRef<'_>) -> Option<Vec<u8>> {
         let (
             OverlapState::Counted(_),
-            NameRef::Field(label, FieldCopy::Common | FieldCopy::OfLife(_)),
+            NameRef::Field(label, FieldCopy::Common | FieldCopy::OfIncarnation(_)),
         ) = (&self.overlaps, name)
         else {
             return None;
@@ -563,7 +614,7 @@ impl Parts {
             .is_some()
             || self
                 .cells
-                .copies_of(label, LifeFilter::ALL)
+                .copies_of(label, IncarnationFilter::ALL)
                 .any(|it| it.name() != name);
         is_contested.then(|| label.to_vec())
     }
@@ -589,19 +640,28 @@ impl Parts {
         self.bytes
     }
 
-    /// Returns the group of one of these cells, unless it is a tombstone.
-    pub(super) fn group_of(&self, cell: &StoredCell, lives: &Lives) -> Option<&Group> {
+    /// Returns the bucket of one of these cells, unless it is a tombstone.
+    pub(super) fn bucket_of(
+        &self,
+        cell: &StoredCell,
+        incarnations: &Incarnations,
+    ) -> Option<&ExpiryBucket> {
         if cell.is_tombstone() {
             return None;
         }
         let hides = self.base.part(cell.name()).is_some();
-        (self.groups).get(group_key(cell, lives.ruler(cell), hides, lives))
+        (self.buckets).get(bucket_key(
+            cell,
+            incarnations.ruler(cell),
+            hides,
+            incarnations,
+        ))
     }
 
     /// Returns all cells but the tombstones that hide no part of the version's value.
     pub(super) fn effective_cells(&self) -> impl Iterator<Item = &StoredCell> {
         self.cells
-            .effective(None, None, LifeFilter::ALL, &self.base)
+            .effective(None, None, IncarnationFilter::ALL, &self.base)
     }
 
     /// Returns the memory of all that this value owns.
@@ -613,7 +673,7 @@ impl Parts {
             + tally
             + self.writes.weight()
             + self.base.weight()
-            + self.groups.weight()
+            + self.buckets.weight()
             + self.cells.templates().weight()
             + self.cell_weight
     }

@@ -1,4 +1,4 @@
-//! Decides whether a key takes a patch, and on which life, deadline and total the patch builds.
+//! Decides whether a key takes a patch, and on which incarnation, deadline and total the patch builds.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use super::KeyCells;
 use super::counter::Counter;
 use super::counter::adding::CheckedAddition;
-use super::lives::Lives;
+use super::incarnations::Incarnations;
 use super::object::Object;
 use super::parts::{LiveParts, Parts};
 use super::query::PatchQuery;
@@ -19,9 +19,9 @@ use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::WriteId;
 use crate::core::request::Expire;
 use crate::core::write::cell::{CellContent, CellName, FIXED_BYTES, NameRef, SHARE_BYTES};
-use crate::core::write::life::{Basis, Life, LifeTag};
+use crate::core::write::incarnation::{Basis, Incarnation, IncarnationTag};
 use crate::core::write::patch::{KEY_BYTES_MAX, Patch, PatchError};
-use crate::core::write::plan::{PatchPlan, PlannedLife, PlannedShare};
+use crate::core::write::plan::{PatchPlan, PlannedIncarnation, PlannedShare};
 use crate::core::write::{Value, Write, boxes};
 
 /// Below level 3, a patch that would grow a key with its tombstones beyond this size is refused. A
@@ -33,7 +33,7 @@ const UNTAGGED_KEY_BYTES_MAX: usize = 2 * KEY_BYTES_MAX;
 pub(crate) struct Planner<'a> {
     key: &'a Key,
     cells: &'a KeyCells,
-    lives: &'a Lives,
+    incarnations: &'a Incarnations,
     query: PatchQuery<'a>,
     /// `None` if the key is absent.
     lead: Option<Lead>,
@@ -44,7 +44,7 @@ impl<'a> Planner<'a> {
         Self {
             key,
             cells,
-            lives: &cells.lives,
+            incarnations: &cells.incarnations,
             query,
             lead: cells.lead(query.now),
         }
@@ -73,8 +73,8 @@ impl<'a> Planner<'a> {
             deadline: self.deadline(),
             ..PatchPlan::default()
         };
-        if self.query.context.has_lives {
-            self.plan_life(self.lead, &mut plan);
+        if self.query.context.has_incarnations {
+            self.plan_incarnation(self.lead, &mut plan);
         }
         plan
     }
@@ -90,7 +90,7 @@ impl<'a> Planner<'a> {
     pub(crate) fn plan_touch(&self) -> (PatchPlan, usize) {
         let mut plan = self.begin();
         if self.query.options.expire.is_none() {
-            plan.leases = self.live_lives(self.query.now);
+            plan.ttl_overrides = self.live_incarnations(self.query.now);
         }
         self.with_room(plan, 0)
     }
@@ -99,9 +99,9 @@ impl<'a> Planner<'a> {
     pub(crate) fn plan_addition(&self, addition: CheckedAddition) -> (PatchPlan, usize) {
         let mut plan = self.begin();
         if addition.label.is_some() {
-            self.rejoin_life(&mut plan);
+            self.rejoin_incarnation(&mut plan);
         }
-        self.lease_new_life(&mut plan);
+        self.ttl_override_new_incarnation(&mut plan);
         let bytes = FIXED_BYTES + SHARE_BYTES + addition.label.as_deref().map_or(0, str::len);
         addition.plan(self.cells, self.query.context, self.query.now, &mut plan);
         let room = self.room_for_cells(1, bytes, &self.parts());
@@ -112,42 +112,42 @@ impl<'a> Planner<'a> {
         self.cells
             .parts
             .as_deref()
-            .map_or_else(|| Cow::Owned(Parts::over(self.lives)), Cow::Borrowed)
+            .map_or_else(|| Cow::Owned(Parts::over(self.incarnations)), Cow::Borrowed)
     }
 
-    /// Makes the refill of an emptied collection take its unexpired life again, with no deadline
-    /// but that of its own expiry. In an outage, a tag would otherwise keep one lease for each of
+    /// Makes the refill of an emptied collection take its unexpired incarnation again, with no deadline
+    /// but that of its own expiry. In an outage, a tag would otherwise keep one TTL override for each of
     /// its invalidations.
-    fn rejoin_life(&self, plan: &mut PatchPlan) {
-        let leases = self.lives.leases();
-        if plan.life == PlannedLife::New
+    fn rejoin_incarnation(&self, plan: &mut PatchPlan) {
+        let ttl_overrides = self.incarnations.ttl_overrides();
+        if plan.incarnation == PlannedIncarnation::New
             && (plan.deadline.is_none() || self.query.options.expire.is_some())
             && self.query.context.has_shares
-            && let Some(latest) = leases
-                .written_since(leases.len().saturating_sub(1), None)
+            && let Some(latest) = ttl_overrides
+                .written_since(ttl_overrides.len().saturating_sub(1), None)
                 .next()
             && self.query.now < latest.deadline
-            && !self.cells.garbage().uses(latest.life)
+            && !self.cells.garbage().uses(latest.incarnation)
         {
-            plan.life = PlannedLife::Joined(LifeTag {
-                life: latest.life,
+            plan.incarnation = PlannedIncarnation::Joined(IncarnationTag {
+                incarnation: latest.incarnation,
                 basis: Basis::Nothing,
             });
-            plan.leases = vec![(latest.life, None)];
+            plan.ttl_overrides = vec![(latest.incarnation, None)];
         }
     }
 
-    /// Gives a new life the lease that a touch behind the write would give it (ADR 64). A full
+    /// Gives a new incarnation the TTL override that a touch behind the write would give it (ADR 64). A full
     /// store then needs no room for the key's next expiry.
-    fn lease_new_life(&self, plan: &mut PatchPlan) {
-        plan.leases_new_life = plan.life == PlannedLife::New
+    fn ttl_override_new_incarnation(&self, plan: &mut PatchPlan) {
+        plan.ttl_overrides_new_incarnation = plan.incarnation == PlannedIncarnation::New
             && self.query.options.expire.is_some()
             && self.query.context.has_strings
             && is_redis_key(self.key);
     }
 
     fn with_room(&self, plan: PatchPlan, for_cells: usize) -> (PatchPlan, usize) {
-        let room = for_cells + room_for_leases(&plan);
+        let room = for_cells + room_for_ttl_overrides(&plan);
         let key = usize::from(room > 0 && self.cells.len() == 0) * weights::KEY_CELLS;
         (plan, room + key)
     }
@@ -159,12 +159,13 @@ impl<'a> Planner<'a> {
         let Some(patch) = self.query.patch else {
             return Ok(self.plan_touch());
         };
-        if self.lives.has_string_value()
-            && self.lives.value_at(now).is_some()
+        if self.incarnations.has_string_value()
+            && self.incarnations.value_at(now).is_some()
             && let Some((string, _)) = &self.cells.value_at(now)
         {
             // The client may know the box by the name that it had before its rewrite.
-            let is_renamed = self.lives.leader().is_some() && !self.lives.is_version_outvoted();
+            let is_renamed =
+                self.incarnations.leader().is_some() && !self.incarnations.is_version_outvoted();
             return Ok(self.plan_string(patch_box(string, patch, is_renamed)?));
         }
         let parts = self.parts();
@@ -175,8 +176,12 @@ impl<'a> Planner<'a> {
             return Err(PatchError::WrongType);
         }
         let mut plan = self.begin();
-        self.plan_patch(patch, LiveParts::at(now, &parts, self.lives), &mut plan)?;
-        self.lease_new_life(&mut plan);
+        self.plan_patch(
+            patch,
+            LiveParts::at(now, &parts, self.incarnations),
+            &mut plan,
+        )?;
+        self.ttl_override_new_incarnation(&mut plan);
         let room = self.room_for(patch, &parts, &plan);
         Ok(self.with_room(plan, room))
     }
@@ -186,11 +191,11 @@ impl<'a> Planner<'a> {
         if let (None, [share]) = (self.query.patch, &*plan.shares) {
             return matches!(share, PlannedShare::Continue(..));
         }
-        // A full store must log no active user out. A string grows at most by one lease.
+        // A full store must log no active user out. A string grows at most by one TTL override.
         if self
-            .lives
+            .incarnations
             .leader()
-            .and(self.lives.value_at(self.query.now))
+            .and(self.incarnations.value_at(self.query.now))
             .is_some()
         {
             return self.keeps_size(plan);
@@ -205,8 +210,8 @@ impl<'a> Planner<'a> {
                 })
             })
         };
-        let mut leases = plan.leases.iter();
-        leases.all(|(life, _)| self.lives.lease(*life).is_some())
+        let mut ttl_overrides = plan.ttl_overrides.iter();
+        ttl_overrides.all(|(incarnation, _)| self.incarnations.ttl_override(*incarnation).is_some())
             && match self.query.patch {
                 _ if plan.string.is_some() => false,
                 None => true,
@@ -225,7 +230,7 @@ impl<'a> Planner<'a> {
         }
     }
 
-    fn plan_life(&self, lead: Option<Lead>, plan: &mut PatchPlan) {
+    fn plan_incarnation(&self, lead: Option<Lead>, plan: &mut PatchPlan) {
         let query = self.query;
         let PatchQuery { now, options, .. } = query;
         // Every write follows the earlier ones of its writer.
@@ -234,57 +239,70 @@ impl<'a> Planner<'a> {
                 plan.causes.push(id);
             }
         };
-        self.lives.visit_ids(&mut add_cause);
-        self.lives.version_id().into_iter().for_each(add_cause);
-        let term = self.lives.term();
+        self.incarnations.visit_ids(&mut add_cause);
+        self.incarnations
+            .version_id()
+            .into_iter()
+            .for_each(add_cause);
+        let term = self.incarnations.term();
         if term.live_until() <= now && term.deadline < Timestamp::MAX {
             plan.after = term.deadline;
         }
         let Some(lead) = lead else {
-            plan.life = PlannedLife::New;
+            plan.incarnation = PlannedIncarnation::New;
             return;
         };
         let basis = match (options.if_exists, lead.cell_type) {
             (false, _) => Basis::Nothing,
             (true, None) => Basis::Version,
-            (true, Some(_)) => self.basis_among_cells(lead.life, now),
+            (true, Some(_)) => self.basis_among_cells(lead.incarnation, now),
         };
-        let life = lead.life;
-        plan.life = PlannedLife::Joined(LifeTag { life, basis });
+        let incarnation = lead.incarnation;
+        plan.incarnation = PlannedIncarnation::Joined(IncarnationTag { incarnation, basis });
         if options.expire.is_some() {
-            plan.leases = self.live_lives(now);
+            plan.ttl_overrides = self.live_incarnations(now);
         }
     }
 
-    /// Returns the lives with a live part, in order. That of a live version has its value.
-    fn live_lives(&self, now: Timestamp) -> Vec<(Life, Option<Value>)> {
-        if let Some(leader) = self.lives.value_at(now).and(self.lives.leader()) {
-            return vec![(leader.life, None)];
+    /// Returns the incarnations with a live part, in order. That of a live version has its value.
+    fn live_incarnations(&self, now: Timestamp) -> Vec<(Incarnation, Option<Value>)> {
+        if let Some(leader) = self
+            .incarnations
+            .value_at(now)
+            .and(self.incarnations.leader())
+        {
+            return vec![(leader.incarnation, None)];
         }
-        let version = self.lives.version_life().zip(self.lives.value_at(now));
-        let groups = self
+        let version = self
+            .incarnations
+            .version_incarnation()
+            .zip(self.incarnations.value_at(now));
+        let buckets = self
             .cells
-            .live_groups(now)
+            .live_buckets(now)
             .filter(|it| !it.key.follows_version);
-        let mut lives: Vec<_> = groups.map(|group| (group.key.life, None)).collect();
-        lives.retain(|(life, _)| version.is_none_or(|it| it.0 != *life));
-        lives.extend(version.map(|(life, value)| (life, Some(value.clone()))));
-        lives.dedup_by_key(|(life, _)| *life);
-        lives
+        let mut incarnations: Vec<_> = buckets
+            .map(|bucket| (bucket.key.incarnation, None))
+            .collect();
+        incarnations.retain(|(incarnation, _)| version.is_none_or(|it| it.0 != *incarnation));
+        incarnations.extend(version.map(|(incarnation, value)| (incarnation, Some(value.clone()))));
+        incarnations.dedup_by_key(|(incarnation, _)| *incarnation);
+        incarnations
     }
 
-    /// Returns the basis of an `if-exists` patch that has found no version, but cells of `life`.
-    fn basis_among_cells(&self, life: Life, now: Timestamp) -> Basis {
+    /// Returns the basis of an `if-exists` patch that has found no version, but cells of `incarnation`.
+    fn basis_among_cells(&self, incarnation: Incarnation, now: Timestamp) -> Basis {
         let parts = self.cells.live_parts(now);
-        // The first cell of the life may lie behind a million of another.
+        // The first cell of the incarnation may lie behind a million of another.
         let large = parts.iter().filter(|it| it.parts.is_large());
         let mut tags = large.flat_map(|it| it.parts.cells().templates().latest_tags());
-        let is_live =
-            |basis: &Basis| *basis != Basis::Nothing && !basis.binds_to(self.lives.version_id());
-        if let Some(tag) = tags.find(|it| it.life == life && is_live(&it.basis)) {
+        let is_live = |basis: &Basis| {
+            *basis != Basis::Nothing && !basis.binds_to(self.incarnations.version_id())
+        };
+        if let Some(tag) = tags.find(|it| it.incarnation == incarnation && is_live(&it.basis)) {
             return tag.basis.clone();
         }
-        let found = parts.and_then(|it| it.cells().find(|cell| cell.life() == life));
+        let found = parts.and_then(|it| it.cells().find(|cell| cell.incarnation() == incarnation));
         found.map_or(Basis::Nothing, |cell| match cell.tag() {
             Some(tag) if tag.basis != Basis::Nothing => tag.basis.clone(),
             _ => Basis::Patch(Box::new(cell.first_id())),
@@ -300,7 +318,7 @@ impl<'a> Planner<'a> {
         // The port reads a collection in parts, so only the store limits its size.
         let is_collection = self.query.context.has_strings && is_redis_key(self.key);
         if is_collection && self.lead.is_none() && !patch.is_increment() && !patch.only_removes() {
-            self.rejoin_life(plan);
+            self.rejoin_incarnation(plan);
         }
         let (added, freed) = match patch {
             Patch::Increment { amount, id } => {
@@ -309,7 +327,7 @@ impl<'a> Planner<'a> {
                 (usize::from(is_new) * patch.bytes(), 0)
             }
             Patch::Fields(_) if is_collection => {
-                plan.is_named_by_life = live.version().is_none();
+                plan.is_named_by_incarnation = live.version().is_none();
                 Object(live).end_other_copies(patch, plan);
                 return Ok(());
             }
@@ -319,7 +337,7 @@ impl<'a> Planner<'a> {
             Patch::Fields(_) | Patch::Members(_) => growth(patch, live),
         };
         let is_full = live.bytes() + added > KEY_BYTES_MAX + freed
-            || !self.query.context.has_lives
+            || !self.query.context.has_incarnations
                 && self.cells.merge_bytes() + added > UNTAGGED_KEY_BYTES_MAX + freed;
         if added > freed && is_full {
             return Err(PatchError::KeyFull);
@@ -363,9 +381,9 @@ impl<'a> Planner<'a> {
         } else {
             0
         };
-        // The patch may be its writer's first, and add groups, and templates for members and their
+        // The patch may be its writer's first, and add buckets, and templates for members and their
         // tombstones.
-        let shared = 2 * (weights::CLOCK + weights::CLOCK_ENTRY + weights::GROUP + weights::CELL);
+        let shared = 2 * (weights::CLOCK + weights::CLOCK_ENTRY + weights::BUCKET + weights::CELL);
         first + cells + bytes + shared
     }
 }
@@ -383,10 +401,11 @@ fn patch_box(string: &Value, patch: &Patch, is_renamed: bool) -> Result<Value, P
     Ok(patched)
 }
 
-/// Returns the room for the leases of `plan`. A copy shares the version's value.
-fn room_for_leases(plan: &PatchPlan) -> usize {
+/// Returns the room for the TTL overrides of `plan`. A copy shares the version's value.
+fn room_for_ttl_overrides(plan: &PatchPlan) -> usize {
     let clock = weights::CLOCK + plan.causes.len() * weights::CLOCK_ENTRY;
-    (plan.leases.len() + usize::from(plan.leases_new_life)) * (weights::LEASE + clock)
+    (plan.ttl_overrides.len() + usize::from(plan.ttl_overrides_new_incarnation))
+        * (weights::TTL_OVERRIDE + clock)
 }
 
 /// Returns the visible bytes that a patch of fields or members adds, and those that it frees.

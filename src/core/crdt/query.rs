@@ -18,7 +18,7 @@ pub struct PatchContext {
     /// All owners have the writes up to this timestamp.
     pub gc_horizon: Timestamp,
     /// True from level 3 on.
-    pub has_lives: bool,
+    pub has_incarnations: bool,
     /// True from level 4 on.
     pub has_strings: bool,
     /// True from level 5 on.
@@ -35,7 +35,7 @@ impl PatchContext {
             totals_ended_upto: Timestamp::ZERO,
             window_ms: None,
             gc_horizon: Timestamp::ZERO,
-            has_lives: false,
+            has_incarnations: false,
             has_strings: false,
             has_shares: false,
             inherits_shares: false,
@@ -49,7 +49,7 @@ impl PatchContext {
             (
                 it.writer,
                 it.totals_ended_upto,
-                it.has_lives,
+                it.has_incarnations,
                 it.has_strings,
                 it.has_shares,
             )

@@ -11,7 +11,7 @@ use super::counter::Counter;
 use super::counter::number::Number;
 use super::list::Elements;
 use super::object::Object;
-use super::parts::groups::Group;
+use super::parts::buckets::ExpiryBucket;
 use super::parts::{LiveParts, Parts};
 use super::sequence::time_bounds::TimeBounds;
 use super::set::Set;
@@ -22,7 +22,7 @@ use crate::core::id::writer::WriteId;
 use crate::core::write::boxes::is_box_name;
 use crate::core::write::cell::ValueType;
 use crate::core::write::element::ElementKind;
-use crate::core::write::life::Life;
+use crate::core::write::incarnation::Incarnation;
 use crate::core::write::{Content, Dependencies, Merged, Value, Version, fingerprint};
 
 /// How much of a key with cells a reader needs.
@@ -50,7 +50,7 @@ impl Detail {
 pub(super) struct Lead {
     /// The type of the cells, or `None` if the version or a string leads.
     pub(super) cell_type: Option<ValueType>,
-    pub(super) life: Life,
+    pub(super) incarnation: Incarnation,
     pub(super) until: Timestamp,
 }
 
@@ -63,24 +63,25 @@ impl Lead {
 
 impl KeyCells {
     pub(super) fn live_parts(&self, now: Timestamp) -> Option<LiveParts<'_>> {
-        Some(LiveParts::at(now, self.parts.as_ref()?, &self.lives))
+        Some(LiveParts::at(now, self.parts.as_ref()?, &self.incarnations))
     }
 
     /// Returns the leading part at `now`, or `None` if the key is absent.
     pub(super) fn lead(&self, now: Timestamp) -> Option<Lead> {
-        let until = self.lives.term().live_until();
+        let until = self.incarnations.term().live_until();
         if now < until {
             return Some(Lead {
                 cell_type: None,
-                life: self.lives.leading_life()?,
+                incarnation: self.incarnations.leading_incarnation()?,
                 until,
             });
         }
-        let keys = self.live_groups(now).map(|group| group.key);
-        let first = keys.min_by_key(|key| (key.value_type, Reverse(key.deadline), key.life))?;
+        let keys = self.live_buckets(now).map(|bucket| bucket.key);
+        let first =
+            keys.min_by_key(|key| (key.value_type, Reverse(key.deadline), key.incarnation))?;
         Some(Lead {
             cell_type: Some(first.value_type),
-            life: first.life,
+            incarnation: first.incarnation,
             until: first.deadline,
         })
     }
@@ -100,8 +101,8 @@ impl KeyCells {
         let parts = self.parts.as_ref();
         let mut writes = parts.map_or_else(Dependencies::default, |it| it.writes.to_dependencies());
         let mut observe = |id: WriteId| writes.clock.raise(id.writer, id.timestamp);
-        self.lives.visit_ids(&mut observe);
-        self.lives.version_id().into_iter().for_each(observe);
+        self.incarnations.visit_ids(&mut observe);
+        self.incarnations.version_id().into_iter().for_each(observe);
         let mut deps = self.deps();
         if let Some(version) = version {
             deps.merge(&version.deps);
@@ -112,8 +113,8 @@ impl KeyCells {
         let saved = self
             .later_box_field(now)
             .map(StoredCell::id)
-            .or(self.lives.value_id());
-        let live_version = self.lives.value_at(now).and(saved);
+            .or(self.incarnations.value_id());
+        let live_version = self.incarnations.value_at(now).and(saved);
         let cells_hash = self.parts_hash_of(now.next()..=Timestamp::MAX);
         let fingerprint = fingerprint(key, live_version).wrapping_add(cells_hash);
         let value =
@@ -126,7 +127,7 @@ impl KeyCells {
             fingerprint,
             writes,
         };
-        let newest = self.newest().max(self.lives.version_id());
+        let newest = self.newest().max(self.incarnations.version_id());
         Version {
             id: newest.map_or(id, |it| it.max(id)),
             deps: Arc::new(deps),
@@ -164,22 +165,22 @@ impl KeyCells {
 
     /// Returns the latest deadline of a part that a reader at `now` does not see, or zero.
     fn expired_upto(&self, now: Timestamp) -> Timestamp {
-        let term = self.lives.term();
+        let term = self.incarnations.term();
         let of_version = (term.live_until() <= now).then_some(term.deadline);
         let of_parts = self
             .parts
             .as_ref()
-            .map(|it| it.expired_upto().max(it.groups().expired_upto(now)));
+            .map(|it| it.expired_upto().max(it.buckets().expired_upto(now)));
         of_version.max(of_parts).unwrap_or_default()
     }
 
     /// Returns the bounds of the deadlines of the parts that a reader at `now` sees.
     fn ends_after(&self, now: Timestamp) -> TimeBounds {
         let mut ends = TimeBounds::default();
-        let of_version = Some(self.lives.term().live_until()).filter(|end| now < *end);
+        let of_version = Some(self.incarnations.term().live_until()).filter(|end| now < *end);
         for end in self
-            .live_groups(now)
-            .map(Group::live_until)
+            .live_buckets(now)
+            .map(ExpiryBucket::live_until)
             .chain(of_version)
         {
             ends.include(end);
@@ -190,16 +191,20 @@ impl KeyCells {
     /// Returns the patch of a box that is later than the box's rewrite. A node that was cut off
     /// before it heard of level 4 saves by such patches, and the last save must win.
     pub(super) fn later_box_field(&self, now: Timestamp) -> Option<&StoredCell> {
-        let leader = self.lives.leader()?;
-        let cells = self.lives.value_at(now).and(self.live_parts(now))?.cells();
+        let leader = self.incarnations.leader()?;
+        let cells = self
+            .incarnations
+            .value_at(now)
+            .and(self.live_parts(now))?
+            .cells();
         let mut boxed = cells.take_while(|it| is_box_name(it.name().label()));
-        boxed.find(|it| it.life() == leader.life && it.id() > leader.cell.id)
+        boxed.find(|it| it.incarnation() == leader.incarnation && it.id() > leader.cell.id)
     }
 
     /// Returns the value of the key, unless it needs a [merge](Self::merge).
     fn ready_value(&self, lead: Lead, now: Timestamp, detail: Detail) -> Option<Value> {
         let Some(live) = self.live_parts(now) else {
-            return self.lives.value_at(now).cloned();
+            return self.incarnations.value_at(now).cloned();
         };
         if let Some(field) = self.later_box_field(now) {
             let content = str::from_utf8(field.json()).unwrap_or("null");
@@ -212,7 +217,7 @@ impl KeyCells {
             return Some(Value::from_trusted(&sum.text()));
         }
         let value_type = lead.value_type(live.parts);
-        let has_cells = live.groups().any(|it| it.key.value_type == value_type);
+        let has_cells = live.buckets().any(|it| it.key.value_type == value_type);
         // A tombstone that hides nothing must not change the text, because its collection would.
         if let Some(version) = live
             .version()
@@ -248,12 +253,12 @@ impl KeyCells {
 
     /// Returns the bytes of the version and the cells that a merge at `now` reads.
     pub(crate) fn merge_bytes_at(&self, now: Timestamp) -> usize {
-        self.lives.value().map_or(0, Value::size) + self.cell_bytes(now)
+        self.incarnations.value().map_or(0, Value::size) + self.cell_bytes(now)
     }
 
     /// Returns the bytes of the version and of all cells, including tombstones.
     pub(crate) fn merge_bytes(&self) -> usize {
-        self.lives.value().map_or(0, Value::size)
+        self.incarnations.value().map_or(0, Value::size)
             + self.parts.as_ref().map_or(0, |parts| parts.bytes())
     }
 }

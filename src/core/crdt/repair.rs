@@ -4,8 +4,8 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::lives::leases::Lease;
-use super::parts::cell_list::LifeFilter;
+use super::incarnations::ttl_overrides::TtlOverride;
+use super::parts::cell_list::IncarnationFilter;
 use super::stored::StoredCell;
 use super::{CellHeader, KeyCells};
 use crate::core::clock::vector_clock::VectorClock;
@@ -17,9 +17,9 @@ use crate::core::write::cell::{Cell, CellChange, CellName, NameRef};
 /// The bytes that a page is charged for a cell that is examined and not sent.
 const SKIPPED_CELL_BYTES: usize = 8;
 
-/// The most leases in a page, of those that its fragments list. Without its lease, a life has a
-/// group for each deadline of its cells, and the latest lives may be large.
-const EARLY_LEASES: usize = 64;
+/// The most TTL overrides in a page, of those that its fragments list. Without its TTL override, an incarnation has a
+/// bucket for each deadline of its cells, and the latest incarnations may be large.
+const EARLY_TTL_OVERRIDES: usize = 64;
 
 /// The state of a peer that asks for cells.
 #[derive(Debug, Clone, Copy)]
@@ -27,8 +27,8 @@ pub(crate) struct CellQuery<'a> {
     pub(crate) clock: &'a VectorClock,
     /// The peer has all cells up to this timestamp. `None` in a full repair, which lists them too.
     pub(crate) complete_upto: Option<Timestamp>,
-    /// True if the ranges of names go on through the leases and strings.
-    pub(crate) ranges_have_lives: bool,
+    /// True if the ranges of names go on through the TTL overrides and strings.
+    pub(crate) ranges_have_incarnations: bool,
 }
 
 impl CellQuery<'_> {
@@ -78,27 +78,33 @@ impl<'a> ListedCells<'a> {
 }
 
 impl KeyCells {
-    /// Estimates the size of the leases and strings in a page, without their values.
-    pub(crate) fn life_bytes(&self) -> usize {
-        self.lives.cell_count() * Write::CELL_WEIGHT
+    /// Estimates the size of the TTL overrides and strings in a page, without their values.
+    pub(crate) fn incarnation_bytes(&self) -> usize {
+        self.incarnations.cell_count() * Write::CELL_WEIGHT
     }
 
-    /// Returns the leases and strings that a peer needs ahead of the [ranges](Self::range_for).
-    pub(crate) fn lives_for(&self, peer: CellQuery) -> Vec<CellChange> {
+    /// Returns the TTL overrides and strings that a peer needs ahead of the [ranges](Self::range_for).
+    pub(crate) fn incarnations_for(&self, peer: CellQuery) -> Vec<CellChange> {
         let change = |cell: Arc<Cell>| {
             peer.wants(&cell.id)
                 .then(|| CellChange::storing(cell, |id| peer.clock.covers(id)))
         };
-        if !peer.ranges_have_lives {
+        if !peer.ranges_have_incarnations {
             return self
-                .lives
+                .incarnations
                 .written_since(None, peer.complete_upto)
                 .filter_map(change)
                 .collect();
         }
-        let leases = self.lives.leases();
-        let latest = leases.written_since(leases.len().saturating_sub(EARLY_LEASES), None);
-        latest.map(Lease::to_cell).filter_map(change).collect()
+        let ttl_overrides = self.incarnations.ttl_overrides();
+        let latest = ttl_overrides.written_since(
+            ttl_overrides.len().saturating_sub(EARLY_TTL_OVERRIDES),
+            None,
+        );
+        latest
+            .map(TtlOverride::to_cell)
+            .filter_map(change)
+            .collect()
     }
 
     /// Returns the other cells that a peer needs beyond the name `after`, until they reach
@@ -115,14 +121,14 @@ impl KeyCells {
             .parts
             .iter()
             .flat_map(|it| it.cells().written_since(after, peer.complete_upto));
-        let lives = peer
-            .ranges_have_lives
-            .then(|| self.lives.written_since(after, peer.complete_upto));
-        let lives = lives
+        let incarnations = peer
+            .ranges_have_incarnations
+            .then(|| self.incarnations.written_since(after, peer.complete_upto));
+        let incarnations = incarnations
             .into_iter()
             .flatten()
             .map(|it| Cow::Owned(StoredCell::from(it)));
-        let mut cells = parts.map(Cow::Borrowed).chain(lives);
+        let mut cells = parts.map(Cow::Borrowed).chain(incarnations);
         let mut bytes = 0;
         while let Some(cell) = cells.next() {
             range.examined += 1;
@@ -141,14 +147,14 @@ impl KeyCells {
         range
     }
 
-    /// Returns the leases and strings that a full repair removes from a range of names.
-    pub(crate) fn unlisted_lives(
+    /// Returns the TTL overrides and strings that a full repair removes from a range of names.
+    pub(crate) fn unlisted_incarnations(
         &self,
         peer: &ListedCells,
         after: Option<&CellName>,
         upto: Option<&CellName>,
     ) -> Vec<CellName> {
-        let headers = self.lives.headers_after(after.map(NameRef::from));
+        let headers = self.incarnations.headers_after(after.map(NameRef::from));
         peer.omitted(headers.take_while(|it| upto.is_none_or(|last| it.name <= last.into())))
     }
 
@@ -163,7 +169,7 @@ impl KeyCells {
         let [after, upto] = [after, upto].map(|name| name.map(NameRef::from));
         let cells = self.parts.iter().flat_map(|it| {
             it.cells()
-                .effective(after, upto, LifeFilter::ALL, it.base())
+                .effective(after, upto, IncarnationFilter::ALL, it.base())
         });
         peer.omitted(cells.map(StoredCell::header))
     }
@@ -183,7 +189,7 @@ impl KeyCells {
             .flat_map(|it| it.cells().written_since(after, None));
         let all = parts
             .map(StoredCell::header)
-            .chain(self.lives.headers_after(after));
+            .chain(self.incarnations.headers_after(after));
         let old = all.filter(|it| it.first_id.timestamp <= horizon && Some(it.name) > after);
         old.take(count_max)
             .map(|it| (it.name.to_name(), it.first_id))

@@ -57,7 +57,7 @@ impl<T> Summary<T> for () {
 
 /// The share of a summary's items that meet a condition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Share {
+pub(super) enum Portion {
     Nothing,
     /// The summary cannot tell. That of a single item always can.
     Unknown,
@@ -276,7 +276,7 @@ impl<T: Clone, S: Summary<T, Context = ()>> Sequence<T, S> {
     }
 
     /// Returns the summary of the items that meet a condition.
-    pub(super) fn sum_where(&self, share: impl Fn(&S) -> Share) -> S {
+    pub(super) fn sum_where(&self, share: impl Fn(&S) -> Portion) -> S {
         let mut sum = S::default();
         match &self.0 {
             Root::Short(items) => add_where(items, &share, &mut sum),
@@ -454,13 +454,13 @@ impl<T: Clone, S: Summary<T>> Node<T, S> {
 }
 
 impl<T: Clone, S: Summary<T, Context = ()>> Node<T, S> {
-    fn add_where(&self, share: &dyn Fn(&S) -> Share, sum: &mut S) {
+    fn add_where(&self, share: &dyn Fn(&S) -> Portion, sum: &mut S) {
         visits::count(1);
         match (share(&self.summary), &self.inner) {
-            (Share::Nothing, _) => {}
-            (Share::All, _) => sum.add(&self.summary),
-            (Share::Unknown, NodeContent::Items(items)) => add_where(items, share, sum),
-            (Share::Unknown, NodeContent::Children(children)) => {
+            (Portion::Nothing, _) => {}
+            (Portion::All, _) => sum.add(&self.summary),
+            (Portion::Unknown, NodeContent::Items(items)) => add_where(items, share, sum),
+            (Portion::Unknown, NodeContent::Children(children)) => {
                 for child in children.iter() {
                     child.add_where(share, sum);
                 }
@@ -471,12 +471,12 @@ impl<T: Clone, S: Summary<T, Context = ()>> Node<T, S> {
 
 fn add_where<T, S: Summary<T, Context = ()>>(
     items: &[T],
-    share: impl Fn(&S) -> Share,
+    share: impl Fn(&S) -> Portion,
     sum: &mut S,
 ) {
     for item in items {
         let own = summary_of(item, &());
-        if share(&own) == Share::All {
+        if share(&own) == Portion::All {
             sum.add(&own);
         }
     }
@@ -587,9 +587,9 @@ mod tests {
             );
             let small = sequence.sum_where(|it| {
                 if it.greatest < number {
-                    Share::All
+                    Portion::All
                 } else {
-                    Share::Unknown
+                    Portion::Unknown
                 }
             });
             assert_eq!(

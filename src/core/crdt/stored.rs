@@ -27,7 +27,7 @@ use crate::core::write::Value;
 use crate::core::write::cell::{Cell, CellContent, CellName, FieldCopy, NameRef, hash_with_id};
 use crate::core::write::decimal::Decimal;
 use crate::core::write::element::is_mark;
-use crate::core::write::life::{Basis, Life, LifeTag};
+use crate::core::write::incarnation::{Basis, Incarnation, IncarnationTag};
 use crate::core::write::score::{SCORE_BYTES_MAX, Score, has_marker};
 use crate::core::write::share::Share;
 
@@ -170,8 +170,8 @@ impl StoredCell {
         match &self.shared.name {
             name if !self.takes_template() => name.into(),
             CellName::Field(_) => NameRef::Field(self.text.label(), FieldCopy::Common),
-            CellName::FieldOf(_, life) => {
-                NameRef::Field(self.text.label(), FieldCopy::OfLife(life))
+            CellName::FieldOf(_, incarnation) => {
+                NameRef::Field(self.text.label(), FieldCopy::OfIncarnation(incarnation))
             }
             CellName::Share(Some(_), name) => {
                 NameRef::Field(self.text.label(), FieldCopy::Share(name))
@@ -267,13 +267,16 @@ impl StoredCell {
         self.shared.is_tombstone()
     }
 
-    pub(super) fn tag(&self) -> Option<&LifeTag> {
+    pub(super) fn tag(&self) -> Option<&IncarnationTag> {
         self.shared.tag.as_ref()
     }
 
-    /// Returns the life that the cell names, or else that of all untagged cells with its deadline.
-    pub(super) fn life(&self) -> Life {
-        (self.tag()).map_or_else(|| Life::ending_at(self.deadline()), |tag| tag.life)
+    /// Returns the incarnation that the cell names, or else that of all untagged cells with its deadline.
+    pub(super) fn incarnation(&self) -> Incarnation {
+        (self.tag()).map_or_else(
+            || Incarnation::ending_at(self.deadline()),
+            |tag| tag.incarnation,
+        )
     }
 
     pub(super) fn header(&self) -> CellHeader<'_> {

@@ -81,12 +81,12 @@ pub enum GateEffect<C> {
     /// Passes `LevelRaised` to the replica. No effect follows this one.
     PublishLevel,
     /// Counts an occurrence in the metrics.
-    Count(Occurrence),
+    Count(GateMetric),
 }
 
 /// An occurrence that only the metrics show.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Occurrence {
+pub enum GateMetric {
     /// A request has begun to wait for a dependency.
     Parked,
     /// A request could not wait, because too many others do.

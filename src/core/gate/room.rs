@@ -49,7 +49,7 @@ impl GroupRoom {
 
 /// The room of the store, as the gate knows it.
 #[derive(Debug)]
-pub(super) struct Room {
+pub(super) struct SpaceReservations {
     free_bytes: FreeBytes,
     reserved_bytes: u64,
     /// The bytes that touches have taken since the store last had room.
@@ -57,7 +57,7 @@ pub(super) struct Room {
     roles: KeyRoles,
 }
 
-impl Room {
+impl SpaceReservations {
     pub(super) fn new(roles: KeyRoles) -> Self {
         Self {
             free_bytes: FreeBytes::of(u64::MAX),
@@ -228,7 +228,7 @@ mod tests {
         const LIMIT: u64 = 10_000;
         let key = Key::placeholder();
         for in_flight_max in [1, 7, 1_000] {
-            let mut room = Room::new(KeyRoles::default());
+            let mut room = SpaceReservations::new(KeyRoles::default());
             let mut reporter = RoomReporter::default();
             let mut used = 0;
             room.update(reporter.report(FreeBytes::of(LIMIT)));
@@ -255,7 +255,7 @@ mod tests {
 
     #[test]
     fn touches_use_up_the_reserve_until_the_store_has_had_room_again() {
-        let mut room = Room::new(KeyRoles::default());
+        let mut room = SpaceReservations::new(KeyRoles::default());
         let mut reporter = RoomReporter::default();
         for _ in 0..2 {
             room.update(reporter.report(FreeBytes {
@@ -271,7 +271,7 @@ mod tests {
     #[test]
     fn an_evictable_key_displaces_others_unless_it_needs_over_half_of_the_cache() {
         let [page, login] = ["page/1", "login/1"].map(|it| Key::new(it).unwrap());
-        let mut room = Room::new(KeyRoles {
+        let mut room = SpaceReservations::new(KeyRoles {
             evictable: KeyPrefixes::new(["page/"]),
             ..KeyRoles::default()
         });

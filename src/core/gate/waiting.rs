@@ -4,7 +4,7 @@
 //! Invariant: a request keeps its first deadline, however often it is parked again.
 
 use super::GateConfig;
-use super::effect::{Effects, GateEffect, Occurrence};
+use super::effect::{Effects, GateEffect, GateMetric};
 use super::node_state::NodeState;
 use super::parking::ParkingLot;
 use super::request::{GateRequest, ReplyChannel};
@@ -31,13 +31,13 @@ impl<C> ParkedRequest<C> {
 
 /// The requests that cannot be admitted yet.
 #[derive(Debug)]
-pub(super) struct WaitingRoom<C> {
+pub(super) struct ParkedRequests<C> {
     parked: ParkingLot<ParkedRequest<C>>,
     awaiting_time: Vec<GateRequest<C>>,
     config: GateConfig,
 }
 
-impl<C: ReplyChannel> WaitingRoom<C> {
+impl<C: ReplyChannel> ParkedRequests<C> {
     pub(super) fn new(config: GateConfig) -> Self {
         Self {
             parked: ParkingLot::new(config.parked_max),
@@ -90,9 +90,9 @@ impl<C: ReplyChannel> WaitingRoom<C> {
             .parked
             .park(ParkedRequest { request, deadline }, awaited, deadline)
         {
-            Ok(()) => effects.push(GateEffect::Count(Occurrence::Parked)),
+            Ok(()) => effects.push(GateEffect::Count(GateMetric::Parked)),
             Err(refused) => {
-                effects.push(GateEffect::Count(Occurrence::ParkingFull));
+                effects.push(GateEffect::Count(GateMetric::ParkingFull));
                 effects.refuse(refused.request.reply, unmet(missing));
             }
         }

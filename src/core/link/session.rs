@@ -468,7 +468,7 @@ mod tests {
     use crate::core::membership::cluster::ClusterState;
     use crate::core::sharding::map::ShardMap;
     use crate::core::testing::{batch, heartbeat, member, replica, write_after, write_id, writer};
-    use crate::core::wire::{LIVES_VERSION, PushResponse};
+    use crate::core::wire::{INCARNATIONS_VERSION, PushResponse};
     use crate::core::write::PushedWrite;
 
     const LIMITS: OutboxLimits = OutboxLimits {
@@ -496,7 +496,7 @@ mod tests {
                 settle_at_most_ms: 0,
             };
             Self {
-                session: LinkSession::new(member(3 - own), LIVES_VERSION, LIMITS, false),
+                session: LinkSession::new(member(3 - own), INCARNATIONS_VERSION, LIMITS, false),
                 link: Link::new(rules, 0),
                 announcement: announce(&heartbeat),
                 heartbeat,

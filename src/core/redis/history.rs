@@ -1,4 +1,4 @@
-//! Decides which of its dependencies a node's shared client waits for (ADR 44).
+//! Decides which of its dependencies a node's node session waits for (ADR 44).
 
 use super::overdue::{OverdueWriters, UnadoptedWrites};
 use crate::core::Millis;

@@ -16,7 +16,7 @@ mod queues;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-pub use self::detour_search::{CARRIER_AGE_MS, Carrier, DetourAttempt, DetourSearch};
+pub use self::detour_search::{CARRIER_AGE_MS, DetourAttempt, DetourPeer, DetourSearch};
 use self::health::HealthTracker;
 pub use self::queues::TakeoverRefusal;
 use super::span::SPAN_MAX_US;

@@ -1,4 +1,4 @@
-//! The writers for which a shared client has stopped waiting (ADR 42).
+//! The writers for which a node session has stopped waiting (ADR 42).
 //!
 //! After a heal, no owner has the writes of both sides until the repair ends. A client that depends
 //! on both would make each of its callers wait in vain.

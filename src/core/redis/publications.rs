@@ -11,7 +11,7 @@ const LOSS_MS: Millis = 3_000;
 
 /// A peer's latest message.
 #[derive(Debug)]
-struct Position {
+struct LastPublication {
     site: Zone,
     run: u64,
     number: u64,
@@ -28,13 +28,13 @@ enum Presence {
 
 /// The run and the number of each peer's latest message.
 #[derive(Debug, Default)]
-pub struct PublicationCounts(BTreeMap<Address, Position>);
+pub struct PublicationCounts(BTreeMap<Address, LastPublication>);
 
 impl PublicationCounts {
     /// Records a head from `peer`. Returns true if earlier messages may be missing.
     pub fn follows_gap(&mut self, peer: Address, head: &Publication) -> bool {
         let earlier = head.number.saturating_sub(head.channel.is_some().into());
-        let position = Position {
+        let position = LastPublication {
             site: head.site.clone(),
             run: head.run,
             number: head.number,

@@ -14,9 +14,9 @@ mod key_waiters;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 pub use self::key_waiters::Supply;
-use self::key_waiters::{KeyWaiters, Place};
+use self::key_waiters::{KeyWaiters, QueuePosition};
 use crate::core::id::{Address, Key};
-use crate::core::wire::relay::{TicketId, Wanted};
+use crate::core::wire::relay::{AwaitedParts, TicketId};
 
 /// The memory of a listing, of each of its keys, and of a key that no other listing has. The text
 /// of a key comes on top of the last two.
@@ -37,7 +37,7 @@ pub type ListingId = (WaiterId, u64);
 
 /// The room's knowledge of a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-enum Knowledge {
+enum KnownKeyState {
     /// Any change of the waiters needs a read.
     #[default]
     Unsettled,
@@ -55,30 +55,30 @@ struct AwaitedKey {
     waiters: KeyWaiters,
     /// The number of times that the listings name the key.
     listed: u32,
-    knowledge: Knowledge,
+    knowledge: KnownKeyState,
     review_at: Option<i64>,
 }
 
 #[derive(Debug)]
-struct Listing {
-    place: Place,
+struct WaiterEntry {
+    place: QueuePosition,
     /// Empty for a command without a place.
     keys: Vec<Key>,
 }
 
 /// The listings at one owner.
 #[derive(Debug, Default)]
-pub struct WaitingRoom {
-    listings: BTreeMap<ListingId, Listing>,
-    waiters: BTreeMap<Place, WaiterId>,
+pub struct BlockedClients {
+    listings: BTreeMap<ListingId, WaiterEntry>,
+    waiters: BTreeMap<QueuePosition, WaiterId>,
     keys: BTreeMap<Key, AwaitedKey>,
-    /// The keys that are [due](Knowledge::Due), in order.
+    /// The keys that are [due](KnownKeyState::Due), in order.
     due: VecDeque<Key>,
     reviews: BTreeSet<(i64, Key)>,
     /// Keys whose last listing has gone since the previous tick.
     idle: BTreeSet<Key>,
     /// The commands without a place. Their places begin at the time of their wake-ups.
-    polled: BTreeSet<Place>,
+    polled: BTreeSet<QueuePosition>,
     latest_number: u64,
     bytes: usize,
     bytes_max: usize,
@@ -93,7 +93,7 @@ pub struct TickEffects {
     pub dropped: Vec<Key>,
 }
 
-impl WaitingRoom {
+impl BlockedClients {
     /// Returns an empty room whose listings may take `bytes_max`.
     pub fn new(bytes_max: usize) -> Self {
         Self {
@@ -103,7 +103,13 @@ impl WaitingRoom {
     }
 
     /// Lists a command that has waited `since` this time, in place of its listing with that ID.
-    pub fn list(&mut self, id: ListingId, mut keys: Vec<(Key, Wanted)>, since: i64, now: i64) {
+    pub fn list(
+        &mut self,
+        id: ListingId,
+        mut keys: Vec<(Key, AwaitedParts)>,
+        since: i64,
+        now: i64,
+    ) {
         self.unlist(id);
         self.latest_number += 1;
         let mut place = (since, self.latest_number);
@@ -127,10 +133,10 @@ impl WaitingRoom {
         }
         let keys = keys.iter().map(|it| it.0.clone()).collect();
         self.waiters.insert(place, id.0);
-        self.listings.insert(id, Listing { place, keys });
+        self.listings.insert(id, WaiterEntry { place, keys });
     }
 
-    fn has_room_for(&self, keys: &[(Key, Wanted)]) -> bool {
+    fn has_room_for(&self, keys: &[(Key, AwaitedParts)]) -> bool {
         let fits = |is_new: &dyn Fn(&Key) -> bool| {
             let weights = keys.iter().map(|(key, _)| {
                 let text = key.as_bytes().len();
@@ -147,7 +153,7 @@ impl WaitingRoom {
     /// # Panics
     /// If one of its keys has no entry, which is a bug.
     pub fn unlist(&mut self, id: ListingId) {
-        let Some(Listing { place, keys }) = self.listings.remove(&id) else {
+        let Some(WaiterEntry { place, keys }) = self.listings.remove(&id) else {
             return;
         };
         self.bytes -= LISTING_BYTES;
@@ -185,9 +191,9 @@ impl WaitingRoom {
     pub fn note_change(&mut self, key: &Key) {
         if let Some(awaited) = self.keys.get_mut(key) {
             match awaited.knowledge {
-                Knowledge::Reading => awaited.knowledge = Knowledge::Outdated,
-                Knowledge::Absent => awaited.knowledge = Knowledge::Unsettled,
-                Knowledge::Unsettled | Knowledge::Due | Knowledge::Outdated => {}
+                KnownKeyState::Reading => awaited.knowledge = KnownKeyState::Outdated,
+                KnownKeyState::Absent => awaited.knowledge = KnownKeyState::Unsettled,
+                KnownKeyState::Unsettled | KnownKeyState::Due | KnownKeyState::Outdated => {}
             }
             awaited.review_soon(key, &mut self.due);
         }
@@ -196,7 +202,7 @@ impl WaitingRoom {
     /// Returns the next key to read. The caller must first ask for the key's next change.
     pub fn begin_read(&mut self) -> Option<Key> {
         let key = self.due.pop_front()?;
-        self.keys.get_mut(&key)?.knowledge = Knowledge::Reading;
+        self.keys.get_mut(&key)?.knowledge = KnownKeyState::Reading;
         Some(key)
     }
 
@@ -220,10 +226,10 @@ impl WaitingRoom {
         }
         self.reviews
             .extend(wake_ups.review_at.map(|time| (time, key.clone())));
-        let was_outdated = awaited.knowledge == Knowledge::Outdated;
+        let was_outdated = awaited.knowledge == KnownKeyState::Outdated;
         awaited.knowledge = match result {
-            Ok(None) if !was_outdated => Knowledge::Absent,
-            _ => Knowledge::Unsettled,
+            Ok(None) if !was_outdated => KnownKeyState::Absent,
+            _ => KnownKeyState::Unsettled,
         };
         if was_outdated {
             awaited.review_soon(key, &mut self.due);
@@ -231,7 +237,7 @@ impl WaitingRoom {
         wake_ups.woken.iter().map(|it| self.waiters[it]).collect()
     }
 
-    /// Returns the time at which [`WaitingRoom::advance`] makes the next key due.
+    /// Returns the time at which [`BlockedClients::advance`] makes the next key due.
     pub fn next_review(&self) -> Option<i64> {
         self.reviews.first().map(|it| it.0)
     }
@@ -258,7 +264,7 @@ impl WaitingRoom {
             let awaited = &self.keys[&key];
             match (awaited.listed, awaited.knowledge) {
                 (1.., _) => {}
-                (0, Knowledge::Unsettled | Knowledge::Absent) => {
+                (0, KnownKeyState::Unsettled | KnownKeyState::Absent) => {
                     self.keys.remove(&key);
                     self.bytes -= KEY_BYTES + key.as_bytes().len();
                     effects.dropped.push(key);
@@ -279,8 +285,8 @@ impl WaitingRoom {
 impl AwaitedKey {
     /// Makes the key due if a read could wake a waiter.
     fn review_soon(&mut self, key: &Key, due: &mut VecDeque<Key>) {
-        if self.knowledge == Knowledge::Unsettled && self.waiters.has_sleepers() {
-            self.knowledge = Knowledge::Due;
+        if self.knowledge == KnownKeyState::Unsettled && self.waiters.has_sleepers() {
+            self.knowledge = KnownKeyState::Due;
             due.push_back(key.clone());
         }
     }
@@ -297,14 +303,14 @@ mod tests {
         ((member(node).address(), ticket), 0)
     }
 
-    fn pops(names: &[&str]) -> Vec<(Key, Wanted)> {
+    fn pops(names: &[&str]) -> Vec<(Key, AwaitedParts)> {
         let keys = names.iter().map(|it| Key::new(it).unwrap());
-        keys.map(|it| (it, Wanted::Element)).collect()
+        keys.map(|it| (it, AwaitedParts::Element)).collect()
     }
 
     /// Makes the due reads, in which each key has `len` elements. Returns their number, and the
     /// woken commands.
-    fn read_all(room: &mut WaitingRoom, len: usize) -> (usize, Vec<WaiterId>) {
+    fn read_all(room: &mut BlockedClients, len: usize) -> (usize, Vec<WaiterId>) {
         let supply = (len > 0).then_some(Supply {
             kind: RedisType::List,
             len,
@@ -322,7 +328,7 @@ mod tests {
 
     #[test]
     fn an_absent_key_is_read_again_only_after_a_change() {
-        let mut room = WaitingRoom::new(1 << 20);
+        let mut room = BlockedClients::new(1 << 20);
         room.list(id(1, 1), pops(&["a", "b", "a"]), 0, 0);
         assert_eq!(read_all(&mut room, 0), (2, vec![]));
         room.unlist(id(1, 1));
@@ -334,7 +340,7 @@ mod tests {
 
     #[test]
     fn a_change_during_a_read_causes_another() {
-        let mut room = WaitingRoom::new(1 << 20);
+        let mut room = BlockedClients::new(1 << 20);
         room.list(id(1, 1), pops(&["a"]), 0, 0);
         let key = room.begin_read().unwrap();
         room.note_change(&key);
@@ -344,7 +350,7 @@ mod tests {
 
     #[test]
     fn the_element_of_a_waiter_that_goes_is_offered_to_the_next() {
-        let mut room = WaitingRoom::new(1 << 20);
+        let mut room = BlockedClients::new(1 << 20);
         room.list(id(2, 1), pops(&["a"]), 0, 5);
         room.list(id(1, 1), pops(&["a"]), 1, 5);
         assert_eq!(read_all(&mut room, 1).1, [id(2, 1).0]);
@@ -354,7 +360,7 @@ mod tests {
 
     #[test]
     fn commands_beyond_the_memory_are_woken_at_a_bounded_rate_and_all_memory_returns() {
-        let mut room = WaitingRoom::new(1_000);
+        let mut room = BlockedClients::new(1_000);
         let tickets = 0..300;
         for ticket in tickets.clone() {
             room.list(id(1, ticket), pops(&[&format!("k{ticket}")]), 0, 0);

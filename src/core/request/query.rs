@@ -167,16 +167,16 @@ pub enum MemberRange {
     /// The first and the last rank. -1 is that of the highest score.
     Ranks(i64, i64),
     /// The members between two scores.
-    Scores(Edge<Score>, Edge<Score>),
+    Scores(RangeBound<Score>, RangeBound<Score>),
     /// The members between two labels, given that all have the same score.
-    Labels(Edge<Arc<str>>, Edge<Arc<str>>),
+    Labels(RangeBound<Arc<str>>, RangeBound<Arc<str>>),
 }
 
 impl MemberRange {
     pub(super) fn weight(&self) -> usize {
-        let bytes = |edge: &Edge<Arc<str>>| match edge {
-            Edge::Before(label) | Edge::After(label) => label.len(),
-            Edge::Start | Edge::End => 0,
+        let bytes = |edge: &RangeBound<Arc<str>>| match edge {
+            RangeBound::Before(label) | RangeBound::After(label) => label.len(),
+            RangeBound::Start | RangeBound::End => 0,
         };
         match self {
             Self::Labels(start, end) => bytes(start) + bytes(end),
@@ -200,7 +200,7 @@ impl MemberRange {
 
 /// A position between two members of a sorted set.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Edge<T> {
+pub enum RangeBound<T> {
     /// Before all members.
     Start,
     /// Before those with this score or label.

@@ -57,7 +57,7 @@ impl Expire {
 
 impl WriteOptions {
     /// True if the write needs level 3.
-    pub fn needs_lives(self) -> bool {
+    pub fn needs_incarnations(self) -> bool {
         self.expire.is_some() || self.if_exists
     }
 }
@@ -203,7 +203,7 @@ impl ClientWrite {
             Change::Patch(patch) => Some(patch.bytes()),
             Change::Edit(edit) => (!edit.needs_no_room()).then(|| edit.bytes()),
             Change::Copy(step) => Some(step.bytes()),
-            // Only the check tells the size of the value that the lease copies.
+            // Only the check tells the size of the value that the TTL override copies.
             Change::Touch => Some(0),
         }
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::ApplyOutcome;
 use super::keyspace::Keyspace;
-use super::layout::activity::claims::CLAIM_BYTES_MAX;
+use super::layout::activity::cache_locks::CACHE_LOCK_BYTES_MAX;
 use super::layout::contents::Contents;
 use super::layout::patched_key::PatchedKey;
 use super::layout::table::{KeyHash, Row};
@@ -27,7 +27,7 @@ use crate::core::write::{Value, Version, Write};
 /// The facts about a key on which a checked write builds.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct WritePlan {
-    /// The life, the deadline and the total that a patch continues.
+    /// The incarnation, the deadline and the total that a patch continues.
     pub patch: PatchPlan,
     /// The outcome of a patch or a DELETE. The check decides it, as it decides whether the
     /// `ttl` applies: another replica's patch may arrive before the write.
@@ -87,7 +87,7 @@ pub(super) fn check_write(
         let detail = Detail::with_values(!write.needs_strings());
         return Err(failure(KeyOutcome::Conflict, detail));
     }
-    update_claims(contents, write, now);
+    update_cache_locks(contents, write, now);
     let options = write.options;
     let exists = || contents.has_value(key, now);
     let patch = write.change.as_patch().map(Arc::as_ref);
@@ -105,8 +105,8 @@ pub(super) fn check_write(
         }
         Change::Save(value) => Ok(plan_save(contents, key, value, query)),
         Change::Edit(edit) => {
-            // The edit may end one of several lives, which a touch behind it would not extend.
-            let with_one_life = |plan: WritePlan| match plan.patch.leases.len() {
+            // The edit may end one of several incarnations, which a touch behind it would not extend.
+            let with_one_incarnation = |plan: WritePlan| match plan.patch.ttl_overrides.len() {
                 2.. if options.expire.is_some() => {
                     Err(failure(KeyOutcome::Conflict, Detail::Outline))
                 }
@@ -115,7 +115,7 @@ pub(super) fn check_write(
             if let Edit::Add(addition) = &**edit {
                 let plan = plan_addition(contents, key, addition, query);
                 let plan = plan.map_err(|it| failure(KeyOutcome::Rejected(it), Detail::Outline))?;
-                return with_one_life(plan);
+                return with_one_incarnation(plan);
             }
             let view = contents.view_of(key, contents.cells_or_none(key), now);
             let resolved = KeyView::resolve(view.as_ref(), key, edit, now);
@@ -126,7 +126,7 @@ pub(super) fn check_write(
                 resolved.patch
             };
             chosen.options.expire = chosen.options.expire.or(options.expire);
-            let plan = with_one_life(check_write(contents, &chosen, context, now)?)?;
+            let plan = with_one_incarnation(check_write(contents, &chosen, context, now)?)?;
             Ok(WritePlan {
                 outcome: Some(KeyOutcome::Edited(resolved.count)),
                 // A move frees as much as it adds, and a stream's mark is smaller than an entry.
@@ -161,21 +161,21 @@ pub(super) fn check_write(
     }
 }
 
-/// Records a write whose condition holds, if it begins or ends a [claim](super::layout::activity::claims).
-fn update_claims(contents: &Contents, write: &ClientWrite, now: Timestamp) {
+/// Records a write whose condition holds, if it begins or ends a [cache lock](super::layout::activity::cache_locks).
+fn update_cache_locks(contents: &Contents, write: &ClientWrite, now: Timestamp) {
     let Some(recent_use) = &contents.recent_use else {
         return;
     };
     let key = &write.key;
-    let mut claims = recent_use.claims.borrow_mut();
+    let mut cache_locks = recent_use.cache_locks.borrow_mut();
     if matches!(write.change, Change::Delete) {
-        claims.remove(KeyHash::of(key).short());
+        cache_locks.remove(KeyHash::of(key).short());
     } else if write.if_unchanged.is_some()
         && is_cache_entry(key, &contents.ledger.evictable)
-        && write.weight() as u64 <= CLAIM_BYTES_MAX
+        && write.weight() as u64 <= CACHE_LOCK_BYTES_MAX
         && !contents.has_value(key, now)
     {
-        claims.insert(key);
+        cache_locks.insert(key);
     }
 }
 

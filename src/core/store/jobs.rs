@@ -14,7 +14,7 @@ use super::cleanup::eviction::{Eviction, EvictionTrigger};
 use super::cleanup::footprint::Footprint;
 use super::cleanup::limits::{CacheShare, StoreLimits};
 use super::cleanup::presumed_expiry::{PresumedExpiry, PresumedPass};
-use super::cleanup::tombstones::{Collection, DeleteRetention};
+use super::cleanup::tombstones::{CollectionResult, DeleteRetention};
 use super::repair::page::RepairPage;
 use crate::core::Millis;
 use crate::core::accounting::memory::{MemoryPressure, MemoryUse};
@@ -82,7 +82,7 @@ pub struct GarbageBounds {
     pub gc_horizon: Timestamp,
     /// Whether the tombstones of DELETEs are exempt from `gc_horizon`.
     pub delete_retention: DeleteRetention,
-    /// The expired versions and lives that began by this time stay as long as DELETEs do, because a
+    /// The expired versions and incarnations that began by this time stay as long as DELETEs do, because a
     /// member may have touched them while it was away. `None` if no member can have done so.
     pub cut: Option<Timestamp>,
     /// True while a member that is down keeps `gc_horizon` from advancing.
@@ -107,7 +107,7 @@ pub struct GarbageBounds {
 /// The part of a job's turn that the caller performs, before it asks for the next turn.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum JobEffect {
-    ReportCollection(Collection, DeleteRetention),
+    ReportCollection(CollectionResult, DeleteRetention),
     /// The gate must delete these keys. [`Jobs::note_evicted`] reports its response.
     Evict(Vec<Key>),
     CountKeys,

@@ -199,7 +199,7 @@ fn value_mut(write: &mut Write, index: usize) -> Option<&mut Value> {
         return None;
     };
     match &mut Arc::make_mut(cell).content {
-        CellContent::Field(value) | CellContent::Lease(Some(value)) => Some(value),
+        CellContent::Field(value) | CellContent::TtlOverride(Some(value)) => Some(value),
         _ => None,
     }
 }

@@ -23,7 +23,7 @@ pub fn encode(
     write: Option<&Write>,
     compression: Option<&SharedCompression>,
 ) -> Vec<Bytes> {
-    let mut parts = Parts {
+    let mut parts = SharingWriter {
         value: write.and_then(|write| write.version.content.value()),
         finished: Vec::new(),
         current: vec![version],
@@ -68,13 +68,13 @@ struct BorrowedWrite<'a> {
 }
 
 /// Collects written bytes, and shares the buffer of `value` when that is written.
-struct Parts<'a> {
+struct SharingWriter<'a> {
     value: Option<&'a Value>,
     finished: Vec<Bytes>,
     current: Vec<u8>,
 }
 
-impl io::Write for Parts<'_> {
+impl io::Write for SharingWriter<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         match self.value.filter(|it| std::ptr::eq(it.as_ref(), bytes)) {
             Some(value) => {

@@ -6,9 +6,9 @@ use super::PROTOCOL;
 
 /// The first protocol version that has patches.
 pub const PATCH_VERSION: u8 = 8;
-/// The first protocol version that has lives, and the [options](crate::core::request::WriteOptions)
+/// The first protocol version that has incarnations, and the [options](crate::core::request::WriteOptions)
 /// of a write.
-pub const LIVES_VERSION: u8 = 9;
+pub const INCARNATIONS_VERSION: u8 = 9;
 /// The first protocol version that has strings.
 pub const STRINGS_VERSION: u8 = 11;
 /// The first protocol version that has shares.
@@ -22,9 +22,9 @@ pub enum Level {
     Plain,
     /// Also PATCH.
     Mergeable,
-    /// Also touches and `if-exists`. Every new cell names its life.
-    Lives,
-    /// Also the strings of the Redis port, and cells that are named after their life.
+    /// Also touches and `if-exists`. Every new cell names its incarnation.
+    Incarnations,
+    /// Also the strings of the Redis port, and cells that are named after their incarnation.
     Strings,
     /// Also shares, and the merges of tags and of evictable sessions.
     Shares,
@@ -39,7 +39,7 @@ impl Level {
         match self {
             Self::Plain => 1,
             Self::Mergeable => 2,
-            Self::Lives => 3,
+            Self::Incarnations => 3,
             Self::Strings => 4,
             Self::Shares => 5,
         }
@@ -50,7 +50,7 @@ impl Level {
         let mut levels = [
             Self::Plain,
             Self::Mergeable,
-            Self::Lives,
+            Self::Incarnations,
             Self::Strings,
             Self::Shares,
         ]
@@ -63,7 +63,7 @@ impl Level {
         match self {
             Self::Plain => "0.1.0",
             Self::Mergeable => "0.2.0",
-            Self::Lives => "0.3.0",
+            Self::Incarnations => "0.3.0",
             Self::Strings => "0.5.0",
             Self::Shares => "0.6.0",
         }
@@ -74,7 +74,7 @@ impl Level {
         match self {
             Self::Plain => PROTOCOL,
             Self::Mergeable => PATCH_VERSION,
-            Self::Lives => LIVES_VERSION,
+            Self::Incarnations => INCARNATIONS_VERSION,
             Self::Strings => STRINGS_VERSION,
             Self::Shares => SHARES_VERSION,
         }

@@ -189,7 +189,7 @@ pub type TicketId = u64;
 
 /// The parts for which a blocked command waits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Wanted {
+pub enum AwaitedParts {
     /// An element of a list.
     Element,
     /// A member of a sorted set.
@@ -208,7 +208,7 @@ pub enum WaiterMessage {
         /// One of its keys.
         key: Key,
         /// The parts that end the wait.
-        wanted: Wanted,
+        wanted: AwaitedParts,
         /// The time since the command has blocked, which gives it its place.
         waited_us: u64,
     },
@@ -228,7 +228,7 @@ pub enum WaiterMessage {
         /// Tells the command's listings apart. A listing replaces the one with the same number.
         part: u64,
         /// The keys, each with the parts that end the wait.
-        keys: Vec<(Key, Wanted)>,
+        keys: Vec<(Key, AwaitedParts)>,
         /// The time since the command has blocked.
         waited_us: u64,
     },

@@ -108,7 +108,7 @@ pub(crate) fn escape_bytes(text: &str) -> usize {
 
 /// A string, by the form that it takes in JSON.
 #[derive(Debug, Clone, Copy)]
-enum Content<'a> {
+enum StringForm<'a> {
     Text { text: &'a str, escape_bytes: usize },
     Binary(&'a [u8]),
 }
@@ -116,7 +116,7 @@ enum Content<'a> {
 /// The JSON form of a string that is no integer, or of the content of a field.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct JsonForm<'a> {
-    content: Content<'a>,
+    content: StringForm<'a>,
     /// The name of the field, if the form is a box.
     field: Option<&'a str>,
 }
@@ -125,9 +125,9 @@ impl<'a> JsonForm<'a> {
     pub(crate) fn of_content(bytes: &'a [u8]) -> Self {
         let content = match str::from_utf8(bytes).map(|text| (text, escape_bytes(text))) {
             Ok((text, escape_bytes)) if escape_bytes <= ESCAPES_FREE_BYTES.max(text.len()) => {
-                Content::Text { text, escape_bytes }
+                StringForm::Text { text, escape_bytes }
             }
-            _ => Content::Binary(bytes),
+            _ => StringForm::Binary(bytes),
         };
         Self {
             content,
@@ -137,7 +137,7 @@ impl<'a> JsonForm<'a> {
 
     pub(crate) fn of_string(bytes: &'a [u8], is_boxed: bool, field: &'a str) -> Self {
         let content = Self::of_content(bytes).content;
-        let field = (is_boxed || matches!(content, Content::Binary(_))).then_some(field);
+        let field = (is_boxed || matches!(content, StringForm::Binary(_))).then_some(field);
         Self { content, field }
     }
 
@@ -148,8 +148,8 @@ impl<'a> JsonForm<'a> {
 
     pub(crate) fn size(self) -> usize {
         let content = match self.content {
-            Content::Text { text, escape_bytes } => text.len() + escape_bytes + 2,
-            Content::Binary(bytes) => bytes.len().div_ceil(3) * 4 + r#"{"base64":""}"#.len(),
+            StringForm::Text { text, escape_bytes } => text.len() + escape_bytes + 2,
+            StringForm::Binary(bytes) => bytes.len().div_ceil(3) * 4 + r#"{"base64":""}"#.len(),
         };
         content + self.field.map_or(0, |name| name.len() + r#"{"":}"#.len())
     }
@@ -160,16 +160,16 @@ impl<'a> JsonForm<'a> {
             json.extend(["{\"", name, "\":"]);
         }
         match self.content {
-            Content::Text {
+            StringForm::Text {
                 text,
                 escape_bytes: 0,
             } => json.extend(["\"", text, "\""]),
-            Content::Text { text, .. } => {
+            StringForm::Text { text, .. } => {
                 let mut bytes = json.into_bytes();
                 serde_json::to_writer(&mut bytes, text).expect("writing to a vector does not fail");
                 json = String::from_utf8(bytes).expect("JSON is UTF-8");
             }
-            Content::Binary(bytes) => {
+            StringForm::Binary(bytes) => {
                 json.push_str(r#"{"base64":""#);
                 STANDARD.encode_string(bytes, &mut json);
                 json.push_str("\"}");

@@ -15,7 +15,7 @@ pub use crate::core::write::cell_name::{CellName, ValueType};
 pub(crate) use crate::core::write::cell_name::{
     FIXED_BYTES, FieldCopy, NameRef, SHARE_BYTES, WRITE_ID_BYTES,
 };
-use crate::core::write::life::LifeTag;
+use crate::core::write::incarnation::IncarnationTag;
 use crate::core::write::share::Share;
 use crate::core::write::value::Value;
 
@@ -30,21 +30,21 @@ pub enum CellContent {
     Member,
     /// The tombstone of a removed field, member or string, or of a total that was folded.
     Removed,
-    /// A lease whose deadline has passed, without its copy. Nodes of protocol 8 also leave this
+    /// A TTL override whose deadline has passed, without its copy. Nodes of protocol 8 also leave this
     /// tombstone in place of any other expired cell.
     Expired,
-    /// A lease, with a copy of the value if its life is that of a PUT. Another replica may have
-    /// removed that value before the lease arrives.
-    Lease(Option<Value>),
+    /// A TTL override, with a copy of the value if its incarnation is that of a PUT. Another replica may have
+    /// removed that value before the TTL override arrives.
+    TtlOverride(Option<Value>),
     /// A share, or its tombstone.
     Share(Box<Share>),
 }
 
 impl CellContent {
-    /// Returns the size of a field's value or a lease's copy in bytes, and otherwise zero.
+    /// Returns the size of a field's value or a TTL override's copy in bytes, and otherwise zero.
     pub fn bytes(&self) -> usize {
         match self {
-            Self::Field(value) | Self::Lease(Some(value)) => value.size(),
+            Self::Field(value) | Self::TtlOverride(Some(value)) => value.size(),
             _ => 0,
         }
     }
@@ -57,14 +57,14 @@ pub struct Cell {
     pub name: CellName,
     /// The latest write to the cell. All cells of one patch have the same.
     pub id: WriteId,
-    /// The time at which the cell expires, unless a lease or the version overrides it. A removal
+    /// The time at which the cell expires, unless a TTL override or the version overrides it. A removal
     /// has none.
     pub deadline: Option<Timestamp>,
     /// The value or tombstone.
     pub content: CellContent,
-    /// `None` in a lease, a string or a tombstone, and below level 3. [`CellChange`] encodes it.
+    /// `None` in a TTL override, a string or a tombstone, and below level 3. [`CellChange`] encodes it.
     #[serde(skip)]
-    pub tag: Option<LifeTag>,
+    pub tag: Option<IncarnationTag>,
 }
 
 impl Cell {
@@ -94,14 +94,14 @@ impl Cell {
     }
 
     /// True if only nodes at level 3 can store the cell.
-    pub fn has_life(&self) -> bool {
-        self.tag.is_some() || matches!(self.name, CellName::Lease(_))
+    pub fn has_incarnation(&self) -> bool {
+        self.tag.is_some() || matches!(self.name, CellName::TtlOverride(_))
     }
 
-    /// Returns the value of a field or a string, or the copy in a lease.
+    /// Returns the value of a field or a string, or the copy in a TTL override.
     pub fn value(&self) -> Option<&Value> {
         match &self.content {
-            CellContent::Field(value) | CellContent::Lease(Some(value)) => Some(value),
+            CellContent::Field(value) | CellContent::TtlOverride(Some(value)) => Some(value),
             _ => None,
         }
     }
@@ -173,7 +173,7 @@ impl CellChange {
         }
     }
 
-    /// Returns the first write of a share or of a string's life. Other writers continue those cells.
+    /// Returns the first write of a share or of a string's incarnation. Other writers continue those cells.
     pub fn origin(&self) -> Option<WriteId> {
         match self.identity() {
             (CellName::Share(..), first) => Some(first),

@@ -7,13 +7,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::core::id::writer::WriteId;
 use crate::core::write::element::ElementKind;
-use crate::core::write::life::Life;
+use crate::core::write::incarnation::Incarnation;
 use crate::core::write::share::ShareName;
 
 /// The most bytes that a cell takes in a message, apart from its name and its value.
 pub(crate) const FIXED_BYTES: usize = 80;
-/// The most bytes that a [`Life`] takes in a message.
-const LIFE_BYTES: usize = 20;
+/// The most bytes that a [`Incarnation`] takes in a message.
+const INCARNATION_BYTES: usize = 20;
 /// The most bytes that a write ID takes in a message.
 pub(crate) const WRITE_ID_BYTES: usize = 48;
 /// The most bytes that a share takes beyond a field without a value.
@@ -34,7 +34,7 @@ pub enum ValueType {
     Elements(ElementKind),
 }
 
-/// Identifies a cell within its key. The variants after `Lease` need level 4, and the last two
+/// Identifies a cell within its key. The variants after `TtlOverride` need level 4, and the last two
 /// level 5.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CellName {
@@ -46,16 +46,16 @@ pub enum CellName {
     Increment(Arc<str>),
     /// The running total of one writer's increments, named by the first of them.
     Total(WriteId),
-    /// The deadline of a life, as the latest touch has set it. Only from level 3 on.
-    Lease(Life),
-    /// The string of the life that this save has begun. Any node may overwrite it.
+    /// The deadline of an incarnation, as the latest touch has set it. Only from level 3 on.
+    TtlOverride(Incarnation),
+    /// The string of the incarnation that this save has begun. Any node may overwrite it.
     String(WriteId),
     /// The string that replaces the value of this version. It exists only beside that version.
     Rewrite(WriteId),
-    /// One life's copy of a field.
-    FieldOf(Arc<str>, Life),
-    /// The initial value of a counter in one life.
-    InitialOf(Life),
+    /// One incarnation's copy of a field.
+    FieldOf(Arc<str>, Incarnation),
+    /// The initial value of a counter in one incarnation.
+    InitialOf(Incarnation),
     /// A share of a field. Without a label, it adds to the number that is the key's value.
     Share(Option<Arc<str>>, ShareName),
     /// An element of a list or a stream.
@@ -85,14 +85,14 @@ impl CellName {
     pub(crate) fn with_label(&self, label: Arc<str>) -> Self {
         match self {
             Self::Field(_) => Self::Field(label),
-            Self::FieldOf(_, life) => Self::FieldOf(label, *life),
+            Self::FieldOf(_, incarnation) => Self::FieldOf(label, *incarnation),
             Self::Share(old, name) => Self::Share(old.as_ref().map(|_| label), *name),
             Self::Element(kind, _) => Self::Element(*kind, label),
             _ => Self::Member(label),
         }
     }
 
-    /// Returns the write that began the life of a string or a rewrite; `None` for any other cell.
+    /// Returns the write that began the incarnation of a string or a rewrite; `None` for any other cell.
     pub fn string_origin(&self) -> Option<WriteId> {
         match self {
             Self::String(origin) | Self::Rewrite(origin) => Some(*origin),
@@ -105,13 +105,13 @@ impl CellName {
         self.value_type() != ValueType::Other
     }
 
-    /// Returns the size of a cell with this name and without a value, in bytes. The life in a
+    /// Returns the size of a cell with this name and without a value, in bytes. The incarnation in a
     /// part's name is left out, so that a key takes as many parts at every level.
     pub fn bytes(&self) -> usize {
         FIXED_BYTES
             + match self {
                 Self::Total(_) | Self::String(_) | Self::Rewrite(_) => WRITE_ID_BYTES,
-                Self::Lease(_) => LIFE_BYTES,
+                Self::TtlOverride(_) => INCARNATION_BYTES,
                 Self::Share(..) => SHARE_BYTES + self.label().len(),
                 _ => self.label().len(),
             }
@@ -133,10 +133,10 @@ impl PartialOrd for CellName {
 /// Tells the cells of one field apart.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum FieldCopy<'a> {
-    /// The one for all lives. Only it hides the field of a version.
+    /// The one for all incarnations. Only it hides the field of a version.
     Common,
     Share(&'a ShareName),
-    OfLife(&'a Life),
+    OfIncarnation(&'a Incarnation),
 }
 
 /// A borrowed [`CellName`]. It defines the order, in which the copies of a field are neighbours.
@@ -146,10 +146,10 @@ pub(crate) enum NameRef<'a> {
     Member(&'a [u8]),
     Element(ElementKind, &'a [u8]),
     Increment(&'a [u8]),
-    InitialOf(&'a Life),
+    InitialOf(&'a Incarnation),
     Total(&'a WriteId),
     NumberShare(&'a ShareName),
-    Lease(&'a Life),
+    TtlOverride(&'a Incarnation),
     String(&'a WriteId),
     Rewrite(&'a WriteId),
 }
@@ -158,8 +158,8 @@ impl<'a> From<&'a CellName> for NameRef<'a> {
     fn from(name: &'a CellName) -> Self {
         match name {
             CellName::Field(label) => Self::Field(label.as_bytes(), FieldCopy::Common),
-            CellName::FieldOf(label, life) => {
-                Self::Field(label.as_bytes(), FieldCopy::OfLife(life))
+            CellName::FieldOf(label, incarnation) => {
+                Self::Field(label.as_bytes(), FieldCopy::OfIncarnation(incarnation))
             }
             CellName::Share(Some(label), name) => {
                 Self::Field(label.as_bytes(), FieldCopy::Share(name))
@@ -168,9 +168,9 @@ impl<'a> From<&'a CellName> for NameRef<'a> {
             CellName::Member(label) => Self::Member(label.as_bytes()),
             CellName::Element(kind, label) => Self::Element(*kind, label.as_bytes()),
             CellName::Increment(label) => Self::Increment(label.as_bytes()),
-            CellName::InitialOf(life) => Self::InitialOf(life),
+            CellName::InitialOf(incarnation) => Self::InitialOf(incarnation),
             CellName::Total(first) => Self::Total(first),
-            CellName::Lease(life) => Self::Lease(life),
+            CellName::TtlOverride(incarnation) => Self::TtlOverride(incarnation),
             CellName::String(first) => Self::String(first),
             CellName::Rewrite(version) => Self::Rewrite(version),
         }
@@ -185,13 +185,15 @@ impl<'a> NameRef<'a> {
             Self::Field(_, FieldCopy::Share(name)) => CellName::Share(Some(text()), *name),
             Self::NumberShare(name) => CellName::Share(None, *name),
             Self::Field(_, FieldCopy::Common) => CellName::Field(text()),
-            Self::Field(_, FieldCopy::OfLife(life)) => CellName::FieldOf(text(), *life),
+            Self::Field(_, FieldCopy::OfIncarnation(incarnation)) => {
+                CellName::FieldOf(text(), *incarnation)
+            }
             Self::Member(_) => CellName::Member(text()),
             Self::Element(kind, _) => CellName::Element(kind, text()),
             Self::Increment(_) => CellName::Increment(text()),
-            Self::InitialOf(life) => CellName::InitialOf(*life),
+            Self::InitialOf(incarnation) => CellName::InitialOf(*incarnation),
             Self::Total(first) => CellName::Total(*first),
-            Self::Lease(life) => CellName::Lease(*life),
+            Self::TtlOverride(incarnation) => CellName::TtlOverride(*incarnation),
             Self::String(first) => CellName::String(*first),
             Self::Rewrite(version) => CellName::Rewrite(*version),
         }
@@ -216,7 +218,7 @@ impl<'a> NameRef<'a> {
             Self::Increment(_) | Self::InitialOf(_) | Self::Total(_) | Self::NumberShare(_) => {
                 ValueType::Counter
             }
-            Self::Lease(_) | Self::String(_) | Self::Rewrite(_) => ValueType::Other,
+            Self::TtlOverride(_) | Self::String(_) | Self::Rewrite(_) => ValueType::Other,
         }
     }
 }

@@ -10,7 +10,7 @@ use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::WriteId;
 use crate::core::write::cell::{Cell, CellChange, CellContent, CellName};
 use crate::core::write::decimal::Decimal;
-use crate::core::write::life::{Basis, Life, LifeTag};
+use crate::core::write::incarnation::{Basis, Incarnation, IncarnationTag};
 use crate::core::write::patch::Patch;
 use crate::core::write::score::has_marker;
 use crate::core::write::share::{Share, ShareAuthor, ShareName};
@@ -21,19 +21,19 @@ use crate::core::write::value::Value;
 pub struct PatchPlan {
     /// The key's deadline after the write, which the new cells copy.
     pub deadline: Option<Timestamp>,
-    /// The life of the new cells.
-    pub life: PlannedLife,
-    /// The lives that a touch extends. That of the version has a copy of its value.
-    pub leases: Vec<(Life, Option<Value>)>,
-    /// True if the life that the patch begins gets a lease too.
-    pub leases_new_life: bool,
+    /// The incarnation of the new cells.
+    pub incarnation: PlannedIncarnation,
+    /// The incarnations that a touch extends. That of the version has a copy of its value.
+    pub ttl_overrides: Vec<(Incarnation, Option<Value>)>,
+    /// True if the incarnation that the patch begins gets a TTL override too.
+    pub ttl_overrides_new_incarnation: bool,
     /// The writer's total that an increment without an ID continues.
     pub total: Option<RunningTotal>,
     /// The writer's stable totals that the increment turns into one.
     pub fold: Option<Box<Fold>>,
     /// The amount that the ID of an increment already has, and keeps.
     pub repeated_amount: Option<i128>,
-    /// The key's version and leases, on which the write depends. It leaves out those that are
+    /// The key's version and TTL overrides, on which the write depends. It leaves out those that are
     /// stable, or that the same writer has made.
     pub causes: Vec<WriteId>,
     /// The write must be dated after this time, or it would belong to an expired version.
@@ -42,18 +42,18 @@ pub struct PatchPlan {
     pub base: Timestamp,
     /// The string that is written in place of any patch.
     pub string: Option<Box<PlannedString>>,
-    /// The strings or fields of other lives, which become tombstones.
+    /// The strings or fields of other incarnations, which become tombstones.
     pub ended: Vec<CellName>,
     /// The share that an increment writes, or those that a patch ends.
     pub shares: Box<[PlannedShare]>,
-    /// True if the patch's fields, or its initial value, are named after their life.
-    pub is_named_by_life: bool,
+    /// True if the patch's fields, or its initial value, are named after their incarnation.
+    pub is_named_by_incarnation: bool,
 }
 
 /// The cell that a save writes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PlannedString {
-    /// `None` if the save begins a life, which is named after its write ID.
+    /// `None` if the save begins an incarnation, which is named after its write ID.
     pub name: Option<CellName>,
     /// The new value.
     pub value: Value,
@@ -62,22 +62,22 @@ pub struct PlannedString {
 /// The change of one share.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PlannedShare {
-    /// Begins a share of this field, or else of the key's number, in the life of the plan.
+    /// Begins a share of this field, or else of the key's number, in the incarnation of the plan.
     Begin(Option<Arc<str>>, ShareAuthor, Decimal),
     /// Continues or ends a share.
     Continue(CellName, Share),
 }
 
-/// The life to which the cells of a patch belong.
+/// The incarnation to which the cells of a patch belong.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub enum PlannedLife {
+pub enum PlannedIncarnation {
     /// The cells have no tag, because the level is below 3.
     #[default]
     Untagged,
-    /// The key is absent, and the patch begins a life.
+    /// The key is absent, and the patch begins an incarnation.
     New,
     /// The cells get this tag.
-    Joined(LifeTag),
+    Joined(IncarnationTag),
 }
 
 /// A total that its writer may continue, and the counter to which it belongs.
@@ -108,14 +108,25 @@ impl PatchPlan {
     /// Returns the cells of a request with the write ID `id`. A touch alone has no `patch`.
     pub fn changes(&self, patch: Option<&Patch>, id: WriteId) -> Arc<[CellChange]> {
         let cells = CellFactory { plan: self, id };
-        let lease = |(life, copy): &(Life, Option<Value>)| {
-            CellChange::Set(cells.make(CellName::Lease(*life), CellContent::Lease(copy.clone())))
+        let ttl_override = |(incarnation, copy): &(Incarnation, Option<Value>)| {
+            CellChange::Set(cells.make(
+                CellName::TtlOverride(*incarnation),
+                CellContent::TtlOverride(copy.clone()),
+            ))
         };
-        let of_new_life = self.leases_new_life.then(|| (Life::begun_by(id), None));
-        let leases = self.leases.iter().chain(&of_new_life).map(lease);
+        let of_new_incarnation = self
+            .ttl_overrides_new_incarnation
+            .then(|| (Incarnation::begun_by(id), None));
+        let ttl_overrides = self
+            .ttl_overrides
+            .iter()
+            .chain(&of_new_incarnation)
+            .map(ttl_override);
         let end = |name: &CellName| cells.change(name.clone(), CellContent::Removed);
         let shares = self.shares.iter().map(|it| cells.share(it));
-        let others = leases.chain(self.ended.iter().map(end)).chain(shares);
+        let others = ttl_overrides
+            .chain(self.ended.iter().map(end))
+            .chain(shares);
         if let Some(string) = &self.string {
             let name = string.name.clone().unwrap_or(CellName::String(id));
             let saved = cells.change(name, CellContent::Field(string.value.clone()));
@@ -134,28 +145,32 @@ impl PatchPlan {
         }
     }
 
-    /// Returns the name under which a part is written, given that its patch begins no life.
+    /// Returns the name under which a part is written, given that its patch begins no incarnation.
     pub fn name_of(&self, part: CellName) -> CellName {
-        match &self.life {
-            PlannedLife::Joined(tag) => self.name_in(tag.life, part),
-            PlannedLife::New | PlannedLife::Untagged => part,
+        match &self.incarnation {
+            PlannedIncarnation::Joined(tag) => self.name_in(tag.incarnation, part),
+            PlannedIncarnation::New | PlannedIncarnation::Untagged => part,
         }
     }
 
-    fn name_in(&self, life: Life, part: CellName) -> CellName {
+    fn name_in(&self, incarnation: Incarnation, part: CellName) -> CellName {
         match part {
             // ZADD has no `if-exists`, so no DELETE hides its cells.
-            CellName::Field(label) if self.is_named_by_life && !has_marker(label.as_bytes()) => {
-                CellName::FieldOf(label, life)
+            CellName::Field(label)
+                if self.is_named_by_incarnation && !has_marker(label.as_bytes()) =>
+            {
+                CellName::FieldOf(label, incarnation)
             }
-            CellName::Increment(_) if self.is_named_by_life => CellName::InitialOf(life),
+            CellName::Increment(_) if self.is_named_by_incarnation => {
+                CellName::InitialOf(incarnation)
+            }
             other => other,
         }
     }
 
     /// Updates the plan after `patch` was written under it.
     pub fn advance(&mut self, patch: &Patch) {
-        self.leases.clear();
+        self.ttl_overrides.clear();
         self.fold = None;
         if let (Some(total), Patch::Increment { amount, .. }) = (&mut self.total, patch) {
             total.amount = total.amount.saturating_add((*amount).into());
@@ -183,8 +198,8 @@ struct CellFactory<'a> {
 
 impl CellFactory<'_> {
     fn name_of(&self, part: CellName) -> CellName {
-        match self.plan.life {
-            PlannedLife::New => self.plan.name_in(Life::begun_by(self.id), part),
+        match self.plan.incarnation {
+            PlannedIncarnation::New => self.plan.name_in(Incarnation::begun_by(self.id), part),
             _ => self.plan.name_of(part),
         }
     }
@@ -209,26 +224,37 @@ impl CellFactory<'_> {
         Arc::new(cell)
     }
 
-    fn tag(&self) -> Option<LifeTag> {
-        match &self.plan.life {
-            PlannedLife::Untagged => None,
-            PlannedLife::New => Some(LifeTag {
-                life: Life::begun_by(self.id),
+    fn tag(&self) -> Option<IncarnationTag> {
+        match &self.plan.incarnation {
+            PlannedIncarnation::Untagged => None,
+            PlannedIncarnation::New => Some(IncarnationTag {
+                incarnation: Incarnation::begun_by(self.id),
                 basis: Basis::Nothing,
             }),
-            PlannedLife::Joined(tag) => Some(tag.clone()),
+            PlannedIncarnation::Joined(tag) => Some(tag.clone()),
         }
     }
 
     fn share(&self, planned: &PlannedShare) -> CellChange {
         let (name, share) = match planned.clone() {
             PlannedShare::Begin(label, author, amount) => {
-                let life = self.tag().map_or(Life::begun_by(self.id), |it| it.life);
+                let incarnation = self
+                    .tag()
+                    .map_or(Incarnation::begun_by(self.id), |it| it.incarnation);
                 let share = Share {
                     first: self.id,
                     amount: Some(amount),
                 };
-                (CellName::Share(label, ShareName { life, author }), share)
+                (
+                    CellName::Share(
+                        label,
+                        ShareName {
+                            incarnation,
+                            author,
+                        },
+                    ),
+                    share,
+                )
             }
             PlannedShare::Continue(name, share) => (name, share),
         };

@@ -1,21 +1,21 @@
 //! Shares: the cells by which the increments of a field, a score or a fraction add up (ADR 58).
 //!
-//! A share is the total that one writer has added to one field in one life. Its name does not
+//! A share is the total that one writer has added to one field in one incarnation. Its name does not
 //! include its first write, so a field that is counted and reset in turns reuses its cells.
 
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::decimal::Decimal;
-use super::life::Life;
+use super::incarnation::Incarnation;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{WriteId, Writer};
 
 /// Tells the shares of one field apart.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ShareName {
-    /// The life in which the share counts.
-    pub life: Life,
+    /// The incarnation in which the share counts.
+    pub incarnation: Incarnation,
     /// The writer that has begun it.
     pub author: ShareAuthor,
 }
@@ -23,7 +23,7 @@ pub struct ShareName {
 impl ShareName {
     /// Sorts before the name of every share.
     pub(crate) const LEAST: Self = Self {
-        life: Life::LEAST,
+        incarnation: Incarnation::LEAST,
         author: ShareAuthor([0; 8]),
     };
 }

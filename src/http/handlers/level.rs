@@ -21,7 +21,7 @@ pub(in crate::http) async fn raise(request: &Request<'_>) -> Result<HttpResponse
     let wanted = parse(&request.body).ok_or(ApiError::MalformedLevel)?;
     let before = match wanted {
         Level::Plain => request.handle().level().await?,
-        Level::Mergeable | Level::Lives | Level::Strings | Level::Shares => {
+        Level::Mergeable | Level::Incarnations | Level::Strings | Level::Shares => {
             let action = format!("raise the level to {}", wanted.number());
             audit::record(
                 request,

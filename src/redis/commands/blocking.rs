@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use super::streams::reading::ReadOptions;
-use crate::core::wire::relay::Wanted;
+use crate::core::wire::relay::AwaitedParts;
 use crate::core::write::score::Score;
 use crate::redis::resp::doubles;
 use crate::redis::resp::error::{CommandError, CommandResult, NEGATIVE_TIMEOUT};
@@ -16,9 +16,9 @@ use crate::redis::resp::request::Request;
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Blocking {
     /// The timeout follows the keys.
-    Pop(Wanted),
+    Pop(AwaitedParts),
     /// The timeout precedes the keys.
-    MultiPop(Wanted),
+    MultiPop(AwaitedParts),
     /// Like `Pop`, but it waits only for its first key.
     Move,
     /// XREAD, which waits only with its option BLOCK.
@@ -42,13 +42,14 @@ impl Blocking {
     }
 
     /// Returns what ends the wait, for the first keys. Returns `None` while an ID is still `$`.
-    pub(crate) fn wanted(self, request: &Request) -> Option<Vec<Wanted>> {
+    pub(crate) fn wanted(self, request: &Request) -> Option<Vec<AwaitedParts>> {
         match self {
             Self::Pop(wanted) | Self::MultiPop(wanted) => Some(vec![wanted; request.count()]),
-            Self::Move => Some(vec![Wanted::Element]),
+            Self::Move => Some(vec![AwaitedParts::Element]),
             Self::Read => {
                 let ids = ReadOptions::parse(request).ok()?.ids(request);
-                ids.map(|it| it.ok()?.map(Wanted::EntryAfter)).collect()
+                ids.map(|it| it.ok()?.map(AwaitedParts::EntryAfter))
+                    .collect()
             }
         }
     }

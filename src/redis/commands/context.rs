@@ -28,7 +28,7 @@ use crate::redis::state::listings::Listings;
 use crate::redis::state::pace::Pace;
 use crate::redis::state::site::SiteState;
 use crate::redis::state::watches::Watches;
-use crate::service::{Caller, ServiceError, SharedClient, conversion};
+use crate::service::{Caller, NodeSession, ServiceError, conversion};
 
 /// The result of reading one key.
 #[derive(Debug, Default)]
@@ -91,7 +91,7 @@ pub(crate) enum NextExpiry {
 #[derive(Debug)]
 pub(crate) struct Context<'a> {
     pub(crate) port: &'a PortState,
-    pub(crate) store: &'a SharedClient,
+    pub(crate) store: &'a NodeSession,
     pub(crate) signatures: &'a [Signature],
     pub(crate) client: ClientState,
     pub(crate) out: Output,

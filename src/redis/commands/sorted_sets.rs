@@ -12,7 +12,7 @@ use super::ops::{answers, edits, pops, results};
 use super::sets::reserve_member;
 use crate::core::request::RedisType::SortedSet;
 use crate::core::request::{
-    Answer, Edge, Edit, KeyQuery, MemberRange, PARTS_PER_STEP, ScoreOptions,
+    Answer, Edit, KeyQuery, MemberRange, PARTS_PER_STEP, RangeBound, ScoreOptions,
 };
 use crate::core::write::boxes::integer;
 use crate::core::write::score::Score;
@@ -58,25 +58,25 @@ impl RangeBy {
     }
 }
 
-fn edge<T>(bound: T, is_before: bool) -> Edge<T> {
+fn edge<T>(bound: T, is_before: bool) -> RangeBound<T> {
     if is_before {
-        Edge::Before(bound)
+        RangeBound::Before(bound)
     } else {
-        Edge::After(bound)
+        RangeBound::After(bound)
     }
 }
 
-fn score_edge(text: &[u8], is_start: bool) -> Option<Edge<Score>> {
+fn score_edge(text: &[u8], is_start: bool) -> Option<RangeBound<Score>> {
     Some(match text {
         [b'(', rest @ ..] => edge(doubles::parse_bound(rest)?, !is_start),
         _ => edge(doubles::parse_bound(text)?, is_start),
     })
 }
 
-fn name_edge(text: &[u8], is_start: bool) -> Option<Edge<Arc<str>>> {
+fn name_edge(text: &[u8], is_start: bool) -> Option<RangeBound<Arc<str>>> {
     match text {
-        b"-" => Some(Edge::Start),
-        b"+" => Some(Edge::End),
+        b"-" => Some(RangeBound::Start),
+        b"+" => Some(RangeBound::End),
         [b'[', name @ ..] => Some(edge(stored::label(SortedSet, name), is_start)),
         [b'(', name @ ..] => Some(edge(stored::label(SortedSet, name), !is_start)),
         _ => None,

@@ -8,7 +8,7 @@ use super::ops::{answers, edits, pops};
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::request::RedisType::Stream;
-use crate::core::request::{Answer, Edge, Edit, KeyQuery, MemberRange};
+use crate::core::request::{Answer, Edit, KeyQuery, MemberRange, RangeBound};
 use crate::core::write::element::{ElementKind, StreamId};
 use crate::redis::keyspace::stored;
 use crate::redis::resp::error::{CommandError, CommandResult, SYNTAX};
@@ -45,7 +45,10 @@ async fn greatest_id(context: &mut Context<'_>, key: &Key) -> CommandResult<Opti
 
 /// Returns the entries from `first` to `last`.
 fn id_range(first: StreamId, last: StreamId) -> MemberRange {
-    MemberRange::Labels(Edge::Before(first.start()), Edge::Before(last.end()))
+    MemberRange::Labels(
+        RangeBound::Before(first.start()),
+        RangeBound::Before(last.end()),
+    )
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -121,7 +124,7 @@ impl Trimming {
                 .await?
                 .map(|it| it.head.len.saturating_sub(length)),
             Some(Threshold::MinId(id)) => {
-                let older = MemberRange::Labels(Edge::Start, Edge::Before(id.start()));
+                let older = MemberRange::Labels(RangeBound::Start, RangeBound::Before(id.start()));
                 ask(context, key, KeyQuery::Count(older))
                     .await?
                     .and_then(|it| it.head.number)

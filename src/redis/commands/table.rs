@@ -31,8 +31,8 @@ use super::strings::{self, set};
 use super::{client, hashes, increments, lists, reasons, scripts};
 use crate::core::request::RedisType::{Hash, List, Set, SortedSet, Stream};
 use crate::core::request::ScoreOptions;
+use crate::core::wire::relay::AwaitedParts::{Element, Member};
 use crate::core::wire::relay::ScriptUse;
-use crate::core::wire::relay::Wanted::{Element, Member};
 use crate::core::write::element::ListEnd::{Head, Tail};
 use crate::redis::pubsub::channels::Topic;
 use crate::redis::state::usage::Usage::{

@@ -6,9 +6,9 @@
 use std::cell::Cell;
 
 use super::command::Command;
+use super::key_locks::KeyLockGuard;
 use super::origin::Origin;
 use super::seating::GroupScripts;
-use super::turns::Turn;
 use super::{Answered, Diversion, DiversionCause, Execution, Executor, Unit, Within, room};
 use crate::core::id::{Key, ShardId};
 use crate::core::redis::span::SpanSize;
@@ -54,7 +54,7 @@ impl Spread {
 
 /// The parts of a running group that its commands use.
 pub(super) struct GroupRun<'r> {
-    pub(super) turn: &'r Turn<'r>,
+    pub(super) key_lock: &'r KeyLockGuard<'r>,
     /// `None` without a script.
     pub(super) seat: Option<Seat>,
     pub(super) habit: Habit,
@@ -85,10 +85,10 @@ pub(super) async fn execute(
     if let Some(elsewhere) = divert(context, unit.commands(), spread, diversion) {
         return Ok(elsewhere);
     }
-    let turn = executor.join_turn(context, unit);
-    executor.await_turn(&turn).await?;
+    let key_lock = executor.join_key_lock(context, unit);
+    executor.await_key_lock(&key_lock).await?;
     // A reshard may have moved the keys meanwhile.
-    if turn.start().is_some() {
+    if key_lock.start().is_some() {
         spread = spread_of(context);
         if let Some(elsewhere) = divert(context, unit.commands(), spread, diversion) {
             return Ok(elsewhere);
@@ -98,8 +98,8 @@ pub(super) async fn execute(
     let database = context.client.database;
     for _ in 0..STARTS_MAX {
         let run = GroupRun {
-            seat: scripts.take_seat(context, &turn).await?,
-            turn: &turn,
+            seat: scripts.take_seat(context, &key_lock).await?,
+            key_lock: &key_lock,
             habit: scripts.habit(context),
             diversion: Cell::new(unit.keys(context).next().is_none().then_some(diversion)),
             diverted: Cell::new(None),
@@ -200,7 +200,7 @@ fn plan(commands: &[Command], spread: Spread, run: &GroupRun, context: &Context)
         writes_cache: writers()
             .flat_map(|it| &it.keys)
             .any(|it| context.port.roles.is_evictable(it)),
-        followers: run.turn.followers(),
+        followers: run.key_lock.followers(),
         may_write: commands.iter().any(|it| it.usage.writes()),
         steps: match spread {
             Spread::Here => None,

@@ -11,7 +11,7 @@ use tokio::time::{Instant, timeout};
 
 use super::command::Command;
 use super::group::{self, GroupRun, Spread};
-use super::turns::{KeyHash, Turn};
+use super::key_locks::{KeyHash, KeyLockGuard};
 use super::{Executor, Within, report, room};
 use crate::core::id::Scope;
 use crate::core::metadata::Metadata;
@@ -234,7 +234,7 @@ impl Evaluation<'_> {
     async fn call(&mut self, context: &mut Context<'_>, command: &Command) -> CommandResult {
         self.check_allowed(command)?;
         command.check(context).await?;
-        let undeclared = self.group.turn.undeclared(&command.keys);
+        let undeclared = self.group.key_lock.undeclared(&command.keys);
         if !undeclared.is_empty() {
             let written = Box::pin(self.claim_keys(context, command, undeclared)).await?;
             if let Some(group) = &mut context.caller.group {
@@ -324,7 +324,7 @@ impl Evaluation<'_> {
                 None => {
                     claim(
                         context,
-                        self.group.turn,
+                        self.group.key_lock,
                         self.script.hash(),
                         &undeclared,
                         may_restart,
@@ -361,7 +361,7 @@ impl Evaluation<'_> {
         };
         let history = match home.call::<Option<RelayedHistory>>(&callback).await {
             Some(Some(history)) => history,
-            _ if may_restart => return Err(CommandError::NoUndeclaredTurn),
+            _ if may_restart => return Err(CommandError::NoUndeclaredKeyLock),
             _ => RelayedHistory::default(),
         };
         context.store.history().import(Scope::Site, &history);
@@ -375,24 +375,24 @@ impl Evaluation<'_> {
 /// start again if it may, and otherwise waits in place. Returns the site's writes so far.
 pub(crate) async fn claim(
     context: &Context<'_>,
-    turn: &Turn<'_>,
+    key_lock: &KeyLockGuard<'_>,
     script: ScriptHash,
     keys: &[KeyHash],
     may_restart: bool,
 ) -> CommandResult<Metadata> {
     context.site()?.scripting.habits().entry(script).claims = true;
-    if !turn.try_take_right() {
+    if !key_lock.try_take_right() {
         if may_restart {
             return Err(CommandError::Restart);
         }
-        if timeout(context.port.client_timeout(), turn.take_right())
+        if timeout(context.port.client_timeout(), key_lock.take_right())
             .await
             .is_err()
         {
-            turn.forgo_right().await;
+            key_lock.forgo_right().await;
         }
     }
-    turn.claim(keys).await;
+    key_lock.claim(keys).await;
     Ok(context.store.history().written())
 }
 

@@ -7,7 +7,7 @@ use futures::poll;
 use tokio::time::timeout;
 
 use super::command::Command;
-use super::turns::Turn;
+use super::key_locks::KeyLockGuard;
 use crate::core::wire::relay::ScriptUse;
 use crate::redis::commands::context::Context;
 use crate::redis::commands::signature::KeyPlaces;
@@ -82,16 +82,19 @@ impl GroupScripts {
     pub(crate) async fn take_seat(
         &self,
         context: &Context<'_>,
-        turn: &Turn<'_>,
+        key_lock: &KeyLockGuard<'_>,
     ) -> CommandResult<Option<Seat>> {
         if self.hashes.is_empty() {
             return Ok(None);
         }
         loop {
             let precedence = self.precedence(context);
-            if precedence == Precedence::Claimant && !turn.try_take_right() {
-                let wait = Box::pin(timeout(context.port.client_timeout(), turn.take_right()));
-                wait.await.map_err(|_| CommandError::NoUndeclaredTurn)?;
+            if precedence == Precedence::Claimant && !key_lock.try_take_right() {
+                let wait = Box::pin(timeout(
+                    context.port.client_timeout(),
+                    key_lock.take_right(),
+                ));
+                wait.await.map_err(|_| CommandError::NoUndeclaredKeyLock)?;
             }
             let mut admission = pin!(
                 context
@@ -103,13 +106,13 @@ impl GroupScripts {
             if let Poll::Ready(seat) = poll!(&mut admission) {
                 return Ok(Some(seat?));
             }
-            turn.park();
+            key_lock.park();
             let seat = admission.await?;
-            if turn.try_resume() && precedence == self.precedence(context) {
+            if key_lock.try_resume() && precedence == self.precedence(context) {
                 return Ok(Some(seat));
             }
             drop(seat);
-            Box::pin(turn.resume()).await;
+            Box::pin(key_lock.resume()).await;
         }
     }
 

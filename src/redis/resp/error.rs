@@ -52,9 +52,9 @@ pub(crate) enum CommandError {
     #[error("the node holds too many requests or unread replies")]
     NoRoom,
     #[error("earlier commands for the key take too long")]
-    NoTurn,
+    NoKeyLock,
     #[error("other scripts that use keys outside KEYS take too long")]
-    NoUndeclaredTurn,
+    NoUndeclaredKeyLock,
     /// A script cannot go on, and its group has had no effect. The executor starts the group again.
     #[error("the script has had to give way to others too often")]
     Restart,
@@ -218,8 +218,8 @@ impl CommandError {
             | Self::Changed
             | Self::NoRoom
             | Self::Persistent(_)
-            | Self::NoTurn
-            | Self::NoUndeclaredTurn
+            | Self::NoKeyLock
+            | Self::NoUndeclaredKeyLock
             | Self::Restart
             | Self::Delayed
             | Self::Cooldown

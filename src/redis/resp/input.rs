@@ -31,14 +31,14 @@ const ROOM_WAIT: Duration = Duration::from_secs(3);
 /// otherwise all wait for each other.
 #[derive(Debug)]
 pub(crate) struct Overdraft {
-    turn: Mutex<()>,
+    key_lock: Mutex<()>,
     weight_max: usize,
 }
 
 impl Overdraft {
     pub(crate) fn new(weight_max: usize) -> Self {
         Self {
-            turn: Mutex::new(()),
+            key_lock: Mutex::new(()),
             weight_max,
         }
     }
@@ -107,7 +107,9 @@ impl<'a> Input<'a> {
 
     /// Waits for the turn at the overdraft, or else refuses the last request.
     pub(crate) async fn await_room(&mut self) {
-        self.overdraft_turn = timeout(ROOM_WAIT, self.overdraft.turn.lock()).await.ok();
+        self.overdraft_turn = timeout(ROOM_WAIT, self.overdraft.key_lock.lock())
+            .await
+            .ok();
         self.reserve_parsed(self.ready_weight());
         if self.lacks_room {
             self.refuse_last();

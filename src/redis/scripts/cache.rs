@@ -26,7 +26,7 @@ struct CachedScript {
 }
 
 #[derive(Debug, Default)]
-struct Share {
+struct UsageClass {
     by_recency: BTreeMap<Moment, ScriptHash>,
     bytes: usize,
 }
@@ -41,7 +41,7 @@ pub(crate) enum ScriptChange {
 #[derive(Debug, Default)]
 pub(crate) struct ScriptCache {
     scripts: BTreeMap<ScriptHash, CachedScript>,
-    shares: [Share; 3],
+    shares: [UsageClass; 3],
     changes: BTreeMap<Moment, ScriptHash>,
     /// The latest SCRIPT FLUSH of this node's clients.
     flushed_at: Moment,

@@ -82,7 +82,8 @@ pub(super) async fn wait_out<'p>(
             }
         }
         CommandError::Delayed => {}
-        CommandError::NoTurn | CommandError::NoUndeclaredTurn if has_met_long_group(context) => {}
+        CommandError::NoKeyLock | CommandError::NoUndeclaredKeyLock
+            if has_met_long_group(context) => {}
         _ => return Err(error),
     }
     check_client(context).await;

@@ -13,7 +13,7 @@ use std::convert::Infallible;
 
 use tokio::sync::mpsc;
 
-use super::relay::RelayRequest;
+use super::relay::OutgoingRelay;
 use crate::core::compat;
 use crate::core::id::writer::ShardRange;
 use crate::core::id::{Address, Scope, ShardId};
@@ -24,15 +24,15 @@ use crate::redis::commands::context::Context;
 use crate::redis::commands::publishing::deferral;
 use crate::redis::commands::spec::Flags;
 use crate::redis::exec::command::{self, Command};
+use crate::redis::exec::key_locks::{KeyLockGuard, KeyLockKind};
 use crate::redis::exec::route::Route;
 use crate::redis::exec::seating::GroupScripts;
 use crate::redis::exec::transaction::Transaction;
-use crate::redis::exec::turns::{Turn, TurnKind};
 use crate::redis::exec::{DiversionCause, Executor, script};
 use crate::redis::resp::error::{CommandError, CommandResult, LONG_SPAN};
 use crate::redis::scripts::kills::RunningScript;
 use crate::redis::state::client::ClientState;
-use crate::service::SharedClient;
+use crate::service::NodeSession;
 use crate::service::site::{CallbackRequest, SiteHandle};
 
 /// An owner has one callback under way, apart from the few counts that it has given up.
@@ -148,16 +148,16 @@ pub(super) async fn delegate(
     let is_exclusive = may_claim();
     // No write may come between the home's check of the watched keys and their transaction.
     let kind = if is_exclusive || transaction.is_some() && !context.watches.is_empty() {
-        TurnKind::Exclusive
+        KeyLockKind::Exclusive
     } else if scripts.is_empty() {
-        TurnKind::DelegatedTo(owner)
+        KeyLockKind::DelegatedTo(owner)
     } else {
-        TurnKind::ScriptDelegatedTo(owner, executor.turns.hash_of_all(keys()))
+        KeyLockKind::ScriptDelegatedTo(owner, executor.key_locks.hash_of_all(keys()))
     };
-    let turn = executor.take_turn(keys(), kind).await?;
+    let key_lock = executor.take_key_lock(keys(), kind).await?;
     let _running = context.port.shutdown.count_group().ok_or(LONG_SPAN)?;
     let _seat = match (is_exclusive, may_claim()) {
-        (true, true) => scripts.take_seat(context, &turn).await?,
+        (true, true) => scripts.take_seat(context, &key_lock).await?,
         (false, false) => None,
         // An earlier run has shown which kind of turn is right.
         _ => return Ok(0),
@@ -168,10 +168,10 @@ pub(super) async fn delegate(
     }
     let delegations = &context.store.handle().metrics().redis_delegations;
     delegations.with_label_values::<&str>(&[]).inc();
-    let request = RelayRequest::new(commands, transaction, route, None);
+    let request = OutgoingRelay::new(commands, transaction, route, None);
     let (callbacks, received) = mpsc::channel(CALLBACKS_MAX);
     let running = context.site()?.scripting.kills.register();
-    let serving = serve_callbacks(executor, context.store, &turn, &running, received);
+    let serving = serve_callbacks(executor, context.store, &key_lock, &running, received);
     let written = context.caller.written.highest();
     let exchange = request.delegate(context.site()?, owner, &callbacks, context);
     let result = tokio::select! {
@@ -206,8 +206,8 @@ pub(super) async fn delegate(
 
 async fn serve_callbacks(
     executor: &Executor,
-    store: &SharedClient,
-    turn: &Turn<'_>,
+    store: &NodeSession,
+    key_lock: &KeyLockGuard<'_>,
     running: &RunningScript,
     mut received: mpsc::Receiver<CallbackRequest>,
 ) -> Infallible {
@@ -215,7 +215,7 @@ async fn serve_callbacks(
         let mut context =
             executor.new_context(ClientState::new(&executor.port, ([0, 0, 0, 0], 0).into()));
         context.store = store;
-        match Box::pin(answer(&mut context, turn, running, &message.bytes)).await {
+        match Box::pin(answer(&mut context, key_lock, running, &message.bytes)).await {
             Some(response) => channel.respond(id, response.into()).await,
             None => channel.decline(id),
         }
@@ -225,7 +225,7 @@ async fn serve_callbacks(
 
 async fn answer(
     context: &mut Context<'_>,
-    turn: &Turn<'_>,
+    key_lock: &KeyLockGuard<'_>,
     running: &RunningScript,
     callback: &[u8],
 ) -> Option<Vec<u8>> {
@@ -236,8 +236,14 @@ async fn answer(
             keys,
             may_restart,
         } => {
-            let claimed =
-                script::claim(context, turn, script, &turn.undeclared(&keys), may_restart).await;
+            let claimed = script::claim(
+                context,
+                key_lock,
+                script,
+                &key_lock.undeclared(&keys),
+                may_restart,
+            )
+            .await;
             // The home does not learn whether the script writes them.
             context
                 .site()

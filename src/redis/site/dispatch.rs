@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use super::delays::FirstPlace;
-use super::relay::{self, Admission, Placement, RelayRequest};
+use super::relay::{self, OutgoingRelay, Placement, RelayPermit};
 use super::{delays, delegation};
 use crate::core::id::Scope;
 use crate::core::request::ClientRefusal;
@@ -68,11 +68,12 @@ async fn attempt<'e>(
     if is_for_successor {
         Box::pin(shutdown.handed_over()).await;
     }
-    let mut admission = Admission::default();
+    let mut admission = RelayPermit::default();
     if let Some((site, route)) = site.zip(route)
         && !matches!(origin, Origin::Home)
     {
-        admission = match Admission::at_once(site, origin, route).filter(|_| !queue.has_doubts()) {
+        admission = match RelayPermit::at_once(site, origin, route).filter(|_| !queue.has_doubts())
+        {
             Some(admission) => admission,
             None => match Box::pin(seek_home(context, queue, transaction, route, origin)).await? {
                 Placement::Here(admission) => admission,
@@ -213,7 +214,7 @@ async fn seek_home(
         } else {
             queue.separate(1);
         }
-        let request = RelayRequest::new(queue.together(), transaction, route, origin.relayed_in());
+        let request = OutgoingRelay::new(queue.together(), transaction, route, origin.relayed_in());
         match request.place(site, context).await {
             Err(CommandError::Unanswered) => queue.doubt(request.commands.len()),
             result => return result,

@@ -39,7 +39,7 @@ const PAUSE_MAX: Duration = Duration::from_millis(50);
 
 /// Consecutive commands with one home, or a transaction, which travel in one message.
 #[derive(Debug)]
-pub(super) struct RelayRequest<'r> {
+pub(super) struct OutgoingRelay<'r> {
     /// The commands that get a reply. For a transaction, that is its EXEC.
     pub(super) commands: &'r [Command],
     /// The commands of the transaction, if there is one.
@@ -53,13 +53,13 @@ pub(super) struct RelayRequest<'r> {
 
 /// The permission to run a command on this node. A handover waits until it is dropped.
 #[derive(Debug, Default)]
-pub(super) struct Admission {
+pub(super) struct RelayPermit {
     permits: [Option<HomePermit>; Scope::ALL.len()],
     /// The home that has refused the command.
     refused_by: Option<(Scope, Address)>,
 }
 
-impl Admission {
+impl RelayPermit {
     /// Admits a command if this node is each of its homes.
     pub(super) fn at_once(site: &SiteState, origin: Origin, route: Route) -> Option<Self> {
         site.handle.read(|view, now| {
@@ -117,11 +117,11 @@ fn scopes(relayed_in: Option<Scope>, route: Route) -> &'static [Scope] {
     }
 }
 
-/// The fate of a [`RelayRequest`].
+/// The fate of an [`OutgoingRelay`].
 #[derive(Debug)]
 pub(super) enum Placement {
     /// This node runs the first command.
-    Here(Admission),
+    Here(RelayPermit),
     /// The output has the replies to this number of commands. That is none if a peer has relayed
     /// them to this node, which is not their home.
     Answered(usize),
@@ -150,7 +150,7 @@ enum Attempt {
     Failed(RelayFailure),
 }
 
-impl<'r> RelayRequest<'r> {
+impl<'r> OutgoingRelay<'r> {
     /// Takes `commands` as far as they have the home of the `first`.
     pub(super) fn new(
         commands: &'r [Command],
@@ -198,7 +198,7 @@ impl<'r> RelayRequest<'r> {
         context: &mut Context<'_>,
         deadline: Instant,
     ) -> CommandResult<Option<Placement>> {
-        let mut admission = Admission::default();
+        let mut admission = RelayPermit::default();
         for &scope in scopes(self.relayed_in, self.first) {
             let leaves_site = scope != Scope::Site && self.relayed_in != Some(scope);
             let history = context.port.metadata_of(scope);
@@ -259,7 +259,7 @@ impl<'r> RelayRequest<'r> {
         &self,
         site: &SiteState,
         scope: Scope,
-        admission: &mut Admission,
+        admission: &mut RelayPermit,
         context: &mut Context<'_>,
         deadline: Instant,
     ) -> CommandResult<Passage> {
@@ -485,7 +485,7 @@ impl<'r> RelayRequest<'r> {
 
 /// Gives the site's home this node's metadata. Without a home, the next command takes it along.
 pub(super) async fn share_metadata(site: &SiteState, context: &mut Context<'_>) {
-    let _ = RelayRequest::new(&[], None, Route::LEAST, None)
+    let _ = OutgoingRelay::new(&[], None, Route::LEAST, None)
         .place(site, context)
         .await;
 }

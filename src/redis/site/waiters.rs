@@ -1,7 +1,7 @@
 //! Wakes blocked commands (protocol §30). All of it runs on the actors' thread.
 //!
 //! A command waits at its client's node. For each of its keys, that node's [`Blocked`] has it
-//! listed in the [`Room`] of one owner, which learns of every write from its own store. No
+//! listed in the [`WaiterLimits`] of one owner, which learns of every write from its own store. No
 //! home has any state for it, so it outlasts each of them.
 
 mod blocked;
@@ -16,7 +16,7 @@ use tokio::time::{MissedTickBehavior, interval};
 
 use self::blocked::Blocked;
 use self::outbox::Outbox;
-use self::room::Room;
+use self::room::WaiterLimits;
 use super::{TICK, site_of};
 use crate::core::id::{Address, Key};
 use crate::core::sharding::placement::key_hash;
@@ -43,7 +43,7 @@ pub(super) async fn serve(
         return;
     };
     let outbox = Outbox::new(executor.clone(), own);
-    let mut room = Room::new(&executor, &outbox);
+    let mut room = WaiterLimits::new(&executor, &outbox);
     let mut blocked = Blocked::new(&executor, &outbox);
     let mut ticks = interval(TICK);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -73,7 +73,7 @@ fn receive(
     executor: &Executor,
     node: Address,
     message: WaiterMessage,
-    room: &mut Room,
+    room: &mut WaiterLimits,
     blocked: &Blocked,
 ) {
     // A release before 0.7.0 lists each key by itself.

@@ -16,7 +16,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
 use crate::redis::lua::ELAPSED_MAX;
-use crate::service::{SharedClient, SharedValue};
+use crate::service::{NodeSession, SharedValue};
 
 /// This suffices for the owners to which clients fail over. A slow link holds no reply for longer.
 const FLUSH_TIME: Duration = Duration::from_millis(100);
@@ -126,7 +126,7 @@ impl Shutdown {
         self.is_closing.wait_for(|it| *it).await;
     }
 
-    pub(crate) async fn run(&self, store: &SharedClient, refuse_connections: impl FnOnce()) {
+    pub(crate) async fn run(&self, store: &NodeSession, refuse_connections: impl FnOnce()) {
         self.has_begun.store(true, Ordering::SeqCst);
         flush(store).await;
         refuse_connections();
@@ -186,6 +186,6 @@ impl Shutdown {
 }
 
 /// Waits briefly until the near owners have the port's writes.
-pub(crate) async fn flush(store: &SharedClient) {
+pub(crate) async fn flush(store: &NodeSession) {
     let _ = timeout(FLUSH_TIME, store.flush()).await;
 }

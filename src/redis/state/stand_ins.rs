@@ -13,7 +13,7 @@ use crate::core::metadata::Metadata;
 use crate::core::redis::home::TICK_MS;
 use crate::core::wire::relay::{RelayFrame, RelayedHistory};
 use crate::service::site::RelayChannel;
-use crate::service::{ServiceError, SharedClient};
+use crate::service::{NodeSession, ServiceError};
 
 #[derive(Debug, Default)]
 pub(crate) struct StandIns {
@@ -60,7 +60,7 @@ impl StandIns {
     }
 
     /// Waits until the callers of `store` depend on the writes that were handed over.
-    pub(crate) async fn adopt(&self, store: &SharedClient) -> Result<(), ServiceError> {
+    pub(crate) async fn adopt(&self, store: &NodeSession) -> Result<(), ServiceError> {
         let writes = lock(&self.awaited).clone();
         let mut metadata = Metadata {
             timestamp: writes.highest(),

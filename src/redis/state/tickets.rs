@@ -12,7 +12,7 @@ use crate::budget::BodyBudget;
 use crate::config::Settings;
 use crate::core::id::Key;
 use crate::core::roles::KeyHome;
-use crate::core::wire::relay::{TicketId, Wanted};
+use crate::core::wire::relay::{AwaitedParts, TicketId};
 
 /// The most attempts of this node's blocking commands that are under way to one home.
 const ATTEMPTS_MAX: usize = 512;
@@ -20,7 +20,7 @@ const ATTEMPTS_MAX: usize = 512;
 /// The keys for which one command waits.
 #[derive(Debug, Clone)]
 pub(crate) struct Wait {
-    pub(crate) keys: Vec<(Key, Wanted)>,
+    pub(crate) keys: Vec<(Key, AwaitedParts)>,
     pub(crate) home: KeyHome,
     pub(crate) began: Instant,
     pub(crate) wake: Arc<Notify>,
@@ -117,7 +117,7 @@ pub(crate) struct Ticket<'a> {
 
 impl Ticket<'_> {
     /// Asks for a wake-up, once one of `keys` has what the command wants.
-    pub(crate) fn wait_for(&self, keys: Vec<(Key, Wanted)>, home: KeyHome) {
+    pub(crate) fn wait_for(&self, keys: Vec<(Key, AwaitedParts)>, home: KeyHome) {
         let wait = Wait {
             keys,
             home,

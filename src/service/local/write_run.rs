@@ -31,8 +31,8 @@ pub(super) async fn execute(
 pub(in crate::service) async fn apply<'a>(
     handle: &'a NodeHandle,
     run: &'a WriteRun,
-) -> Result<Execution<'a>, ServiceError> {
-    let mut execution = Execution {
+) -> Result<RunExecution<'a>, ServiceError> {
+    let mut execution = RunExecution {
         handle,
         response: RunResponse {
             receipts: vec![None; run.writes.len()],
@@ -52,7 +52,7 @@ pub(in crate::service) async fn apply<'a>(
     Ok(execution)
 }
 
-pub(in crate::service) struct Execution<'a> {
+pub(in crate::service) struct RunExecution<'a> {
     handle: &'a NodeHandle,
     run: &'a WriteRun,
     pub(in crate::service) response: RunResponse,
@@ -60,7 +60,7 @@ pub(in crate::service) struct Execution<'a> {
     pub(in crate::service) unpersisted: Vec<(WriteId, oneshot::Receiver<()>)>,
 }
 
-impl Execution<'_> {
+impl RunExecution<'_> {
     /// Returns false if the run must end after this wave.
     async fn run_wave(&mut self, wave: &[usize]) -> Result<bool, ServiceError> {
         let writes = &self.run.writes;

@@ -4,7 +4,7 @@ use super::*;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::testing::write_id;
 use crate::core::wire::forward::{Part, PartKind};
-use crate::service::{SharedClient, SharedMetadata};
+use crate::service::{NodeSession, SharedMetadata};
 
 #[actix_rt::test]
 async fn a_token_is_not_adopted_while_the_home_takes_its_write_for_lost() {
@@ -24,7 +24,7 @@ async fn a_token_is_not_adopted_while_the_home_takes_its_write_for_lost() {
             base: None,
         },
     })))]);
-    let client = SharedClient::new(node.router.clone(), SharedMetadata::default());
+    let client = NodeSession::new(node.router.clone(), SharedMetadata::default());
     let home = write_id(3, 1).writer.member.address();
     assert_eq!(
         client

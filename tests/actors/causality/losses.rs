@@ -1,7 +1,7 @@
 //! The reports of losses after a restart, and the ways in which they end (protocol §7).
 
 use causet::core::replica::durability::persistence::SyncPolicy;
-use causet::core::replica::{DroppedTombstones, LossReports, LostWrites};
+use causet::core::replica::{DroppedTombstones, LossReports, LostWriteReport};
 use causet::core::sharding::slots::SlotSet;
 use causet::core::wire::Level;
 use causet::messages::causality::DismissLosses;
@@ -22,7 +22,7 @@ async fn restart(level: Level, age_ms: u64) -> Harness {
     };
     let earlier = with_disk(None).serve().await;
     let mut checkpoint = only(take!(earlier.store, ToStore::Persist)).checkpoint;
-    let lost = LostWrites {
+    let lost = LostWriteReport {
         slots: SlotSet::all(),
         clock: clock(&[id(2, 1)]).into(),
         found_wall_ms: START_MS - age_ms,
@@ -68,7 +68,7 @@ fn a_restart_continues_the_reports_with_their_age() {
 #[test]
 fn a_checkpoint_below_level_4_has_no_reports() {
     in_virtual_time(async {
-        let node = restart(Level::Lives, 90_000).await;
+        let node = restart(Level::Incarnations, 90_000).await;
         assert_eq!(age_s(&node), 90);
         let persist = only(take!(node.store, ToStore::Persist));
         assert_eq!(persist.checkpoint.losses, None);

@@ -64,7 +64,7 @@ const PATCHED_KEYS: [(&str, &str); 10] = [
 /// The deadline of the keys of [`FORMAT_3`] that expire, in seconds since the epoch.
 const FORMAT_3_DEADLINE: f64 = 4_798_514_421.0;
 
-/// The keys of [`FORMAT_4`] that have leases, with their values and whether they expire.
+/// The keys of [`FORMAT_4`] that have TTL overrides, with their values and whether they expire.
 const TOUCHED_KEYS: [(&str, &str, bool); 6] = [
     ("old-object", r#"{"a":1,"b":2}"#, true),
     ("old-counter", "6", false),

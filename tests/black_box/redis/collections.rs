@@ -76,7 +76,7 @@ fn a_sorted_set_that_meets_a_hash_becomes_its_fields() {
 }
 
 #[test]
-fn counts_and_ranks_leave_out_an_expired_life() {
+fn counts_and_ranks_leave_out_an_expired_incarnation() {
     Story::in_database(0)
         .cut()
         .east("HSET h a 1; SADD s a; ZADD z 2 a")

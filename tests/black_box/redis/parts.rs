@@ -1,4 +1,4 @@
-//! At level 4, each life has its own fields and its own initial value.
+//! At level 4, each incarnation has its own fields and its own initial value.
 
 use std::time::Duration;
 
@@ -63,7 +63,7 @@ fn the_latest_copy_of_a_field_shows_and_a_write_ends_the_others() {
 }
 
 #[test]
-fn a_counter_keeps_its_initial_value_when_that_of_another_life_expires() {
+fn a_counter_keeps_its_initial_value_when_that_of_another_incarnation_expires() {
     Story::in_database(2)
         .cut()
         .west("SET earlier 700 NX PX 1")
@@ -76,7 +76,7 @@ fn a_counter_keeps_its_initial_value_when_that_of_another_life_expires() {
 }
 
 #[test]
-fn a_counter_that_begins_again_takes_nothing_from_its_expired_life() {
+fn a_counter_that_begins_again_takes_nothing_from_its_expired_incarnation() {
     Story::in_database(2)
         .east("SET n 100 NX EX 1000; INCR n")
         .cut()

@@ -38,7 +38,7 @@ fn a_full_store_takes_logins_and_spares_the_sessions_of_a_site_that_is_cut_off()
         .cut();
     // The store learns of the cut at a tick, several of which this key outlasts.
     story.east("PSETEX tick 1000 v").await_absence(EAST, "tick");
-    // These pages have leases too, and the eviction meets them first.
+    // These pages have TTL overrides too, and the eviction meets them first.
     let page = "x".repeat(2_000);
     for round in 0..30 {
         let names = (0..50).map(|it| format!("earlier{round}:{it}"));

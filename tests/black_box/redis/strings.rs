@@ -52,7 +52,7 @@ fn a_login_survives_one_page_view_at_the_other_site() {
 }
 
 #[test]
-fn any_save_or_touch_puts_its_life_ahead_of_a_visit_to_the_other_site() {
+fn any_save_or_touch_puts_its_incarnation_ahead_of_a_visit_to_the_other_site() {
     let mut story = Story::in_database(0);
     story.cut();
     for key in ["a", "b", "c", "d", "e", "idle"] {
@@ -96,7 +96,7 @@ fn a_logout_holds_against_the_save_of_an_imported_or_renamed_session() {
 }
 
 #[test]
-fn a_delete_ends_the_lives_that_began_before_it_and_no_later_one() {
+fn a_delete_ends_the_incarnations_that_began_before_it_and_no_later_one() {
     Story::in_database(0)
         .cut()
         .west("SETEX earlier 1000 ada")
@@ -213,7 +213,7 @@ fn a_merge_keeps_the_saves_of_both_sites_and_undoes_no_collected_logout() {
         .expect("MGET a b c d e", "[west east nil west nil]");
 }
 
-/// The first pushes after the heal can overtake the repair that brings their lives.
+/// The first pushes after the heal can overtake the repair that brings their incarnations.
 #[test]
 fn sessions_that_began_at_a_forgotten_site_survive_saves_during_the_merge() {
     let saves = |round: u32| (0..50).map(move |it| format!("SET s{it} v{round} XX EX 1000"));
@@ -273,7 +273,7 @@ fn a_touch_sends_no_value_and_a_save_sends_only_the_new_one() {
 }
 
 #[test]
-fn a_put_competes_with_a_later_life_by_its_touches() {
+fn a_put_competes_with_a_later_incarnation_by_its_touches() {
     Story::in_database(0)
         .cut()
         .east("MSET touched put idle put")
@@ -284,7 +284,7 @@ fn a_put_competes_with_a_later_life_by_its_touches() {
 }
 
 #[test]
-fn an_expired_leader_hides_the_other_lives_and_is_collected_with_them() {
+fn an_expired_leader_hides_the_other_incarnations_and_is_collected_with_them() {
     Story::in_database(0)
         .cut()
         .east(&format!("SETEX a 1000 {0}; SET b {0}", large("east")))
@@ -297,7 +297,7 @@ fn an_expired_leader_hides_the_other_lives_and_is_collected_with_them() {
 }
 
 #[test]
-fn an_expired_life_that_does_not_lead_is_collected_alone() {
+fn an_expired_incarnation_that_does_not_lead_is_collected_alone() {
     Story::in_database(0)
         .cut()
         .east("SETEX s 1000 ada")
@@ -309,7 +309,7 @@ fn an_expired_life_that_does_not_lead_is_collected_alone() {
 }
 
 #[test]
-fn new_bytes_end_the_other_life_and_a_touch_does_not() {
+fn new_bytes_end_the_other_incarnation_and_a_touch_does_not() {
     Story::in_database(0)
         .cut()
         .east(&format!("SETEX s 1000 {}", large("east")))
@@ -325,7 +325,7 @@ fn new_bytes_end_the_other_life_and_a_touch_does_not() {
 }
 
 #[test]
-fn a_save_spares_the_expired_life_that_the_other_site_keeps_alive() {
+fn a_save_spares_the_expired_incarnation_that_the_other_site_keeps_alive() {
     Story::in_database(0)
         .east("SETEX s 1000 ada")
         .cut()
@@ -338,7 +338,7 @@ fn a_save_spares_the_expired_life_that_the_other_site_keeps_alive() {
 }
 
 #[test]
-fn a_site_that_forgets_the_other_keeps_an_expired_key_whose_oldest_life_precedes_the_cut() {
+fn a_site_that_forgets_the_other_keeps_an_expired_key_whose_oldest_incarnation_precedes_the_cut() {
     timeouts::detect_silence();
     let limits = [("store-max-bytes", "300000"), ("body-max-bytes", "50000")];
     let mut story = Story::at(TwoSites::with_settings(&limits), 0);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use causet::core::crdt::KeyView;
 use causet::core::metadata::Metadata;
 use causet::core::request::{
-    Change, ClientWrite, CopyStep, Edge, Edit, KeyOutcome, KeyQuery, MemberRange, RedisType,
+    Change, ClientWrite, CopyStep, Edit, KeyOutcome, KeyQuery, MemberRange, RangeBound, RedisType,
     ScoreOptions,
 };
 use causet::core::store::{KeyOrder, ListQuery, Selection};
@@ -17,7 +17,7 @@ use causet::core::wire::forward::{
 use causet::core::wire::link::{ForwardFrame, Frame, LinkRequest};
 use causet::core::write::cell::CellName;
 use causet::core::write::patch::Patch;
-use causet::core::write::plan::{PatchPlan, PlannedLife};
+use causet::core::write::plan::{PatchPlan, PlannedIncarnation};
 use causet::core::write::score::Score;
 use causet::core::write::{Content, Value, Version, Write};
 
@@ -51,8 +51,14 @@ fn queries() -> impl Iterator<Item = KeyQuery> {
                 may_repeat: true,
             },
             KeyQuery::Rank(label()),
-            KeyQuery::Count(MemberRange::Scores(Edge::Before(score()), Edge::End)),
-            KeyQuery::Count(MemberRange::Labels(Edge::Start, Edge::After(label()))),
+            KeyQuery::Count(MemberRange::Scores(
+                RangeBound::Before(score()),
+                RangeBound::End,
+            )),
+            KeyQuery::Count(MemberRange::Labels(
+                RangeBound::Start,
+                RangeBound::After(label()),
+            )),
             KeyQuery::Range {
                 range: MemberRange::Ranks(0, -1),
                 is_reversed: true,
@@ -158,7 +164,7 @@ fn compact_push() -> Frame {
     let id = write_id(162);
     let plan = PatchPlan {
         deadline: Some(at(60_014)),
-        life: PlannedLife::New,
+        incarnation: PlannedIncarnation::New,
         ended: vec![CellName::String(write_id(161))],
         ..PatchPlan::default()
     };

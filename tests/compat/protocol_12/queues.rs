@@ -3,11 +3,11 @@
 use causet::core::id::Scope;
 use causet::core::request::{Edit, ElementSearch, KeyQuery, MemberRange, Push, RedisType};
 use causet::core::wire::link::Frame;
-use causet::core::wire::relay::{RelayFrame, WaiterMessage, Wanted};
+use causet::core::wire::relay::{AwaitedParts, RelayFrame, WaiterMessage};
 use causet::core::write::cell::ValueType;
 use causet::core::write::element::{ElementKind, ListEnd, StreamId, imported_label};
 use causet::core::write::patch::Patch;
-use causet::core::write::plan::{PatchPlan, PlannedLife};
+use causet::core::write::plan::{PatchPlan, PlannedIncarnation};
 
 use super::FIXTURES;
 use crate::samples::{clock, key, value, write_id};
@@ -26,7 +26,7 @@ fn the_cells_of_elements_keep_their_bytes() {
         let contents = [Some(value()), None, Some(value())];
         let patch = Patch::Elements(kind, labels.iter().cloned().zip(contents).collect());
         let plan = PatchPlan {
-            life: PlannedLife::New,
+            incarnation: PlannedIncarnation::New,
             ..PatchPlan::default()
         };
         let cells = plan.changes(Some(&patch), write_id(1));
@@ -64,7 +64,11 @@ fn the_edits_and_queries_of_elements_keep_their_bytes() {
 
 #[test]
 fn the_frames_of_queues_keep_their_bytes_and_reach_no_earlier_release() {
-    let wanted = every_variant([Wanted::Element, Wanted::Member, Wanted::EntryAfter(ID)]);
+    let wanted = every_variant([
+        AwaitedParts::Element,
+        AwaitedParts::Member,
+        AwaitedParts::EntryAfter(ID),
+    ]);
     let waits = wanted.map(|wanted| WaiterMessage::Wait {
         ticket: 5,
         key: key(),

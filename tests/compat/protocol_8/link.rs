@@ -59,7 +59,7 @@ fn a_link_to_a_released_node_has_this_version_at_both_levels() {
 
 #[test]
 fn a_cluster_at_level_3_has_no_version_in_common_with_a_released_node() {
-    let offered = VersionRange::SUPPORTED.at(Level::Lives);
+    let offered = VersionRange::SUPPORTED.at(Level::Incarnations);
     assert_eq!(offered.negotiate(AT_LEVEL_2), None);
 }
 

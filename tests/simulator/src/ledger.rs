@@ -14,7 +14,7 @@ use causet::core::metadata::Metadata;
 use causet::core::sharding::placement::{Slot, slot_of};
 use causet::core::store::LateEviction;
 use causet::core::write::cell::{CellChange, CellContent, CellName};
-use causet::core::write::life::{Life, LifeTag};
+use causet::core::write::incarnation::{Incarnation, IncarnationTag};
 use causet::core::write::patch::Patch;
 use causet::core::write::{Content, Value, Version, Write};
 use causet::messages::write_tap::{TapEvent, WriteTap};
@@ -52,10 +52,10 @@ pub(super) struct RecordedWrite {
     pub(super) patch: Option<Arc<Patch>>,
     /// The time at which the value expires, if it does.
     pub(super) deadline: Option<Timestamp>,
-    /// The life that a patch has joined, from level 3 on.
-    pub(super) tag: Option<LifeTag>,
-    /// The lives that a touch has leased, each with a flag that is true if it extends a version.
-    pub(super) leases: Vec<(Life, bool)>,
+    /// The incarnation that a patch has joined, from level 3 on.
+    pub(super) tag: Option<IncarnationTag>,
+    /// The incarnations that a touch has leased, each with a flag that is true if it extends a version.
+    pub(super) ttl_overrides: Vec<(Incarnation, bool)>,
     /// The bytes that the write takes in a store.
     pub(super) bytes: u64,
     /// The part of `bytes` that an expiry frees.
@@ -68,10 +68,12 @@ impl RecordedWrite {
         let changes = write.version.content.cell_changes().into_iter();
         let cells: Vec<_> =
             (changes.flat_map(|it| it.iter().filter_map(CellChange::cell))).collect();
-        let leases = cells
+        let ttl_overrides = cells
             .iter()
             .filter_map(|cell| match (&cell.name, &cell.content) {
-                (CellName::Lease(life), CellContent::Lease(copy)) => Some((*life, copy.is_some())),
+                (CellName::TtlOverride(incarnation), CellContent::TtlOverride(copy)) => {
+                    Some((*incarnation, copy.is_some()))
+                }
                 _ => None,
             });
         Self {
@@ -91,7 +93,7 @@ impl RecordedWrite {
                 _ => cells.iter().find_map(|cell| cell.deadline),
             },
             tag: cells.iter().find_map(|cell| cell.tag.clone()),
-            leases: leases.collect(),
+            ttl_overrides: ttl_overrides.collect(),
             bytes: if write.is_patch() {
                 write.weight() + KEY_BYTES + CELL_BYTES * cells.len()
             } else {
@@ -117,7 +119,7 @@ impl RecordedWrite {
             Some(patch) => patch.parts().any(|(_, it)| it == CellContent::Removed),
             None => {
                 self.value.is_none()
-                    && self.leases.is_empty()
+                    && self.ttl_overrides.is_empty()
                     && self.version.content.only_removes()
             }
         }

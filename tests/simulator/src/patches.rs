@@ -4,7 +4,7 @@
 //! of a set. The clients record their requests and the parts in each response. After the run, the
 //! oracle checks that the semantics of patches allow each response.
 //!
-//! Beyond that record, the oracle knows only the ID, the time, the deadline and the lives of the
+//! Beyond that record, the oracle knows only the ID, the time, the deadline and the incarnations of the
 //! write that each request made, and the excuses that faults have earned for it. It reads no store
 //! and no vector clock.
 

@@ -2,10 +2,10 @@
 //!
 //! The clients send the writes of the Redis port, and record the text in each response. After the
 //! run, the oracle checks that each owner has chosen a write that its request allows, and that the
-//! rules of lives allow each response. It knows the ledger and the excuses, and reads no store.
+//! rules of incarnations allow each response. It knows the ledger and the excuses, and reads no store.
 
 mod clients;
-mod lives;
+mod incarnations;
 mod oracle;
 pub(crate) mod port;
 mod texts;

@@ -27,12 +27,12 @@ impl<J: AsRef<[u8]>> PartRef<'_, J> {
 }
 
 #[derive(Debug)]
-struct Span {
+struct TextRange {
     label: Range<u32>,
     content: Range<u32>,
 }
 
-impl Span {
+impl TextRange {
     fn part_in<'a>(&self, text: &'a [u8]) -> PartRef<'a> {
         let token = |range: &Range<u32>| &text[range.start as usize..range.end as usize];
         PartRef {
@@ -44,13 +44,13 @@ impl Span {
 
 /// The places of the parts in an object or an array. It does not keep the text in memory.
 #[derive(Debug)]
-pub(crate) struct PartSpans {
+pub(crate) struct PartRanges {
     /// In the order of the labels. Of a repeated one, only the last is listed.
-    spans: Box<[Span]>,
+    spans: Box<[TextRange]>,
     has_scores: bool,
 }
 
-impl PartSpans {
+impl PartRanges {
     pub(crate) fn of(value: &Value) -> Self {
         let text = value.json();
         let mut tokens = token_ranges(text)
@@ -58,7 +58,7 @@ impl PartSpans {
         let mut parts = Vec::new();
         while let Some(label) = tokens.next() {
             let content = text.starts_with('{').then(|| tokens.next()).flatten();
-            let span = Span {
+            let span = TextRange {
                 label,
                 content: content.unwrap_or_default(),
             };
@@ -82,7 +82,7 @@ impl PartSpans {
 #[derive(Debug, Clone)]
 pub(crate) struct VersionParts {
     pub(crate) value: Value,
-    pub(crate) places: Arc<PartSpans>,
+    pub(crate) places: Arc<PartRanges>,
 }
 
 impl VersionParts {

@@ -9,9 +9,9 @@ use crate::core::id::timestamp::Timestamp;
 use crate::core::request::{Addition, RedisType};
 use crate::core::write::boxes::integer;
 use crate::core::write::decimal::{Decimal, NUMBER_BYTES_MAX};
-use crate::core::write::life::Life;
+use crate::core::write::incarnation::Incarnation;
 use crate::core::write::patch::PatchError;
-use crate::core::write::plan::{PatchPlan, PlannedLife, PlannedShare};
+use crate::core::write::plan::{PatchPlan, PlannedIncarnation, PlannedShare};
 use crate::core::write::share::{Share, ShareAuthor};
 
 /// An increment that its key takes.
@@ -61,7 +61,7 @@ impl CheckedAddition {
         })
     }
 
-    /// Adds the share to a plan that has its life.
+    /// Adds the share to a plan that has its incarnation.
     pub(crate) fn plan(
         self,
         cells: &KeyCells,
@@ -69,16 +69,16 @@ impl CheckedAddition {
         now: Timestamp,
         plan: &mut PatchPlan,
     ) {
-        if let PlannedLife::Joined(tag) = &mut plan.life
+        if let PlannedIncarnation::Joined(tag) = &mut plan.incarnation
             && let Some(live) = cells.live_parts(now)
             && let Some(cell) = match &self.label {
                 Some(label) => own_share(
                     live.copies_of(label.as_bytes())
                         .filter(|it| live.includes(it)),
-                    tag.life,
+                    tag.incarnation,
                     context,
                 ),
-                None => own_share(live.number_shares(), tag.life, context),
+                None => own_share(live.number_shares(), tag.incarnation, context),
             }
             && let Some((share, own_tag)) = cell.share().zip(cell.tag())
         {
@@ -99,7 +99,7 @@ impl CheckedAddition {
 /// Returns the latest of the live `cells` that is a share which the writer may continue.
 fn own_share<'a>(
     cells: impl Iterator<Item = &'a StoredCell>,
-    life: Life,
+    incarnation: Incarnation,
     context: PatchContext,
 ) -> Option<&'a StoredCell> {
     let is_own = |cell: &&StoredCell| {
@@ -108,7 +108,9 @@ fn own_share<'a>(
             || context.inherits_shares && writer.member == context.writer.member
     };
     let open = cells.filter(|it| {
-        it.is_share() && it.life() == life && it.first_id().timestamp > context.totals_ended_upto
+        it.is_share()
+            && it.incarnation() == incarnation
+            && it.first_id().timestamp > context.totals_ended_upto
     });
     open.filter(is_own).max_by_key(|it| it.id())
 }

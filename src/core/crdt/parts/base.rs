@@ -3,7 +3,7 @@
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::codec::{Packer, Unpacker};
-use crate::core::crdt::lives::Lives;
+use crate::core::crdt::incarnations::Incarnations;
 use crate::core::crdt::stored::StoredCell;
 use crate::core::id::writer::WriteId;
 use crate::core::write::cell::{FieldCopy, NameRef, ValueType, hash_with_id};
@@ -50,13 +50,16 @@ impl Default for Base {
 }
 
 impl Base {
-    pub(crate) fn of(lives: &Lives) -> Self {
+    pub(crate) fn of(incarnations: &Incarnations) -> Self {
         let mut base = Self {
-            id: lives.version_id(),
+            id: incarnations.version_id(),
             ..Self::default()
         };
         // A string has no parts, whatever its form.
-        if let Some(value) = lives.value().filter(|_| !lives.has_string_value()) {
+        if let Some(value) = incarnations
+            .value()
+            .filter(|_| !incarnations.has_string_value())
+        {
             base.parse(value.json());
         }
         base
@@ -67,10 +70,10 @@ impl Base {
     }
 
     /// Unlike [`Base::of`], this does not parse the value.
-    pub(crate) fn unpack(unpacker: &mut Unpacker, lives: &Lives) -> Self {
+    pub(crate) fn unpack(unpacker: &mut Unpacker, incarnations: &Incarnations) -> Self {
         let (value_type, amount, hashes, sizes) = unpacker.take();
         Self {
-            id: lives.version_id(),
+            id: incarnations.version_id(),
             value_type,
             amount,
             hashes,
@@ -105,7 +108,7 @@ impl Base {
         if self.hashes.is_empty() || name.value_type() != self.value_type {
             return None;
         }
-        // A life's copy of a field overrides the version only while it is live.
+        // An incarnation's copy of a field overrides the version only while it is live.
         let (NameRef::Field(label, FieldCopy::Common) | NameRef::Member(label)) = name else {
             return None;
         };

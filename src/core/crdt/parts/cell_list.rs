@@ -1,6 +1,6 @@
 //! The cells of one key, in the order of their names.
 //!
-//! In an outage, a small key can gather millions of tombstones and of cells whose lives have ended.
+//! In an outage, a small key can gather millions of tombstones and of cells whose incarnations have ended.
 //! Scans skip both by the summaries of the [`Sequence`].
 
 use std::ops::Range;
@@ -13,27 +13,27 @@ use crate::core::crdt::stored::StoredCell;
 use crate::core::crdt::stored::templates::Templates;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::write::cell::{FieldCopy, NameRef};
-use crate::core::write::life::Life;
+use crate::core::write::incarnation::Incarnation;
 
-/// Selects some lives by their beginnings: the oldest, and all from the second oldest on. The ended
-/// lives of a key lie before those that are live, apart from one that another site has kept alive.
+/// Selects some incarnations by their beginnings: the oldest, and all from the second oldest on. The ended
+/// incarnations of a key lie before those that are live, apart from one that another site has kept alive.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct LifeFilter {
+pub(crate) struct IncarnationFilter {
     oldest: Timestamp,
     others_from: Timestamp,
 }
 
-impl LifeFilter {
+impl IncarnationFilter {
     pub(crate) const ALL: Self = Self {
         oldest: Timestamp::ZERO,
         others_from: Timestamp::ZERO,
     };
 
-    /// Returns a filter that passes at least these lives.
-    pub(crate) fn of(lives: impl IntoIterator<Item = Life>) -> Self {
+    /// Returns a filter that passes at least these incarnations.
+    pub(crate) fn of(incarnations: impl IntoIterator<Item = Incarnation>) -> Self {
         let mut oldest = Timestamp::MAX;
         let mut others_from = Timestamp::MAX;
-        for began in lives.into_iter().map(Life::began) {
+        for began in incarnations.into_iter().map(Incarnation::began) {
             if began != oldest {
                 others_from = others_from.min(oldest.max(began));
                 oldest = oldest.min(began);
@@ -45,9 +45,9 @@ impl LifeFilter {
         }
     }
 
-    /// True if the cell has a value, and one of the lives.
+    /// True if the cell has a value, and one of the incarnations.
     pub(crate) fn passes(self, cell: &StoredCell) -> bool {
-        let began = cell.life().began();
+        let began = cell.incarnation().began();
         !cell.is_tombstone() && (began == self.oldest || began >= self.others_from)
     }
 
@@ -58,7 +58,7 @@ impl LifeFilter {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct CellBounds {
-    /// The beginnings of the lives of the cells with a value.
+    /// The beginnings of the incarnations of the cells with a value.
     began: TimeBounds,
     /// True if a cell overrides a part of the version.
     hides: bool,
@@ -88,7 +88,7 @@ impl Summary<StoredCell> for CellBounds {
         self.hides |= hides;
         self.newest = self.newest.max(cell.id().timestamp);
         match cell.cleanup() {
-            None => self.began.include(cell.life().began()),
+            None => self.began.include(cell.incarnation().began()),
             Some(_) if hides => {}
             Some(kind) => self.due[kind] = self.due[kind].min(cell.due_at()),
         }
@@ -130,28 +130,28 @@ impl CellList {
         self.cells.iter()
     }
 
-    /// Iterates within a range of names over the cells that pass `lives`, or override a part of the
+    /// Iterates within a range of names over the cells that pass `incarnations`, or override a part of the
     /// version.
     pub(crate) fn effective<'a>(
         &'a self,
         after: Option<NameRef<'_>>,
         upto: Option<NameRef<'_>>,
-        lives: LifeFilter,
+        incarnations: IncarnationFilter,
         base: &'a Base,
     ) -> impl Iterator<Item = &'a StoredCell> + use<'a> {
-        let wanted = move |it: &CellBounds| it.hides || lives.may_pass(it.began);
+        let wanted = move |it: &CellBounds| it.hides || incarnations.may_pass(it.began);
         let cells = self.cells.search_in(self.indexes(after, upto), wanted);
-        cells.filter(move |it| lives.passes(it) || base.is_hidden_by(it))
+        cells.filter(move |it| incarnations.passes(it) || base.is_hidden_by(it))
     }
 
-    /// Iterates over the cells beyond `after`, but may omit those that do not pass `lives`.
+    /// Iterates over the cells beyond `after`, but may omit those that do not pass `incarnations`.
     pub(crate) fn around<'a>(
         &'a self,
         after: Option<NameRef<'_>>,
-        lives: LifeFilter,
+        incarnations: IncarnationFilter,
     ) -> impl Iterator<Item = &'a StoredCell> + use<'a> {
         self.cells.search_in(self.indexes(after, None), move |it| {
-            lives.may_pass(it.began)
+            incarnations.may_pass(it.began)
         })
     }
 
@@ -191,15 +191,15 @@ impl CellList {
         }
     }
 
-    /// Iterates over the cells for one field, and the one that all lives share comes first. It may
+    /// Iterates over the cells for one field, and the one that all incarnations share comes first. It may
     /// omit those that are not [effective](Self::effective).
     pub(crate) fn copies_of<'a>(
         &'a self,
         label: &[u8],
-        lives: LifeFilter,
+        incarnations: IncarnationFilter,
     ) -> impl Iterator<Item = &'a StoredCell> {
         let first = self.position(NameRef::Field(label, FieldCopy::Common));
-        let wanted = move |it: &CellBounds| it.hides || lives.may_pass(it.began);
+        let wanted = move |it: &CellBounds| it.hides || incarnations.may_pass(it.began);
         let cells = self.cells.search_in(first..self.len(), wanted);
         cells.take_while(move |it| matches!(it.name(), NameRef::Field(own, _) if own == label))
     }

@@ -1,20 +1,20 @@
 //! The bytes of packed cells. They never leave the process, so they are no format to keep.
 //!
-//! The cells of one key repeat a few writers, timestamps and lives. Each is written once, in
+//! The cells of one key repeat a few writers, timestamps and incarnations. Each is written once, in
 //! postcard format, and afterwards as its position among those of its kind.
 
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::core::crdt::lives::Lives;
+use crate::core::crdt::incarnations::Incarnations;
 use crate::core::crdt::stored::{StoredCell, field_of};
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{WriteId, Writer};
 use crate::core::write::cell::{Cell, CellContent, CellName, FieldCopy, NameRef};
 use crate::core::write::decimal::Decimal;
 use crate::core::write::element::ElementKind;
-use crate::core::write::life::{Basis, Life, LifeTag};
+use crate::core::write::incarnation::{Basis, Incarnation, IncarnationTag};
 use crate::core::write::share::{Share, ShareAuthor, ShareName};
 
 #[derive(Serialize, Deserialize)]
@@ -24,10 +24,10 @@ enum PackedName<T> {
     Increment(T),
     /// The write ID follows.
     Total,
-    /// The life follows, as it does for the next one.
+    /// The incarnation follows, as it does for the next one.
     FieldOf(T),
     InitialOf,
-    /// The life and the author follow.
+    /// The incarnation and the author follow.
     Share(Option<T>),
     Element(ElementKind, T),
 }
@@ -66,18 +66,22 @@ impl Header {
 struct Dictionary {
     times: Vec<Timestamp>,
     writers: Vec<Writer>,
-    lives: Vec<Life>,
+    incarnations: Vec<Incarnation>,
     authors: Vec<ShareAuthor>,
 }
 
 impl Dictionary {
-    fn new(header: Header, live_until: Timestamp, lives: &Lives) -> Self {
+    fn new(header: Header, live_until: Timestamp, incarnations: &Incarnations) -> Self {
         let mut times = Vec::with_capacity(16);
         times.extend([Timestamp::ZERO, Timestamp::MAX, header.newest, live_until]);
         Self {
             times,
-            writers: lives.version_id().iter().map(|id| id.writer).collect(),
-            lives: lives.version_life().into_iter().collect(),
+            writers: incarnations
+                .version_id()
+                .iter()
+                .map(|id| id.writer)
+                .collect(),
+            incarnations: incarnations.version_incarnation().into_iter().collect(),
             authors: Vec::new(),
         }
     }
@@ -89,10 +93,10 @@ pub(crate) struct Packer {
 }
 
 impl Packer {
-    pub(crate) fn new(header: Header, live_until: Timestamp, lives: &Lives) -> Self {
+    pub(crate) fn new(header: Header, live_until: Timestamp, incarnations: &Incarnations) -> Self {
         let mut packer = Self {
             bytes: Vec::with_capacity(256),
-            seen: Dictionary::new(header, live_until, lives),
+            seen: Dictionary::new(header, live_until, incarnations),
         };
         packer.put(&header);
         packer
@@ -118,7 +122,7 @@ impl Packer {
     pub(super) fn put_cell(&mut self, cell: &StoredCell) {
         self.put(&match cell.name() {
             NameRef::Field(_, FieldCopy::Common) => PackedName::Field(cell.label()),
-            NameRef::Field(_, FieldCopy::OfLife(_)) => PackedName::FieldOf(cell.label()),
+            NameRef::Field(_, FieldCopy::OfIncarnation(_)) => PackedName::FieldOf(cell.label()),
             NameRef::Field(_, FieldCopy::Share(_)) => PackedName::Share(Some(cell.label())),
             NameRef::NumberShare(_) => PackedName::Share(None),
             NameRef::InitialOf(_) => PackedName::InitialOf,
@@ -126,18 +130,19 @@ impl Packer {
             NameRef::Element(kind, _) => PackedName::Element(kind, cell.label()),
             NameRef::Increment(_) => PackedName::Increment(cell.label()),
             NameRef::Total(_) => PackedName::Total,
-            NameRef::Lease(_) | NameRef::String(_) | NameRef::Rewrite(_) => {
+            NameRef::TtlOverride(_) | NameRef::String(_) | NameRef::Rewrite(_) => {
                 unreachable!("only parts are packed")
             }
         });
         match cell.name() {
             NameRef::Total(first) => self.put_id(*first),
             NameRef::Field(_, FieldCopy::Share(name)) | NameRef::NumberShare(name) => {
-                self.put_once(name.life, |seen| &mut seen.lives);
+                self.put_once(name.incarnation, |seen| &mut seen.incarnations);
                 self.put_once(name.author, |seen| &mut seen.authors);
             }
-            NameRef::Field(_, FieldCopy::OfLife(life)) | NameRef::InitialOf(life) => {
-                self.put_once(*life, |seen| &mut seen.lives);
+            NameRef::Field(_, FieldCopy::OfIncarnation(incarnation))
+            | NameRef::InitialOf(incarnation) => {
+                self.put_once(*incarnation, |seen| &mut seen.incarnations);
             }
             _ => {}
         }
@@ -164,8 +169,8 @@ impl Packer {
         }
     }
 
-    fn put_tag(&mut self, tag: &LifeTag) {
-        self.put_once(tag.life, |seen| &mut seen.lives);
+    fn put_tag(&mut self, tag: &IncarnationTag) {
+        self.put_once(tag.incarnation, |seen| &mut seen.incarnations);
         match &tag.basis {
             Basis::Nothing => self.put(&PackedBasis::Nothing),
             Basis::Version => self.put(&PackedBasis::Version),
@@ -202,12 +207,12 @@ pub(crate) struct Unpacker<'a> {
 }
 
 impl<'a> Unpacker<'a> {
-    pub(crate) fn new(bytes: &'a [u8], live_until: Timestamp, lives: &Lives) -> Self {
+    pub(crate) fn new(bytes: &'a [u8], live_until: Timestamp, incarnations: &Incarnations) -> Self {
         let (header, bytes) = Header::split(bytes);
         Self {
             bytes,
             template: None,
-            seen: Dictionary::new(header, live_until, lives),
+            seen: Dictionary::new(header, live_until, incarnations),
         }
     }
 
@@ -259,31 +264,32 @@ impl<'a> Unpacker<'a> {
         let blank = Arc::default;
         match self.take::<PackedName<&str>>() {
             PackedName::Field(label) => (CellName::Field(blank()), Some(label)),
-            PackedName::FieldOf(label) => {
-                (CellName::FieldOf(blank(), self.take_life()), Some(label))
-            }
+            PackedName::FieldOf(label) => (
+                CellName::FieldOf(blank(), self.take_incarnation()),
+                Some(label),
+            ),
             PackedName::Member(label) => (CellName::Member(blank()), Some(label)),
             PackedName::Element(kind, label) => (CellName::Element(kind, blank()), Some(label)),
             PackedName::Increment(label) => (CellName::Increment(label.into()), None),
             PackedName::Share(label) => {
                 let name = ShareName {
-                    life: self.take_life(),
+                    incarnation: self.take_incarnation(),
                     author: self.take_once(|seen| &mut seen.authors),
                 };
                 (CellName::Share(label.map(|_| blank()), name), label)
             }
             PackedName::Total => (CellName::Total(self.take_id()), None),
-            PackedName::InitialOf => (CellName::InitialOf(self.take_life()), None),
+            PackedName::InitialOf => (CellName::InitialOf(self.take_incarnation()), None),
         }
     }
 
-    fn take_life(&mut self) -> Life {
-        self.take_once(|seen| &mut seen.lives)
+    fn take_incarnation(&mut self) -> Incarnation {
+        self.take_once(|seen| &mut seen.incarnations)
     }
 
-    fn take_tag(&mut self) -> LifeTag {
-        LifeTag {
-            life: self.take_life(),
+    fn take_tag(&mut self) -> IncarnationTag {
+        IncarnationTag {
+            incarnation: self.take_incarnation(),
             basis: match self.take() {
                 PackedBasis::Nothing => Basis::Nothing,
                 PackedBasis::Version => Basis::Version,

@@ -2,10 +2,10 @@
 //! this.
 
 use super::Parts;
-use super::cell_list::LifeFilter;
-use super::groups::Group;
+use super::buckets::ExpiryBucket;
+use super::cell_list::IncarnationFilter;
 use super::sum::PartState;
-use crate::core::crdt::lives::Lives;
+use crate::core::crdt::incarnations::Incarnations;
 use crate::core::crdt::stored::StoredCell;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::write::Value;
@@ -15,33 +15,40 @@ use crate::core::write::share::ShareName;
 #[derive(Debug, Clone, Copy)]
 pub(in crate::core::crdt) struct LiveParts<'a> {
     pub(in crate::core::crdt) parts: &'a Parts,
-    pub(in crate::core::crdt) lives: &'a Lives,
+    pub(in crate::core::crdt) incarnations: &'a Incarnations,
     pub(in crate::core::crdt) now: Timestamp,
-    /// Passes the lives that have a value.
-    filter: LifeFilter,
+    /// Passes the incarnations that have a value.
+    filter: IncarnationFilter,
     are_all_live: bool,
 }
 
 impl<'a> LiveParts<'a> {
-    pub(in crate::core::crdt) fn at(now: Timestamp, parts: &'a Parts, lives: &'a Lives) -> Self {
+    pub(in crate::core::crdt) fn at(
+        now: Timestamp,
+        parts: &'a Parts,
+        incarnations: &'a Incarnations,
+    ) -> Self {
         let mut count = 0;
-        let groups = parts.groups().live_at(now).inspect(|_| count += 1);
+        let buckets = parts.buckets().live_at(now).inspect(|_| count += 1);
         Self {
             parts,
-            lives,
+            incarnations,
             now,
-            filter: LifeFilter::of(groups.map(|it| it.key.life)),
-            are_all_live: count == parts.groups().len(),
+            filter: IncarnationFilter::of(buckets.map(|it| it.key.incarnation)),
+            are_all_live: count == parts.buckets().len(),
         }
     }
 
     /// True if one of the key's cells has a value.
     pub(in crate::core::crdt) fn includes(self, cell: &StoredCell) -> bool {
-        let is_live = |group: &Group| self.now < group.live_until();
+        let is_live = |bucket: &ExpiryBucket| self.now < bucket.live_until();
         !cell.is_tombstone()
             && (self.are_all_live
                 || self.filter.passes(cell)
-                    && self.parts.group_of(cell, self.lives).is_some_and(is_live))
+                    && self
+                        .parts
+                        .bucket_of(cell, self.incarnations)
+                        .is_some_and(is_live))
     }
 
     /// Returns the cell with this name, if it has a value.
@@ -103,17 +110,20 @@ impl<'a> LiveParts<'a> {
 
     /// Iterates over the live shares of the key's number.
     /// A string cell erases nothing, so it takes only those of its
-    /// own life: another replica may have collected the others.
+    /// own incarnation: another replica may have collected the others.
     pub(in crate::core::crdt) fn number_shares(self) -> impl Iterator<Item = &'a StoredCell> {
-        let leading = self.version().and(self.lives.leader()).map(|it| it.life);
+        let leading = self
+            .version()
+            .and(self.incarnations.leader())
+            .map(|it| it.incarnation);
         let has_shares = self
-            .groups()
+            .buckets()
             .any(|it| it.sums.shares > 0 && it.key.value_type == ValueType::Counter);
         let cells = has_shares.then(|| self.between(NameRef::NumberShare(&ShareName::LEAST), None));
         cells
             .into_iter()
             .flatten()
-            .filter(move |it| leading.is_none_or(|own| it.life() == own))
+            .filter(move |it| leading.is_none_or(|own| it.incarnation() == own))
     }
 
     /// Returns the cells of one type that have a value or hide a part of the version.
@@ -125,19 +135,22 @@ impl<'a> LiveParts<'a> {
         cells.filter(move |cell| cell.name().value_type() == value_type)
     }
 
-    pub(in crate::core::crdt) fn groups(self) -> impl Iterator<Item = &'a Group> {
-        self.parts.groups().live_at(self.now)
+    pub(in crate::core::crdt) fn buckets(self) -> impl Iterator<Item = &'a ExpiryBucket> {
+        self.parts.buckets().live_at(self.now)
     }
 
     /// Returns the value on which the cells build, unless it has expired.
     pub(in crate::core::crdt) fn version(self) -> Option<&'a Value> {
-        self.lives.value_at(self.now)
+        self.incarnations.value_at(self.now)
     }
 
     /// Returns the next time at which the version or a cell expires.
     pub(in crate::core::crdt) fn next_end(self) -> Option<Timestamp> {
-        let version = self.version().map(|_| self.lives.term().deadline);
-        self.groups().map(Group::live_until).chain(version).min()
+        let version = self.version().map(|_| self.incarnations.term().deadline);
+        self.buckets()
+            .map(ExpiryBucket::live_until)
+            .chain(version)
+            .min()
     }
 
     /// Returns the bytes of the version and the cells that a reader may see.
@@ -148,6 +161,6 @@ impl<'a> LiveParts<'a> {
 
     /// Like [`LiveParts::bytes`], without the version.
     pub(in crate::core::crdt) fn cell_bytes(self) -> usize {
-        self.groups().map(|it| it.sums.bytes).sum()
+        self.buckets().map(|it| it.sums.bytes).sum()
     }
 }

@@ -1,18 +1,18 @@
-//! Counts the fields that have a value in several lives, so that HLEN visits no cell.
+//! Counts the fields that have a value in several incarnations, so that HLEN visits no cell.
 //!
-//! The combinations of lives grow with their number, so a key with many groups keeps no counts.
-//! Nearly all of those lives have ended, and a reader examines the fields of the others.
+//! The combinations of incarnations grow with their number, so a key with many buckets keeps no counts.
+//! Nearly all of those incarnations have ended, and a reader examines the fields of the others.
 
-use super::groups::GroupKey;
-use crate::core::crdt::lives::Lives;
+use super::buckets::BucketKey;
+use crate::core::crdt::incarnations::Incarnations;
 
-/// The most groups for which a key keeps counts. It counts again once it has half as many.
-pub(super) const COUNTED_GROUPS_MAX: usize = 32;
+/// The most buckets for which a key keeps counts. It counts again once it has half as many.
+pub(super) const COUNTED_BUCKETS_MAX: usize = 32;
 
 /// A key's knowledge of its overlaps.
 #[derive(Debug, Clone, Default)]
 pub(crate) enum OverlapState {
-    /// No field is named after its life, so none has two copies.
+    /// No field is named after its incarnation, so none has two copies.
     #[default]
     Impossible,
     Counted(Box<Overlaps>),
@@ -23,7 +23,7 @@ pub(crate) enum OverlapState {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Holder {
     Version,
-    Group(GroupKey),
+    Group(BucketKey),
 }
 
 /// For each combination of two or more holders, the number of fields that exactly those have.
@@ -47,11 +47,11 @@ impl Overlaps {
         }
     }
 
-    /// Follows [`Groups::retime`](super::groups::Groups::retime).
-    pub(super) fn retime(&mut self, lives: &Lives) {
+    /// Follows [`Groups::retime`](super::buckets::Groups::retime).
+    pub(super) fn retime(&mut self, incarnations: &Incarnations) {
         for holder in self.0.iter_mut().flat_map(|(holders, _)| holders) {
             if let Holder::Group(key) = holder {
-                key.deadline = key.deadline_under(lives);
+                key.deadline = key.deadline_under(incarnations);
             }
         }
     }

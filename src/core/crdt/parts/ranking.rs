@@ -1,7 +1,7 @@
 //! The order of a sorted set: by score, and then by member. Elements all have the same score.
 //!
-//! Each group of cells has a [`ScoreList`] of its own, so the expiry of a life changes no list. A
-//! [`Ranking`] reads the lists of the live groups as one.
+//! Each bucket of cells has a [`ScoreList`] of its own, so the expiry of an incarnation changes no list. A
+//! [`Ranking`] reads the lists of the live buckets as one.
 
 use std::borrow::Cow;
 use std::cmp::Ordering;
@@ -9,7 +9,7 @@ use std::ops::Range;
 
 use crate::core::crdt::sequence::Sequence;
 use crate::core::crdt::stored::part_text::PartText;
-use crate::core::request::{Edge, MemberRange};
+use crate::core::request::{MemberRange, RangeBound};
 use crate::core::write::label;
 use crate::core::write::score::Score;
 
@@ -108,12 +108,16 @@ impl Ranking<'_> {
         start..end.max(start)
     }
 
-    fn rank_at<T>(&self, edge: &Edge<T>, compare: impl Fn(&RankedMember, &T) -> Ordering) -> usize {
+    fn rank_at<T>(
+        &self,
+        edge: &RangeBound<T>,
+        compare: impl Fn(&RankedMember, &T) -> Ordering,
+    ) -> usize {
         let is_before = |member: &RankedMember| match edge {
-            Edge::Start => false,
-            Edge::Before(bound) => compare(member, bound).is_lt(),
-            Edge::After(bound) => compare(member, bound).is_le(),
-            Edge::End => true,
+            RangeBound::Start => false,
+            RangeBound::Before(bound) => compare(member, bound).is_lt(),
+            RangeBound::After(bound) => compare(member, bound).is_le(),
+            RangeBound::End => true,
         };
         self.0
             .iter()

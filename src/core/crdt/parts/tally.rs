@@ -1,17 +1,17 @@
 //! Counts and ranks the fields of a key that has shares (ADR 58).
 //!
-//! A sum spans cells of several groups, so no group can rank it. Such a key therefore has one
+//! A sum spans cells of several buckets, so no bucket can rank it. Such a key therefore has one
 //! [`Tally`] for the cells that are live at one time, and each change of a cell updates it. The tally
-//! serves every reader that finds the same cells live. If a life ends while another goes on, the
+//! serves every reader that finds the same cells live. If an incarnation ends while another goes on, the
 //! next reader makes a new one.
 //!
 //! A field that the version still shows is left to the reader, who has the version's text.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use super::groups::Group;
+use super::buckets::ExpiryBucket;
 use super::live::LiveParts;
-use super::overlaps::COUNTED_GROUPS_MAX;
+use super::overlaps::COUNTED_BUCKETS_MAX;
 use super::ranking::ScoreList;
 use super::sum::PartState;
 use crate::core::crdt::stored::part_text::PartText;
@@ -29,7 +29,7 @@ struct LiveCount {
 impl LiveCount {
     fn of(live: LiveParts) -> Self {
         Self {
-            cells: live.groups().map(|it| it.sums.count).sum(),
+            cells: live.buckets().map(|it| it.sums.count).sum(),
             has_version: live.version().is_some(),
         }
     }
@@ -68,7 +68,7 @@ pub(in crate::core::crdt) struct Tally {
     count: LiveCount,
     /// The number of the fields that have nothing but shares.
     pub(in crate::core::crdt) added_fields: usize,
-    /// It takes the place of the groups' lists.
+    /// It takes the place of the buckets' lists.
     pub(in crate::core::crdt) scores: ScoreList,
 }
 
@@ -81,10 +81,10 @@ impl Tally {
             added_fields: 0,
             scores: ScoreList::default(),
         };
-        for scores in live.groups().filter_map(|it| it.scores.as_deref()) {
+        for scores in live.buckets().filter_map(|it| it.scores.as_deref()) {
             tally.scores.absorb(scores.clone());
         }
-        if live.groups().any(has_field_shares) {
+        if live.buckets().any(has_field_shares) {
             for (label, state) in live.fields().filter(|(_, it)| it.shares.is_some()) {
                 let entry = |state| TallyEntry::of_state(label.as_bytes(), state, live);
                 tally.replace(
@@ -105,7 +105,7 @@ impl Tally {
     }
 
     /// Follows the change of one cell. `live` has the parts afterwards, as of the tally's time.
-    /// Returns false if the key has too many lives for that.
+    /// Returns false if the key has too many incarnations for that.
     pub(in crate::core::crdt) fn follow(
         &mut self,
         field: Option<(&str, TallyEntry)>,
@@ -115,7 +115,7 @@ impl Tally {
             self.replace(label, before, TallyEntry::of(label.as_bytes(), live));
         }
         self.count = LiveCount::of(live);
-        live.groups().nth(COUNTED_GROUPS_MAX).is_none()
+        live.buckets().nth(COUNTED_BUCKETS_MAX).is_none()
     }
 
     fn replace(&mut self, label: &str, old: TallyEntry, new: TallyEntry) {
@@ -130,8 +130,8 @@ impl Tally {
     }
 }
 
-pub(in crate::core::crdt) fn has_field_shares(group: &Group) -> bool {
-    group.sums.shares > 0 && group.key.value_type == ValueType::Object
+pub(in crate::core::crdt) fn has_field_shares(bucket: &ExpiryBucket) -> bool {
+    bucket.sums.shares > 0 && bucket.key.value_type == ValueType::Object
 }
 
 /// The place of a key's tally. A reader fills it, and may do so on another thread.
@@ -178,7 +178,7 @@ impl LiveParts<'_> {
     /// Returns `None` unless a field has a live share.
     pub(in crate::core::crdt) fn tally<T>(self, read: impl FnOnce(&Tally) -> T) -> Option<T> {
         let slot = self.parts.tally()?;
-        self.groups()
+        self.buckets()
             .any(has_field_shares)
             .then(|| slot.read(self, read))
     }

@@ -30,8 +30,8 @@ impl KeyCells {
         let live = self.live_parts(now)?;
         let lead = self.lead(now)?;
         let value_type = lead.value_type(live.parts);
-        let groups = live.groups().filter(|it| it.key.value_type == value_type);
-        let began = groups.map(|it| it.key.life.began()).min();
+        let buckets = live.buckets().filter(|it| it.key.value_type == value_type);
+        let began = buckets.map(|it| it.key.incarnation.began()).min();
         // No patch of an HTTP client could make a fraction.
         let is_fraction = Number(live)
             .sum(lead.value_type(live.parts))
@@ -40,14 +40,14 @@ impl KeyCells {
             return None;
         }
         let created = match began.filter(|_| lead.cell_type.is_some()) {
-            // Below level 3 a life has no beginning, and the oldest cell comes closest.
+            // Below level 3 an incarnation has no beginning, and the oldest cell comes closest.
             Some(Timestamp::ZERO) => live.cells().map(|it| it.first_id().timestamp).min(),
             began => began,
         };
         Some(PatchedForm {
             value_type,
             created,
-            is_touched: self.lives.lease(lead.life).is_some(),
+            is_touched: self.incarnations.ttl_override(lead.incarnation).is_some(),
             initial: Counter(live).initial().unwrap_or(0),
             restored: Counter(live).amount_of(ReservedId::Restored.label()),
         })

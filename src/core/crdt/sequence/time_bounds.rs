@@ -2,7 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use super::Share;
+use super::Portion;
 use crate::core::id::timestamp::Timestamp;
 
 /// Without any time, `first` lies after `last`.
@@ -41,24 +41,24 @@ impl TimeBounds {
     }
 
     /// Returns the share of the times that lie in `range`.
-    pub(crate) fn share_in(self, range: &RangeInclusive<Timestamp>) -> Share {
+    pub(crate) fn share_in(self, range: &RangeInclusive<Timestamp>) -> Portion {
         if self.is_empty() || self.last < *range.start() || self.first > *range.end() {
-            Share::Nothing
+            Portion::Nothing
         } else if range.contains(&self.first) && range.contains(&self.last) {
-            Share::All
+            Portion::All
         } else {
-            Share::Unknown
+            Portion::Unknown
         }
     }
 
     /// Returns the share of the times that meet a condition, which must change at most once as the
     /// time grows.
-    pub(crate) fn share_where(self, condition: impl Fn(Timestamp) -> bool) -> Share {
+    pub(crate) fn share_where(self, condition: impl Fn(Timestamp) -> bool) -> Portion {
         match (condition(self.first), condition(self.last)) {
-            _ if self.is_empty() => Share::Nothing,
-            (false, false) => Share::Nothing,
-            (true, true) => Share::All,
-            _ => Share::Unknown,
+            _ if self.is_empty() => Portion::Nothing,
+            (false, false) => Portion::Nothing,
+            (true, true) => Portion::All,
+            _ => Portion::Unknown,
         }
     }
 }

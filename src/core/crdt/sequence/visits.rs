@@ -13,7 +13,7 @@ pub(crate) fn count(visits: usize) {
     }
 }
 
-/// Returns this thread's visits of cells, groups and their summaries since the previous call.
+/// Returns this thread's visits of cells, buckets and their summaries since the previous call.
 pub fn take_cell_visits() -> usize {
     VISITS.take()
 }

@@ -7,7 +7,7 @@ use super::StoredCell;
 use crate::core::accounting::weights;
 use crate::core::crdt::sequence::Sequence;
 use crate::core::write::cell::{Cell, CellContent, CellName};
-use crate::core::write::life::LifeTag;
+use crate::core::write::incarnation::IncarnationTag;
 
 /// The templates in the order of their deadlines and traits, each with its number of cells. Some
 /// texts have no room for a deadline, so a key may have as many templates as cells.
@@ -15,11 +15,11 @@ use crate::core::write::life::LifeTag;
 pub(crate) struct Templates(Sequence<(Arc<Cell>, usize)>);
 
 fn traits(cell: &Cell) -> impl Ord {
-    let life = match cell.name {
-        CellName::FieldOf(_, life) => Some(life),
+    let incarnation = match cell.name {
+        CellName::FieldOf(_, incarnation) => Some(incarnation),
         _ => None,
     };
-    let name = (cell.name.value_type(), life);
+    let name = (cell.name.value_type(), incarnation);
     let content = (
         cell.is_tombstone(),
         matches!(cell.content, CellContent::Removed),
@@ -76,7 +76,7 @@ impl Templates {
     }
 
     /// Iterates over the tags of the last few templates, beginning with the latest deadline.
-    pub(crate) fn latest_tags(&self) -> impl Iterator<Item = &LifeTag> {
+    pub(crate) fn latest_tags(&self) -> impl Iterator<Item = &IncarnationTag> {
         const COUNT: usize = 64;
         let indexes = (0..self.0.len()).rev().take(COUNT);
         indexes.filter_map(|index| self.0[index].0.tag.as_ref())

@@ -9,15 +9,15 @@ use crate::core::accounting::summary::StoreSummary;
 use crate::core::accounting::weights;
 use crate::core::clock::watermark::Watermark;
 use crate::core::crdt::KeyCells;
-use crate::core::crdt::lives::Lives;
-use crate::core::crdt::lives::leases::{Lease, ValueCopy};
-use crate::core::crdt::lives::strings::Leader;
+use crate::core::crdt::incarnations::Incarnations;
+use crate::core::crdt::incarnations::strings::WinningString;
+use crate::core::crdt::incarnations::ttl_overrides::{TtlOverride, ValueCopy};
 use crate::core::crdt::parts::causes::Causes;
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{WriteId, Writer};
 use crate::core::write::cell::{Cell, CellChange, CellContent, CellName};
-use crate::core::write::life::Life;
+use crate::core::write::incarnation::Incarnation;
 use crate::core::write::{Content, Dependencies, Merged, Value, Version, fingerprint};
 
 /// A write ID whose writer all keys share.
@@ -44,7 +44,7 @@ struct StringRecord {
     /// The deadline of the cell itself.
     deadline: Timestamp,
     deps: Causes,
-    /// The lease and its deadline, unless the save has written it.
+    /// The TTL override and its deadline, unless the save has written it.
     touch: Option<Box<(SharedId, Timestamp)>>,
 }
 
@@ -54,17 +54,24 @@ pub(crate) struct LoneString {
     record: Box<StringRecord>,
     is_rewrite: bool,
     is_removed: bool,
-    has_lease: bool,
+    has_ttl_override: bool,
 }
 
-fn contents(cells: &KeyCells) -> Option<(&Leader, Option<&Lease>)> {
-    cells.lives.lone_string().filter(|_| cells.parts.is_none())
+fn contents(cells: &KeyCells) -> Option<(&WinningString, Option<&TtlOverride>)> {
+    cells
+        .incarnations
+        .lone_string()
+        .filter(|_| cells.parts.is_none())
 }
 
-/// Returns the lease, unless it has the write ID and the deadline of the string.
-fn separate_touch<'a>(leader: &Leader, lease: Option<&'a Lease>) -> Option<&'a Lease> {
+/// Returns the TTL override, unless it has the write ID and the deadline of the string.
+fn separate_touch<'a>(
+    leader: &WinningString,
+    ttl_override: Option<&'a TtlOverride>,
+) -> Option<&'a TtlOverride> {
     let cell = &leader.cell;
-    lease.filter(|it| it.id != cell.id || it.deadline != cell.deadline.unwrap_or(Timestamp::MAX))
+    ttl_override
+        .filter(|it| it.id != cell.id || it.deadline != cell.deadline.unwrap_or(Timestamp::MAX))
 }
 
 /// Packing and changes.
@@ -74,7 +81,7 @@ impl LoneString {
         cells: &KeyCells,
         mut share: impl FnMut(Writer) -> Arc<Writer>,
     ) -> Option<Self> {
-        let (leader, lease) = contents(cells)?;
+        let (leader, ttl_override) = contents(cells)?;
         let cell = &leader.cell;
         let mut shared = |id: WriteId| SharedId {
             timestamp: id.timestamp,
@@ -86,22 +93,23 @@ impl LoneString {
             deadline: cell.deadline.unwrap_or(Timestamp::MAX),
             deps: cells.deps.clone(),
             save: shared(cell.id),
-            touch: separate_touch(leader, lease).map(|it| Box::new((shared(it.id), it.deadline))),
+            touch: separate_touch(leader, ttl_override)
+                .map(|it| Box::new((shared(it.id), it.deadline))),
         };
         Some(Self {
             record: Box::new(record),
             is_rewrite: matches!(cell.name, CellName::Rewrite(_)),
             is_removed: leader.is_removed,
-            has_lease: lease.is_some(),
+            has_ttl_override: ttl_override.is_some(),
         })
     }
 
     /// Returns the memory of this form without the value and the clock, if `cells` can take it.
     pub(crate) fn weight_for(cells: &KeyCells) -> Option<usize> {
-        let (leader, lease) = contents(cells)?;
+        let (leader, ttl_override) = contents(cells)?;
         Some(
             weights::LONE_STRING
-                + separate_touch(leader, lease).map_or(0, |_| weights::SEPARATE_TOUCH),
+                + separate_touch(leader, ttl_override).map_or(0, |_| weights::SEPARATE_TOUCH),
         )
     }
 
@@ -118,40 +126,40 @@ impl LoneString {
             content: CellContent::Field(self.record.value.clone()),
             tag: None,
         };
-        let lease = self.touch().map(|(id, deadline)| Lease {
-            life: Life::begun_by(origin),
+        let ttl_override = self.touch().map(|(id, deadline)| TtlOverride {
+            incarnation: Incarnation::begun_by(origin),
             id: id.get(),
             deadline,
             copy: ValueCopy::Missing,
         });
-        let mut lives = Lives::of_lone_string(cell, lease);
+        let mut incarnations = Incarnations::of_lone_string(cell, ttl_override);
         if self.is_removed {
-            lives.expire(self.deadline());
+            incarnations.expire(self.deadline());
         }
         KeyCells {
-            lives,
+            incarnations,
             parts: None,
             deps: self.record.deps.clone(),
         }
     }
 
     /// Like [`KeyCells::apply`], for a save or a touch that has a deadline, continues this string's
-    /// life, and is later than its cells. Returns `None` and changes nothing for any other write.
+    /// incarnation, and is later than its cells. Returns `None` and changes nothing for any other write.
     pub(crate) fn apply(
         &mut self,
         changes: &[CellChange],
         deps: &Dependencies,
         share: impl FnOnce(Writer) -> Arc<Writer>,
     ) -> Option<Timestamp> {
-        let (value, lease) = self.continuation(changes)?;
-        let deadline = lease.deadline.filter(|it| *it < Timestamp::MAX)?;
+        let (value, ttl_override) = self.continuation(changes)?;
+        let deadline = ttl_override.deadline.filter(|it| *it < Timestamp::MAX)?;
         let old_deadline = self.deadline();
         let record = &mut *self.record;
         let id = SharedId {
-            timestamp: lease.id.timestamp,
-            writer: share(lease.id.writer),
+            timestamp: ttl_override.id.timestamp,
+            writer: share(ttl_override.id.writer),
         };
-        self.has_lease = true;
+        self.has_ttl_override = true;
         record.deps.merge_for(changes, deps);
         if let Some(value) = value {
             record.value = value.clone();
@@ -168,27 +176,29 @@ impl LoneString {
         })
     }
 
-    /// Returns the new value, if any, and the lease of a write that [`LoneString::apply`] takes.
+    /// Returns the new value, if any, and the TTL override of a write that [`LoneString::apply`] takes.
     fn continuation<'c>(&self, changes: &'c [CellChange]) -> Option<(Option<&'c Value>, &'c Cell)> {
         let origin = self.record.origin.get();
-        let (value, lease) = match changes {
-            [CellChange::Set(lease)] => (None, lease),
-            [string, CellChange::Set(lease)] => {
+        let (value, ttl_override) = match changes {
+            [CellChange::Set(ttl_override)] => (None, ttl_override),
+            [string, CellChange::Set(ttl_override)] => {
                 let string = string.cell().filter(|it| {
                     it.name == CellName::String(origin)
-                        && it.id == lease.id
-                        && it.deadline == lease.deadline
+                        && it.id == ttl_override.id
+                        && it.deadline == ttl_override.deadline
                 })?;
-                (Some(string.value()?), lease)
+                (Some(string.value()?), ttl_override)
             }
             _ => return None,
         };
         let is_continued = self.is_session()
-            && lease.name == CellName::Lease(Life::begun_by(origin))
-            && lease.content == CellContent::Lease(None)
-            && lease.id > self.record.save.get()
-            && self.touch().is_none_or(|(id, _)| lease.id > id.get());
-        is_continued.then_some((value, lease))
+            && ttl_override.name == CellName::TtlOverride(Incarnation::begun_by(origin))
+            && ttl_override.content == CellContent::TtlOverride(None)
+            && ttl_override.id > self.record.save.get()
+            && self
+                .touch()
+                .is_none_or(|(id, _)| ttl_override.id > id.get());
+        is_continued.then_some((value, ttl_override))
     }
 
     /// See [`KeyCells::prune`].
@@ -279,7 +289,7 @@ impl LoneString {
         self.record.deps.has_entries()
     }
 
-    pub(crate) fn unleased_content(&self) -> Option<Content> {
+    pub(crate) fn original_content(&self) -> Option<Content> {
         self.is_rewrite
             .then(|| Content::Expired(self.record.origin.timestamp))
     }
@@ -293,7 +303,7 @@ impl LoneString {
         match self.record.touch.as_deref() {
             Some((id, deadline)) => Some((id, *deadline)),
             None => self
-                .has_lease
+                .has_ttl_override
                 .then_some((&self.record.save, self.record.deadline)),
         }
     }

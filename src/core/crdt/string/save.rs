@@ -63,7 +63,7 @@ impl<'a> Save<'a> {
         let is_boxed =
             |it: &StoredCell| matches!(it.name(), NameRef::Field(label, _) if is_box_name(label));
         match self.old_value() {
-            Some(_) if self.cells.lives.leader().is_some() => self
+            Some(_) if self.cells.incarnations.leader().is_some() => self
                 .cells
                 .live_parts(self.now)
                 .is_none_or(|it| it.number_shares().next().is_none()),
@@ -74,12 +74,12 @@ impl<'a> Save<'a> {
 
     /// Completes the plan of a [`SaveKind::Cell`], and returns the most that it adds to the store.
     pub(crate) fn plan(self, value: Value, plan: &mut PatchPlan) -> usize {
-        let lives = &self.cells.lives;
-        let leader = lives.leader().map(|it| it.cell.name.clone());
+        let incarnations = &self.cells.incarnations;
+        let leader = incarnations.leader().map(|it| it.cell.name.clone());
         let name = self
             .old_value()
-            .and(leader.or(lives.version_id().map(CellName::Rewrite)));
-        let others = lives
+            .and(leader.or(incarnations.version_id().map(CellName::Rewrite)));
+        let others = incarnations
             .rivals(self.now)
             .filter(|it| Some(*it) != name.as_ref());
         plan.ended = others.cloned().collect();
@@ -87,10 +87,10 @@ impl<'a> Save<'a> {
             let boxed = self.parts().take_while(|it| is_box_name(it.name().label()));
             plan.ended.extend(boxed.map(StoredCell::to_name));
         }
-        for (_, copy) in &mut plan.leases {
+        for (_, copy) in &mut plan.ttl_overrides {
             *copy = None;
         }
-        let structure = match self.old_value().and(lives.leader()) {
+        let structure = match self.old_value().and(incarnations.leader()) {
             Some(_) => weights::SEPARATE_TOUCH,
             None => weights::KEY_CELLS + 2 * weights::CELL,
         };
@@ -103,7 +103,7 @@ impl<'a> Save<'a> {
     pub(crate) fn growth(self, value: &Value) -> usize {
         let freed = self
             .old_value()
-            .map_or(0, |old| match self.cells.lives.leader() {
+            .map_or(0, |old| match self.cells.incarnations.leader() {
                 Some(_) => weights::allocation(old.size()),
                 None => weights::allocation(self.cells.merge_bytes()),
             });
@@ -111,7 +111,7 @@ impl<'a> Save<'a> {
     }
 
     fn old_value(self) -> Option<&'a Value> {
-        self.cells.lives.value_at(self.now)
+        self.cells.incarnations.value_at(self.now)
     }
 
     /// Returns the parts that have a value, even if they have expired.

@@ -49,7 +49,7 @@ enum Liveness {
 
 /// The meaning of the other peers' reports for a peer that this node does not hear.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-enum Hearsay {
+enum IndirectEvidence {
     #[default]
     Unheard,
     Heard,
@@ -74,7 +74,7 @@ pub(super) struct PeerRecord {
     /// The generation and the membership state of the last accepted heartbeat; `None` if there was
     /// none since the peer last went down.
     merged: Option<(Generation, Arc<ClusterState>)>,
-    hearsay: Hearsay,
+    hearsay: IndirectEvidence,
     liveness: Liveness,
     /// When the peer's current downtime began. `None` while the peer is up, and before the first
     /// call of [`PeerRecord::update`].
@@ -108,8 +108,8 @@ impl PeerRecord {
         if generation > self.generation {
             self.generation = generation;
             self.down_since = None;
-            if self.hearsay == Hearsay::Outdated {
-                self.hearsay = Hearsay::Unheard;
+            if self.hearsay == IndirectEvidence::Outdated {
+                self.hearsay = IndirectEvidence::Unheard;
             }
         }
     }
@@ -159,9 +159,9 @@ impl PeerRecord {
             self.report = None;
         }
         if contact.is_heard() {
-            self.hearsay = Hearsay::Unheard;
+            self.hearsay = IndirectEvidence::Unheard;
         } else if contact == Contact::Left && before != Contact::Left && !self.is_stranger() {
-            self.hearsay = Hearsay::Outdated;
+            self.hearsay = IndirectEvidence::Outdated;
             self.go_down();
         }
     }
@@ -185,9 +185,9 @@ impl PeerRecord {
     /// of the reports that it is down, and a later outage would follow a time in which it was up.
     pub(super) fn set_hearsay(&mut self, is_heard: bool, is_down: impl FnOnce() -> bool) {
         self.hearsay = match self.hearsay {
-            Hearsay::Outdated => Hearsay::Outdated,
-            _ if is_heard => Hearsay::Heard,
-            _ => Hearsay::Unheard,
+            IndirectEvidence::Outdated => IndirectEvidence::Outdated,
+            _ if is_heard => IndirectEvidence::Heard,
+            _ => IndirectEvidence::Unheard,
         };
         if matches!(self.liveness, Liveness::Configured { .. }) && is_down() {
             self.end_grace();
@@ -219,7 +219,7 @@ impl PeerRecord {
 
     /// Applies the evidence: the peer is up while there is any, and suspected once it has ended.
     pub(super) fn update(&mut self, now: Millis, suspicion_ms: u64) {
-        if self.contact().is_heard() || self.hearsay == Hearsay::Heard {
+        if self.contact().is_heard() || self.hearsay == IndirectEvidence::Heard {
             self.liveness = Liveness::Up;
         } else if self.liveness == Liveness::Up {
             let until = now + suspicion_ms;
@@ -240,7 +240,9 @@ impl PeerRecord {
 
     /// Takes the peer down if its deadline has passed and no report lists it as heard.
     pub(super) fn expire(&mut self, now: Millis) {
-        if self.deadline().is_some_and(|until| until <= now) && self.hearsay != Hearsay::Heard {
+        if self.deadline().is_some_and(|until| until <= now)
+            && self.hearsay != IndirectEvidence::Heard
+        {
             self.go_down();
         }
     }

@@ -21,7 +21,7 @@ const RETRY_MS: Millis = 100;
 
 /// A peer whose link can carry a detour.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Carrier {
+pub struct DetourPeer {
     /// The round trip of a detour through it, if the target is near this node.
     pub round_trip_ms: Millis,
     /// The peer.
@@ -34,7 +34,7 @@ pub struct DetourAttempt {
     /// The detour to ask for.
     pub id: DetourId,
     /// The third node.
-    pub via: Carrier,
+    pub via: DetourPeer,
     /// True for the first attempt since the target had a connection.
     pub is_first: bool,
 }
@@ -70,7 +70,7 @@ impl DetourSearch {
     pub fn advance(
         &mut self,
         targets: &[Address],
-        mut carriers: Vec<Carrier>,
+        mut carriers: Vec<DetourPeer>,
         now: Millis,
     ) -> Vec<DetourAttempt> {
         self.targets.retain(|it, _| targets.contains(it));

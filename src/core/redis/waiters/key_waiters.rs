@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 
 use crate::core::request::RedisType;
-use crate::core::wire::relay::Wanted;
+use crate::core::wire::relay::AwaitedParts;
 use crate::core::write::element::StreamId;
 
 /// Pops are woken one after the other for this long, and then one for each element. A distant node
@@ -17,7 +17,7 @@ const ORDER_US: i64 = 100_000;
 const PATIENCE_US: i64 = 1_000_000;
 
 /// A waiter's place in the order of wake-ups: the start of its wait, and a unique number.
-pub(super) type Place = (i64, u64);
+pub(super) type QueuePosition = (i64, u64);
 
 /// The parts that a key has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,11 +31,11 @@ pub struct Supply {
 }
 
 impl Supply {
-    fn serves(self, wanted: Wanted) -> bool {
+    fn serves(self, wanted: AwaitedParts) -> bool {
         match wanted {
-            Wanted::Element => self.kind == RedisType::List,
-            Wanted::Member => self.kind == RedisType::SortedSet,
-            Wanted::EntryAfter(id) => self.kind == RedisType::Stream && self.last_id > id,
+            AwaitedParts::Element => self.kind == RedisType::List,
+            AwaitedParts::Member => self.kind == RedisType::SortedSet,
+            AwaitedParts::EntryAfter(id) => self.kind == RedisType::Stream && self.last_id > id,
         }
     }
 }
@@ -44,7 +44,7 @@ impl Supply {
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct WakeUps {
     /// The waiters to wake, in order.
-    pub(super) woken: Vec<Place>,
+    pub(super) woken: Vec<QueuePosition>,
     /// The time of the next review, if nothing changes before.
     pub(super) review_at: Option<i64>,
 }
@@ -53,16 +53,16 @@ pub(super) struct WakeUps {
 #[derive(Debug, Default)]
 pub(super) struct KeyWaiters {
     /// Sorted. Waiters mostly come at the back, and go at the front.
-    sleeping: VecDeque<(Place, Wanted)>,
+    sleeping: VecDeque<(QueuePosition, AwaitedParts)>,
     /// The woken pops, each with the time of its wake-up.
-    woken: Vec<(Place, i64)>,
+    woken: Vec<(QueuePosition, i64)>,
     /// The time since which the key has had both a spare element and a sleeping pop.
     backlog_since: Option<i64>,
 }
 
 impl KeyWaiters {
     /// Adds a waiter, unless it is asleep here already.
-    pub(super) fn add(&mut self, place: Place, wanted: Wanted) {
+    pub(super) fn add(&mut self, place: QueuePosition, wanted: AwaitedParts) {
         if self.sleeping.capacity() == 0 {
             // Most keys have one waiter.
             self.sleeping.reserve_exact(1);
@@ -75,7 +75,7 @@ impl KeyWaiters {
     }
 
     /// Removes a waiter, if it is there.
-    pub(super) fn remove(&mut self, place: Place) {
+    pub(super) fn remove(&mut self, place: QueuePosition) {
         match self.find(place) {
             Ok(index) => drop(self.sleeping.remove(index)),
             Err(_) => self.woken.retain(|it| it.0 != place),
@@ -85,7 +85,7 @@ impl KeyWaiters {
         }
     }
 
-    fn find(&self, place: Place) -> Result<usize, usize> {
+    fn find(&self, place: QueuePosition) -> Result<usize, usize> {
         match self.sleeping.front() {
             Some(first) if first.0 == place => Ok(0),
             _ => self.sleeping.binary_search_by_key(&place, |it| it.0),
@@ -148,7 +148,7 @@ impl KeyWaiters {
 mod tests {
     use super::*;
 
-    fn id(number: u8) -> Place {
+    fn id(number: u8) -> QueuePosition {
         (number.into(), number.into())
     }
 
@@ -164,7 +164,7 @@ mod tests {
     fn three_pops() -> KeyWaiters {
         let mut waiters = KeyWaiters::default();
         for ticket in [2, 3, 1] {
-            waiters.add(id(ticket), Wanted::Element);
+            waiters.add(id(ticket), AwaitedParts::Element);
         }
         waiters
     }
@@ -176,7 +176,7 @@ mod tests {
         assert_eq!(waiters.review(Some(list(3)), 10).woken, [id(1)]);
         assert_eq!(waiters.review(Some(list(3)), 11).woken, []);
         waiters.remove(id(1));
-        waiters.add(id(1), Wanted::Element);
+        waiters.add(id(1), AwaitedParts::Element);
         assert_eq!(waiters.review(Some(list(2)), 12).woken, [id(1)]);
         waiters.remove(id(1));
         assert_eq!(waiters.review(Some(list(1)), 13).woken, [id(2)]);
@@ -204,7 +204,10 @@ mod tests {
     fn a_key_wakes_only_the_waiters_that_it_can_serve() {
         let mut waiters = three_pops();
         for (ticket, ms) in [(4, 5), (5, 6), (6, 7)] {
-            waiters.add(id(ticket), Wanted::EntryAfter(StreamId { ms, sequence: 0 }));
+            waiters.add(
+                id(ticket),
+                AwaitedParts::EntryAfter(StreamId { ms, sequence: 0 }),
+            );
         }
         assert_eq!(
             waiters.review(Some(supply(RedisType::SortedSet, 5, 0)), 0),

@@ -119,7 +119,7 @@ impl LocalWriter {
             totals_ended_upto: self.totals_ended,
             window_ms: (silence_ms > WINDOW_MIN_MS).then_some(window_ms),
             gc_horizon: self.gc_horizon,
-            has_lives: level >= Level::Lives,
+            has_incarnations: level >= Level::Incarnations,
             has_strings: level >= Level::Strings,
             has_shares: level >= Level::Shares,
             inherits_shares: self.inherits_shares,

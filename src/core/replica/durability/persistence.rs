@@ -116,7 +116,7 @@ fn log_bytes(value_bytes: usize) -> u64 {
 
 /// The changes that no checkpoint holds yet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Changes {
+enum UnsavedChanges {
     None,
     /// They wait for further changes to join them.
     Gathering,
@@ -152,7 +152,7 @@ pub(crate) struct PersistSchedule {
     running_sync: Option<RunningSync>,
     /// True if the caller has been asked to begin a checkpoint and has not done so yet.
     is_requested: bool,
-    changes: Changes,
+    changes: UnsavedChanges,
     group: WriteGroup,
     /// True if the last checkpoint was not synced.
     is_unsynced: bool,
@@ -184,7 +184,7 @@ impl PersistSchedule {
             in_progress: None,
             running_sync: None,
             is_requested: false,
-            changes: Changes::Due,
+            changes: UnsavedChanges::Due,
             group: WriteGroup::default(),
             is_unsynced: false,
             started_at: now,
@@ -275,7 +275,7 @@ impl PersistSchedule {
     /// Records that data has changed. Returns true if the caller must schedule a call of
     /// [`begin`](Self::begin). Returns false if a checkpoint is already in progress or requested.
     pub(crate) fn mark_dirty(&mut self) -> bool {
-        self.changes = Changes::Due;
+        self.changes = UnsavedChanges::Due;
         self.in_progress.is_none() && !std::mem::replace(&mut self.is_requested, true)
     }
 
@@ -299,16 +299,16 @@ impl PersistSchedule {
     /// Records changes for which no client waits. Returns the time after which the caller must
     /// [end the gathering](Self::end_gathering), or `None` if they join earlier changes.
     pub(crate) fn gather(&mut self, now: Millis) -> Option<Millis> {
-        if self.changes != Changes::None {
+        if self.changes != UnsavedChanges::None {
             return None;
         }
-        self.changes = Changes::Gathering;
+        self.changes = UnsavedChanges::Gathering;
         Some((self.started_at + GATHER_MS).saturating_sub(now))
     }
 
     /// Like [`mark_dirty`](Self::mark_dirty) if changes are being gathered; otherwise false.
     pub(crate) fn end_gathering(&mut self) -> bool {
-        self.changes == Changes::Gathering && self.mark_dirty()
+        self.changes == UnsavedChanges::Gathering && self.mark_dirty()
     }
 
     /// Begins a checkpoint if one is due and none is in progress. Returns `Some(true)` if it must
@@ -327,11 +327,12 @@ impl PersistSchedule {
             }
             SyncPolicy::Never => false,
         };
-        let is_due = self.changes == Changes::Due || now - self.started_at >= PROGRESS_EVERY_MS;
+        let is_due =
+            self.changes == UnsavedChanges::Due || now - self.started_at >= PROGRESS_EVERY_MS;
         if !(is_due || sync && self.is_unsynced) {
             return None;
         }
-        self.changes = Changes::None;
+        self.changes = UnsavedChanges::None;
         self.group = WriteGroup::default();
         self.started_at = now;
         self.in_progress = Some(sync);
@@ -429,7 +430,7 @@ impl PersistSchedule {
             SyncPolicy::Background(_) => false,
             SyncPolicy::Never => true,
         };
-        (is_durable, self.changes == Changes::Due)
+        (is_durable, self.changes == UnsavedChanges::Due)
     }
 }
 

@@ -200,8 +200,8 @@ fn level_of(content: &Content) -> Level {
         Level::Shares
     } else if cells().any(|it| it.needs_strings()) {
         Level::Strings
-    } else if cells().any(|it| it.has_life()) {
-        Level::Lives
+    } else if cells().any(|it| it.has_incarnation()) {
+        Level::Incarnations
     } else {
         Level::Mergeable
     }
@@ -219,7 +219,7 @@ mod tests {
     use crate::core::replica::Replica;
     use crate::core::replica::tests::bootstrapped;
     use crate::core::testing::{heartbeat, member, replica};
-    use crate::core::wire::{LIVES_VERSION, PATCH_VERSION};
+    use crate::core::wire::{INCARNATIONS_VERSION, PATCH_VERSION};
 
     fn at_level(level: Level) -> Heartbeat {
         Heartbeat {
@@ -300,9 +300,12 @@ mod tests {
 
     #[test]
     fn the_setting_is_enough_for_an_empty_node_unless_it_has_reached_an_older_one() {
-        for (version, expected) in [(LIVES_VERSION, Level::Lives), (PATCH_VERSION, Level::Plain)] {
+        for (version, expected) in [
+            (INCARNATIONS_VERSION, Level::Incarnations),
+            (PATCH_VERSION, Level::Plain),
+        ] {
             let mut node = bootstrapped(1, &[2, 3]);
-            node.levels.configure(Level::Lives);
+            node.levels.configure(Level::Incarnations);
             link(&mut node, 2, Some(version));
             link(&mut node, 2, None);
             assert_eq!(
@@ -319,11 +322,11 @@ mod tests {
     fn the_setting_of_a_node_with_data_waits_for_all_members() {
         let mut node = bootstrapped(1, &[2]);
         node.levels = Levels::resumed(Level::Plain, true);
-        node.levels.configure(Level::Lives);
+        node.levels.configure(Level::Incarnations);
         link(&mut node, 2, None);
         assert_eq!(node.level(), Level::Plain);
-        link(&mut node, 2, Some(LIVES_VERSION));
-        assert_eq!(node.level(), Level::Lives);
+        link(&mut node, 2, Some(INCARNATIONS_VERSION));
+        assert_eq!(node.level(), Level::Incarnations);
     }
 
     #[test]

@@ -7,14 +7,14 @@ use crate::core::id::timestamp::Timestamp;
 
 /// The state of the store's garbage collection, as the replica knows it.
 #[derive(Debug, Default)]
-pub(crate) struct Garbage {
+pub(crate) struct GcState {
     horizon: Timestamp,
     is_over_budget: bool,
     /// Since when a member that is down has kept the tombstones over their budget, if one does.
     blocked_since: Option<Millis>,
 }
 
-impl Garbage {
+impl GcState {
     /// Raises the horizon to at least `upto`, and returns it.
     pub(crate) fn raise_horizon(&mut self, upto: Timestamp) -> Timestamp {
         self.horizon = self.horizon.max(upto);
@@ -44,14 +44,14 @@ mod tests {
 
     #[test]
     fn the_horizon_never_falls() {
-        let mut garbage = Garbage::default();
+        let mut garbage = GcState::default();
         let horizons = [5, 0, 7].map(|ms| garbage.raise_horizon(Timestamp::from_ms(ms)).ms());
         assert_eq!(horizons, [5, 5, 7]);
     }
 
     #[test]
     fn a_blockage_lasts_while_the_budget_is_exceeded_and_collection_is_held_back() {
-        let mut garbage = Garbage::default();
+        let mut garbage = GcState::default();
         assert_eq!(garbage.measure_blockage(true, 0), None);
         garbage.set_over_budget(true);
         let ticks = [(true, 10), (true, 30), (false, 40), (true, 50)];

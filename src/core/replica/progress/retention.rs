@@ -77,7 +77,7 @@ impl Retention {
         }
     }
 
-    /// Returns the latest start of a life that an absent member may have touched, if any.
+    /// Returns the latest start of an incarnation that an absent member may have touched, if any.
     pub(crate) fn cut(&self) -> Option<Timestamp> {
         self.cut
     }

@@ -54,13 +54,13 @@ struct PeerProgress {
     /// When the peer was last able to supply writes; `None` if it never was.
     heard_at: Option<Millis>,
     /// `None` until the peer's current generation has acknowledged this node's.
-    goal: Option<Goal>,
+    goal: Option<CatchUpTarget>,
     is_caught_up: bool,
 }
 
 /// The writes that the node must get from one generation of a peer.
 #[derive(Debug)]
-struct Goal {
+struct CatchUpTarget {
     generation: Generation,
     /// When the node noticed the peer's acknowledgement.
     acknowledged_at: Millis,
@@ -166,7 +166,9 @@ impl PeerProgress {
         };
         // A peer that has restarted may have lost the writes that it reported.
         (self.goal).take_if(|goal| goal.generation != reports.latest.from.generation);
-        let goal = self.goal.get_or_insert_with(|| Goal::new(reports, now));
+        let goal = self
+            .goal
+            .get_or_insert_with(|| CatchUpTarget::new(reports, now));
         goal.choose_report(replica, reports, now);
         let is_usable = contact == Contact::Steady || goal.is_overdue(now);
         if is_usable && goal.is_reached(replica) && goal.renew(now) {
@@ -176,7 +178,7 @@ impl PeerProgress {
     }
 }
 
-impl Goal {
+impl CatchUpTarget {
     fn new(reports: &PeerReports, now: Millis) -> Self {
         Self {
             generation: reports.latest.from.generation,

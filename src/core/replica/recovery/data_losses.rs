@@ -10,7 +10,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use super::loss_reports::LostWrites;
+use super::loss_reports::LostWriteReport;
 use crate::core::Millis;
 use crate::core::clock::range_state::RangeState;
 use crate::core::clock::vector_clock::VectorClock;
@@ -28,7 +28,7 @@ const REPORT_MS: Millis = 3 * 86_400_000;
 const LEGACIES_MAX: usize = 256;
 
 #[derive(Debug)]
-struct Legacy {
+struct FinalReport {
     /// The slots in which no member is known to have the writes.
     slots: SlotSet,
     clock: VectorClock,
@@ -57,15 +57,15 @@ pub struct ShardLoss {
 
 #[derive(Debug, Default)]
 pub(crate) struct DataLosses {
-    legacies: VecDeque<Legacy>,
+    legacies: VecDeque<FinalReport>,
     /// The legacies that were lost at the last review, in the form for checkpoints.
-    lost: Arc<[LostWrites]>,
+    lost: Arc<[LostWriteReport]>,
 }
 
 impl DataLosses {
     /// Continues to report the losses of a checkpoint.
-    pub(crate) fn resumed(lost: Arc<[LostWrites]>, now: Millis) -> Self {
-        let restore = |writes: &LostWrites| Legacy {
+    pub(crate) fn resumed(lost: Arc<[LostWriteReport]>, now: Millis) -> Self {
+        let restore = |writes: &LostWriteReport| FinalReport {
             slots: writes.slots.clone(),
             clock: writes.clock.clone(),
             lost_at: Some(Discovery {
@@ -78,7 +78,7 @@ impl DataLosses {
         Self { legacies, lost }
     }
 
-    pub(crate) fn lost(&self) -> &Arc<[LostWrites]> {
+    pub(crate) fn lost(&self) -> &Arc<[LostWriteReport]> {
         &self.lost
     }
 
@@ -97,7 +97,7 @@ impl DataLosses {
             if self.legacies.len() == LEGACIES_MAX {
                 self.legacies.pop_front();
             }
-            self.legacies.push_back(Legacy {
+            self.legacies.push_back(FinalReport {
                 slots: state.slots.clone(),
                 clock: state.coverage.clock.clone(),
                 lost_at: None,
@@ -137,7 +137,7 @@ impl DataLosses {
         let lost: Vec<_> = self
             .legacies
             .iter()
-            .filter_map(Legacy::lost_writes)
+            .filter_map(FinalReport::lost_writes)
             .collect();
         let has_changed = *lost != *self.lost;
         if has_changed {
@@ -178,9 +178,9 @@ impl Discovery {
     }
 }
 
-impl Legacy {
-    fn lost_writes(&self) -> Option<LostWrites> {
-        self.lost_at.map(|at| LostWrites {
+impl FinalReport {
+    fn lost_writes(&self) -> Option<LostWriteReport> {
+        self.lost_at.map(|at| LostWriteReport {
             slots: self.slots.clone(),
             clock: self.clock.clone(),
             found_wall_ms: at.wall_ms,

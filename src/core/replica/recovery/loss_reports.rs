@@ -9,13 +9,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::core::clock::vector_clock::VectorClock;
 use crate::core::sharding::slots::SlotSet;
-use crate::core::store::{Collection, DeleteRetention};
+use crate::core::store::{CollectionResult, DeleteRetention};
 
 /// The reports that a node keeps across restarts, and that an operator can dismiss.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct LossReports {
     /// The losses of data. Checkpoints share the list while it is unchanged.
-    pub lost: Arc<[LostWrites]>,
+    pub lost: Arc<[LostWriteReport]>,
     /// The tombstones that the store had no room for.
     pub dropped: DroppedTombstones,
 }
@@ -29,7 +29,7 @@ impl LossReports {
 
 /// Writes that a member once reported, and that no member has. Part of the stored format.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct LostWrites {
+pub struct LostWriteReport {
     /// The slots that lack the writes.
     pub slots: SlotSet,
     /// The writes have returned once a member's clock covers this one.
@@ -56,7 +56,7 @@ impl DroppedTombstones {
 
     /// Returns the report after a collection. Earlier drops count until all members are back.
     #[must_use]
-    pub fn after(self, collection: Collection, retention: DeleteRetention) -> Self {
+    pub fn after(self, collection: CollectionResult, retention: DeleteRetention) -> Self {
         let lasts = retention != DeleteRetention::Unneeded;
         Self {
             deletes: self.deletes && lasts || collection.has_dropped_deletes,

@@ -56,7 +56,7 @@ pub(crate) enum MergeStep {
 
 /// The reason why the other owners may have collected keys without waiting for this replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Return {
+pub(crate) enum RejoinKind {
     /// The replica has started from a checkpoint, which may be an old one.
     FromDisk,
     /// The other members had forgotten the node.
@@ -73,26 +73,27 @@ pub(crate) struct Merging {
     /// peer.
     full_repairs: BTreeMap<Member, SlotSet>,
     /// A return for which no mark has been set.
-    unmarked_return: Option<Return>,
+    unmarked_return: Option<RejoinKind>,
 }
 
 impl Merging {
     pub(crate) fn resumed(marks: MergeMarks) -> Self {
         Self {
             marks,
-            unmarked_return: Some(Return::FromDisk),
+            unmarked_return: Some(RejoinKind::FromDisk),
             ..Self::default()
         }
     }
 
-    pub(crate) fn record_return(&mut self, kind: Return) {
+    pub(crate) fn record_return(&mut self, kind: RejoinKind) {
         self.unmarked_return = self.unmarked_return.max(Some(kind));
     }
 
     /// Records that the replica's slots have changed. A peer's horizon may be ahead of new slots
     /// without any return.
     pub(crate) fn record_new_slots(&mut self) {
-        self.unmarked_return.take_if(|it| *it == Return::FromDisk);
+        self.unmarked_return
+            .take_if(|it| *it == RejoinKind::FromDisk);
     }
 
     /// Sets the mark if the replica was forgotten, or has started below the GC horizon of this
@@ -113,14 +114,14 @@ impl Merging {
                 let is_behind = own.coverage.watermark.highest() < theirs.gc_horizon.highest();
                 own.bootstrapped
                     && !own.coverage.clock.is_empty()
-                    && (is_behind || kind == Return::Forgotten)
+                    && (is_behind || kind == RejoinKind::Forgotten)
             })
         };
         if states.iter().any(was_passed) {
             let mark = self.new_mark(slots.iter().chain(states), closed);
             self.marks.latest = self.marks.latest.max(mark);
             self.unmarked_return = None;
-        } else if kind == Return::Forgotten {
+        } else if kind == RejoinKind::Forgotten {
             self.unmarked_return = None;
         }
     }

@@ -16,9 +16,9 @@ mod open_page;
 pub(crate) mod requests;
 mod window;
 
-use self::missing::Arrivals;
+use self::missing::InFlightWrites;
 use self::open_page::OpenPage;
-use self::requests::{Purpose, RepairInFlight, Source};
+use self::requests::{DueRepair, RepairInFlight, RepairReason};
 use super::merging::has_missed_deletes;
 use crate::core::Millis;
 use crate::core::id::timestamp::Timestamp;
@@ -106,7 +106,7 @@ impl Replica {
 
     /// Returns the next query for writes, with its peer and slots. Returns `None` also if a part of
     /// the peer's clock must be fetched first.
-    fn next_writes_query(&mut self, now: Millis) -> Option<(Source, RepairQuery)> {
+    fn next_writes_query(&mut self, now: Millis) -> Option<(DueRepair, RepairQuery)> {
         if self.stable_clocks.is_fetching() {
             return None;
         }
@@ -130,7 +130,7 @@ impl Replica {
         let is_wide = self.starts_wide(source.purpose);
         source.slots = self.requests.claim(&source, round_trip_ms, is_wide)?;
         let ranges = self.requested_ranges(&source.slots, reports);
-        let full = source.purpose == Purpose::Compare;
+        let full = source.purpose == RepairReason::Compare;
         if ranges.is_empty() {
             None
         } else if self.peers.link(source.peer).version >= Some(DETOUR_VERSION) {
@@ -143,26 +143,26 @@ impl Replica {
     }
 
     /// True if a repair with a distant peer begins with several requests.
-    fn starts_wide(&self, purpose: Purpose) -> bool {
+    fn starts_wide(&self, purpose: RepairReason) -> bool {
         let cluster = self.peers.cluster();
         match purpose {
-            Purpose::Bootstrap => true,
+            RepairReason::Bootstrap => true,
             // Most of these fit into one page.
-            Purpose::CatchUp => false,
+            RepairReason::CatchUp => false,
             // A reshard waits for catch-ups, and those wait for all requests in flight.
-            Purpose::Compare => cluster.newest_map().id() == cluster.active_map().id(),
+            RepairReason::Compare => cluster.newest_map().id() == cluster.active_map().id(),
         }
     }
 
     /// Returns the next query for clock entries, once no other request is in flight.
-    fn next_clock_source(&mut self) -> Option<(Source, RepairQuery)> {
+    fn next_clock_source(&mut self) -> Option<(DueRepair, RepairQuery)> {
         if !self.requests.is_idle() {
             return None;
         }
         let (peer, query) = self.stable_clocks.next_query()?;
-        let source = Source {
+        let source = DueRepair {
             peer,
-            purpose: Purpose::CatchUp,
+            purpose: RepairReason::CatchUp,
             slots: SlotSet::empty(),
         };
         Some((source, query))
@@ -197,18 +197,22 @@ impl Replica {
     pub fn is_repairing(&self) -> bool {
         let is_split = self.slots.assigned().iter().nth(1).is_some();
         let mut in_flight = self.requests.in_flight().iter();
-        in_flight.any(|request| request.purpose != Purpose::Compare || is_split)
+        in_flight.any(|request| request.purpose != RepairReason::Compare || is_split)
     }
 
     /// Returns the most urgent repair that is due.
-    fn repair_source(&self, now: Millis) -> Option<Source> {
+    fn repair_source(&self, now: Millis) -> Option<DueRepair> {
         let peers: Vec<_> = self.peers.sharing(now).collect();
-        let purposes = [Purpose::Bootstrap, Purpose::CatchUp, Purpose::Compare];
+        let purposes = [
+            RepairReason::Bootstrap,
+            RepairReason::CatchUp,
+            RepairReason::Compare,
+        ];
         purposes.into_iter().find_map(|purpose| {
             let sources = peers.iter().filter_map(|reports| {
                 let peer = reports.latest.from.member;
                 let slots = self.due(purpose, reports, now);
-                let source = Source {
+                let source = DueRepair {
                     peer,
                     purpose,
                     slots,
@@ -220,19 +224,19 @@ impl Replica {
     }
 
     /// Returns the slots to request from `peer` for this purpose.
-    fn due(&self, purpose: Purpose, peer: &PeerReports, now: Millis) -> SlotSet {
+    fn due(&self, purpose: RepairReason, peer: &PeerReports, now: Millis) -> SlotSet {
         match purpose {
-            Purpose::Bootstrap => self.bootstrap.offered_slots(&self.slots, peer),
-            Purpose::CatchUp => match self.stable_clocks.unknown_clock(&self.slots, peer) {
+            RepairReason::Bootstrap => self.bootstrap.offered_slots(&self.slots, peer),
+            RepairReason::CatchUp => match self.stable_clocks.unknown_clock(&self.slots, peer) {
                 Some(range_state) => range_state.slots.clone(),
                 None => self.arrivals().missing_slots(peer, now),
             },
-            Purpose::Compare => self.merging.full_repair_slots(self.peers.cluster(), peer),
+            RepairReason::Compare => self.merging.full_repair_slots(self.peers.cluster(), peer),
         }
     }
 
-    fn arrivals(&self) -> Arrivals<'_> {
-        Arrivals {
+    fn arrivals(&self) -> InFlightWrites<'_> {
+        InFlightWrites {
             peers: &self.peers,
             slots: &self.slots,
             buffer: &self.buffer,
@@ -401,7 +405,7 @@ impl Replica {
         page.previous_states = self.slots.assigned().iter().cloned().collect();
         let repaired = self.slots.merge_page(&page);
         self.bootstrap.record_page(&repaired);
-        if request.purpose == Purpose::Compare
+        if request.purpose == RepairReason::Compare
             && self
                 .merging
                 .record_full_repair(self.peers.cluster(), peer, &repaired)

@@ -24,7 +24,7 @@ impl<R: Replies> Step<'_, R> {
         let held_back_by = self.replica.peers.held_back_by();
         let is_held_back = held_back_by.is_some();
         // Only a touch can extend a key that has expired here.
-        let has_touches = self.replica.level() >= Level::Lives;
+        let has_touches = self.replica.level() >= Level::Incarnations;
         let cut = self.replica.retention.cut().filter(|_| has_touches);
         let round_trips = recipients
             .iter()

@@ -20,7 +20,7 @@ impl EdgeId {
 }
 
 #[derive(Debug)]
-struct Edge {
+struct FlowArc {
     to: Vertex,
     /// The capacity that is still unused.
     residual: usize,
@@ -30,7 +30,7 @@ struct Edge {
 /// A directed graph with capacities and costs, and a flow in it.
 #[derive(Debug, Default)]
 pub(super) struct Network {
-    edges: Vec<Edge>,
+    edges: Vec<FlowArc>,
     outgoing: Vec<Vec<EdgeId>>,
 }
 
@@ -52,7 +52,7 @@ impl Network {
         let cost = i128::try_from(cost).expect("costs are far below 2^127");
         for (from, to, residual, cost) in [(from, to, capacity, cost), (to, from, 0, -cost)] {
             self.outgoing[from.0].push(EdgeId(self.edges.len()));
-            self.edges.push(Edge { to, residual, cost });
+            self.edges.push(FlowArc { to, residual, cost });
         }
         id
     }
@@ -86,7 +86,7 @@ impl Network {
         while let Some(Vertex(from)) = queue.pop_front() {
             is_queued[from] = false;
             for id in &self.outgoing[from] {
-                let Edge { to, residual, cost } = self.edges[id.0];
+                let FlowArc { to, residual, cost } = self.edges[id.0];
                 if residual > 0 && costs[from] + cost < costs[to.0] {
                     costs[to.0] = costs[from] + cost;
                     last_edges[to.0] = Some(*id);

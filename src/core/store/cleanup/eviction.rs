@@ -2,7 +2,7 @@
 //!
 //! The choice is CLOCK (Corbató, 1968). A hand moves through the evictable keys in the order of the
 //! key index. It spares a key that is hot or was used since its last visit, and takes any other.
-//! It takes a [claim](crate::core::store::layout::activity::claims) only when the hot keys have cooled down and gone.
+//! It takes a [cache lock](crate::core::store::layout::activity::cache_locks) only when the hot keys have cooled down and gone.
 //!
 //! All replicas of a shard reach the threshold with the same write, but only the one whose client
 //! made that write evicts at once. The others wait a moment for its evictions.
@@ -13,7 +13,7 @@ use super::limits::StoreLimits;
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::store::Store;
-use crate::core::store::layout::activity::claims::CLAIM_BYTES_MAX;
+use crate::core::store::layout::activity::cache_locks::CACHE_LOCK_BYTES_MAX;
 use crate::core::store::layout::activity::recent_use::SHARED_READS_MAX;
 use crate::core::store::layout::contents::Contents;
 use crate::core::store::layout::table::KeyHash;
@@ -28,7 +28,7 @@ const COOLING_TICKS: u32 = 20;
 /// are left then, and the collection of tombstones will make room.
 const IDLE_REVOLUTIONS_MAX: u32 = 8;
 /// Claims outlast this many coolings without a victim, which is one more than the hottest key does.
-const CLAIM_COOLINGS: u32 = 5;
+const CACHE_LOCK_COOLINGS: u32 = 5;
 
 /// The event after which a store checks whether it must evict.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -67,7 +67,7 @@ pub(crate) struct Eviction {
 }
 
 impl Eviction {
-    /// Passes on the time. Returns claims and the reads since the last tick, for the other owners.
+    /// Passes on the time. Returns cache locks and the reads since the last tick, for the other owners.
     pub(crate) fn tick(&mut self, store: &Store) -> Vec<u32> {
         let Some(recent_use) = &store.contents().recent_use else {
             return Vec::new();
@@ -79,7 +79,7 @@ impl Eviction {
             recent_use.cool();
         }
         recent_use.add_reads(&reads);
-        let mut shared = recent_use.claims.borrow_mut().tick(|key| {
+        let mut shared = recent_use.cache_locks.borrow_mut().tick(|key| {
             store.meter().count_keys(1);
             may_be_lock(store.contents(), KeyHash::of(key), key)
         });
@@ -180,10 +180,10 @@ impl Eviction {
             contents.meter.count_keys(1);
             let hash = KeyHash::of(key);
             let was_used = recent_use.take(hash);
-            let is_claimed = self.idle_coolings < CLAIM_COOLINGS
-                && recent_use.claims.borrow().contains(hash.short())
+            let is_locked = self.idle_coolings < CACHE_LOCK_COOLINGS
+                && recent_use.cache_locks.borrow().contains(hash.short())
                 && may_be_lock(contents, hash, key);
-            if is_claimed || recent_use.is_hot(hash) {
+            if is_locked || recent_use.is_hot(hash) {
                 self.hot_bytes += owned_size(contents, hash, key).unwrap_or(0);
             } else if self.session_bytes < session_bytes_max
                 && self
@@ -213,12 +213,12 @@ fn is_saved_session(contents: &Contents, key: &Key, outage_began: Timestamp) -> 
             .is_none_or(|it| it.timestamp <= outage_began)
         && contents
             .patched(key)
-            .is_some_and(|it| it.cells().has_lease())
+            .is_some_and(|it| it.cells().has_ttl_override())
 }
 
 /// True if the key is small, and the removal of expired values has left it.
 fn may_be_lock(contents: &Contents, hash: KeyHash, key: &Key) -> bool {
-    owned_size(contents, hash, key).is_some_and(|it| it <= CLAIM_BYTES_MAX)
+    owned_size(contents, hash, key).is_some_and(|it| it <= CACHE_LOCK_BYTES_MAX)
 }
 
 /// Returns the bytes of a key; `None` if it has no value, or if this node does not own it.

@@ -20,7 +20,7 @@ pub(crate) enum KeepRule {
     All,
     /// Keeps all but those of the keys that are assigned to a site.
     Unassigned,
-    /// Keeps the expired versions and lives that began at or before this time.
+    /// Keeps the expired versions and incarnations that began at or before this time.
     BegunBy(Timestamp),
 }
 
@@ -35,7 +35,7 @@ impl KeepRule {
         }
     }
 
-    /// True for the tombstone of a version or life that `began` then. Other tombstones have no such
+    /// True for the tombstone of a version or incarnation that `began` then. Other tombstones have no such
     /// time.
     pub(super) fn keeps(self, began: Option<Timestamp>) -> bool {
         match self {
@@ -54,7 +54,7 @@ pub(crate) struct TombstoneSizes {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct KeptTombstones {
+pub(crate) struct RetainedTombstones {
     /// The slots, each by its oldest kept tombstone.
     queues: ByCleanup<SlotQueue>,
     /// The same for the DELETEs and removals in assigned keys alone.
@@ -64,7 +64,7 @@ pub(crate) struct KeptTombstones {
     expired: TombstoneSizes,
 }
 
-impl KeptTombstones {
+impl RetainedTombstones {
     /// Returns the sizes of the kept keys that have expired.
     pub(crate) fn expired(&self) -> TombstoneSizes {
         self.expired

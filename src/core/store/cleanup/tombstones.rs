@@ -11,7 +11,7 @@
 //! the tombstones of elements, and those of evictable keys, which `late_writes` protects instead.
 
 use super::limits::{StoreLimits, StoreUsage};
-use super::retained_tombstones::{KeepRule, KeptTombstones};
+use super::retained_tombstones::{KeepRule, RetainedTombstones};
 use crate::core::accounting::schedule::Cleanup;
 use crate::core::crdt::Garbage;
 use crate::core::id::Key;
@@ -37,7 +37,7 @@ pub enum DeleteRetention {
 
 /// The result of [`Store::collect_garbage`](crate::core::store::Store::collect_garbage).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Collection {
+pub struct CollectionResult {
     /// The number of collected tombstones.
     pub tombstones: usize,
     /// True if any of them was that of a DELETE which a member that is away can now undo.
@@ -49,7 +49,7 @@ pub struct Collection {
 /// One step of the collection up to the GC horizon `upto`.
 pub(crate) struct Collector<'a> {
     pub(crate) keyspace: &'a mut Keyspace,
-    pub(crate) kept: &'a mut KeptTombstones,
+    pub(crate) kept: &'a mut RetainedTombstones,
     pub(crate) upto: Timestamp,
     pub(crate) retention: DeleteRetention,
     pub(crate) cut: Option<Timestamp>,
@@ -72,7 +72,7 @@ impl Collector<'_> {
     }
 
     /// Like [`Self::collect_unneeded`], but also drops the kept tombstones that have no room.
-    pub(crate) fn collect(&mut self, limits: StoreLimits) -> Collection {
+    pub(crate) fn collect(&mut self, limits: StoreLimits) -> CollectionResult {
         let unneeded = self.collect_unneeded();
         let expired = self.drop_oldest(Cleanup::CollectExpired, KeepRule::Nothing, |usage| {
             if usage.lasting_bytes() > limits.keeping_threshold() {
@@ -88,7 +88,7 @@ impl Collector<'_> {
                 usage.ledger.summary.deletes.saturating_sub(deletes_max)
             });
         }
-        Collection {
+        CollectionResult {
             tombstones: unneeded + expired + deletes,
             has_dropped_deletes: deletes > 0,
             has_dropped_expired: expired > 0,

@@ -36,7 +36,7 @@ pub enum StagingStep {
         number: u64,
         /// The page's large keys.
         keys: Vec<Key>,
-        /// The page's writes, which include the versions and leases of those keys.
+        /// The page's writes, which include the versions and TTL overrides of those keys.
         writes: Vec<Write>,
         /// The sender's state.
         peer: Box<RangeState>,
@@ -57,7 +57,7 @@ pub struct StagedPage {
 }
 
 #[derive(Debug, PartialEq, Eq)]
-enum Progress {
+enum StagingProgress {
     /// The end of the latest fragment, if there was one.
     Upto(Option<CellName>),
     Complete,
@@ -71,9 +71,9 @@ pub(crate) struct StagedKey {
     pub(crate) cells: KeyCells,
     pub(crate) peer: RangeState,
     full: bool,
-    progress: Progress,
-    /// True once a fragment has had a lease or a string. The fragments then list all of those.
-    has_lives: bool,
+    progress: StagingProgress,
+    /// True once a fragment has had a TTL override or a string. The fragments then list all of those.
+    has_incarnations: bool,
     /// True if a fragment has brought a cell.
     pub(super) has_additions: bool,
     /// True if the copy may lack a cell that the key has.
@@ -86,17 +86,20 @@ impl StagedKey {
             .write
             .as_ref()
             .and_then(|it| it.version.content.cell_changes());
-        self.has_lives |= changes
+        self.has_incarnations |= changes
             .and_then(|it| it.last())
             .is_some_and(|it| !it.identity().0.is_part());
         if self.full
-            && let Progress::Upto(after) = &self.progress
+            && let StagingProgress::Upto(after) = &self.progress
         {
             let listed = ListedCells::new(fragment.write.as_ref(), &self.peer.coverage.clock);
             let upto = fragment.upto.as_ref();
             let mut names = self.cells.unlisted_parts(&listed, after.as_ref(), upto);
-            if self.has_lives {
-                names.extend(self.cells.unlisted_lives(&listed, after.as_ref(), upto));
+            if self.has_incarnations {
+                names.extend(
+                    self.cells
+                        .unlisted_incarnations(&listed, after.as_ref(), upto),
+                );
             }
             for name in names {
                 contents.meter.count_keys(1);
@@ -111,8 +114,8 @@ impl StagedKey {
             self.has_additions |= self.cells.apply(changes, &write.version.deps).is_some();
         }
         self.progress = match fragment.upto {
-            None => Progress::Complete,
-            upto => Progress::Upto(upto),
+            None => StagingProgress::Complete,
+            upto => StagingProgress::Upto(upto),
         };
     }
 
@@ -134,8 +137,8 @@ impl StagedKey {
 
     fn has_passed(&self, name: &CellName) -> bool {
         match &self.progress {
-            Progress::Upto(upto) => Some(name) <= upto.as_ref(),
-            Progress::Complete => true,
+            StagingProgress::Upto(upto) => Some(name) <= upto.as_ref(),
+            StagingProgress::Complete => true,
         }
     }
 
@@ -144,7 +147,7 @@ impl StagedKey {
     fn is_settled(&self, change: &CellChange) -> bool {
         self.full
             && change.cell().is_some_and(|cell| {
-                (cell.name.is_part() || self.has_lives)
+                (cell.name.is_part() || self.has_incarnations)
                     && self.has_passed(&cell.name)
                     && self.peer.coverage.clock.covers(&cell.id)
             })
@@ -172,8 +175,8 @@ impl Staging {
                         key: key.clone(),
                         peer: RangeState::clone(&peer),
                         full,
-                        progress: Progress::Upto(None),
-                        has_lives: false,
+                        progress: StagingProgress::Upto(None),
+                        has_incarnations: false,
                         has_additions: false,
                         has_removals: false,
                     };
@@ -187,7 +190,7 @@ impl Staging {
             StagingStep::Continue(number, fragment) => {
                 let mut keys = self.0.iter_mut();
                 if let Some(staged) =
-                    keys.find(|it| it.number == number && it.progress != Progress::Complete)
+                    keys.find(|it| it.number == number && it.progress != StagingProgress::Complete)
                 {
                     staged.apply_fragment(fragment, contents);
                 }
@@ -212,12 +215,12 @@ impl Staging {
         }
     }
 
-    /// True if the fragments of `page` have listed the leases and strings of `key`.
-    pub(crate) fn has_lives_of(&self, page: Option<StagedPage>, key: &Key) -> bool {
+    /// True if the fragments of `page` have listed the TTL overrides and strings of `key`.
+    pub(crate) fn has_incarnations_of(&self, page: Option<StagedPage>, key: &Key) -> bool {
         let number = page.map(|it| it.number);
         self.0
             .iter()
-            .any(|it| Some(it.number) == number && it.key == *key && it.has_lives)
+            .any(|it| Some(it.number) == number && it.key == *key && it.has_incarnations)
     }
 
     pub(crate) fn keys_of(&self, number: u64) -> Vec<Key> {
@@ -229,7 +232,10 @@ impl Staging {
     pub(crate) fn take(&mut self, number: u64) -> Vec<StagedKey> {
         let staged: Vec<_> = self.0.extract_if(.., |it| it.number == number).collect();
         debug_assert!(
-            !staged.is_empty() && staged.iter().all(|it| it.progress == Progress::Complete)
+            !staged.is_empty()
+                && staged
+                    .iter()
+                    .all(|it| it.progress == StagingProgress::Complete)
         );
         staged
     }

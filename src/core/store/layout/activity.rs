@@ -1,8 +1,8 @@
 //! The records of recent reads and writes.
 
 pub(crate) mod busy_keys;
+pub(crate) mod cache_locks;
 pub(crate) mod changed_keys;
-pub(crate) mod claims;
 pub(crate) mod recent_deletes;
 pub(crate) mod recent_use;
 pub(crate) mod watch_stamps;

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use super::activity::recent_deletes::RecentDeletes;
 use super::activity::recent_use::RecentUse;
 use super::ledger::Ledger;
-use super::list::{KeyIndex, Listing};
+use super::list::{IndexView, KeyIndex};
 use super::merge_cache::MergeCache;
 use super::patched_key::PatchedKey;
 use super::slot::SlotData;
@@ -25,7 +25,7 @@ use crate::core::accounting::prefixes::KeyPrefixes;
 use crate::core::accounting::schedule::Cleanup;
 use crate::core::accounting::summary::StoreSummary;
 use crate::core::clock::Clock;
-use crate::core::crdt::{Detail, KeyCells, KeyView, PartSpans, SMALL_CELLS_MAX};
+use crate::core::crdt::{Detail, KeyCells, KeyView, PartRanges, SMALL_CELLS_MAX};
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::WriteId;
@@ -121,7 +121,7 @@ impl Contents {
 
     /// Returns the working form of a key, and counts the work of unpacking it.
     pub(crate) fn cells_of<'a>(&self, patched: &'a PatchedKey) -> Cow<'a, KeyCells> {
-        // A long list of leases is shared, and not copied.
+        // A long list of TTL overrides is shared, and not copied.
         self.meter
             .count_scan(16 * patched.packed_len().min(2 * SMALL_CELLS_MAX));
         patched.cells()
@@ -209,10 +209,10 @@ impl Contents {
         key: &Key,
         id: Option<WriteId>,
         value: &Value,
-    ) -> Arc<PartSpans> {
+    ) -> Arc<PartRanges> {
         let parse = || {
             self.meter.count_bytes(value.size());
-            Arc::new(PartSpans::of(value))
+            Arc::new(PartRanges::of(value))
         };
         if value.size() < CACHED_BYTES_MIN {
             return parse();
@@ -240,7 +240,7 @@ impl Contents {
         let hash = KeyHash::of(row.key());
         let mut version = self.table(hash).version(hash, row, &self.shared);
         let cells = self.slot(hash.slot()).cells.get(row.key());
-        if let Some(content) = cells.and_then(PatchedKey::unleased_content) {
+        if let Some(content) = cells.and_then(PatchedKey::original_content) {
             version.content = content;
         }
         version
@@ -361,7 +361,7 @@ impl Contents {
     }
 
     /// Returns `None` until the key index is installed and up to date.
-    pub(crate) fn listing(&self) -> Option<Listing<'_>> {
+    pub(crate) fn listing(&self) -> Option<IndexView<'_>> {
         self.index.as_ref()?.listing(KeySource {
             slots: &self.slots,
             meter: &self.meter,

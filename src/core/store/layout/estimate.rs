@@ -1,8 +1,8 @@
 //! Predicts the weight of a key that has not been written yet.
 
 use crate::core::accounting::weights::{
-    CELL, CELL_ENTRY, GROUP, KEY_CELLS, LONE_STRING, MARK, PACKED_CELL, PACKED_KEY, PACKED_LIVES,
-    PARTS, RANK, RECORD, SEPARATE_TOUCH, allocation, text,
+    BUCKET, CELL, CELL_ENTRY, KEY_CELLS, LONE_STRING, MARK, PACKED_CELL, PACKED_INCARNATIONS,
+    PACKED_KEY, PARTS, RANK, RECORD, SEPARATE_TOUCH, allocation, text,
 };
 use crate::core::crdt::{SMALL_BYTES_MAX, SMALL_CELLS_MAX};
 use crate::core::request::RedisType;
@@ -24,9 +24,9 @@ pub(crate) fn estimated_weight(
         // The first save of an imported string adds a cell beside its version.
         RedisType::String => RECORD + MARK + LONE_STRING + SEPARATE_TOUCH,
         _ if parts <= SMALL_CELLS_MAX && bytes <= SMALL_BYTES_MAX => {
-            PACKED_KEY + PACKED_LIVES + parts * PACKED_CELL
+            PACKED_KEY + PACKED_INCARNATIONS + parts * PACKED_CELL
         }
-        _ => KEY_CELLS + PARTS + GROUP + CELL + parts * (CELL_ENTRY + allocation(0) + rank),
+        _ => KEY_CELLS + PARTS + BUCKET + CELL + parts * (CELL_ENTRY + allocation(0) + rank),
     };
     structures + text(key_bytes) + bytes
 }

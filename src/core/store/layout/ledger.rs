@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::patched_key::PatchedKey;
 use super::slot::SlotData;
-use super::table::{KeyHash, Position, Row, VersionTable};
+use super::table::{KeyHash, RecordIndex, Row, VersionTable};
 use crate::core::accounting::databases::DatabaseCounts;
 use crate::core::accounting::prefixes::KeyPrefixes;
 use crate::core::accounting::schedule::{ByCleanup, Cleanup, SlotQueue};
@@ -87,8 +87,8 @@ impl Ledger {
         &mut self,
         hash: KeyHash,
         data: &mut SlotData,
-        old: Option<Position>,
-        change: impl FnOnce(&mut VersionTable) -> Option<Position>,
+        old: Option<RecordIndex>,
+        change: impl FnOnce(&mut VersionTable) -> Option<RecordIndex>,
     ) {
         if let Some(position) = old {
             self.untrack(hash, data, position);
@@ -149,7 +149,7 @@ impl Ledger {
 
     /// Adds a new current version to the summaries and queues. `hash` is that of its key, whose
     /// previous version must have been untracked.
-    fn track(&mut self, hash: KeyHash, data: &mut SlotData, position: Position) {
+    fn track(&mut self, hash: KeyHash, data: &mut SlotData, position: RecordIndex) {
         let row = data.versions.row(position);
         self.count_version(hash.slot(), row, 1);
         if let Some(cleanup) = row.cleanup() {
@@ -160,7 +160,7 @@ impl Ledger {
     }
 
     /// Takes a version out of the summaries, before it is replaced or removed.
-    fn untrack(&mut self, hash: KeyHash, data: &mut SlotData, position: Position) {
+    fn untrack(&mut self, hash: KeyHash, data: &mut SlotData, position: RecordIndex) {
         self.count_version(hash.slot(), data.versions.row(position), -1);
         let sizes = self.summary_of_version(hash, data, position);
         self.subtract(hash.slot(), &mut data.summary, sizes);
@@ -170,7 +170,7 @@ impl Ledger {
         &self,
         hash: KeyHash,
         data: &SlotData,
-        position: Position,
+        position: RecordIndex,
     ) -> StoreSummary {
         let row = data.versions.row(position);
         let checksum = || fingerprint(row.key(), Some(row.id()));

@@ -75,9 +75,9 @@ impl KeyIndex {
     }
 
     /// Returns `None` until the index is installed and up to date.
-    pub(crate) fn listing<'a>(&'a self, source: KeySource<'a>) -> Option<Listing<'a>> {
+    pub(crate) fn listing<'a>(&'a self, source: KeySource<'a>) -> Option<IndexView<'a>> {
         let keys = self.keys.as_ref().filter(|_| self.changed.is_empty())?;
-        Some(Listing { keys, source })
+        Some(IndexView { keys, source })
     }
 
     /// Records that `key` may have been added to the store, or removed from it.
@@ -124,12 +124,12 @@ fn first_text_beyond(prefix: &str) -> Option<String> {
 
 /// A key index that is up to date, with the slots in which it finds the keys.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Listing<'a> {
+pub(crate) struct IndexView<'a> {
     keys: &'a SortedKeys,
     source: KeySource<'a>,
 }
 
-impl<'a> Listing<'a> {
+impl<'a> IndexView<'a> {
     /// Iterates in byte order over the keys that start with `prefix` and sort after `after`.
     pub(crate) fn after(self, prefix: &'a str, after: &'a str) -> impl Iterator<Item = &'a Key> {
         let keys = self.keys.starting_at(prefix.max(after), self.source);
@@ -137,7 +137,7 @@ impl<'a> Listing<'a> {
         later.take_while(move |key| key.as_bytes().starts_with(prefix.as_bytes()))
     }
 
-    /// Like [`Listing::after`], but backwards from `before`, or from the end if that is empty.
+    /// Like [`IndexView::after`], but backwards from `before`, or from the end if that is empty.
     fn before(self, prefix: &'a str, before: &'a str) -> impl Iterator<Item = &'a Key> {
         let given = Some(before.to_owned()).filter(|it| !it.is_empty());
         let end = given.into_iter().chain(first_text_beyond(prefix)).min();

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::core::crdt::PartSpans;
+use crate::core::crdt::PartRanges;
 use crate::core::id::Key;
 use crate::core::write::Value;
 
@@ -30,7 +30,7 @@ pub struct MergeStats {
 #[derive(Debug, Default)]
 struct CachedValue {
     merged: Option<(u64, Value)>,
-    spans: Option<(u64, Arc<PartSpans>)>,
+    spans: Option<(u64, Arc<PartRanges>)>,
     used_at: u64,
 }
 
@@ -83,8 +83,8 @@ impl MergeCache {
         &mut self,
         key: &Key,
         fingerprint: u64,
-        parse: impl FnOnce() -> Arc<PartSpans>,
-    ) -> Arc<PartSpans> {
+        parse: impl FnOnce() -> Arc<PartRanges>,
+    ) -> Arc<PartRanges> {
         self.with_entry(key, |it| refresh(&mut it.spans, fingerprint, parse))
     }
 

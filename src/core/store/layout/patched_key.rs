@@ -173,7 +173,7 @@ impl PatchedKey {
         &self.due
     }
 
-    /// Returns the number of cells, including leases.
+    /// Returns the number of cells, including TTL overrides.
     pub(crate) fn len(&self) -> usize {
         match &self.form {
             Form::Working(cells) => cells.len(),
@@ -182,7 +182,7 @@ impl PatchedKey {
         }
     }
 
-    /// Returns the latest timestamp of any lease, and of any patch that was applied.
+    /// Returns the latest timestamp of any TTL override, and of any patch that was applied.
     pub(crate) fn newest(&self) -> Option<Timestamp> {
         match &self.form {
             Form::Working(cells) => cells.newest().map(|id| id.timestamp),
@@ -200,12 +200,12 @@ impl PatchedKey {
         }
     }
 
-    /// Returns the content of the version as its PUT has written it, if a lease may override that.
-    pub(crate) fn unleased_content(&self) -> Option<Content> {
+    /// Returns the content of the version as its PUT has written it, if a TTL override may override that.
+    pub(crate) fn original_content(&self) -> Option<Content> {
         match &self.form {
-            Form::Working(cells) => cells.unleased_content(),
-            Form::Packed(packed) => packed.unleased_content(),
-            Form::String(string) => string.unleased_content(),
+            Form::Working(cells) => cells.original_content(),
+            Form::Packed(packed) => packed.original_content(),
+            Form::String(string) => string.original_content(),
         }
     }
 

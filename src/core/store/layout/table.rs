@@ -4,7 +4,7 @@
 //! records would be up to half empty. A record contains its key, unless the key is long, so a
 //! lookup follows no pointer for the comparison.
 //!
-//! A record holds only the fields that differ from key to key. Records share their [`Origin`]. The
+//! A record holds only the fields that differ from key to key. Records share their [`SharedFields`]. The
 //! dependencies lie in a second table until they are stable; see the `pruning` module. Deadlines
 //! and the times of tombstones lie in a vector of their own, which is quick to scan.
 //!
@@ -20,7 +20,7 @@ use std::sync::Arc;
 use hashbrown::HashTable;
 
 use self::chunked::ChunkedVec;
-use self::mark::Mark;
+use self::mark::CleanupMark;
 use crate::core::accounting::prefixes::KeyPrefixes;
 use crate::core::accounting::schedule::Cleanup;
 use crate::core::accounting::stored_deps::StoredDeps;
@@ -72,7 +72,7 @@ fn widen(short: u32) -> u64 {
 
 /// The fields of a version that many versions have in common.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Origin {
+struct SharedFields {
     writer: Writer,
     /// False if the client had observed nothing when it made the write.
     has_deps: bool,
@@ -81,7 +81,7 @@ struct Origin {
 /// The allocations that the records of all slots share.
 #[derive(Debug, Default)]
 pub(crate) struct SharedParts {
-    origins: BTreeSet<Arc<Origin>>,
+    origins: BTreeSet<Arc<SharedFields>>,
     /// The writers that [`StoredDeps`] and packed strings name.
     writers: BTreeSet<Arc<Writer>>,
     no_deps: Arc<Dependencies>,
@@ -126,7 +126,7 @@ struct Record {
     key: Key,
     value: OptionalValue,
     timestamp: Timestamp,
-    origin: Arc<Origin>,
+    origin: Arc<SharedFields>,
 }
 
 impl Record {
@@ -140,9 +140,9 @@ impl Record {
 /// A view of one key in a [`VersionTable`].
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Row<'a> {
-    pub(crate) position: Position,
+    pub(crate) position: RecordIndex,
     record: &'a Record,
-    mark: Mark,
+    mark: CleanupMark,
 }
 
 impl<'a> Row<'a> {
@@ -202,22 +202,22 @@ impl<'a> Row<'a> {
 struct UnprunedDeps {
     /// The key's [`KeyHash::short`], so that resizing the table reads no record.
     hash: u32,
-    position: Position,
+    position: RecordIndex,
     /// The timestamp of the version.
     timestamp: Timestamp,
     deps: StoredDeps,
 }
 
 /// The index of a record in a [`VersionTable`]. It is valid until a record is removed.
-pub(crate) type Position = u32;
+pub(crate) type RecordIndex = u32;
 
 /// A map from the keys of one slot to their versions.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct VersionTable {
     records: ChunkedVec<Record>,
     /// The marks of the first records. All further records are values without a deadline.
-    marks: Vec<Mark>,
-    positions: HashTable<Position>,
+    marks: Vec<CleanupMark>,
+    positions: HashTable<RecordIndex>,
     unpruned: HashTable<UnprunedDeps>,
 }
 
@@ -235,11 +235,11 @@ impl VersionTable {
         self.marks.is_empty()
     }
 
-    pub(crate) fn row(&self, position: Position) -> Row<'_> {
+    pub(crate) fn row(&self, position: RecordIndex) -> Row<'_> {
         self.row_of(position, &self.records[position as usize])
     }
 
-    fn row_of<'a>(&self, position: Position, record: &'a Record) -> Row<'a> {
+    fn row_of<'a>(&self, position: RecordIndex, record: &'a Record) -> Row<'a> {
         let mark = self.marks.get(position as usize).copied();
         Row {
             position,
@@ -341,18 +341,18 @@ impl VersionTable {
     pub(crate) fn set(
         &mut self,
         hash: KeyHash,
-        position: Option<Position>,
+        position: Option<RecordIndex>,
         key: Key,
         version: Version,
         shared: &mut SharedParts,
-    ) -> Position {
+    ) -> RecordIndex {
         let Version { id, deps, content } = version;
         let WriteId { timestamp, writer } = id;
         let (value, mark) = match content {
-            Content::Value(value) => (Some(value), Mark::default()),
-            Content::Expiring(value, end) => (Some(value), Mark::new(Cleanup::Expire, end)),
-            Content::Tombstone => (None, Mark::new(Cleanup::CollectDeleted, timestamp)),
-            Content::Expired(end) => (None, Mark::new(Cleanup::CollectExpired, end)),
+            Content::Value(value) => (Some(value), CleanupMark::default()),
+            Content::Expiring(value, end) => (Some(value), CleanupMark::new(Cleanup::Expire, end)),
+            Content::Tombstone => (None, CleanupMark::new(Cleanup::CollectDeleted, timestamp)),
+            Content::Expired(end) => (None, CleanupMark::new(Cleanup::CollectExpired, end)),
             Content::Patch(_) | Content::Merged(_) => unreachable!("cells have no record"),
         };
         let has_deps = !deps.is_empty();
@@ -360,7 +360,7 @@ impl VersionTable {
             key,
             value: OptionalValue::new(value),
             timestamp,
-            origin: share(&mut shared.origins, Origin { writer, has_deps }),
+            origin: share(&mut shared.origins, SharedFields { writer, has_deps }),
         };
         let position = if let Some(position) = position {
             self.records[position as usize].replace(record);
@@ -385,14 +385,14 @@ impl VersionTable {
     /// Gives the record of a PUT this value and deadline. Without a value it is an expired one.
     pub(crate) fn set_content(
         &mut self,
-        position: Position,
+        position: RecordIndex,
         value: Option<Value>,
         deadline: Timestamp,
     ) {
         let mark = match (&value, deadline) {
-            (Some(_), Timestamp::MAX) => Mark::default(),
-            (Some(_), _) => Mark::new(Cleanup::Expire, deadline),
-            (None, _) => Mark::new(Cleanup::CollectExpired, deadline),
+            (Some(_), Timestamp::MAX) => CleanupMark::default(),
+            (Some(_), _) => CleanupMark::new(Cleanup::Expire, deadline),
+            (None, _) => CleanupMark::new(Cleanup::CollectExpired, deadline),
         };
         self.records[position as usize].value = OptionalValue::new(value);
         self.set_mark(position as usize, mark);
@@ -405,7 +405,7 @@ impl VersionTable {
             .sum()
     }
 
-    fn set_mark(&mut self, index: usize, mark: Mark) {
+    fn set_mark(&mut self, index: usize, mark: CleanupMark) {
         if let Some(old) = self.marks.get_mut(index) {
             *old = mark;
             self.trim_marks();
@@ -415,7 +415,7 @@ impl VersionTable {
                 let capacity = (index + 1 + index / 4).next_multiple_of(4);
                 self.marks.reserve_exact(capacity - self.marks.len());
             }
-            self.marks.resize(index, Mark::default());
+            self.marks.resize(index, CleanupMark::default());
             self.marks.push(mark);
         }
     }
@@ -427,16 +427,16 @@ impl VersionTable {
         }
     }
 
-    fn push(&mut self, hash: KeyHash, record: Record) -> Position {
-        let position = Position::try_from(self.len()).expect("a slot has fewer than 2^32 keys");
+    fn push(&mut self, hash: KeyHash, record: Record) -> RecordIndex {
+        let position = RecordIndex::try_from(self.len()).expect("a slot has fewer than 2^32 keys");
         self.records.push(record);
-        let rehash = |at: &Position| KeyHash::of(&self.records[*at as usize].key).within_slot();
+        let rehash = |at: &RecordIndex| KeyHash::of(&self.records[*at as usize].key).within_slot();
         (self.positions).insert_unique(hash.within_slot(), position, rehash);
         position
     }
 
     /// Removes the record at `position`. `hash` is the hash of its key.
-    pub(crate) fn remove(&mut self, hash: KeyHash, position: Position) {
+    pub(crate) fn remove(&mut self, hash: KeyHash, position: RecordIndex) {
         self.records.swap_remove(position as usize);
         self.remove_deps(hash, position);
         if let Ok(entry) = (self.positions).find_entry(hash.within_slot(), |at| *at == position) {
@@ -459,12 +459,13 @@ impl VersionTable {
         }
         self.shrink_unpruned();
         if length <= self.positions.capacity() / 4 {
-            let rehash = |at: &Position| KeyHash::of(&self.records[*at as usize].key).within_slot();
+            let rehash =
+                |at: &RecordIndex| KeyHash::of(&self.records[*at as usize].key).within_slot();
             self.positions.shrink_to_fit(rehash);
         }
     }
 
-    fn remove_deps(&mut self, hash: KeyHash, position: Position) {
+    fn remove_deps(&mut self, hash: KeyHash, position: RecordIndex) {
         let entry = (self.unpruned).find_entry(hash.within_slot(), |it| it.position == position);
         if let Ok(entry) = entry {
             entry.remove();

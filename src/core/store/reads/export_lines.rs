@@ -4,7 +4,7 @@ use std::fmt::Write;
 use std::sync::Arc;
 
 use crate::core::accounting::databases::is_redis_key;
-use crate::core::crdt::{KeyView, PartSpans, list};
+use crate::core::crdt::{KeyView, PartRanges, list};
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::request::RedisType;
@@ -119,7 +119,8 @@ fn push_lines(lines: &mut String, data: &SlotData, now: Timestamp) -> Vec<LongLi
         let cells = patched.cells();
         if is_redis_key(key)
             && (cells.cell_bytes(now) > MERGED_BYTES_MAX || cells.element_kind_at(now).is_some())
-            && let Some(view) = KeyView::of_cells(cells.clone(), now, |it| PartSpans::of(it).into())
+            && let Some(view) =
+                KeyView::of_cells(cells.clone(), now, |it| PartRanges::of(it).into())
             && view.kind() != RedisType::String
         {
             long_lines.push(LongLine {

@@ -138,7 +138,7 @@ impl ServedPages {
         let peer = CellQuery {
             clock: &large.peer_clock,
             complete_upto: large.complete_upto,
-            ranges_have_lives: large.ranges_have_lives,
+            ranges_have_incarnations: large.ranges_have_incarnations,
         };
         let range = large
             .cells

@@ -113,7 +113,7 @@ impl PageLimits {
 pub enum Paging {
     /// None, before protocol 10.
     WholeKeys,
-    /// All but the leases and strings, before protocol 12.
+    /// All but the TTL overrides and strings, before protocol 12.
     Parts,
     /// All.
     AllCells,
@@ -172,7 +172,7 @@ pub(crate) fn read(
         let peer = CellQuery {
             clock: &query.peer_clock,
             complete_upto: (!part.full).then(|| query.complete_upto()),
-            ranges_have_lives: paging == Paging::AllCells,
+            ranges_have_incarnations: paging == Paging::AllCells,
         };
         let mut last = None;
         for slot in query.range_state.slots.iter() {
@@ -246,7 +246,7 @@ pub(crate) struct LargeKey {
     pub(crate) cells: KeyCells,
     pub(crate) peer_clock: VectorClock,
     pub(crate) complete_upto: Option<Timestamp>,
-    pub(crate) ranges_have_lives: bool,
+    pub(crate) ranges_have_incarnations: bool,
 }
 
 impl LargeKey {
@@ -256,7 +256,7 @@ impl LargeKey {
             cells: cells.clone(),
             peer_clock: peer.clock.clone(),
             complete_upto: peer.complete_upto,
-            ranges_have_lives: peer.ranges_have_lives,
+            ranges_have_incarnations: peer.ranges_have_incarnations,
         }
     }
 }
@@ -264,7 +264,7 @@ impl LargeKey {
 /// The cells of one slot that a peer needs.
 #[derive(Default)]
 struct SlotCells {
-    /// Of a large key, they hold only the leases.
+    /// Of a large key, they hold only the TTL overrides.
     writes: Vec<Write>,
     large_keys: Vec<LargeKey>,
     examined: usize,
@@ -276,17 +276,18 @@ fn read_cells(contents: &Contents, slot: Slot, peer: CellQuery, key_bytes_max: u
     for (key, patched) in keys.filter(|it| it.1.newest() > peer.complete_upto) {
         let cells = patched.cells();
         let peer = CellQuery {
-            ranges_have_lives: peer.ranges_have_lives && cells.life_bytes() > key_bytes_max,
+            ranges_have_incarnations: peer.ranges_have_incarnations
+                && cells.incarnation_bytes() > key_bytes_max,
             ..peer
         };
-        let mut changes = cells.lives_for(peer);
+        let mut changes = cells.incarnations_for(peer);
         let range = cells.range_for(peer, None, key_bytes_max);
         read.examined += range.examined.max(1);
         if range.upto.is_some() {
             read.large_keys.push(LargeKey::new(key, &cells, peer));
-        } else if peer.ranges_have_lives {
+        } else if peer.ranges_have_incarnations {
             changes = range.changes;
-            // Leases apply ahead of their parts.
+            // TTL overrides apply ahead of their parts.
             changes.sort_by_key(|it| it.identity().0.is_part());
         } else {
             changes.extend(range.changes);
@@ -354,7 +355,7 @@ struct PeerListing<'a> {
     /// Sorted.
     versions: &'a [WriteId],
     patches: BTreeMap<&'a Key, &'a Write>,
-    /// The page lists at most the leases and strings of these keys.
+    /// The page lists at most the TTL overrides and strings of these keys.
     staged_keys: &'a [Key],
     staged: Option<StagedPage>,
 }
@@ -378,8 +379,8 @@ fn remove_unlisted(keyspace: &mut Keyspace, slot: Slot, peer: &RangeState, listi
         if !listing.staged_keys.contains(key) {
             names = cells.unlisted_parts(&listed, None, None);
         }
-        if !keyspace.staging().has_lives_of(listing.staged, key) {
-            names.extend(cells.unlisted_lives(&listed, None, None));
+        if !keyspace.staging().has_incarnations_of(listing.staged, key) {
+            names.extend(cells.unlisted_incarnations(&listed, None, None));
         }
         if !names.is_empty() {
             deleted.push((key.clone(), Some(names)));

@@ -11,7 +11,7 @@ const ROOMY: StoreLimits = StoreLimits {
 };
 const CUT_MS: u64 = 100;
 
-fn collect(store: &mut Store, upto_ms: u64, limits: StoreLimits) -> Collection {
+fn collect(store: &mut Store, upto_ms: u64, limits: StoreLimits) -> CollectionResult {
     let upto = Timestamp::from_ms(upto_ms);
     let bounds = GarbageBounds {
         cut: Some(Timestamp::from_ms(CUT_MS)),
@@ -113,7 +113,7 @@ fn released_slots_take_their_kept_keys_out_of_the_account() {
 }
 
 #[test]
-fn a_kept_life_does_not_keep_the_later_lives_of_its_key() {
+fn a_kept_incarnation_does_not_keep_the_later_incarnations_of_its_key() {
     let mut store = Store::default();
     for ms in (CUT_MS..900).step_by(100) {
         count(&mut store, write_id(1, ms));

@@ -3,7 +3,7 @@
 mod cell_histories;
 mod cells;
 mod collections;
-mod lives;
+mod incarnations;
 mod shortcuts;
 
 use super::*;

@@ -61,12 +61,12 @@ impl RejectedPeer {
 }
 
 #[derive(Debug, Clone, Copy)]
-struct Occurrence {
+struct RejectionRecord {
     seen: Millis,
     logged: Millis,
 }
 
-impl Occurrence {
+impl RejectionRecord {
     fn is_reported(self, now: Millis) -> bool {
         now.saturating_sub(self.seen) < REPORTED_MS
     }
@@ -75,7 +75,7 @@ impl Occurrence {
 /// The messages that this node has recently rejected, and its own messages that peers have recently
 /// rejected.
 #[derive(Debug, Default)]
-pub struct RecentRejections(BTreeMap<RejectedPeer, Occurrence>);
+pub struct RecentRejections(BTreeMap<RejectedPeer, RejectionRecord>);
 
 impl RecentRejections {
     /// Records a rejection. Returns true if it should be logged.
@@ -96,7 +96,7 @@ impl RecentRejections {
         if has_room {
             let seen = now;
             let logged = now;
-            self.0.insert(peer, Occurrence { seen, logged });
+            self.0.insert(peer, RejectionRecord { seen, logged });
         }
         has_room
     }

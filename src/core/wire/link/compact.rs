@@ -13,7 +13,7 @@ use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{WriteId, Writer};
 use crate::core::wire::WriteBatch;
 use crate::core::write::cell::{Cell, CellChange, CellContent, CellName};
-use crate::core::write::life::LifeTag;
+use crate::core::write::incarnation::IncarnationTag;
 use crate::core::write::{Content, Dependencies, Version, Write};
 
 #[derive(Serialize, Deserialize)]
@@ -41,14 +41,14 @@ struct CellShape<N, C, T> {
     tag: T,
 }
 
-type ReceivedCell = CellShape<CellName, CellContent, Option<LifeTag>>;
+type ReceivedCell = CellShape<CellName, CellContent, Option<IncarnationTag>>;
 type ReceivedWrite =
     WriteShape<Key, Vec<(Option<Writer>, Timestamp)>, ContentShape<Content, Vec<ReceivedCell>>>;
 
 /// Encodes the items of a function's iterator without collecting them.
-struct Sequence<F>(F);
+struct SerializedIter<F>(F);
 
-impl<F: Fn() -> I, I: Iterator<Item: Serialize>> Serialize for Sequence<F> {
+impl<F: Fn() -> I, I: Iterator<Item: Serialize>> Serialize for SerializedIter<F> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_seq(self.0())
     }
@@ -76,7 +76,7 @@ pub(super) fn serialize<S: Serializer>(
     batch: &WriteBatch,
     serializer: S,
 ) -> Result<S::Ok, S::Error> {
-    let writes = Sequence(|| batch.writes.iter().map(shape_of));
+    let writes = SerializedIter(|| batch.writes.iter().map(shape_of));
     (batch.writer, batch.previous_timestamp, writes).serialize(serializer)
 }
 
@@ -87,10 +87,10 @@ fn shape_of(write: &Write) -> impl Serialize {
         key: &write.key,
         timestamp: id.timestamp,
         base: deps.base,
-        entries: Sequence(move || deps.clock.iter().map(entry)),
+        entries: SerializedIter(move || deps.clock.iter().map(entry)),
         content: match content {
             Content::Patch(changes) => {
-                ContentShape::Cells(Sequence(|| changes.iter().map(SentCell)))
+                ContentShape::Cells(SerializedIter(|| changes.iter().map(SentCell)))
             }
             whole => ContentShape::Whole(whole),
         },

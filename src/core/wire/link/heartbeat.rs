@@ -22,7 +22,7 @@ use crate::core::membership::cluster::{ClusterState, NodeIdentity};
 use crate::core::sharding::placement::SLOTS;
 use crate::core::sharding::slots::SlotSet;
 use crate::core::wire::{
-    Digest, Heartbeat, LIVES_VERSION, Level, ProgressReport, ServingStatus, WireError,
+    Digest, Heartbeat, INCARNATIONS_VERSION, Level, ProgressReport, ServingStatus, WireError,
     decode_exactly,
 };
 
@@ -53,7 +53,7 @@ pub struct EncodedHeartbeat {
 impl EncodedHeartbeat {
     /// Returns the progress for a link in this protocol version.
     pub fn progress_in(&self, version: u8) -> Bytes {
-        if version >= LIVES_VERSION {
+        if version >= INCARNATIONS_VERSION {
             self.progress.clone()
         } else {
             self.progress.slice(..self.common_length)

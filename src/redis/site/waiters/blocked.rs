@@ -10,7 +10,7 @@ use super::outbox::Outbox;
 use crate::core::compat;
 use crate::core::id::{Address, Key, Scope, ShardId};
 use crate::core::roles::KeyHome;
-use crate::core::wire::relay::{CHUNK_BYTES, Condition, TicketId, WaiterMessage, Wanted};
+use crate::core::wire::relay::{AwaitedParts, CHUNK_BYTES, Condition, TicketId, WaiterMessage};
 use crate::redis::exec::Executor;
 use crate::redis::site::site_of;
 use crate::redis::state::tickets::Wait;
@@ -136,7 +136,7 @@ impl<'a> Blocked<'a> {
     fn messages_for(&mut self, ticket: TicketId, wait: &Wait) -> Vec<(Address, WaiterMessage)> {
         let topology = self.executor.store.handle().topology();
         let waited_us = u64::try_from(wait.began.elapsed().as_micros()).unwrap_or(u64::MAX);
-        let mut by_shard: BTreeMap<ShardId, Vec<(Key, Wanted)>> = BTreeMap::new();
+        let mut by_shard: BTreeMap<ShardId, Vec<(Key, AwaitedParts)>> = BTreeMap::new();
         for entry in &wait.keys {
             let keys = by_shard.entry(topology.map.shard_of(&entry.0)).or_default();
             keys.push(entry.clone());
@@ -145,7 +145,9 @@ impl<'a> Blocked<'a> {
         for (shard, keys) in by_shard {
             let choice = self.choice_for(wait.home, shard);
             let (owner, parts) = match choice.owner {
-                _ if choice.bars_pops && !matches!(keys[0].1, Wanted::EntryAfter(_)) => continue,
+                _ if choice.bars_pops && !matches!(keys[0].1, AwaitedParts::EntryAfter(_)) => {
+                    continue;
+                }
                 None => (topology.own_address, vec![Vec::new()]),
                 Some(owner) if owner == topology.own_address => (owner, vec![keys]),
                 Some(owner) if compat::takes_listings(owner, &topology) => (owner, split(keys)),
@@ -225,7 +227,7 @@ impl<'a> Blocked<'a> {
 }
 
 /// Divides keys into parts that each fit into a frame.
-fn split(keys: Vec<(Key, Wanted)>) -> Vec<Vec<(Key, Wanted)>> {
+fn split(keys: Vec<(Key, AwaitedParts)>) -> Vec<Vec<(Key, AwaitedParts)>> {
     let longest = keys.iter().map(|it| it.0.as_bytes().len()).max();
     let count = CHUNK_BYTES / (longest.unwrap_or(0) + ENCODED_KEY_BYTES);
     if keys.len() <= count {

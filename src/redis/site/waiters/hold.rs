@@ -12,7 +12,7 @@ use crate::core::id::Scope;
 use crate::core::wire::Level;
 use crate::core::wire::relay::{RelayFrame, SubscriptionQuery, WaiterMessage};
 use crate::redis::state::site::SiteState;
-use crate::service::SharedClient;
+use crate::service::NodeSession;
 
 /// Workers have this long to acknowledge their jobs before the first connection closes.
 const LEAD_TIME: Duration = Duration::from_millis(500);
@@ -31,7 +31,7 @@ pub(crate) struct PopHold<'a>(&'a SiteState);
 
 impl<'a> PopHold<'a> {
     /// Returns once connections may close. Returns `None` if the site can have no such worker.
-    pub(crate) async fn begin(site: &'a SiteState, store: &SharedClient) -> Option<Self> {
+    pub(crate) async fn begin(site: &'a SiteState, store: &NodeSession) -> Option<Self> {
         let is_needed = async {
             !(site.roles.assignments.is_empty() && site.roles.global.is_empty())
                 && store.has_level(Level::Shares).await.is_ok_and(|it| it)

@@ -12,10 +12,10 @@ use tokio::time::{Instant, sleep};
 use super::outbox::Outbox;
 use crate::budget::Reservation;
 use crate::core::id::{Address, Key};
-use crate::core::redis::waiters::{ListingId, Supply, WaiterId, WaitingRoom};
+use crate::core::redis::waiters::{BlockedClients, ListingId, Supply, WaiterId};
 use crate::core::request::{Answer, KeyQuery, MemberRange, RedisType};
 use crate::core::wire::forward::KvsOperation;
-use crate::core::wire::relay::{WaiterMessage, Wanted};
+use crate::core::wire::relay::{AwaitedParts, WaiterMessage};
 use crate::core::write::element::StreamId;
 use crate::metrics::as_gauge;
 use crate::redis::exec::Executor;
@@ -34,11 +34,11 @@ const LAST_ENTRY: KeyQuery = KeyQuery::Range {
 
 type Read = (Key, Result<Option<Supply>, ServiceError>);
 
-/// The shell around a [`WaitingRoom`].
-pub(super) struct Room<'a> {
+/// The shell around a [`BlockedClients`].
+pub(super) struct WaiterLimits<'a> {
     executor: &'a Executor,
     outbox: &'a Outbox,
-    waiting: WaitingRoom,
+    waiting: BlockedClients,
     reads: FuturesUnordered<LocalBoxFuture<'a, Read>>,
     /// The store sends a key once after each request, which bounds the channel.
     changes: (UnboundedSender<Key>, UnboundedReceiver<Key>),
@@ -46,12 +46,12 @@ pub(super) struct Room<'a> {
     opened_at: Instant,
 }
 
-impl<'a> Room<'a> {
+impl<'a> WaiterLimits<'a> {
     pub(super) fn new(executor: &'a Executor, outbox: &'a Outbox) -> Self {
         Self {
             executor,
             outbox,
-            waiting: WaitingRoom::new(site_of(executor).tickets.memory.limit()),
+            waiting: BlockedClients::new(site_of(executor).tickets.memory.limit()),
             reads: FuturesUnordered::new(),
             changes: unbounded_channel(),
             memory: executor.port.bodies.reservation(),
@@ -63,7 +63,7 @@ impl<'a> Room<'a> {
         self.waiting.bytes() == 0
     }
 
-    pub(super) fn list(&mut self, id: ListingId, keys: Vec<(Key, Wanted)>, waited_us: u64) {
+    pub(super) fn list(&mut self, id: ListingId, keys: Vec<(Key, AwaitedParts)>, waited_us: u64) {
         let now = self.now();
         self.waiting
             .list(id, keys, now.saturating_sub_unsigned(waited_us), now);

@@ -74,7 +74,7 @@ impl Class {
             Self::UnseenShare => "An unseen share",
             Self::OutlastsDelete => "INCR, SADD and ZADD",
             Self::ResetCounter => "A counter's SET",
-            Self::TwoDeadlines => "Two lives",
+            Self::TwoDeadlines => "Two incarnations",
         }
     }
 }
@@ -96,7 +96,7 @@ impl Step {
     }
 
     /// True if the step has created its key, or may have replaced it with a PUT.
-    fn begins_life(&self) -> bool {
+    fn begins_incarnation(&self) -> bool {
         let is_lasting = self.before.ttl.is_none() && self.after.ttl.is_none();
         let replaces = self.word(0) == "MSET" || self.assigns() && is_lasting;
         self.after.exists() && (!self.before.exists() || replaces)
@@ -168,7 +168,7 @@ impl Case {
             Some(format!("EXPIRE k {}", step.word(2)))
         } else if has(Class::KeptTtl)
             && step.word(3) == "KEEPTTL"
-            && (self.database == CACHE || self.steps.iter().any(Step::begins_life))
+            && (self.database == CACHE || self.steps.iter().any(Step::begins_incarnation))
         {
             let option = step.before.ttl.map(|it| format!(" EX {it}"));
             Some(
@@ -205,7 +205,7 @@ impl Case {
         is_ended && adds_share(&self.steps[index].command)
     }
 
-    /// True if the hash has a new life, and this step or a later one of its site removes `f`.
+    /// True if the hash has a new incarnation, and this step or a later one of its site removes `f`.
     fn removes_own_copy(&self, index: usize) -> bool {
         let removes = |it: &Step| it.site == self.steps[index].site && it.command == "HDEL k f";
         self.steps.iter().any(Step::creates_parts) && self.steps[index..].iter().any(removes)

@@ -38,10 +38,10 @@ fn two_thousand_patterns_get_their_messages() {
     subscriber.expect_next("[pmessage room:1999:* room:1999:a hello]");
 }
 
-/// `properties::ageing` counts this work exactly. Visiting the lives would cost over twenty times
+/// `properties::ageing` counts this work exactly. Visiting the incarnations would cost over twenty times
 /// the CPU time of a new key.
 #[test]
-fn the_ended_lives_of_a_limiter_do_not_multiply_the_cost_of_its_commands() {
+fn the_ended_incarnations_of_a_limiter_do_not_multiply_the_cost_of_its_commands() {
     let mut cluster = redis::site(2, &[]);
     cluster[1].stop();
     let mut client = Client::of(&cluster[0]);

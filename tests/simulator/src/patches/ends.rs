@@ -1,10 +1,10 @@
 //! Bounds the time at which the parts of a write expire, as one answer may see it.
 //!
-//! A part ends with the PUT that it follows, or else with its life. The latest touch of a life
+//! A part ends with the PUT that it follows, or else with its incarnation. The latest touch of an incarnation
 //! overrides the deadline of all its writes. An answer need not include every touch and PUT, so
 //! several deadlines may be possible.
 
-use causet::core::write::life::Life;
+use causet::core::write::incarnation::Incarnation;
 
 use super::writes::{Deadline, Write};
 
@@ -27,7 +27,7 @@ impl Ends<'_> {
         if write.effect.is_reset {
             return self.of_version(write);
         }
-        let own = self.of_own_life(write);
+        let own = self.of_own_incarnation(write);
         let Some(tag) = &write.tag else {
             return own;
         };
@@ -64,17 +64,17 @@ impl Ends<'_> {
 
     fn of_version(&self, reset: &Write) -> Deadline {
         if reset.effect.is_put() {
-            self.leased(reset, Life::begun_by(reset.id), reset.deadline)
+            self.overridden(reset, Incarnation::begun_by(reset.id), reset.deadline)
         } else {
             Deadline::PASSED
         }
     }
 
-    fn of_own_life(&self, patch: &Write) -> Deadline {
+    fn of_own_incarnation(&self, patch: &Write) -> Deadline {
         let Some(tag) = &patch.tag else {
-            return self.leased(
+            return self.overridden(
                 patch,
-                Life::ending_at(patch.deadline.exact()),
+                Incarnation::ending_at(patch.deadline.exact()),
                 patch.deadline,
             );
         };
@@ -87,14 +87,18 @@ impl Ends<'_> {
         };
         let later = self.increments.iter().filter(is_in_total);
         let own = later.fold(patch.deadline, |all, it| all.or(it.deadline));
-        self.leased(patch, tag.life, own)
+        self.overridden(patch, tag.incarnation, own)
     }
 
-    /// Returns the deadline of `write` under the leases of `life`. `own` is that without any.
-    fn leased(&self, write: &Write, life: Life, own: Deadline) -> Deadline {
+    /// Returns the deadline of `write` under the TTL overrides of `incarnation`. `own` is that without any.
+    fn overridden(&self, write: &Write, incarnation: Incarnation, own: Deadline) -> Deadline {
         let mut ends = own;
         for (touch, is_required) in &self.touches {
-            let Some((_, has_copy)) = touch.leases.iter().find(|(it, _)| *it == life) else {
+            let Some((_, has_copy)) = touch
+                .ttl_overrides
+                .iter()
+                .find(|(it, _)| *it == incarnation)
+            else {
                 continue;
             };
             let new = if write.effect.is_reset && !has_copy {
@@ -116,18 +120,18 @@ impl Ends<'_> {
 }
 
 /// True if a merge may have kept `touch` from extending `write`, which otherwise `ends` then. Some
-/// replica must have collected the life under that deadline, or the lease before it met the write.
+/// replica must have collected the incarnation under that deadline, or the TTL override before it met the write.
 fn may_be_too_late(touch: &Write, write: &Write, ends: Deadline) -> bool {
     let excuses = &touch.excuses;
     let touched_ms = touch.id.timestamp.ms();
     let is_separated = |it: &Write| !it.excuses.separations.is_empty();
-    let misses_life = is_separated(touch)
+    let misses_incarnation = is_separated(touch)
         || is_separated(write)
         || excuses.may_be_late && ends.earliest_ms <= touched_ms;
-    let misses_lease = is_separated(write)
+    let misses_ttl_override = is_separated(write)
         || excuses.may_be_late && touch.deadline.earliest_ms <= write.id.timestamp.ms();
-    misses_life && excuses.was_collected(ends.earliest_ms..touch.deadline.latest_ms)
-        || misses_lease && excuses.was_collected(touched_ms..)
+    misses_incarnation && excuses.was_collected(ends.earliest_ms..touch.deadline.latest_ms)
+        || misses_ttl_override && excuses.was_collected(touched_ms..)
 }
 
 #[cfg(test)]
@@ -158,7 +162,7 @@ mod tests {
                 latest_ms: deadline_ms,
             },
             tag: None,
-            leases: Vec::new(),
+            ttl_overrides: Vec::new(),
             dated: id,
             excuses: Excuses {
                 may_be_late: true,
@@ -169,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn a_merge_excuses_a_touch_only_if_its_life_was_collected_under_the_old_deadline() {
+    fn a_merge_excuses_a_touch_only_if_its_incarnation_was_collected_under_the_old_deadline() {
         let patch = write(10, 20, &[]);
         let is_excused =
             |ends: &[u64]| may_be_too_late(&write(25, 90, ends), &patch, patch.deadline);

@@ -10,7 +10,7 @@ use std::cell::{OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 
 use causet::core::id::Key;
-use causet::core::write::life::Basis;
+use causet::core::write::incarnation::Basis;
 
 use super::ends::Ends;
 use super::history::{Answer, History, RequestId, View};
@@ -56,7 +56,7 @@ pub(crate) fn judge(
 struct KeyWrites<'a> {
     resets: Vec<&'a Write>,
     /// The touches, and the patches with a tag. Below level 3 there are none.
-    with_lives: Vec<&'a Write>,
+    with_incarnations: Vec<&'a Write>,
     /// For each part, the writes that name it and all resets.
     parts: BTreeMap<PartName<'a>, Vec<&'a Write>>,
 }
@@ -67,8 +67,8 @@ impl<'a> KeyWrites<'a> {
             self.resets.push(write);
             self.parts.values_mut().for_each(|it| it.push(write));
         }
-        if write.tag.is_some() || !write.leases.is_empty() {
-            self.with_lives.push(write);
+        if write.tag.is_some() || !write.ttl_overrides.is_empty() {
+            self.with_incarnations.push(write);
         }
         let names = write.effect.contents.keys().map(String::as_str);
         for name in write.effect.value_type.into_iter().cycle().zip(names) {
@@ -242,7 +242,7 @@ impl<'a> Reading<'a> {
     /// Returns the bounds of the time at which the parts of `write` expire.
     fn end_of(&self, write: &Write) -> Deadline {
         let key = &self.oracle.keys[&write.key];
-        if key.with_lives.is_empty() {
+        if key.with_incarnations.is_empty() {
             return write.deadline;
         }
         self.ends.get_or_init(|| self.ends_of(key)).of(write)
@@ -250,12 +250,12 @@ impl<'a> Reading<'a> {
 
     fn ends_of(&self, key: &KeyWrites<'a>) -> Ends<'a> {
         let included = || {
-            key.with_lives
+            key.with_incarnations
                 .iter()
                 .copied()
                 .filter(|it| self.may_include(it))
         };
-        let touches = included().filter(|it| !it.leases.is_empty());
+        let touches = included().filter(|it| !it.ttl_overrides.is_empty());
         let requests = &self.oracle.history.requests;
         let is_increment =
             |it: &&Write| matches!(requests[it.request].planned.edit, Edit::Increment(_));
@@ -303,7 +303,10 @@ impl<'a> Reading<'a> {
     /// True if the parts of `write` can expire at any replica, by its own deadline or by another.
     fn may_end(&self, write: &Write) -> bool {
         let key = &self.oracle.keys[&write.key];
-        let mut touches = key.with_lives.iter().filter(|it| !it.leases.is_empty());
+        let mut touches = key
+            .with_incarnations
+            .iter()
+            .filter(|it| !it.ttl_overrides.is_empty());
         let ends_followers = |it: &&Write| !it.effect.is_put() || it.deadline.may_come();
         write.deadline.may_come()
             || touches.any(|it| it.deadline.may_come())

@@ -8,7 +8,7 @@ use causet::core::id::Key;
 use causet::core::id::timestamp::Timestamp;
 use causet::core::id::writer::WriteId;
 use causet::core::request::{Change, Expire};
-use causet::core::write::life::{Life, LifeTag};
+use causet::core::write::incarnation::{Incarnation, IncarnationTag};
 
 use super::history::{History, Outcome, Request, RequestId};
 use super::parts::{Effect, is_patch_key, request_for};
@@ -93,9 +93,9 @@ pub(super) struct Write {
     pub(super) effect: Effect,
     /// The deadline that the write has set or copied. A touch or a PUT may override it.
     pub(super) deadline: Deadline,
-    pub(super) tag: Option<LifeTag>,
-    /// See [`RecordedWrite::leases`].
-    pub(super) leases: Vec<(Life, bool)>,
+    pub(super) tag: Option<IncarnationTag>,
+    /// See [`RecordedWrite::ttl_overrides`].
+    pub(super) ttl_overrides: Vec<(Incarnation, bool)>,
     /// A reset above this ID may erase the write. It is below `id` only for an increment that may
     /// have continued a total.
     pub(super) dated: WriteId,
@@ -160,7 +160,7 @@ pub(super) fn executed(
         let allowed = deadline(request, recorded.id, &earlier);
         let deadline_ms = recorded.deadline.map_or(NEVER, Timestamp::ms);
         let has_deadline =
-            effect.contents.values().any(Option::is_some) || !recorded.leases.is_empty();
+            effect.contents.values().any(Option::is_some) || !recorded.ttl_overrides.is_empty();
         if has_deadline && !(allowed.earliest_ms..=allowed.latest_ms).contains(&deadline_ms) {
             let text = format!("{request:?} allows {allowed:?}, but made {recorded:?}");
             history.report("wrong deadline", text);
@@ -174,7 +174,7 @@ pub(super) fn executed(
             effect,
             deadline: Deadline::at(deadline_ms),
             tag: recorded.tag.clone(),
-            leases: recorded.leases.clone(),
+            ttl_overrides: recorded.ttl_overrides.clone(),
             dated: total_start(history, id, recorded.id, &earlier),
             excuses: excuses(recorded),
         };
@@ -222,8 +222,9 @@ fn deadline(request: &Request, id: WriteId, earlier: &[&Write]) -> Deadline {
         earliest_ms: after(request.earliest_ms),
         latest_ms: after(id.timestamp.ms()),
     };
-    let sets_part =
-        |it: &&&Write| it.effect.contents.values().any(Option::is_some) || !it.leases.is_empty();
+    let sets_part = |it: &&&Write| {
+        it.effect.contents.values().any(Option::is_some) || !it.ttl_overrides.is_empty()
+    };
     let deadlines = earlier.iter().filter(sets_part).map(|it| it.deadline);
     let live = deadlines.filter(|it| it.latest_ms >= request.earliest_ms);
     let copied = live.reduce(Deadline::or).map(|it| Deadline {

@@ -82,7 +82,7 @@ pub enum Text {
 
 /// The way in which clients use one key.
 struct KeyUse {
-    /// The percentage of writes that are of an unusual kind, most of which end all lives.
+    /// The percentage of writes that are of an unusual kind, most of which end all incarnations.
     unusual_percent: u32,
     /// The percentage of writes that have [`LASTING_TTL_MS`].
     lasting_percent: u32,

@@ -157,7 +157,7 @@ impl SitePlan {
 /// Raises the cluster to level 3 at once, and to level 4 from `rise_ms` on, which changes `form`.
 async fn upgrade(network: Network, rise_ms: u64, form: Rc<Cell<LoginForm>>) {
     let rise = Instant::now() + Duration::from_millis(rise_ms);
-    raise_level(&network, Level::Lives).await;
+    raise_level(&network, Level::Incarnations).await;
     tokio::time::sleep_until(rise).await;
     raise_level(&network, Level::Strings).await;
     form.set(LoginForm::String);

@@ -13,7 +13,7 @@ use causet::core::id::writer::WriteId;
 use causet::core::request::Change;
 
 use super::clients::{Answer, Request, StringClients};
-use super::lives::{Leader, Past, Reading};
+use super::incarnations::{Leader, Past, Reading};
 use super::texts::{is_cached, is_string_key};
 use super::writes::{Form, NEVER, StringWrite, relative_ms};
 use crate::ledger::RecordedWrite;
@@ -132,12 +132,16 @@ impl Oracle<'_> {
             .live_leaders()
             .into_iter()
             .filter(|it| is_shown(Some(it)));
-        let pasts = sources.map(|Leader { life, save, .. }| {
-            let request = self.clients.request_of(save.recorded);
-            let mut past = self.past_after(request.map_or(&[], |(_, it)| &it.parents));
-            past.extend([life, save.id]);
-            past
-        });
+        let pasts = sources.map(
+            |Leader {
+                 incarnation, save, ..
+             }| {
+                let request = self.clients.request_of(save.recorded);
+                let mut past = self.past_after(request.map_or(&[], |(_, it)| &it.parents));
+                past.extend([incarnation, save.id]);
+                past
+            },
+        );
         pasts.reduce(|a, b| &a & &b).unwrap_or_default()
     }
 
@@ -221,7 +225,7 @@ fn suits(write: &StringWrite<'_>, request: &Request, found: Option<&Leader<'_>>)
     let text = match &request.write.change {
         Change::Put(_) | Change::Delete => return true,
         Change::Patch(_) | Change::Edit(_) | Change::Copy(_) => return found.is_some(),
-        Change::Touch => return found.is_some_and(|it| write.is_active_in(it.life)),
+        Change::Touch => return found.is_some_and(|it| write.is_active_in(it.incarnation)),
         Change::Save(value) => Text::decode(value),
     };
     let old_deadline_ms = found.map_or(NEVER, |it| it.deadline_ms);
@@ -238,8 +242,10 @@ fn suits(write: &StringWrite<'_>, request: &Request, found: Option<&Leader<'_>>)
         || matches!(text, Some(Text::Integer(_))) && !is_equal;
     match write.form {
         Form::Put => needs_put,
-        Form::Touch => !needs_put && is_equal && write.is_active_in(found.life),
-        _ => !needs_put && write.saves(found.life) && (!is_equal || options.expire.is_none()),
+        Form::Touch => !needs_put && is_equal && write.is_active_in(found.incarnation),
+        _ => {
+            !needs_put && write.saves(found.incarnation) && (!is_equal || options.expire.is_none())
+        }
     }
 }
 

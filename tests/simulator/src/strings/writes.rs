@@ -1,4 +1,4 @@
-//! Translates the ledger's writes into their effects on lives, and compares them with their
+//! Translates the ledger's writes into their effects on incarnations, and compares them with their
 //! requests.
 
 use std::fmt;
@@ -7,7 +7,7 @@ use causet::core::id::timestamp::Timestamp;
 use causet::core::id::writer::WriteId;
 use causet::core::request::{Change, Expire};
 use causet::core::write::cell::{Cell, CellChange, CellContent, CellName};
-use causet::core::write::life::Life;
+use causet::core::write::incarnation::Incarnation;
 
 use super::clients::Request;
 use super::port::box_field;
@@ -23,32 +23,32 @@ pub(super) const NEVER: u64 = u64::MAX;
 /// The write that an owner has made.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Form {
-    /// A DEL or an eviction, which erases the older lives.
+    /// A DEL or an eviction, which erases the older incarnations.
     Removal,
-    /// Erases the older lives, and begins one.
+    /// Erases the older incarnations, and begins one.
     Put,
-    /// A string cell that begins a life.
+    /// A string cell that begins an incarnation.
     Creation,
-    /// A string cell in an existing life.
+    /// A string cell in an existing incarnation.
     Overwrite,
-    /// A rewrite cell in the life of a PUT.
+    /// A rewrite cell in the incarnation of a PUT.
     Rewrite,
     /// A patch of a box, from a node below level 4.
     BoxPatch,
-    /// Leases, and no new text.
+    /// TTL overrides, and no new text.
     Touch,
 }
 
-/// A write to a key of the string clients. A life goes by the ID of its first write.
+/// A write to a key of the string clients. An incarnation goes by the ID of its first write.
 pub(super) struct StringWrite<'a> {
     pub(super) recorded: &'a RecordedWrite,
     pub(super) id: WriteId,
     pub(super) form: Form,
-    /// The life whose text the write sets, and that text.
+    /// The incarnation whose text the write sets, and that text.
     pub(super) saved: Option<(WriteId, Text)>,
-    /// The lives whose deadline the write moves.
-    pub(super) leased: Vec<WriteId>,
-    /// The lives whose string cells the write removes.
+    /// The incarnations whose deadline the write moves.
+    pub(super) overridden: Vec<WriteId>,
+    /// The incarnations whose string cells the write removes.
     pub(super) ended: Vec<WriteId>,
     pub(super) deadline_ms: u64,
     pub(super) excuses: Excuses,
@@ -68,7 +68,7 @@ impl<'a> StringWrite<'a> {
                 (None, None) => Form::Removal,
             },
             saved: content.value().and_then(Text::decode).map(|it| (id, it)),
-            leased: Vec::new(),
+            overridden: Vec::new(),
             ended: Vec::new(),
             deadline_ms: recorded.deadline.map_or(NEVER, Timestamp::ms),
             excuses,
@@ -81,9 +81,17 @@ impl<'a> StringWrite<'a> {
     }
 
     fn add_cell(&mut self, cell: &Cell, earlier: &[Self]) {
-        let first_of = |life: Life| earlier.iter().find(|it| Life::begun_by(it.id) == life);
-        let (form, life) = match &cell.name {
-            CellName::Lease(life) => return self.leased.extend(first_of(*life).map(|it| it.id)),
+        let first_of = |incarnation: Incarnation| {
+            earlier
+                .iter()
+                .find(|it| Incarnation::begun_by(it.id) == incarnation)
+        };
+        let (form, incarnation) = match &cell.name {
+            CellName::TtlOverride(incarnation) => {
+                return self
+                    .overridden
+                    .extend(first_of(*incarnation).map(|it| it.id));
+            }
             CellName::String(first) if *first == self.id => (Form::Creation, *first),
             CellName::String(first) => (Form::Overwrite, *first),
             CellName::Rewrite(version) => (Form::Rewrite, *version),
@@ -93,7 +101,7 @@ impl<'a> StringWrite<'a> {
                     let value = put.recorded.version.content.value();
                     value.and_then(box_field).as_deref() == Some(name.label())
                 };
-                let first = cell.tag.as_ref().and_then(|tag| first_of(tag.life));
+                let first = cell.tag.as_ref().and_then(|tag| first_of(tag.incarnation));
                 let Some(put) = first.filter(has_field) else {
                     return;
                 };
@@ -102,9 +110,9 @@ impl<'a> StringWrite<'a> {
         };
         if let CellContent::Field(value) = &cell.content {
             self.form = form;
-            self.saved = Text::decode(value).map(|text| (life, text));
+            self.saved = Text::decode(value).map(|text| (incarnation, text));
         } else if form != Form::BoxPatch {
-            self.ended.push(life);
+            self.ended.push(incarnation);
         }
     }
 
@@ -112,21 +120,21 @@ impl<'a> StringWrite<'a> {
         self.saved.map(|(_, text)| text)
     }
 
-    pub(super) fn saves(&self, life: WriteId) -> bool {
-        self.saved.is_some_and(|(it, _)| it == life)
+    pub(super) fn saves(&self, incarnation: WriteId) -> bool {
+        self.saved.is_some_and(|(it, _)| it == incarnation)
     }
 
-    pub(super) fn is_active_in(&self, life: WriteId) -> bool {
-        self.saves(life) || self.leased.contains(&life)
+    pub(super) fn is_active_in(&self, incarnation: WriteId) -> bool {
+        self.saves(incarnation) || self.overridden.contains(&incarnation)
     }
 
-    /// True if the write overwrites or removes the text that `save` has given `life`.
-    pub(super) fn replaces(&self, save: &StringWrite<'_>, life: WriteId) -> bool {
-        self.id > save.id && (self.saves(life) || self.ended.contains(&life))
+    /// True if the write overwrites or removes the text that `save` has given `incarnation`.
+    pub(super) fn replaces(&self, save: &StringWrite<'_>, incarnation: WriteId) -> bool {
+        self.id > save.id && (self.saves(incarnation) || self.ended.contains(&incarnation))
     }
 
-    pub(super) fn erases(&self, life: WriteId) -> bool {
-        matches!(self.form, Form::Removal | Form::Put) && life < self.id
+    pub(super) fn erases(&self, incarnation: WriteId) -> bool {
+        matches!(self.form, Form::Removal | Form::Put) && incarnation < self.id
     }
 
     pub(super) fn is_separated(&self) -> bool {
@@ -155,7 +163,7 @@ impl<'a> StringWrite<'a> {
             Form::Put => needs_put || !has_deadline,
             Form::Creation => !needs_put && has_deadline && !request.write.options.if_exists,
             Form::Overwrite | Form::Rewrite => {
-                !needs_put && self.leased.is_empty() == expire.is_none()
+                !needs_put && self.overridden.is_empty() == expire.is_none()
             }
             Form::Removal | Form::BoxPatch => false,
         };
@@ -192,12 +200,12 @@ impl fmt::Display for StringWrite<'_> {
             time(&self.id),
             self.form
         )?;
-        if let Some((life, text)) = &self.saved {
-            write!(f, " {text:?} in #{}", time(life))?;
+        if let Some((incarnation, text)) = &self.saved {
+            write!(f, " {text:?} in #{}", time(incarnation))?;
         }
-        for (verb, lives) in [("leases", &self.leased), ("ends", &self.ended)] {
-            for life in lives {
-                write!(f, ", {verb} #{}", time(life))?;
+        for (verb, incarnations) in [("leases", &self.overridden), ("ends", &self.ended)] {
+            for incarnation in incarnations {
+                write!(f, ", {verb} #{}", time(incarnation))?;
             }
         }
         if self.deadline_ms != NEVER {

@@ -28,14 +28,14 @@ use crate::core::sharding::slots::SlotSet;
 use crate::core::write::PushedWrite;
 
 /// The parts of a replica that show which writes are on their way.
-pub(crate) struct Arrivals<'a> {
+pub(crate) struct InFlightWrites<'a> {
     pub(crate) peers: &'a Peers,
     pub(crate) slots: &'a HeldSlots,
     pub(crate) buffer: &'a CausalBuffer,
     pub(crate) stable_clocks: &'a StableClocks,
 }
 
-impl Arrivals<'_> {
+impl InFlightWrites<'_> {
     /// Returns the slots in which `peer` has data that only a repair can bring.
     pub(super) fn missing_slots(&self, peer: &PeerReports, now: Millis) -> SlotSet {
         let reported = peer

@@ -26,7 +26,7 @@ const TURN_MS: Millis = 5_000;
 
 /// The reason for a repair.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Purpose {
+pub(crate) enum RepairReason {
     Bootstrap,
     /// The peer has writes or clock entries that this replica lacks.
     CatchUp,
@@ -36,9 +36,9 @@ pub(crate) enum Purpose {
 
 /// A repair that is due.
 #[derive(Debug, Clone)]
-pub(crate) struct Source {
+pub(crate) struct DueRepair {
     pub(crate) peer: Member,
-    pub(crate) purpose: Purpose,
+    pub(crate) purpose: RepairReason,
     pub(crate) slots: SlotSet,
 }
 
@@ -47,7 +47,7 @@ pub(crate) struct Source {
 pub(crate) struct RepairInFlight {
     /// The peer, in the generation that it had when the request was sent.
     pub(crate) peer: NodeIdentity,
-    pub(crate) purpose: Purpose,
+    pub(crate) purpose: RepairReason,
     pub(crate) number: u64,
     /// Empty in a request for clock entries.
     slots: SlotSet,
@@ -70,13 +70,13 @@ impl RepairInFlight {
 #[derive(Debug)]
 struct RepairRound {
     /// Its slots are those that are neither repaired nor requested at the moment.
-    rest: Source,
+    rest: DueRepair,
     /// `None` if the peer is near.
     window: Option<Window>,
 }
 
 impl RepairRound {
-    fn serves(&self, source: &Source) -> bool {
+    fn serves(&self, source: &DueRepair) -> bool {
         (self.rest.peer, self.rest.purpose) == (source.peer, source.purpose)
     }
 }
@@ -125,8 +125,8 @@ impl RepairRequests {
     }
 
     /// Chooses among the peers that have something to send. Each comes with its link's round trip.
-    pub(super) fn choose(&self, mut sources: Vec<(Source, u64)>) -> Option<Source> {
-        let rank = |(source, round_trip_ms): &(Source, u64)| {
+    pub(super) fn choose(&self, mut sources: Vec<(DueRepair, u64)>) -> Option<DueRepair> {
+        let rank = |(source, round_trip_ms): &(DueRepair, u64)| {
             let has_had_turn = self.had_turn.contains_key(&source.peer);
             (has_had_turn, self.distance(source, *round_trip_ms))
         };
@@ -138,7 +138,7 @@ impl RepairRequests {
 
     /// All near peers count as equally near. A distant peer keeps its round, and its warm
     /// connections, unless another is twice as near.
-    fn distance(&self, source: &Source, round_trip_ms: u64) -> u64 {
+    fn distance(&self, source: &DueRepair, round_trip_ms: u64) -> u64 {
         let round = self.round.as_ref().filter(|round| round.serves(source));
         match round.and_then(|round| round.window) {
             Some(window) => window.round_trip_ms / 2,
@@ -158,7 +158,7 @@ impl RepairRequests {
     /// `is_wide`.
     pub(crate) fn claim(
         &mut self,
-        source: &Source,
+        source: &DueRepair,
         round_trip_ms: u64,
         is_wide: bool,
     ) -> Option<SlotSet> {
@@ -182,7 +182,7 @@ impl RepairRequests {
     pub(super) fn send(
         &mut self,
         peer: NodeIdentity,
-        purpose: Purpose,
+        purpose: RepairReason,
         slots: SlotSet,
         now: Millis,
     ) -> &RepairInFlight {
@@ -299,10 +299,10 @@ mod tests {
     use super::*;
     use crate::core::testing::{member, replica};
 
-    fn source(n: u16) -> Source {
-        Source {
+    fn source(n: u16) -> DueRepair {
+        DueRepair {
             peer: member(n),
-            purpose: Purpose::Bootstrap,
+            purpose: RepairReason::Bootstrap,
             slots: SlotSet::all(),
         }
     }
@@ -316,7 +316,7 @@ mod tests {
             let slots = requests.claim(&source(2), DISTANT_MS, true).unwrap();
             assert!(!slots.intersects(&requested));
             requested = requested.union(&slots);
-            requests.send(peer, Purpose::Bootstrap, slots, 0);
+            requests.send(peer, RepairReason::Bootstrap, slots, 0);
         }
         assert!(requests.in_flight().len() > 1);
         assert_eq!(requested, SlotSet::all());

@@ -10,7 +10,7 @@
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::claims::Claims;
+use super::cache_locks::CacheLocks;
 use crate::core::store::layout::table::KeyHash;
 
 /// A key takes at least 104 bytes of the store, so fewer than a third of the bits are in use.
@@ -32,7 +32,7 @@ pub(crate) struct RecentUse {
     reads: RefCell<BTreeSet<u32>>,
     /// The hot keys, each with the number of ticks in which an owner has read it.
     heat: RefCell<BTreeMap<u32, u8>>,
-    pub(crate) claims: RefCell<Claims>,
+    pub(crate) cache_locks: RefCell<CacheLocks>,
 }
 
 impl RecentUse {
@@ -43,7 +43,7 @@ impl RecentUse {
             bits: RefCell::new(vec![0; words.try_into().unwrap_or(1)]),
             reads: RefCell::default(),
             heat: RefCell::default(),
-            claims: RefCell::new(Claims::new(store_bytes)),
+            cache_locks: RefCell::new(CacheLocks::new(store_bytes)),
         }
     }
 
@@ -54,7 +54,7 @@ impl RecentUse {
     pub(crate) fn note_read(&self, hash: KeyHash) {
         self.set(hash.short());
         let mut reads = self.reads.borrow_mut();
-        if reads.len() + self.claims.borrow().per_tick() < SHARED_READS_MAX {
+        if reads.len() + self.cache_locks.borrow().per_tick() < SHARED_READS_MAX {
             reads.insert(hash.short());
         }
     }

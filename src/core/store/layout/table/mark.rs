@@ -8,9 +8,9 @@ const KIND_BITS: u32 = 2;
 
 /// A record's deadline, or the timestamp of a DELETE. The default marks a permanent value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(super) struct Mark(u64);
+pub(super) struct CleanupMark(u64);
 
-impl Mark {
+impl CleanupMark {
     pub(super) fn new(cleanup: Cleanup, time: Timestamp) -> Self {
         Self(time.as_u64() << KIND_BITS | Self::kind(cleanup))
     }

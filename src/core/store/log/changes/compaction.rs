@@ -61,14 +61,14 @@ pub struct SegmentUsage {
 
 /// Detects a stream of writes.
 #[derive(Debug, Default)]
-struct Activity {
+struct WriteActivity {
     /// The batches with writes since the last idle period.
     busy_batches: u32,
     /// The batches that were taken since the last write, including its own.
     batches_since_write: u32,
 }
 
-impl Activity {
+impl WriteActivity {
     fn note_write(&mut self) {
         self.batches_since_write = 0;
     }
@@ -98,7 +98,7 @@ pub(super) struct Compaction {
     planned: Option<Vec<Slot>>,
     /// True if the previous batch followed a plan. The next one probably will, too.
     was_planned: bool,
-    activity: Activity,
+    activity: WriteActivity,
     /// The [cost of a round](round_cost) as of the previous batch.
     round_cost: u64,
 }
@@ -110,7 +110,7 @@ impl Compaction {
             budget: 0,
             planned: None,
             was_planned: false,
-            activity: Activity::default(),
+            activity: WriteActivity::default(),
             round_cost: 0,
         }
     }

@@ -32,7 +32,7 @@ fn random_patch(rng: &mut ChaCha8Rng) -> Patch {
 }
 
 /// Makes one random change at `ms`. A version may be late, and erase only some of the cells.
-fn step(store: &mut Store, rng: &mut ChaCha8Rng, ms: u64, has_lives: bool) {
+fn step(store: &mut Store, rng: &mut ChaCha8Rng, ms: u64, has_incarnations: bool) {
     let number = rng.random_range(0..KEYS);
     let n = rng.random_range(1..3);
     let ttl_ms = rng.random_bool(0.4).then(|| rng.random_range(1..15));
@@ -41,7 +41,7 @@ fn step(store: &mut Store, rng: &mut ChaCha8Rng, ms: u64, has_lives: bool) {
     let author = 10 + u16::try_from(number).unwrap();
     let json = ["5", r#"["a","c"]"#, r#"{"a":0,"b":0}"#][rng.random_range(0..3)];
     let value = Value::new(json).unwrap();
-    match rng.random_range(0..if has_lives { 16 } else { 12 }) {
+    match rng.random_range(0..if has_incarnations { 16 } else { 12 }) {
         0 => drop(store.apply(delete(number, author, earlier))),
         1 => {
             let deadline = ttl_ms.map(|ttl_ms| Timestamp::from_ms(ms + ttl_ms));
@@ -63,7 +63,7 @@ fn step(store: &mut Store, rng: &mut ChaCha8Rng, ms: u64, has_lives: bool) {
         4 if ms.is_multiple_of(5) => {
             drop(store.release(&[slot_of(&key(number))].into_iter().collect()));
         }
-        kind @ 10.. if has_lives => {
+        kind @ 10.. if has_incarnations => {
             let expire = ttl_ms.map_or(Expire::Never, Expire::After);
             let mut request = ClientWrite::patch(key(number), random_patch(rng));
             request.options.if_exists = rng.random();
@@ -236,7 +236,7 @@ fn packed_and_unpacked_keys_behave_alike() {
                 it.newest(),
                 it.live_until(),
                 it.has_unpruned(),
-                it.unleased_content(),
+                it.original_content(),
             )
         });
         format!("{:?} {:?}", store.summary(), facts.collect::<Vec<_>>())

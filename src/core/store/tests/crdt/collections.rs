@@ -323,7 +323,7 @@ fn a_delete_hands_a_large_key_to_the_caller_and_keeps_a_later_member() {
 }
 
 #[test]
-fn a_large_key_expires_and_is_collected_in_steps_beside_its_next_life() {
+fn a_large_key_expires_and_is_collected_in_steps_beside_its_next_incarnation() {
     let kind = RedisType::Hash;
     for content in [Content::Tombstone, Content::Value(original(kind))] {
         let mut store = filled(kind, content);

@@ -53,7 +53,7 @@ impl TwoSites {
         let mut id = write_id([1, 2][at], ms);
         let now = id.timestamp;
         let context = PatchContext {
-            has_lives: true,
+            has_incarnations: true,
             has_strings: true,
             has_shares: true,
             ..PatchContext::of(id.writer)

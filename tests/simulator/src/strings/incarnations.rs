@@ -1,7 +1,7 @@
 //! The states that one key can have in one answer, by the rules of strings.
 //!
-//! A DEL or PUT erases the lives that began before it. Each other life has the text of its latest
-//! save, and the deadline of its latest lease. The life with the latest save or touch *leads*, and
+//! A DEL or PUT erases the incarnations that began before it. Each other incarnation has the text of its latest
+//! save, and the deadline of its latest TTL override. The incarnation with the latest save or touch *leads*, and
 //! gives the key's value even when it has expired.
 //!
 //! An answer must include some writes and may include others, so several states can be possible. A
@@ -20,9 +20,9 @@ use crate::reach::MARGIN_MS;
 /// A set of writes that includes the causes of each.
 pub(super) type Past = BTreeSet<WriteId>;
 
-/// A possible state of the leading life.
+/// A possible state of the leading incarnation.
 pub(super) struct Leader<'a> {
-    pub(super) life: WriteId,
+    pub(super) incarnation: WriteId,
     pub(super) save: &'a StringWrite<'a>,
     pub(super) deadline_ms: u64,
 }
@@ -66,7 +66,8 @@ impl<'a> Reading<'a> {
 
     pub(super) fn may_be_absent(&self) -> bool {
         let has_expired = |it: &Leader<'_>| it.deadline_ms <= *self.answer.time_ms.end();
-        self.lasting_lives().all(|it| self.may_be_erased(it, None))
+        self.lasting_incarnations()
+            .all(|it| self.may_be_erased(it, None))
             || self.leaders().iter().any(has_expired)
     }
 
@@ -76,30 +77,33 @@ impl<'a> Reading<'a> {
         match source.and_then(|save| Some((save, save.saved?.0))) {
             None if shown.is_none() => "string lost",
             None => "string invented",
-            Some((_, life)) if self.is_erased(life) => "erased string returned",
-            Some((save, life)) if self.is_replaced(save, life) => "overwritten string returned",
+            Some((_, incarnation)) if self.is_erased(incarnation) => "erased string returned",
+            Some((save, incarnation)) if self.is_replaced(save, incarnation) => {
+                "overwritten string returned"
+            }
             _ if self.leaders().iter().any(|it| it.save.text() == shown) => "expired string shown",
             _ => "outvoted string shown",
         }
     }
 
     fn leaders(&self) -> Vec<Leader<'a>> {
-        let rivals: Vec<_> = self.lasting_lives().collect();
+        let rivals: Vec<_> = self.lasting_incarnations().collect();
         let mut leaders = Vec::new();
         for &save in &self.possible {
-            let life = save.saved.map(|(life, _)| life);
-            let Some(life) = life.filter(|it| !self.is_replaced(save, *it) && !self.is_erased(*it))
+            let incarnation = save.saved.map(|(incarnation, _)| incarnation);
+            let Some(incarnation) =
+                incarnation.filter(|it| !self.is_replaced(save, *it) && !self.is_erased(*it))
             else {
                 continue;
             };
-            let rivals =
-                (rivals.iter()).filter(|it| **it != life && !self.may_be_erased(**it, Some(life)));
+            let rivals = (rivals.iter())
+                .filter(|it| **it != incarnation && !self.may_be_erased(**it, Some(incarnation)));
             let activities = rivals.filter_map(|rival| self.last(|it| it.is_active_in(*rival)));
             let to_beat = activities.max();
-            let terms = self.terms(save, life);
+            let terms = self.terms(save, incarnation);
             let terms = terms.filter(|it| Some(it.id.max(save.id)) >= to_beat);
             leaders.extend(terms.map(|it| Leader {
-                life,
+                incarnation,
                 save,
                 deadline_ms: it.deadline_ms,
             }));
@@ -107,17 +111,20 @@ impl<'a> Reading<'a> {
         leaders
     }
 
-    /// Returns the writes of which one gives `life` its deadline while it has the text of `save`.
+    /// Returns the writes of which one gives `incarnation` its deadline while it has the text of `save`.
     fn terms(
         &self,
         save: &StringWrite<'_>,
-        life: WriteId,
+        incarnation: WriteId,
     ) -> impl Iterator<Item = &StringWrite<'a>> {
-        let own = save.leased.contains(&life).then_some(save.id);
-        let last = self.last(|it| it.leased.contains(&life)).max(own);
+        let own = save.overridden.contains(&incarnation).then_some(save.id);
+        let last = self
+            .last(|it| it.overridden.contains(&incarnation))
+            .max(own);
         self.possible.iter().copied().filter(move |it| {
-            let is_lease = it.leased.contains(&life) && !it.replaces(save, life);
-            is_lease && Some(it.id) >= last || last.is_none() && it.id == save.id
+            let is_ttl_override =
+                it.overridden.contains(&incarnation) && !it.replaces(save, incarnation);
+            is_ttl_override && Some(it.id) >= last || last.is_none() && it.id == save.id
         })
     }
 
@@ -130,42 +137,46 @@ impl<'a> Reading<'a> {
             .max()
     }
 
-    /// Returns the lives that the answer must include, unless a DEL or PUT has erased them.
-    fn lasting_lives(&self) -> impl Iterator<Item = WriteId> {
-        let lives = self.required.iter().filter(|it| it.saves(it.id));
-        lives.map(|it| it.id).filter(|life| {
-            let saved = self.last(|it| it.saves(*life));
-            let ends = |it: &&StringWrite<'_>| it.ended.contains(life) && Some(it.id) > saved;
-            !(self.possible.iter().any(ends) || self.allows_merges && self.may_be_collected(*life))
+    /// Returns the incarnations that the answer must include, unless a DEL or PUT has erased them.
+    fn lasting_incarnations(&self) -> impl Iterator<Item = WriteId> {
+        let incarnations = self.required.iter().filter(|it| it.saves(it.id));
+        incarnations.map(|it| it.id).filter(|incarnation| {
+            let saved = self.last(|it| it.saves(*incarnation));
+            let ends =
+                |it: &&StringWrite<'_>| it.ended.contains(incarnation) && Some(it.id) > saved;
+            !(self.possible.iter().any(ends)
+                || self.allows_merges && self.may_be_collected(*incarnation))
         })
     }
 
-    /// True if some write erases `life`, and leaves the life `spared`, or else no life at all.
-    fn may_be_erased(&self, life: WriteId, spared: Option<WriteId>) -> bool {
-        let mut resets = self.possible.iter().filter(|it| it.erases(life));
+    /// True if some write erases `incarnation`, and leaves the incarnation `spared`, or else no incarnation at all.
+    fn may_be_erased(&self, incarnation: WriteId, spared: Option<WriteId>) -> bool {
+        let mut resets = self.possible.iter().filter(|it| it.erases(incarnation));
         resets.any(|it| match spared {
             Some(spared) => !it.erases(spared) || self.may_undo(spared, it),
             None => it.form == Form::Removal || self.allows_merges && self.may_be_collected(it.id),
         })
     }
 
-    fn is_replaced(&self, save: &StringWrite<'_>, life: WriteId) -> bool {
-        self.required.iter().any(|it| it.replaces(save, life))
+    fn is_replaced(&self, save: &StringWrite<'_>, incarnation: WriteId) -> bool {
+        self.required
+            .iter()
+            .any(|it| it.replaces(save, incarnation))
     }
 
-    fn is_erased(&self, life: WriteId) -> bool {
-        (self.required.iter()).any(|it| it.erases(life) && !self.may_undo(life, it))
+    fn is_erased(&self, incarnation: WriteId) -> bool {
+        (self.required.iter()).any(|it| it.erases(incarnation) && !self.may_undo(incarnation, it))
     }
 
     /// The price of a merge: true if `reset`, or a later one, may have been collected while the
-    /// first write of `life` was out of reach. A later save of the life earns no excuse.
-    fn may_undo(&self, life: WriteId, reset: &StringWrite<'_>) -> bool {
-        let first = self.possible.iter().filter(|it| it.id == life);
+    /// first write of `incarnation` was out of reach. A later save of the incarnation earns no excuse.
+    fn may_undo(&self, incarnation: WriteId, reset: &StringWrite<'_>) -> bool {
+        let first = self.possible.iter().filter(|it| it.id == incarnation);
         let mut separations = first.flat_map(|it| &it.excuses.separations);
         self.allows_merges
             && separations.any(|separation| {
                 let mut resets =
-                    (self.possible.iter()).filter(|it| it.erases(life) && it.id >= reset.id);
+                    (self.possible.iter()).filter(|it| it.erases(incarnation) && it.id >= reset.id);
                 resets.any(|it| {
                     let is_removal = it.form == Form::Removal;
                     let is_protected =
@@ -178,31 +189,34 @@ impl<'a> Reading<'a> {
             })
     }
 
-    /// The price of a merge: true if a replica may have collected `life` while it missed a write of
-    /// the key. For that replica, the life was ended, had expired, or had an expired leader.
-    fn may_be_collected(&self, life: WriteId) -> bool {
-        self.possible.iter().filter(|it| it.id >= life).any(|last| {
-            let end_ms = if last.ended.contains(&life) {
-                last.id.timestamp.ms()
-            } else {
-                last.deadline_ms
-            };
-            let is_missed = |it: &StringWrite<'_>| {
-                it.is_separated() || it.excuses.may_be_late && it.id.timestamp.ms() >= end_ms
-            };
-            let revives = |it: &StringWrite<'_>| {
-                if last.ended.contains(&life) {
-                    it.saves(life)
-                } else if last.is_active_in(life) {
-                    it.leased.contains(&life)
+    /// The price of a merge: true if a replica may have collected `incarnation` while it missed a write of
+    /// the key. For that replica, the incarnation was ended, had expired, or had an expired leader.
+    fn may_be_collected(&self, incarnation: WriteId) -> bool {
+        self.possible
+            .iter()
+            .filter(|it| it.id >= incarnation)
+            .any(|last| {
+                let end_ms = if last.ended.contains(&incarnation) {
+                    last.id.timestamp.ms()
                 } else {
-                    it.is_active_in(life)
-                }
-            };
-            end_ms != NEVER
-                && last.excuses.was_collected(end_ms..)
-                && self.possible.iter().any(|it| is_missed(it))
-                && self.last(|it| revives(it) && !is_missed(it)) <= Some(last.id)
-        })
+                    last.deadline_ms
+                };
+                let is_missed = |it: &StringWrite<'_>| {
+                    it.is_separated() || it.excuses.may_be_late && it.id.timestamp.ms() >= end_ms
+                };
+                let revives = |it: &StringWrite<'_>| {
+                    if last.ended.contains(&incarnation) {
+                        it.saves(incarnation)
+                    } else if last.is_active_in(incarnation) {
+                        it.overridden.contains(&incarnation)
+                    } else {
+                        it.is_active_in(incarnation)
+                    }
+                };
+                end_ms != NEVER
+                    && last.excuses.was_collected(end_ms..)
+                    && self.possible.iter().any(|it| is_missed(it))
+                    && self.last(|it| revives(it) && !is_missed(it)) <= Some(last.id)
+            })
     }
 }

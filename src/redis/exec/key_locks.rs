@@ -33,7 +33,7 @@ pub(crate) type KeyHash = u64;
 type Queues = HashMap<KeyHash, KeyQueue, BuildHasherDefault<Prehashed>>;
 
 #[derive(Debug)]
-pub(crate) struct KeyTurns {
+pub(crate) struct KeyLocks {
     table: Mutex<Table>,
     /// Its one permit is the right to claim.
     right: Arc<Semaphore>,
@@ -49,7 +49,7 @@ struct Table {
     claims: Option<Claims>,
 }
 
-impl Default for KeyTurns {
+impl Default for KeyLocks {
     fn default() -> Self {
         Self {
             table: Mutex::default(),
@@ -61,7 +61,7 @@ impl Default for KeyTurns {
 
 /// Commands of the same kind share a turn, unless it is exclusive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) enum TurnKind {
+pub(crate) enum KeyLockKind {
     #[default]
     Shared,
     Exclusive,
@@ -76,13 +76,13 @@ struct KeyQueue {
     holders: usize,
     /// The number of holders that are not [idle](Activity::Idle).
     active: usize,
-    kind: TurnKind,
+    kind: KeyLockKind,
     waiting: VecDeque<Arc<Waiter>>,
 }
 
 #[derive(Debug)]
 struct Waiter {
-    kind: TurnKind,
+    kind: KeyLockKind,
     /// The number of queues in which it waits. It changes only under the table's lock.
     keys_left: AtomicUsize,
     ready: Notify,
@@ -90,8 +90,8 @@ struct Waiter {
 
 /// A command's place at all its keys. Dropping it passes the turn on.
 #[derive(Debug)]
-pub(crate) struct Turn<'a> {
-    turns: &'a KeyTurns,
+pub(crate) struct KeyLockGuard<'a> {
+    key_locks: &'a KeyLocks,
     keys: Vec<KeyHash>,
     /// `None` if the turn began at once.
     waiter: Option<Arc<Waiter>>,
@@ -110,7 +110,7 @@ enum Activity {
     Blocked(Arc<Tenure>),
 }
 
-impl KeyTurns {
+impl KeyLocks {
     pub(crate) fn hashes<'k>(&self, keys: impl IntoIterator<Item = &'k Key>) -> Vec<KeyHash> {
         keys.into_iter()
             .map(|key| xxh3_64_with_seed(key.as_bytes(), self.seed))
@@ -122,7 +122,7 @@ impl KeyTurns {
         self.hashes(keys).into_iter().fold(0, KeyHash::wrapping_add)
     }
 
-    pub(crate) fn join(&self, mut keys: Vec<KeyHash>, kind: TurnKind) -> Turn<'_> {
+    pub(crate) fn join(&self, mut keys: Vec<KeyHash>, kind: KeyLockKind) -> KeyLockGuard<'_> {
         keys.sort_unstable();
         keys.dedup();
         let mut waiter = None;
@@ -145,8 +145,8 @@ impl KeyTurns {
             None => table.activate(&keys),
             Some(_) => Activity::Idle,
         };
-        Turn {
-            turns: self,
+        KeyLockGuard {
+            key_locks: self,
             keys,
             waiter,
             activity: activity.into(),
@@ -161,8 +161,8 @@ impl KeyTurns {
 
 impl KeyQueue {
     /// Adds a holder, unless it conflicts with the present ones.
-    fn admit(&mut self, kind: TurnKind) -> bool {
-        let is_free = self.holders == 0 || self.kind == kind && kind != TurnKind::Exclusive;
+    fn admit(&mut self, kind: KeyLockKind) -> bool {
+        let is_free = self.holders == 0 || self.kind == kind && kind != KeyLockKind::Exclusive;
         if is_free {
             self.holders += 1;
             self.kind = kind;
@@ -187,13 +187,13 @@ impl KeyQueue {
     }
 }
 
-impl Turn<'_> {
+impl KeyLockGuard<'_> {
     /// Returns the length of the longest queue behind a turn that has had to wait itself.
     pub(crate) fn followers(&self) -> usize {
         if self.waiter.is_none() {
             return 0;
         }
-        let table = self.turns.lock();
+        let table = self.key_locks.lock();
         let queues = self.keys.iter().filter_map(|it| table.queues.get(it));
         queues.map(|it| it.waiting.len()).max().unwrap_or(0)
     }
@@ -204,9 +204,9 @@ impl Turn<'_> {
     }
 }
 
-impl Drop for Turn<'_> {
+impl Drop for KeyLockGuard<'_> {
     fn drop(&mut self) {
-        let mut table = self.turns.lock();
+        let mut table = self.key_locks.lock();
         table.deactivate(&self.keys, self.activity.get_mut());
         if let Some(tenure) = self.tenure.get() {
             table.end_claims(tenure);
@@ -250,24 +250,27 @@ mod tests {
 
     use super::*;
 
-    fn starts(turn: &Turn) -> bool {
-        turn.start()
+    fn starts(key_lock: &KeyLockGuard) -> bool {
+        key_lock
+            .start()
             .is_none_or(|wait| wait.now_or_never().is_some())
     }
 
     #[test]
     fn later_readers_do_not_overtake_a_transaction() {
-        let turns = KeyTurns::default();
+        let key_locks = KeyLocks::default();
         let readers = [
-            turns.join(vec![1], TurnKind::Shared),
-            turns.join(vec![1], TurnKind::Shared),
+            key_locks.join(vec![1], KeyLockKind::Shared),
+            key_locks.join(vec![1], KeyLockKind::Shared),
         ];
-        let transaction = turns.join(vec![2, 1, 2], TurnKind::Exclusive);
+        let transaction = key_locks.join(vec![2, 1, 2], KeyLockKind::Exclusive);
         let later = [
-            turns.join(vec![1], TurnKind::Shared),
-            turns.join(vec![2, 1], TurnKind::Shared),
+            key_locks.join(vec![1], KeyLockKind::Shared),
+            key_locks.join(vec![2, 1], KeyLockKind::Shared),
         ];
-        assert!(readers.iter().all(starts) && starts(&turns.join(vec![3], TurnKind::Exclusive)));
+        assert!(
+            readers.iter().all(starts) && starts(&key_locks.join(vec![3], KeyLockKind::Exclusive))
+        );
         assert!(!starts(&transaction) && !later.iter().any(starts));
 
         drop(readers);
@@ -275,18 +278,18 @@ mod tests {
         drop(transaction);
         assert!(later.iter().all(starts));
         drop(later);
-        assert!(turns.lock().queues.is_empty());
+        assert!(key_locks.lock().queues.is_empty());
     }
 
     #[test]
     fn a_command_that_gives_up_frees_the_keys_that_it_held_and_awaited() {
-        let turns = KeyTurns::default();
-        let reader = turns.join(vec![1], TurnKind::Shared);
-        let impatient = turns.join(vec![1, 2], TurnKind::Exclusive);
-        let later = turns.join(vec![1, 2], TurnKind::Shared);
+        let key_locks = KeyLocks::default();
+        let reader = key_locks.join(vec![1], KeyLockKind::Shared);
+        let impatient = key_locks.join(vec![1, 2], KeyLockKind::Exclusive);
+        let later = key_locks.join(vec![1, 2], KeyLockKind::Shared);
         drop(impatient);
         assert!(starts(&later));
         drop((reader, later));
-        assert!(turns.lock().queues.is_empty());
+        assert!(key_locks.lock().queues.is_empty());
     }
 }

@@ -62,7 +62,7 @@ impl Story {
     }
 
     pub(super) fn new() -> Self {
-        Self::at(Level::Lives)
+        Self::at(Level::Incarnations)
     }
 
     pub(super) fn raise(&mut self, level: Level) {
@@ -70,7 +70,7 @@ impl Story {
             node.allow_level(Level::HIGHEST);
             node.at(self.now).raise_level(level).unwrap();
             // The harness has no fragments, which the repairs of later protocols may ask for.
-            node.allow_level(Level::Lives);
+            node.allow_level(Level::Incarnations);
         }
     }
 

@@ -13,9 +13,9 @@ use std::sync::Arc;
 use super::checks::{Interference, OpenChecks};
 use super::effect::{Commit, Effects, GateEffect, PendingWrite, WriteCheck};
 use super::node_state::NodeState;
+use super::patch_queues::PatchQueues;
 use super::request::{ClientOutcome, ReplyChannel};
-use super::room::{Room, RoomReport};
-use super::turns::Turns;
+use super::room::{RoomReport, SpaceReservations};
 use crate::core::accounting::databases::is_redis_key;
 use crate::core::accounting::weights::put_weight_max;
 use crate::core::clock::wall_time::WallTime;
@@ -36,10 +36,10 @@ const WAITING_MAX: usize = 16_384;
 
 /// The writes between their admission and their write ID.
 #[derive(Debug)]
-pub(super) struct Writing<C> {
+pub(super) struct WritePipeline<C> {
     checks: OpenChecks,
-    turns: Turns<Box<PendingWrite<C>>>,
-    room: Room,
+    patch_queues: PatchQueues<Box<PendingWrite<C>>>,
+    room: SpaceReservations,
     max_drift_ms: u64,
 }
 
@@ -58,12 +58,12 @@ impl<C> WriteContext<'_, '_, C> {
     }
 }
 
-impl<C: ReplyChannel> Writing<C> {
+impl<C: ReplyChannel> WritePipeline<C> {
     pub(super) fn new(max_drift_ms: u64, roles: KeyRoles) -> Self {
         Self {
             checks: OpenChecks::default(),
-            turns: Turns::default(),
-            room: Room::new(roles),
+            patch_queues: PatchQueues::default(),
+            room: SpaceReservations::new(roles),
             max_drift_ms,
         }
     }
@@ -90,13 +90,13 @@ impl<C: ReplyChannel> Writing<C> {
         if !takes_turns(&pending.write) {
             return self.check_next(Some(Box::new(pending)), context);
         }
-        if self.turns.waiting() >= WAITING_MAX {
+        if self.patch_queues.waiting() >= WAITING_MAX {
             return context
                 .effects
                 .refuse(pending.reply, ClientRefusal::Overloaded);
         }
-        let level = if pending.write.options.needs_lives() {
-            Level::Lives
+        let level = if pending.write.options.needs_incarnations() {
+            Level::Incarnations
         } else {
             Level::Mergeable
         };
@@ -107,7 +107,7 @@ impl<C: ReplyChannel> Writing<C> {
                 .refuse(pending.reply, ClientRefusal::LevelBlocked(blockers));
         }
         let key = pending.write.key.clone();
-        let first = self.turns.join(&key, Box::new(pending));
+        let first = self.patch_queues.join(&key, Box::new(pending));
         self.check_next(first, context);
     }
 
@@ -197,13 +197,13 @@ impl<C: ReplyChannel> Writing<C> {
         self.room.update(report);
     }
 
-    pub(super) fn room(&self) -> &Room {
+    pub(super) fn room(&self) -> &SpaceReservations {
         &self.room
     }
 
     /// Returns the number of patches whose turn has not begun.
     pub(super) fn waiting(&self) -> usize {
-        self.turns.waiting()
+        self.patch_queues.waiting()
     }
 
     /// Has the store check `next`. Passes its turn on while the node has no writer.
@@ -220,7 +220,7 @@ impl<C: ReplyChannel> Writing<C> {
                 return context.effects.push(GateEffect::Check(WriteCheck {
                     context: patch_context,
                     stamp: self.checks.begin(key),
-                    followers: self.turns.followers(key),
+                    followers: self.patch_queues.followers(key),
                     pending,
                 }));
             }
@@ -231,7 +231,7 @@ impl<C: ReplyChannel> Writing<C> {
 
     /// Ends the turn of `write`, if it has one. Returns the patch whose turn begins.
     fn end_turn(&mut self, write: &ClientWrite) -> Option<Box<PendingWrite<C>>> {
-        takes_turns(write).then(|| self.turns.pass(&write.key))?
+        takes_turns(write).then(|| self.patch_queues.pass(&write.key))?
     }
 
     /// Makes a checked write, and then as many of its `followers` as its plan serves. Returns the
@@ -440,7 +440,10 @@ fn claim_disk_for_copy(
     role: GroupRole,
     node: &mut NodeState<'_>,
 ) -> Option<ClientRefusal> {
-    let copy = plan.leases.iter().find_map(|(_, copy)| copy.as_ref())?;
+    let copy = plan
+        .ttl_overrides
+        .iter()
+        .find_map(|(_, copy)| copy.as_ref())?;
     let sizes = std::iter::once(copy.size());
     let has_room = node.replica.claim_room(sizes, role);
     (!has_room).then_some(ClientRefusal::StoreFull)

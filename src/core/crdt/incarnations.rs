@@ -1,26 +1,26 @@
-//! Decides which life gives a key its whole value, and when each part of the key expires.
+//! Decides which incarnation gives a key its whole value, and when each part of the key expires.
 //!
 //! That value is the version's, unless one of the [`Strings`] leads. For the parts, the leading
 //! string then takes the version's place.
 //!
-//! A lease overrides the deadline of its life. It extends the version only if it has a copy of the
+//! A TTL override overrides the deadline of its incarnation. It extends the version only if it has a copy of the
 //! value, and reads then use that copy. Replicas thus agree whether or not they had removed the
-//! version's own value when the lease arrived.
+//! version's own value when the TTL override arrived.
 
-pub(super) mod leases;
 pub(super) mod strings;
+pub(super) mod ttl_overrides;
 
 use std::sync::Arc;
 
-use self::leases::{Lease, Leases, ValueCopy};
-use self::strings::{Leader, StringLife, Strings};
+use self::strings::{StringIncarnation, Strings, WinningString};
+use self::ttl_overrides::{TtlOverride, TtlOverrides, ValueCopy};
 use super::CellHeader;
 use super::stored::StoredCell;
 use crate::core::accounting::weights;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::WriteId;
 use crate::core::write::cell::{Cell, CellContent, CellName, NameRef};
-use crate::core::write::life::Life;
+use crate::core::write::incarnation::Incarnation;
 use crate::core::write::value::OptionalValue;
 use crate::core::write::{Content, Value, Version};
 
@@ -44,15 +44,15 @@ impl OwnVersion {
     }
 }
 
-/// The state of the version or the leading string under its lease.
+/// The state of the version or the leading string under its TTL override.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Term {
+pub(super) struct ValueLifetime {
     /// Zero without a version and for a DELETE, and [`Timestamp::MAX`] if there is no deadline.
     pub(super) deadline: Timestamp,
     pub(super) has_value: bool,
 }
 
-impl Term {
+impl ValueLifetime {
     /// Returns the time from which the version has no value: zero if it has none.
     pub(super) fn live_until(self) -> Timestamp {
         if self.has_value {
@@ -70,38 +70,38 @@ impl Term {
 
 /// The source of a cell's deadline.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Ruler {
+pub(super) enum DeadlineSource {
     /// The cell expires with the version, because its patch required the key to exist.
     VersionByBasis,
     /// The cell expires with the version, because it is dated before the version's deadline.
     VersionByDate,
-    /// The cell expires with its own life.
-    Life,
+    /// The cell expires with its own incarnation.
+    Incarnation,
 }
 
-/// The version, the leases and the strings of one key.
+/// The version, the TTL overrides and the strings of one key.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Lives {
+pub(super) struct Incarnations {
     version: Option<OwnVersion>,
-    leases: Leases,
+    ttl_overrides: TtlOverrides,
     /// `None` while the key has no string cell.
     strings: Option<Box<Strings>>,
 }
 
 /// Changes.
-impl Lives {
-    /// Reverses [`Lives::lone_string`].
-    pub(super) fn of_lone_string(cell: Cell, lease: Option<Lease>) -> Self {
-        let mut lives = Self {
+impl Incarnations {
+    /// Reverses [`Incarnations::lone_string`].
+    pub(super) fn of_lone_string(cell: Cell, ttl_override: Option<TtlOverride>) -> Self {
+        let mut incarnations = Self {
             version: match cell.name {
                 CellName::Rewrite(id) => Some(OwnVersion::rewritten(id)),
                 _ => None,
             },
-            leases: lease.map_or_else(Leases::default, Leases::One),
+            ttl_overrides: ttl_override.map_or_else(TtlOverrides::default, TtlOverrides::One),
             strings: None,
         };
-        lives.insert(cell.into());
-        lives
+        incarnations.insert(cell.into());
+        incarnations
     }
 
     /// Adopts the key's new version, and erases the cells that are older than it.
@@ -114,8 +114,8 @@ impl Lives {
             },
             value: OptionalValue::new(version.content.value().cloned()),
         });
-        if let Some(version) = version.filter(|_| self.leases.len() > 0) {
-            self.leases.erase_before(version.id);
+        if let Some(version) = version.filter(|_| self.ttl_overrides.len() > 0) {
+            self.ttl_overrides.erase_before(version.id);
         }
         if let Some(mut strings) = self.strings.take() {
             strings.retain_admitted(|cell| self.admits(cell));
@@ -124,28 +124,28 @@ impl Lives {
         }
     }
 
-    /// Stores a lease or a string, in place of any with its name.
+    /// Stores a TTL override or a string, in place of any with its name.
     pub(super) fn insert(&mut self, cell: Arc<Cell>) {
         match cell.name {
-            CellName::Lease(life) => self.set_lease(life, &cell),
+            CellName::TtlOverride(incarnation) => self.set_ttl_override(incarnation, &cell),
             _ => self.strings.get_or_insert_default().insert(cell),
         }
         self.review_strings();
     }
 
-    /// Removes a lease or a string.
+    /// Removes a TTL override or a string.
     pub(super) fn remove(&mut self, name: &CellName) {
-        if let CellName::Lease(life) = name {
-            self.leases.remove(*life);
+        if let CellName::TtlOverride(incarnation) = name {
+            self.ttl_overrides.remove(*incarnation);
         } else if let Some(strings) = &mut self.strings {
             strings.remove(name);
         }
         self.review_strings();
     }
 
-    /// See [`Leases::set_used`].
-    pub(super) fn set_lease_used(&mut self, life: Life, is_used: bool) {
-        self.leases.set_used(life, is_used);
+    /// See [`TtlOverrides::set_used`].
+    pub(super) fn set_ttl_override_used(&mut self, incarnation: Incarnation, is_used: bool) {
+        self.ttl_overrides.set_used(incarnation, is_used);
     }
 
     /// Frees the value that a rewrite has replaced, and finds the leader.
@@ -155,34 +155,39 @@ impl Lives {
         };
         if let Some(version) = self.version.as_mut().filter(|_| strings.has_rewrite()) {
             *version = OwnVersion::rewritten(version.id);
-            self.leases
-                .set_copy(Life::begun_by(version.id), ValueCopy::Missing);
+            self.ttl_overrides
+                .set_copy(Incarnation::begun_by(version.id), ValueCopy::Missing);
         }
-        strings.elect(&self.leases, self.version_lease().map(|it| it.id));
+        strings.elect(
+            &self.ttl_overrides,
+            self.version_ttl_override().map(|it| it.id),
+        );
         self.strings = Some(strings);
     }
 
-    /// Stores the lease in `cell`, in place of any other of this life.
-    fn set_lease(&mut self, life: Life, cell: &Cell) {
+    /// Stores the TTL override in `cell`, in place of any other of this incarnation.
+    fn set_ttl_override(&mut self, incarnation: Incarnation, cell: &Cell) {
         // All copies are equal, so one buffer serves for them.
         let present = self
             .version_value()
-            .filter(|_| self.version_life() == Some(life));
-        let lease = Lease {
-            life,
+            .filter(|_| self.version_incarnation() == Some(incarnation));
+        let ttl_override = TtlOverride {
+            incarnation,
             id: cell.id,
             deadline: cell.deadline.unwrap_or(Timestamp::MAX),
             copy: match &cell.content {
-                CellContent::Lease(Some(copy)) => ValueCopy::Held(present.unwrap_or(copy).clone()),
+                CellContent::TtlOverride(Some(copy)) => {
+                    ValueCopy::Held(present.unwrap_or(copy).clone())
+                }
                 CellContent::Expired => ValueCopy::Removed,
                 _ => ValueCopy::Missing,
             },
         };
-        self.leases.set(lease);
+        self.ttl_overrides.set(ttl_override);
     }
 
     /// Removes the version's value and each copy, if its own deadline is at most `upto`. A value
-    /// whose lease has ended earlier stays, because a later lease may lack a copy.
+    /// whose TTL override has ended earlier stays, because a later TTL override may lack a copy.
     pub(super) fn expire(&mut self, upto: Timestamp) {
         let is_due = |deadline| deadline <= upto && deadline < Timestamp::MAX;
         if let Some(version) = self.version.as_mut().filter(|it| is_due(it.deadline)) {
@@ -191,15 +196,18 @@ impl Lives {
         if let Some(strings) = &mut self.strings {
             strings.expire(is_due);
         }
-        let due = self.leases.with_copies().filter(|it| is_due(it.deadline));
-        for life in due.map(|it| it.life).collect::<Vec<_>>() {
-            self.leases.set_copy(life, ValueCopy::Removed);
+        let due = self
+            .ttl_overrides
+            .with_copies()
+            .filter(|it| is_due(it.deadline));
+        for incarnation in due.map(|it| it.incarnation).collect::<Vec<_>>() {
+            self.ttl_overrides.set_copy(incarnation, ValueCopy::Removed);
         }
     }
 }
 
 /// Queries.
-impl Lives {
+impl Incarnations {
     pub(super) fn is_empty(&self) -> bool {
         self.version.is_none() && self.cell_count() == 0
     }
@@ -208,11 +216,11 @@ impl Lives {
         self.version.as_ref().map(|it| it.id)
     }
 
-    /// Returns the life of the version, unless there is none or it is a DELETE.
-    pub(super) fn version_life(&self) -> Option<Life> {
+    /// Returns the incarnation of the version, unless there is none or it is a DELETE.
+    pub(super) fn version_incarnation(&self) -> Option<Incarnation> {
         let put = self.version.as_ref();
         let put = put.filter(|it| it.deadline > Timestamp::ZERO)?;
-        Some(Life::begun_by(put.id))
+        Some(Incarnation::begun_by(put.id))
     }
 
     /// True if the version is later than a cell with this first write ID.
@@ -228,28 +236,28 @@ impl Lives {
         }
     }
 
-    pub(super) fn leases(&self) -> &Leases {
-        &self.leases
+    pub(super) fn ttl_overrides(&self) -> &TtlOverrides {
+        &self.ttl_overrides
     }
 
-    pub(super) fn lease(&self, life: Life) -> Option<&Lease> {
-        self.leases.get(life)
+    pub(super) fn ttl_override(&self, incarnation: Incarnation) -> Option<&TtlOverride> {
+        self.ttl_overrides.get(incarnation)
     }
 
-    /// Returns the lease that overrides the version's deadline and value.
-    fn version_lease(&self) -> Option<&Lease> {
-        let lease = self.lease(self.version_life()?);
-        lease.filter(|it| !matches!(it.copy, ValueCopy::Missing))
+    /// Returns the TTL override that overrides the version's deadline and value.
+    fn version_ttl_override(&self) -> Option<&TtlOverride> {
+        let ttl_override = self.ttl_override(self.version_incarnation()?);
+        ttl_override.filter(|it| !matches!(it.copy, ValueCopy::Missing))
     }
 
-    /// Returns the life of [`Lives::value`].
-    pub(super) fn leading_life(&self) -> Option<Life> {
+    /// Returns the incarnation of [`Incarnations::value`].
+    pub(super) fn leading_incarnation(&self) -> Option<Incarnation> {
         self.leader()
-            .map(|it| it.life)
-            .or_else(|| self.version_life())
+            .map(|it| it.incarnation)
+            .or_else(|| self.version_incarnation())
     }
 
-    /// Returns the write of [`Lives::value`].
+    /// Returns the write of [`Incarnations::value`].
     pub(super) fn value_id(&self) -> Option<WriteId> {
         self.leader()
             .map(|it| it.cell.id)
@@ -265,20 +273,20 @@ impl Lives {
     }
 
     fn version_value(&self) -> Option<&Value> {
-        match self.version_lease() {
-            Some(lease) => lease.held(),
+        match self.version_ttl_override() {
+            Some(ttl_override) => ttl_override.held(),
             None => self.version.as_ref()?.value.get(),
         }
     }
 
-    /// Like [`Lives::value`], unless the value has expired at `now`.
+    /// Like [`Incarnations::value`], unless the value has expired at `now`.
     pub(super) fn value_at(&self, now: Timestamp) -> Option<&Value> {
         self.value().filter(|_| now < self.term().deadline)
     }
 
-    pub(super) fn term(&self) -> Term {
+    pub(super) fn term(&self) -> ValueLifetime {
         match self.leader() {
-            Some(leader) => Term {
+            Some(leader) => ValueLifetime {
                 deadline: leader.deadline,
                 has_value: !leader.is_removed,
             },
@@ -286,23 +294,25 @@ impl Lives {
         }
     }
 
-    /// Returns the GC horizon from which no concurrent write can extend the version's life.
+    /// Returns the GC horizon from which no concurrent write can extend the version's incarnation.
     pub(super) fn version_due_at(&self) -> Option<Timestamp> {
         let id = self.version_id()?;
-        // The lease may have shortened the life, and a concurrent touch may still undo that.
-        let written = self.lease(Life::begun_by(id)).map_or(id, |lease| lease.id);
+        // The TTL override may have shortened the incarnation, and a concurrent touch may still undo that.
+        let written = self
+            .ttl_override(Incarnation::begun_by(id))
+            .map_or(id, |ttl_override| ttl_override.id);
         let own = written.timestamp.max(self.version_term().deadline);
-        let rewrite = self.string_lives().find(|it| it.is_rewrite());
-        Some(rewrite.map_or(own, StringLife::due_at))
+        let rewrite = self.string_incarnations().find(|it| it.is_rewrite());
+        Some(rewrite.map_or(own, StringIncarnation::due_at))
     }
 
-    fn version_term(&self) -> Term {
-        let (deadline, has_value) = match (self.version_lease(), &self.version) {
-            (Some(lease), _) => (lease.deadline, lease.held().is_some()),
+    fn version_term(&self) -> ValueLifetime {
+        let (deadline, has_value) = match (self.version_ttl_override(), &self.version) {
+            (Some(ttl_override), _) => (ttl_override.deadline, ttl_override.held().is_some()),
             (None, Some(version)) => (version.deadline, version.value.get().is_some()),
             (None, None) => (Timestamp::ZERO, false),
         };
-        Term {
+        ValueLifetime {
             deadline,
             has_value,
         }
@@ -310,15 +320,15 @@ impl Lives {
 
     /// Returns the value and the deadline for the record of a PUT. Without a value, it is expired.
     pub(super) fn record_content(&self) -> Option<(Option<&Value>, Timestamp)> {
-        self.version_life()
+        self.version_incarnation()
             .map(|_| (self.value(), self.term().deadline))
     }
 
-    /// Returns the version's own content, if a lease or a string overrides it.
-    pub(super) fn unleased_content(&self) -> Option<Content> {
-        let is_overridden = self.version_lease().is_some() || self.leader().is_some();
+    /// Returns the version's own content, if a TTL override or a string overrides it.
+    pub(super) fn original_content(&self) -> Option<Content> {
+        let is_overridden = self.version_ttl_override().is_some() || self.leader().is_some();
         let version = self
-            .version_life()
+            .version_incarnation()
             .and(self.version.as_ref())
             .filter(|_| is_overridden)?;
         Some(match (version.value.get().cloned(), version.deadline) {
@@ -329,31 +339,34 @@ impl Lives {
     }
 
     /// Returns the source of the deadline of a cell that is no tombstone.
-    pub(super) fn ruler(&self, cell: &StoredCell) -> Ruler {
+    pub(super) fn ruler(&self, cell: &StoredCell) -> DeadlineSource {
         match cell.tag() {
-            Some(tag) if tag.basis.binds_to(self.version_id()) => Ruler::VersionByBasis,
-            Some(_) if cell.first_id().timestamp < self.term().deadline => Ruler::VersionByDate,
-            _ => Ruler::Life,
+            Some(tag) if tag.basis.binds_to(self.version_id()) => DeadlineSource::VersionByBasis,
+            Some(_) if cell.first_id().timestamp < self.term().deadline => {
+                DeadlineSource::VersionByDate
+            }
+            _ => DeadlineSource::Incarnation,
         }
     }
 
-    /// Returns the time at which a part expires. `own` is the deadline that it has without a lease.
+    /// Returns the time at which a part expires. `own` is the deadline that it has without a TTL override.
     pub(super) fn deadline_of(
         &self,
-        life: Life,
+        incarnation: Incarnation,
         follows_version: bool,
         own: Timestamp,
     ) -> Timestamp {
         if follows_version {
             self.term().deadline
         } else {
-            self.lease(life).map_or(own, |lease| lease.deadline)
+            self.ttl_override(incarnation)
+                .map_or(own, |ttl_override| ttl_override.deadline)
         }
     }
 
-    /// Returns the memory of the further leases and of the strings, without any value.
+    /// Returns the memory of the further TTL overrides and of the strings, without any value.
     pub(super) fn structure_weight(&self) -> usize {
-        self.leases.weight() + self.strings.as_deref().map_or(0, Strings::weight)
+        self.ttl_overrides.weight() + self.strings.as_deref().map_or(0, Strings::weight)
     }
 
     /// Returns the memory of the values that the version's record lacks.
@@ -361,14 +374,14 @@ impl Lives {
         let weight = |value: &Value| weights::allocation(value.size());
         let own = self.version.as_ref().and_then(|it| it.value.get());
         let mut sum = self.version_value().or(own).map_or(0, weight);
-        for lease in self
-            .leases
+        for ttl_override in self
+            .ttl_overrides
             .with_copies()
-            .filter(|it| Some(it.life) != self.version_life())
+            .filter(|it| Some(it.incarnation) != self.version_incarnation())
         {
-            sum += lease.held().map_or(0, weight);
+            sum += ttl_override.held().map_or(0, weight);
         }
-        for string in self.string_lives() {
+        for string in self.string_incarnations() {
             sum += string.cell.value().map_or(0, weight);
         }
         sum - self.record_content().and_then(|it| it.0).map_or(0, weight)
@@ -376,27 +389,29 @@ impl Lives {
 }
 
 /// The strings.
-impl Lives {
+impl Incarnations {
     pub(super) fn strings(&self) -> Option<&Strings> {
         self.strings.as_deref()
     }
 
-    pub(super) fn string_lives(&self) -> impl Iterator<Item = StringLife<'_>> {
-        self.strings.iter().flat_map(|it| it.lives(&self.leases))
+    pub(super) fn string_incarnations(&self) -> impl Iterator<Item = StringIncarnation<'_>> {
+        self.strings
+            .iter()
+            .flat_map(|it| it.incarnations(&self.ttl_overrides))
     }
 
     /// See [`Strings::rivals`].
     pub(super) fn rivals(&self, now: Timestamp) -> impl Iterator<Item = &CellName> {
         self.strings
             .iter()
-            .flat_map(move |it| it.rivals(&self.leases, now))
+            .flat_map(move |it| it.rivals(&self.ttl_overrides, now))
     }
 
-    pub(super) fn leader(&self) -> Option<&Leader> {
+    pub(super) fn leader(&self) -> Option<&WinningString> {
         self.strings.as_ref()?.leader()
     }
 
-    /// True if a string leads whose life is not the version's.
+    /// True if a string leads whose incarnation is not the version's.
     pub(super) fn is_version_outvoted(&self) -> bool {
         self.leader()
             .is_some_and(|it| matches!(it.cell.name, CellName::String(_)))
@@ -407,22 +422,22 @@ impl Lives {
         self.leader().is_some() || self.value().is_some_and(Value::is_raw)
     }
 
-    /// Returns the string and its lease, if there is nothing else but a version that it rewrites.
-    pub(super) fn lone_string(&self) -> Option<(&Leader, Option<&Lease>)> {
+    /// Returns the string and its TTL override, if there is nothing else but a version that it rewrites.
+    pub(super) fn lone_string(&self) -> Option<(&WinningString, Option<&TtlOverride>)> {
         let leader = self.leader()?;
-        let lease = self
-            .lease(leader.life)
+        let ttl_override = self
+            .ttl_override(leader.incarnation)
             .filter(|it| matches!(it.copy, ValueCopy::Missing));
-        let is_alone = self.cell_count() == 1 + usize::from(lease.is_some())
+        let is_alone = self.cell_count() == 1 + usize::from(ttl_override.is_some())
             && self.version.is_none() == self.is_version_outvoted();
-        is_alone.then_some((leader, lease))
+        is_alone.then_some((leader, ttl_override))
     }
 }
 
-/// The leases and the strings as cells, in the order of their names.
-impl Lives {
+/// The TTL overrides and the strings as cells, in the order of their names.
+impl Incarnations {
     pub(super) fn cell_count(&self) -> usize {
-        self.leases.len() + self.strings().map_or(0, Strings::len)
+        self.ttl_overrides.len() + self.strings().map_or(0, Strings::len)
     }
 
     /// Iterates over the cells beyond `after`, but may omit those that are not later than `since`.
@@ -431,20 +446,22 @@ impl Lives {
         after: Option<NameRef<'a>>,
         since: Option<Timestamp>,
     ) -> impl Iterator<Item = Arc<Cell>> {
-        let start = after.map_or(0, |it| self.leases.count_upto(it));
+        let start = after.map_or(0, |it| self.ttl_overrides.count_upto(it));
         let strings = self
             .strings
             .iter()
             .flat_map(move |it| it.written_since(after, since));
-        let leases = self.leases.written_since(start, since);
-        leases.map(Lease::to_cell).chain(strings.cloned())
+        let ttl_overrides = self.ttl_overrides.written_since(start, since);
+        ttl_overrides
+            .map(TtlOverride::to_cell)
+            .chain(strings.cloned())
     }
 
     pub(super) fn headers_after<'a>(
         &'a self,
         after: Option<NameRef<'a>>,
     ) -> impl Iterator<Item = CellHeader<'a>> {
-        let start = after.map_or(0, |it| self.leases.count_upto(it));
+        let start = after.map_or(0, |it| self.ttl_overrides.count_upto(it));
         let strings = self
             .strings
             .iter()
@@ -453,15 +470,15 @@ impl Lives {
             name: (&it.name).into(),
             first_id: it.first_id(),
         });
-        self.leases
+        self.ttl_overrides
             .written_since(start, None)
-            .map(Lease::header)
+            .map(TtlOverride::header)
             .chain(strings)
     }
 
     /// Passes some of the cells' writes to `visit`, including the latest of each writer.
     pub(super) fn visit_ids(&self, mut visit: impl FnMut(WriteId)) {
-        self.leases.visit_ids(&mut visit);
+        self.ttl_overrides.visit_ids(&mut visit);
         if let Some(strings) = &self.strings {
             strings.visit_ids(visit);
         }
@@ -469,14 +486,14 @@ impl Lives {
 
     pub(super) fn get(&self, name: &CellName) -> Option<Arc<Cell>> {
         match name {
-            CellName::Lease(life) => Some(self.lease(*life)?.to_cell()),
+            CellName::TtlOverride(incarnation) => Some(self.ttl_override(*incarnation)?.to_cell()),
             _ => self.strings()?.get(name).cloned(),
         }
     }
 
     pub(super) fn id_of(&self, name: &CellName) -> Option<WriteId> {
         match name {
-            CellName::Lease(life) => Some(self.lease(*life)?.id),
+            CellName::TtlOverride(incarnation) => Some(self.ttl_override(*incarnation)?.id),
             _ => self.get(name).map(|it| it.id),
         }
     }

@@ -64,7 +64,7 @@ use crate::messages::causality::SpanHandle;
 
 type BatchResults = Vec<Result<KeyOutcome, ServiceError>>;
 
-/// The state of one of a [`SharedClient`]'s callers.
+/// The state of one of a [`NodeSession`]'s callers.
 #[derive(Debug, Default)]
 pub(crate) struct Caller {
     /// While this is set, no key expires for the caller, and its times to live count from then.
@@ -115,9 +115,9 @@ impl Caller {
     }
 }
 
-/// One thread's access to the node's shared causal client.
+/// One thread's access to the node's causal session.
 #[derive(Debug, Clone)]
-pub(crate) struct SharedClient {
+pub(crate) struct NodeSession {
     router: Router,
     shared: SharedMetadata,
     /// `None` without a site.
@@ -127,7 +127,7 @@ pub(crate) struct SharedClient {
     known_level: Rc<Cell<Level>>,
 }
 
-impl SharedClient {
+impl NodeSession {
     pub(crate) fn new(mut router: Router, shared: SharedMetadata) -> Self {
         router.forwarder.policy = RoutingPolicy::SHARED_METADATA;
         router.forwarder.slow_owners = Some(shared.slow_owners.clone());
@@ -207,7 +207,7 @@ impl SharedClient {
         Ok(self.known_level.get() >= level)
     }
 
-    /// Like [`SharedClient::has_strings`], as of its latest call.
+    /// Like [`NodeSession::has_strings`], as of its latest call.
     pub(crate) fn is_known_to_have_strings(&self) -> bool {
         self.known_level.get() >= Level::Strings
     }

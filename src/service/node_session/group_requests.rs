@@ -7,7 +7,7 @@ use std::slice;
 
 use super::group::{Group, StepCause};
 use super::retries::ATTEMPT_WAIT_MS;
-use super::{BatchResults, Caller, SharedClient};
+use super::{BatchResults, Caller, NodeSession};
 use crate::core::clock::Clock;
 use crate::core::gate::GroupRequest;
 use crate::core::id::writer::ShardRange;
@@ -32,7 +32,7 @@ const LAG_MAX_MS: Millis = 1_000;
 const FULL_MS: Millis = 600_000;
 
 /// Opening.
-impl SharedClient {
+impl NodeSession {
     /// Opens the caller's group, or opens it again, and pins its time unless it has one.
     pub(crate) async fn open_group(&self, caller: &mut Caller) -> Result<(), ServiceError> {
         self.retry(caller, async |context, caller| {
@@ -123,8 +123,8 @@ impl SharedClient {
 }
 
 /// Requests.
-impl SharedClient {
-    /// Like [`SharedClient::kvs`], for a caller with a group.
+impl NodeSession {
+    /// Like [`NodeSession::kvs`], for a caller with a group.
     pub(super) async fn kvs_in_group(
         &self,
         operation: &KvsOperation,
@@ -175,7 +175,7 @@ impl SharedClient {
         .await
     }
 
-    /// Like [`SharedClient::write_batch`], for a caller that may have a group.
+    /// Like [`NodeSession::write_batch`], for a caller that may have a group.
     pub(super) async fn write_batch_in_group(
         &self,
         batch: &Batch,

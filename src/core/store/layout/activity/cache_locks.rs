@@ -1,10 +1,10 @@
 //! Remembers the cache entries that may be locks, so that the eviction takes them last.
 //!
-//! A *claim* is a small cache entry that a conditional write has created, as SET with NX does. No
+//! A *cache lock* is a small cache entry that a conditional write has created, as SET with NX does. No
 //! stored or sent format marks it, so only the owner that checked the write knows it, and only
-//! until it restarts. That owner shares its claims as reads, which makes them hot at the others.
+//! until it restarts. That owner shares its cache locks as reads, which makes them hot at the others.
 //!
-//! Applications also fill caches by SET with NX, so only the latest claims are kept.
+//! Applications also fill caches by SET with NX, so only the latest cache locks are kept.
 
 use std::collections::BTreeMap;
 
@@ -12,16 +12,16 @@ use crate::core::id::Key;
 use crate::core::store::layout::table::KeyHash;
 
 /// A larger entry is no lock.
-pub(crate) const CLAIM_BYTES_MAX: u64 = 1_024;
-/// A tick checks and shares this many claims.
-const CLAIMS_PER_TICK: usize = 256;
-/// Each claim is then shared at least twice between two periodic coolings of the hot keys.
-const CLAIMS_MAX: usize = 8 * CLAIMS_PER_TICK;
-/// The claims fill at most one in this many bytes of the store.
-const STORE_BYTES_PER_CLAIMED: u64 = 8;
+pub(crate) const CACHE_LOCK_BYTES_MAX: u64 = 1_024;
+/// A tick checks and shares this many cache locks.
+const CACHE_LOCKS_PER_TICK: usize = 256;
+/// Each cache lock is then shared at least twice between two periodic coolings of the hot keys.
+const CACHE_LOCKS_MAX: usize = 8 * CACHE_LOCKS_PER_TICK;
+/// The cache locks fill at most one in this many bytes of the store.
+const STORE_BYTES_PER_LOCKED: u64 = 8;
 
 #[derive(Debug)]
-struct Claim {
+struct CacheLock {
     key: Key,
     number: u64,
     /// True until its first check, which may precede its write.
@@ -29,38 +29,38 @@ struct Claim {
 }
 
 #[derive(Debug)]
-pub(crate) struct Claims {
+pub(crate) struct CacheLocks {
     capacity: usize,
-    by_hash: BTreeMap<u32, Claim>,
-    /// The hashes by the numbers of their claims, oldest first.
+    by_hash: BTreeMap<u32, CacheLock>,
+    /// The hashes by the numbers of their cache locks, oldest first.
     by_age: BTreeMap<u64, u32>,
     /// The hash at which the next tick continues.
     cursor: u32,
 }
 
-impl Claims {
+impl CacheLocks {
     /// Returns an empty record for a store with this limit.
     pub(crate) fn new(store_bytes: u64) -> Self {
-        let fitting = store_bytes / STORE_BYTES_PER_CLAIMED / CLAIM_BYTES_MAX;
+        let fitting = store_bytes / STORE_BYTES_PER_LOCKED / CACHE_LOCK_BYTES_MAX;
         Self {
-            capacity: CLAIMS_MAX.min(fitting.try_into().unwrap_or(usize::MAX)),
+            capacity: CACHE_LOCKS_MAX.min(fitting.try_into().unwrap_or(usize::MAX)),
             by_hash: BTreeMap::new(),
             by_age: BTreeMap::new(),
             cursor: 0,
         }
     }
 
-    /// Adds a claim, which may displace the oldest.
+    /// Adds a cache lock, which may displace the oldest.
     pub(crate) fn insert(&mut self, key: &Key) {
         let hash = KeyHash::of(key).short();
         self.remove(hash);
         let number = self.by_age.last_key_value().map_or(0, |(last, _)| last + 1);
-        let claim = Claim {
+        let cache_lock = CacheLock {
             key: key.clone(),
             number,
             is_new: true,
         };
-        self.by_hash.insert(hash, claim);
+        self.by_hash.insert(hash, cache_lock);
         self.by_age.insert(number, hash);
         if self.by_age.len() > self.capacity
             && let Some((_, oldest)) = self.by_age.pop_first()
@@ -70,8 +70,8 @@ impl Claims {
     }
 
     pub(crate) fn remove(&mut self, hash: u32) {
-        if let Some(claim) = self.by_hash.remove(&hash) {
-            self.by_age.remove(&claim.number);
+        if let Some(cache_lock) = self.by_hash.remove(&hash) {
+            self.by_age.remove(&cache_lock.number);
         }
     }
 
@@ -81,24 +81,24 @@ impl Claims {
 
     /// Returns the most hashes that the next tick shares.
     pub(super) fn per_tick(&self) -> usize {
-        self.by_hash.len().min(CLAIMS_PER_TICK)
+        self.by_hash.len().min(CACHE_LOCKS_PER_TICK)
     }
 
-    /// Checks the next claims in rotation. Returns those that are held, and forgets the others.
+    /// Checks the next cache locks in rotation. Returns those that are held, and forgets the others.
     pub(crate) fn tick(&mut self, is_held: impl Fn(&Key) -> bool) -> Vec<u32> {
         let later = self.by_hash.range(self.cursor..);
         let rotation = later.chain(self.by_hash.range(..self.cursor));
         let mut hashes: Vec<u32> = rotation
-            .take(CLAIMS_PER_TICK)
+            .take(CACHE_LOCKS_PER_TICK)
             .map(|(hash, _)| *hash)
             .collect();
         self.cursor = hashes.last().map_or(0, |it| it.wrapping_add(1));
         hashes.retain(|hash| {
-            let Some(claim) = self.by_hash.get_mut(hash) else {
+            let Some(cache_lock) = self.by_hash.get_mut(hash) else {
                 return false;
             };
-            let was_new = std::mem::take(&mut claim.is_new);
-            let is_held = is_held(&claim.key);
+            let was_new = std::mem::take(&mut cache_lock.is_new);
+            let is_held = is_held(&cache_lock.key);
             if !is_held && !was_new {
                 self.remove(*hash);
             }
@@ -119,20 +119,21 @@ mod tests {
     }
 
     #[test]
-    fn the_latest_claims_are_shared_in_rotation() {
-        let mut claims = Claims::new(u64::MAX);
-        (0..2 * CLAIMS_MAX).for_each(|it| claims.insert(&key(it)));
-        let ticks = [(); CLAIMS_MAX / CLAIMS_PER_TICK].map(|()| claims.tick(|_| true));
-        assert!(ticks.iter().all(|it| it.len() == CLAIMS_PER_TICK));
-        let latest = (CLAIMS_MAX..2 * CLAIMS_MAX).map(|it| KeyHash::of(&key(it)).short());
+    fn the_latest_cache_locks_are_shared_in_rotation() {
+        let mut cache_locks = CacheLocks::new(u64::MAX);
+        (0..2 * CACHE_LOCKS_MAX).for_each(|it| cache_locks.insert(&key(it)));
+        let ticks =
+            [(); CACHE_LOCKS_MAX / CACHE_LOCKS_PER_TICK].map(|()| cache_locks.tick(|_| true));
+        assert!(ticks.iter().all(|it| it.len() == CACHE_LOCKS_PER_TICK));
+        let latest = (CACHE_LOCKS_MAX..2 * CACHE_LOCKS_MAX).map(|it| KeyHash::of(&key(it)).short());
         assert_eq!(BTreeSet::from_iter(ticks.concat()), latest.collect());
     }
 
     #[test]
-    fn a_claim_outlasts_a_tick_before_its_write_and_ends_with_its_key() {
-        let mut claims = Claims::new(u64::MAX);
-        claims.insert(&key(0));
-        let shared = [false, true, false, true].map(|exists| claims.tick(|_| exists).len());
+    fn a_cache_lock_outlasts_a_tick_before_its_write_and_ends_with_its_key() {
+        let mut cache_locks = CacheLocks::new(u64::MAX);
+        cache_locks.insert(&key(0));
+        let shared = [false, true, false, true].map(|exists| cache_locks.tick(|_| exists).len());
         assert_eq!(shared, [0, 1, 0, 0]);
     }
 }

@@ -73,7 +73,7 @@ mod totals {
 
     #[test]
     fn a_reset_erases_only_a_short_window_of_later_increments() {
-        for level in [Level::Mergeable, Level::Lives] {
+        for level in [Level::Mergeable, Level::Incarnations] {
             let mut story = Story::at(level);
             story.write(2, add(1));
             story.settle(ALL);
@@ -321,7 +321,7 @@ mod touches {
             story.write(1, add(10));
             story.write(2, add(100));
             story.settle(ALL);
-            story.raise(Level::Lives);
+            story.raise(Level::Incarnations);
             story.write(0, touch(LONG));
             story.write(1, add(1_000));
             story.wait(SHORT);
@@ -468,7 +468,7 @@ mod merges {
     }
 
     #[test]
-    fn a_patch_of_a_forgotten_node_outlasts_a_shortened_life_as_it_does_a_delete() {
+    fn a_patch_of_a_forgotten_node_outlasts_a_shortened_incarnation_as_it_does_a_delete() {
         let mut story = with([put("1", LONG), add(10)]);
         story.forget_last();
         story.write(0, touch(SHORT));

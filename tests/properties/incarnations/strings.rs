@@ -150,7 +150,7 @@ fn a_merge_keeps_the_rewrite_of_a_forgotten_node() {
 }
 
 #[test]
-fn a_pushed_save_waits_for_the_start_of_its_life_even_below_the_watermark() {
+fn a_pushed_save_waits_for_the_start_of_its_incarnation_even_below_the_watermark() {
     let mut story = story();
     story.write(WEST, set("user", LONG));
     story.forget_last();
@@ -179,7 +179,7 @@ fn a_save_of_equal_bytes_undoes_no_change() {
 }
 
 #[test]
-fn the_life_that_has_lost_does_not_return_when_the_winner_expires_or_is_collected() {
+fn the_incarnation_that_has_lost_does_not_return_when_the_winner_expires_or_is_collected() {
     for first in [set("user", LONG), put("1", LONG)] {
         let mut story = story();
         story.write(EAST, first);
@@ -202,7 +202,7 @@ fn a_put_competes_by_its_touches() {
 }
 
 #[test]
-fn a_life_that_has_lost_goes_with_a_change_or_its_deadline_but_not_with_a_touch() {
+fn an_incarnation_that_has_lost_goes_with_a_change_or_its_deadline_but_not_with_a_touch() {
     for (write, wait_s, cells) in [
         (set("cart", LONG), 0, 2),
         (expire(LONG), SHORT, 2),
@@ -219,7 +219,7 @@ fn a_life_that_has_lost_goes_with_a_change_or_its_deadline_but_not_with_a_touch(
     }
 }
 
-/// Returns a login that has expired at the west, where a visit has begun another life since.
+/// Returns a login that has expired at the west, where a visit has begun another incarnation since.
 fn visit_after_expiry() -> Story {
     let mut story = after(set("user", SHORT));
     story.write(EAST, expire(LONG));
@@ -230,12 +230,12 @@ fn visit_after_expiry() -> Story {
 }
 
 #[test]
-fn a_new_life_spares_the_expired_one_that_the_other_site_has_extended() {
+fn a_new_incarnation_spares_the_expired_one_that_the_other_site_has_extended() {
     assert_eq!(visit_after_expiry().outcome(), boxed("user"));
 }
 
 #[test]
-fn an_expired_key_stays_for_a_member_that_is_away_if_its_oldest_life_precedes_the_cut() {
+fn an_expired_key_stays_for_a_member_that_is_away_if_its_oldest_incarnation_precedes_the_cut() {
     let mut story = visit_after_expiry();
     let bounds = GarbageBounds {
         gc_horizon: Timestamp::from_ms(story.now + 2_000 * SHORT),
@@ -254,7 +254,7 @@ fn an_expired_key_stays_for_a_member_that_is_away_if_its_oldest_life_precedes_th
 }
 
 #[test]
-fn a_field_that_a_delete_hides_does_not_displace_that_of_the_next_life() {
+fn a_field_that_a_delete_hides_does_not_displace_that_of_the_next_incarnation() {
     let mut story = after(hset(&[("f", "0")], false));
     story.write(EAST, del());
     story.write(EAST, hset(&[("f", "1"), ("g", "1")], false));
@@ -273,7 +273,7 @@ fn the_latest_copy_of_a_field_counts_and_a_removal_ends_all() {
 }
 
 #[test]
-fn each_life_of_a_counter_keeps_its_initial_value() {
+fn each_incarnation_of_a_counter_keeps_its_initial_value() {
     let mut story = story();
     story.write(EAST, patch(Patch::initial(100), LONG));
     story.write(EAST, patch(increment(1), None));

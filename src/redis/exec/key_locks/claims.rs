@@ -16,7 +16,7 @@ use std::time::Duration;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep};
 
-use super::{Activity, KeyHash, KeyTurns, Prehashed, Table, Turn};
+use super::{Activity, KeyHash, KeyLockGuard, KeyLocks, Prehashed, Table};
 use crate::core::id::Key;
 
 /// A script loses older claims once another command waits for them, and goes on without.
@@ -121,7 +121,7 @@ impl Claims {
     }
 }
 
-impl KeyTurns {
+impl KeyLocks {
     /// Ends each tenure that lasts too long while the caller awaits `goal`.
     async fn contest_until<T>(&self, goal: impl Future<Output = T>) -> T {
         tokio::select! {
@@ -145,10 +145,10 @@ impl KeyTurns {
 }
 
 /// The turn must have started.
-impl Turn<'_> {
+impl KeyLockGuard<'_> {
     /// Lets the claiming script use the keys, while the command waits for something else.
     pub(crate) fn park(&self) {
-        self.turns
+        self.key_locks
             .lock()
             .deactivate(&self.keys, &self.activity.take());
     }
@@ -158,7 +158,7 @@ impl Turn<'_> {
     pub(crate) fn try_resume(&self) -> bool {
         let mut activity = self.activity.borrow_mut();
         if let Activity::Idle = *activity {
-            *activity = self.turns.lock().activate(&self.keys);
+            *activity = self.key_locks.lock().activate(&self.keys);
         }
         !matches!(&*activity, Activity::Blocked(by) if !by.end.is_closed())
     }
@@ -167,13 +167,13 @@ impl Turn<'_> {
         self.try_resume();
         let activity = self.activity.borrow().clone();
         if let Activity::Blocked(by) = activity {
-            let _ = self.turns.contest_until(by.end.acquire()).await;
+            let _ = self.key_locks.contest_until(by.end.acquire()).await;
         }
     }
 
     /// Returns those of `keys` that the turn does not cover.
     pub(crate) fn undeclared(&self, keys: &[Key]) -> Vec<KeyHash> {
-        let mut hashes = self.turns.hashes(keys);
+        let mut hashes = self.key_locks.hashes(keys);
         hashes.retain(|it| self.keys.binary_search(it).is_err());
         hashes
     }
@@ -181,7 +181,7 @@ impl Turn<'_> {
     /// Takes the right to claim if it is free. Also true if the command has had it.
     pub(crate) fn try_take_right(&self) -> bool {
         if self.tenure.get().is_none()
-            && let Ok(right) = self.turns.right.clone().try_acquire_owned()
+            && let Ok(right) = self.key_locks.right.clone().try_acquire_owned()
         {
             self.begin_tenure(right);
         }
@@ -193,8 +193,8 @@ impl Turn<'_> {
         if !self.try_take_right() {
             self.park();
             if let Ok(right) = self
-                .turns
-                .contest_until(self.turns.right.clone().acquire_owned())
+                .key_locks
+                .contest_until(self.key_locks.right.clone().acquire_owned())
                 .await
             {
                 self.begin_tenure(right);
@@ -210,7 +210,7 @@ impl Turn<'_> {
     }
 
     fn begin_tenure(&self, right: OwnedSemaphorePermit) {
-        self.turns.lock().claims = Some(Claims {
+        self.key_locks.lock().claims = Some(Claims {
             tenure: self.tenure.get_or_init(Tenure::new).clone(),
             keys: HashSet::default(),
             blocked: HashMap::default(),
@@ -224,7 +224,7 @@ impl Turn<'_> {
             return;
         };
         for key in keys {
-            while !self.turns.lock().claim(*key, tenure) {
+            while !self.key_locks.lock().claim(*key, tenure) {
                 tenure.progress.notified().await;
             }
         }
@@ -237,31 +237,31 @@ mod tests {
     use tokio::time::timeout;
 
     use super::*;
-    use crate::redis::exec::turns::TurnKind;
+    use crate::redis::exec::key_locks::KeyLockKind;
 
-    fn claiming<'t>(turns: &'t KeyTurns, keys: &[KeyHash]) -> Turn<'t> {
-        let script = turns.join(Vec::new(), TurnKind::Exclusive);
+    fn claiming<'t>(key_locks: &'t KeyLocks, keys: &[KeyHash]) -> KeyLockGuard<'t> {
+        let script = key_locks.join(Vec::new(), KeyLockKind::Exclusive);
         assert!(script.try_take_right() && claims(&script, keys));
         script
     }
 
-    fn claims(script: &Turn, keys: &[KeyHash]) -> bool {
+    fn claims(script: &KeyLockGuard, keys: &[KeyHash]) -> bool {
         script.claim(keys).now_or_never().is_some()
     }
 
     #[tokio::test]
     async fn a_claim_waits_for_running_commands_and_blocks_later_ones_at_its_key_only() {
-        let turns = KeyTurns::default();
-        let running = turns.join(vec![1], TurnKind::Shared);
-        let script = claiming(&turns, &[]);
+        let key_locks = KeyLocks::default();
+        let running = key_locks.join(vec![1], KeyLockKind::Shared);
+        let script = claiming(&key_locks, &[]);
         assert!(!claims(&script, &[1]));
-        let later = turns.join(vec![1, 2], TurnKind::Shared);
-        assert!(!later.try_resume() && turns.join(vec![3], TurnKind::Shared).try_resume());
+        let later = key_locks.join(vec![1, 2], KeyLockKind::Shared);
+        assert!(!later.try_resume() && key_locks.join(vec![3], KeyLockKind::Shared).try_resume());
         drop(running);
         assert!(claims(&script, &[1, 2]));
         drop(script);
         assert!(
-            !claims(&claiming(&turns, &[]), &[2]),
+            !claims(&claiming(&key_locks, &[]), &[2]),
             "the next script has overtaken the command"
         );
         assert!(later.try_resume());
@@ -269,9 +269,9 @@ mod tests {
 
     #[tokio::test]
     async fn a_script_that_waits_for_the_right_does_not_count_as_running() {
-        let turns = KeyTurns::default();
-        let first = claiming(&turns, &[]);
-        let second = turns.join(vec![1], TurnKind::Exclusive);
+        let key_locks = KeyLocks::default();
+        let first = claiming(&key_locks, &[]);
+        let second = key_locks.join(vec![1], KeyLockKind::Exclusive);
         let mut wait = Box::pin(second.take_right());
         assert!(wait.as_mut().now_or_never().is_none());
         assert!(claims(&first, &[1]));
@@ -282,18 +282,18 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_long_script_loses_its_claims_only_if_others_wait_and_then_goes_on() {
-        let turns = KeyTurns::default();
-        let script = claiming(&turns, &[1]);
+        let key_locks = KeyLocks::default();
+        let script = claiming(&key_locks, &[1]);
         sleep(10 * CONTENDED_TENURE_MAX).await;
-        let command = turns.join(vec![1], TurnKind::Shared);
+        let command = key_locks.join(vec![1], KeyLockKind::Shared);
         assert!(!command.try_resume());
         timeout(CONTENDED_TENURE_MAX, command.resume())
             .await
             .unwrap();
         assert!(script.try_take_right() && claims(&script, &[1]));
 
-        let _young = claiming(&turns, &[2]);
-        let next = turns.join(Vec::new(), TurnKind::Exclusive);
+        let _young = claiming(&key_locks, &[2]);
+        let next = key_locks.join(Vec::new(), KeyLockKind::Exclusive);
         assert!(
             timeout(CONTENDED_TENURE_MAX, next.take_right())
                 .await

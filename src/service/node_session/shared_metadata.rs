@@ -1,4 +1,4 @@
-//! The state that the threads of a node's shared client have in common, and its exchange with the
+//! The state that the threads of a node's node session have in common, and its exchange with the
 //! other nodes of a site.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

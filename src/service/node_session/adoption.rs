@@ -1,4 +1,4 @@
-//! Makes a shared client depend on foreign writes, once its nearest owners have them. Until then,
+//! Makes a node session depend on foreign writes, once its nearest owners have them. Until then,
 //! only the caller that has brought them waits.
 
 use std::sync::Arc;
@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use super::SharedClient;
+use super::NodeSession;
 use super::retries::{ATTEMPT_WAIT_MS, is_transient};
 use super::shared_metadata::SharedMetadata;
 use crate::core::id::Address;
@@ -25,7 +25,7 @@ const ADOPTION_TIME: Duration = Duration::from_millis(3_500);
 
 const PAUSE: Duration = Duration::from_millis(5);
 
-impl SharedClient {
+impl NodeSession {
     /// Adopts the writes on which the callers of `other` depend, apart from those that only members
     /// which are down have. While such writes are overdue, later calls do not wait.
     pub(crate) async fn catch_up_with(&self, other: &SharedMetadata) {

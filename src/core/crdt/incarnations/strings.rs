@@ -1,14 +1,14 @@
-//! The strings of one key: one cell for each life (protocol §22, ADR 46).
+//! The strings of one key: one cell for each incarnation (protocol §22, ADR 46).
 //!
-//! Sites that create a key concurrently each begin a life, and neither erases the other's. The life
+//! Sites that create a key concurrently each begin an incarnation, and neither erases the other's. The incarnation
 //! with the latest save or touch *leads*: it gives the key's value, even once it has expired, or
 //! the others would return. An expired string stays whole, because a touch carries no value.
 //!
-//! Invariant: [`Strings::elect`] has run since the last change of a string or a lease.
+//! Invariant: [`Strings::elect`] has run since the last change of a string or a TTL override.
 
 use std::sync::Arc;
 
-use super::leases::Leases;
+use super::ttl_overrides::TtlOverrides;
 use crate::core::accounting::weights;
 use crate::core::clock::Clock;
 use crate::core::crdt::sequence::time_bounds::TimeBounds;
@@ -16,37 +16,37 @@ use crate::core::crdt::sequence::{Sequence, Summary};
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::WriteId;
 use crate::core::write::cell::{Cell, CellName, NameRef};
-use crate::core::write::life::Life;
+use crate::core::write::incarnation::Incarnation;
 
-/// A string that is no tombstone, under its lease.
+/// A string that is no tombstone, under its TTL override.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct StringLife<'a> {
+pub(crate) struct StringIncarnation<'a> {
     pub(crate) cell: &'a Arc<Cell>,
-    pub(crate) life: Life,
+    pub(crate) incarnation: Incarnation,
     pub(crate) deadline: Timestamp,
     /// The latest save or touch.
     activity: WriteId,
 }
 
-impl<'a> StringLife<'a> {
-    fn of(cell: &'a Arc<Cell>, leases: &Leases) -> Option<Self> {
-        let life = Life::begun_by(cell.value().and(cell.name.string_origin())?);
-        let lease = leases.get(life);
+impl<'a> StringIncarnation<'a> {
+    fn of(cell: &'a Arc<Cell>, ttl_overrides: &TtlOverrides) -> Option<Self> {
+        let incarnation = Incarnation::begun_by(cell.value().and(cell.name.string_origin())?);
+        let ttl_override = ttl_overrides.get(incarnation);
         let own_deadline = cell.deadline.unwrap_or(Timestamp::MAX);
         Some(Self {
             cell,
-            life,
-            deadline: lease.map_or(own_deadline, |it| it.deadline),
-            activity: lease.map_or(cell.id, |it| it.id.max(cell.id)),
+            incarnation,
+            deadline: ttl_override.map_or(own_deadline, |it| it.deadline),
+            activity: ttl_override.map_or(cell.id, |it| it.id.max(cell.id)),
         })
     }
 
-    /// True if the life is that of the key's version.
+    /// True if the incarnation is that of the key's version.
     pub(crate) fn is_rewrite(self) -> bool {
         matches!(self.cell.name, CellName::Rewrite(_))
     }
 
-    /// Returns the GC horizon from which no concurrent write can extend the life.
+    /// Returns the GC horizon from which no concurrent write can extend the incarnation.
     pub(crate) fn due_at(self) -> Timestamp {
         self.deadline.max(self.activity.timestamp)
     }
@@ -54,11 +54,11 @@ impl<'a> StringLife<'a> {
 
 /// The string that gives the key's value.
 #[derive(Debug, Clone)]
-pub(crate) struct Leader {
+pub(crate) struct WinningString {
     pub(crate) cell: Arc<Cell>,
-    pub(crate) life: Life,
+    pub(crate) incarnation: Incarnation,
     pub(crate) deadline: Timestamp,
-    /// See [`StringLife::due_at`].
+    /// See [`StringIncarnation::due_at`].
     pub(crate) due_at: Timestamp,
     /// True once the string counts as removed. It is then hidden even from a slow clock.
     pub(crate) is_removed: bool,
@@ -108,10 +108,10 @@ impl Summary<Arc<Cell>> for StringSummary {
 
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Strings {
-    /// In the order of their names: the oldest life first, and a rewrite last.
+    /// In the order of their names: the oldest incarnation first, and a rewrite last.
     cells: Sequence<Arc<Cell>, StringSummary>,
     /// `None` if all are tombstones, or if the version leads.
-    leader: Option<Leader>,
+    leader: Option<WinningString>,
 }
 
 /// Changes.
@@ -142,18 +142,20 @@ impl Strings {
     }
 
     /// Finds the leader. A PUT competes by its latest touch, which is `version_touch`.
-    pub(super) fn elect(&mut self, leases: &Leases, version_touch: Option<WriteId>) {
+    pub(super) fn elect(&mut self, ttl_overrides: &TtlOverrides, version_touch: Option<WriteId>) {
         let removed_at = self
             .leader
             .take()
             .filter(|it| it.is_removed)
             .map(|it| it.deadline);
-        let latest = self.lives(leases).max_by_key(|it| it.activity);
+        let latest = self
+            .incarnations(ttl_overrides)
+            .max_by_key(|it| it.activity);
         self.leader = latest
             .filter(|it| Some(it.activity) >= version_touch)
-            .map(|it| Leader {
+            .map(|it| WinningString {
                 cell: it.cell.clone(),
-                life: it.life,
+                incarnation: it.incarnation,
                 deadline: it.deadline,
                 due_at: it.due_at(),
                 is_removed: removed_at == Some(it.deadline),
@@ -209,17 +211,21 @@ impl Strings {
         }
     }
 
-    /// True if a string or its tombstone belongs to `life`.
-    pub(crate) fn has_life(&self, life: Life) -> bool {
-        let life_of = |cell: &Arc<Cell>| cell.name.string_origin().map(Life::begun_by);
-        self.cells.last().and_then(life_of) == Some(life) || {
+    /// True if a string or its tombstone belongs to `incarnation`.
+    pub(crate) fn has_incarnation(&self, incarnation: Incarnation) -> bool {
+        let incarnation_of =
+            |cell: &Arc<Cell>| cell.name.string_origin().map(Incarnation::begun_by);
+        self.cells.last().and_then(incarnation_of) == Some(incarnation) || {
             let start = self.cells.partition_point(
-                |it| matches!(it.name, CellName::String(id) if id.timestamp < life.began()),
+                |it| matches!(it.name, CellName::String(id) if id.timestamp < incarnation.began()),
             );
-            let lives = self.cells.range(start..self.len()).filter_map(life_of);
-            lives
-                .take_while(|it| it.began() == life.began())
-                .any(|it| it == life)
+            let incarnations = self
+                .cells
+                .range(start..self.len())
+                .filter_map(incarnation_of);
+            incarnations
+                .take_while(|it| it.began() == incarnation.began())
+                .any(|it| it == incarnation)
         }
     }
 
@@ -237,7 +243,7 @@ impl Strings {
         cells.filter(move |it| it.is_tombstone() && it.id.timestamp <= upto)
     }
 
-    pub(crate) fn leader(&self) -> Option<&Leader> {
+    pub(crate) fn leader(&self) -> Option<&WinningString> {
         self.leader.as_ref()
     }
 
@@ -247,20 +253,26 @@ impl Strings {
             .is_some_and(|it| matches!(it.name, CellName::Rewrite(_)))
     }
 
-    pub(crate) fn lives<'a>(&'a self, leases: &'a Leases) -> impl Iterator<Item = StringLife<'a>> {
+    pub(crate) fn incarnations<'a>(
+        &'a self,
+        ttl_overrides: &'a TtlOverrides,
+    ) -> impl Iterator<Item = StringIncarnation<'a>> {
         self.cells
             .search(|it| it.has_value)
-            .filter_map(|cell| StringLife::of(cell, leases))
+            .filter_map(|cell| StringIncarnation::of(cell, ttl_overrides))
     }
 
-    /// Returns the lives that a save at `now` ends, unless it writes to them. The oldest is spared
+    /// Returns the incarnations that a save at `now` ends, unless it writes to them. The oldest is spared
     /// if it has expired, because a site that is cut off may keep it alive by touches.
     pub(crate) fn rivals<'a>(
         &'a self,
-        leases: &'a Leases,
+        ttl_overrides: &'a TtlOverrides,
         now: Timestamp,
     ) -> impl Iterator<Item = &'a CellName> {
-        let begun = self.lives(leases).filter(|it| !it.is_rewrite()).enumerate();
+        let begun = self
+            .incarnations(ttl_overrides)
+            .filter(|it| !it.is_rewrite())
+            .enumerate();
         let ended = begun.filter(move |(index, it)| *index > 0 || now < it.deadline);
         ended.map(|(_, it)| &it.cell.name)
     }

@@ -144,7 +144,7 @@ fn a_forgotten_node_brings_no_removed_count_back_and_counts_on() {
 }
 
 #[test]
-fn a_tag_keeps_one_lease_through_its_invalidations_and_a_refill_has_no_deadline() {
+fn a_tag_keeps_one_ttl_override_through_its_invalidations_and_a_refill_has_no_deadline() {
     let mut story = Story::at(Level::Shares);
     let fill = ClientWrite::edit(key(), Edit::AddMembers(vec!["page".into()]));
     for _ in 0..50 {

@@ -1,8 +1,8 @@
-//! Lives: the parts of a key that share one deadline (protocol §22).
+//! Incarnations: the parts of a key that share one deadline (protocol §22).
 //!
-//! A PUT begins a life, and so does a patch that creates its key. Every later cell names the life
-//! that it has joined. A touch moves the deadline of a life by writing its *lease*, a cell that is
-//! named after the life. The touch therefore also extends the life's concurrent patches, and
+//! A PUT begins an incarnation, and so does a patch that creates its key. Every later cell names the incarnation
+//! that it has joined. A touch moves the deadline of an incarnation by writing its *TTL override*, a cell that is
+//! named after the incarnation. The touch therefore also extends the incarnation's concurrent patches, and
 //! cannot extend the value of a concurrent PUT.
 
 use serde::{Deserialize, Serialize};
@@ -10,29 +10,29 @@ use serde::{Deserialize, Serialize};
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{Generation, WriteId};
 
-/// The name of a life.
+/// The name of an incarnation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Life {
-    /// The timestamp of the write that began the life, or else the deadline of its cells.
+pub struct Incarnation {
+    /// The timestamp of the write that began the incarnation, or else the deadline of its cells.
     timestamp: Timestamp,
     /// The generation of that write's writer, or else [`Generation::UNKNOWN`].
     generation: Generation,
 }
 
-impl Life {
-    /// Sorts before every life that a cell can have.
+impl Incarnation {
+    /// Sorts before every incarnation that a cell can have.
     pub(crate) const LEAST: Self = Self {
         timestamp: Timestamp::ZERO,
         generation: Generation::UNKNOWN,
     };
 
-    /// No life sorts after this one.
+    /// No incarnation sorts after this one.
     pub(crate) const GREATEST: Self = Self {
         timestamp: Timestamp::MAX,
         generation: Generation::UNKNOWN,
     };
 
-    /// Returns the life of a PUT, or of a patch that creates its key.
+    /// Returns the incarnation of a PUT, or of a patch that creates its key.
     pub fn begun_by(id: WriteId) -> Self {
         Self {
             timestamp: id.timestamp,
@@ -40,8 +40,8 @@ impl Life {
         }
     }
 
-    /// Returns the timestamp of the write that began the life, or zero if the cells are older than
-    /// all lives with a [`LifeTag`].
+    /// Returns the timestamp of the write that began the incarnation, or zero if the cells are older than
+    /// all incarnations with a [`IncarnationTag`].
     pub fn began(self) -> Timestamp {
         if self.generation == Generation::UNKNOWN {
             Timestamp::ZERO
@@ -50,7 +50,7 @@ impl Life {
         }
     }
 
-    /// Returns the life of the cells that have this deadline and no [`LifeTag`].
+    /// Returns the incarnation of the cells that have this deadline and no [`IncarnationTag`].
     pub fn ending_at(deadline: Option<Timestamp>) -> Self {
         Self {
             timestamp: deadline.unwrap_or(Timestamp::MAX),
@@ -83,11 +83,11 @@ impl Basis {
     }
 }
 
-/// Ties a cell to a life. Cells from below level 3 have none.
+/// Ties a cell to an incarnation. Cells from below level 3 have none.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct LifeTag {
-    /// The life that the cell's patch has joined or begun.
-    pub life: Life,
+pub struct IncarnationTag {
+    /// The incarnation that the cell's patch has joined or begun.
+    pub incarnation: Incarnation,
     /// The part that the patch required.
     pub basis: Basis,
 }

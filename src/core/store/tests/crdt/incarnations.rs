@@ -1,4 +1,4 @@
-//! The rules for the lives and leases of one key, `k1`. `tests/properties/lives` has the races
+//! The rules for the incarnations and TTL overrides of one key, `k1`. `tests/properties/incarnations` has the races
 //! between replicas.
 
 use super::*;
@@ -89,10 +89,10 @@ fn a_touch_of_a_large_set_takes_as_little_work_as_that_of_a_small_one() {
 #[test]
 fn repairs_and_the_log_carry_the_own_deadline_of_a_touched_version() {
     let mut store = session("1");
-    let lease = make(&mut store, &touch(100), 50);
+    let ttl_override = make(&mut store, &touch(100), 50);
     let version = store.writes().find(|it| !it.is_patch()).unwrap();
     assert_eq!(version.version.absent_from(), Some(at(100)));
-    for writes in [[&version, &lease], [&lease, &version]] {
+    for writes in [[&version, &ttl_override], [&ttl_override, &version]] {
         let copy = store_with(writes.map(Write::clone));
         assert_eq!(texts(&copy, [149, 150]), ["1", ""]);
         assert_eq!(copy.summary(), store.summary());
@@ -132,7 +132,7 @@ fn a_tombstone_is_collected_together_with_the_cells_that_it_hides() {
 }
 
 #[test]
-fn a_lease_without_a_copy_does_not_extend_the_version() {
+fn a_ttl_override_without_a_copy_does_not_extend_the_version() {
     let mut store = session(r#"{"a":1}"#);
     let patch = ClientWrite::patch(key(), fields(&[("b", "2")]));
     let mut without_version = store_with([make(&mut store, &patch, 10)]);
@@ -141,7 +141,7 @@ fn a_lease_without_a_copy_does_not_extend_the_version() {
 }
 
 #[test]
-fn no_part_of_a_life_is_collected_while_another_has_a_later_deadline() {
+fn no_part_of_an_incarnation_is_collected_while_another_has_a_later_deadline() {
     let mut origin = Store::default();
     let patch = |name| ClientWrite::patch(key(), fields(&[(name, "1")]));
     let creation = ClientWrite {
@@ -149,11 +149,11 @@ fn no_part_of_a_life_is_collected_while_another_has_a_later_deadline() {
         ..patch("a")
     };
     let first = make(&mut origin, &creation, 1);
-    let lease = make(&mut origin, &touch(200), 10);
+    let ttl_override = make(&mut origin, &touch(200), 10);
     let mut store = store_with([first, make(&mut origin, &patch("b"), 20)]);
     store.expire(at(150));
     assert_eq!(store.collect_tombstones(at(150)), 0);
-    store.apply(lease);
+    store.apply(ttl_override);
     assert_eq!(texts(&store, [150]), [r#"{"a":1,"b":1}"#]);
 }
 
@@ -174,7 +174,7 @@ fn a_key_that_is_created_again_is_dated_after_the_deadline_of_its_removed_versio
     let mut store = session("1");
     store.expire(at(100));
     let context = PatchContext {
-        has_lives: true,
+        has_incarnations: true,
         ..PatchContext::of(write_id(2, 0).writer)
     };
     let request = ClientWrite::patch(key(), increment(1));

@@ -1,4 +1,4 @@
-//! Decides which refusals a shared client waits out, and for how long.
+//! Decides which refusals a node session waits out, and for how long.
 //!
 //! Applications expect no transient errors from Redis, and most of its clients retry none.
 //!

@@ -18,12 +18,12 @@ const FOLLOWERS_MAX: usize = 64;
 
 /// The keys that have a patch in progress, each with the patches that wait for it.
 #[derive(Debug)]
-pub(super) struct Turns<T> {
+pub(super) struct PatchQueues<T> {
     keys: KeyMap<VecDeque<T>>,
     waiting: usize,
 }
 
-impl<T> Default for Turns<T> {
+impl<T> Default for PatchQueues<T> {
     fn default() -> Self {
         Self {
             keys: KeyMap::default(),
@@ -32,8 +32,8 @@ impl<T> Default for Turns<T> {
     }
 }
 
-impl<T> Turns<T> {
-    /// Returns the patch if its turn begins at once. Otherwise [`Turns::pass`] returns it later.
+impl<T> PatchQueues<T> {
+    /// Returns the patch if its turn begins at once. Otherwise [`PatchQueues::pass`] returns it later.
     pub(super) fn join(&mut self, key: &Key, patch: T) -> Option<T> {
         if let Some(turn) = self.keys.get_mut(key) {
             turn.push_back(patch);
@@ -76,16 +76,19 @@ mod tests {
     #[test]
     fn the_patches_of_one_key_get_their_turns_in_order_and_other_keys_do_not_wait() {
         let [one, other] = ["a", "b"].map(|it| Key::new(it).unwrap());
-        let mut turns = Turns::default();
-        let joined =
-            [(&one, 1), (&one, 2), (&other, 3), (&one, 4)].map(|(key, n)| turns.join(key, n));
+        let mut patch_queues = PatchQueues::default();
+        let joined = [(&one, 1), (&one, 2), (&other, 3), (&one, 4)]
+            .map(|(key, n)| patch_queues.join(key, n));
         assert_eq!(
-            (joined, turns.waiting()),
+            (joined, patch_queues.waiting()),
             ([Some(1), None, Some(3), None], 2)
         );
-        assert_eq!([&one, &other].map(|key| turns.followers(key)), [2, 0]);
-        let passed = [&one, &other, &one, &one].map(|key| turns.pass(key));
+        assert_eq!(
+            [&one, &other].map(|key| patch_queues.followers(key)),
+            [2, 0]
+        );
+        let passed = [&one, &other, &one, &one].map(|key| patch_queues.pass(key));
         assert_eq!(passed, [Some(2), None, Some(4), None]);
-        assert!(turns.keys.is_empty());
+        assert!(patch_queues.keys.is_empty());
     }
 }
