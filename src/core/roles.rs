@@ -9,6 +9,7 @@ mod key_home;
 pub use self::assignments::Assignments;
 pub use self::key_home::KeyHome;
 use super::accounting::prefixes::KeyPrefixes;
+use crate::core::accounting::databases::is_redis_key;
 use crate::core::id::Key;
 use crate::core::store::is_cache_entry;
 
@@ -35,6 +36,12 @@ impl KeyRoles {
     /// replaces.
     pub fn is_cache_entry(&self, key: &Key) -> bool {
         is_cache_entry(key, &self.evictable)
+    }
+
+    /// True if one request may delete `key` together with very many others, as FLUSHDB does.
+    #[expect(clippy::unused_self, reason = "no setting changes this role")]
+    pub fn is_deleted_in_bulk(&self, key: &Key) -> bool {
+        is_redis_key(key)
     }
 
     /// Returns the home of a command that names these keys.

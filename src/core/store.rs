@@ -29,6 +29,7 @@ mod jobs;
 mod keyspace;
 mod layout;
 mod log;
+mod planning;
 mod reads;
 mod repair;
 
@@ -47,7 +48,6 @@ use self::cleanup::pruning::PruningPass;
 use self::cleanup::retained_tombstones::RetainedTombstones;
 use self::cleanup::tombstones::Collector;
 pub use self::cleanup::tombstones::{CollectionResult, DeleteRetention};
-pub use self::clients::WritePlan;
 pub use self::jobs::GarbageBounds;
 pub(crate) use self::jobs::{Job, JobEffect, Jobs};
 use self::keyspace::Keyspace;
@@ -67,6 +67,7 @@ pub use self::layout::sorted_keys::SortedKeys;
 pub use self::log::changes::StoreChanges;
 pub use self::log::changes::compaction::{LogUsage, SegmentUsage};
 pub use self::log::replay::{MalformedChanges, StoreReplay};
+pub use self::planning::WritePlan;
 pub use self::reads::journal::{Journal, JournalPosition, Resume};
 use self::reads::queries;
 pub use self::reads::queries::LongQuery;
@@ -182,7 +183,7 @@ impl Store {
         context: PatchContext,
         now: Timestamp,
     ) -> Result<WritePlan, KeyResult> {
-        clients::check_write(self.contents(), write, context, now)
+        planning::check_write(self.contents(), write, context, now)
     }
 
     /// Checks a patch against the key's state, and returns what the replica needs to write it.

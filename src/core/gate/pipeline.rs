@@ -1,34 +1,36 @@
 //! Takes admitted writes to their write IDs, and passes the writes of peers on to the store.
 //!
-//! A plain PUT gets its ID at once, and so does a DEL of the Redis port. Every other write depends
-//! on its key's state, so the store checks it first (ADR 8). The check is repeated if the key has
-//! changed meanwhile, and that of a patch also if the node has another writer or level by then.
+//! A plain PUT goes straight to `commit`, which is the place to start. That checks the client's
+//! clock skew, claims room in the store, assigns the write ID, and emits the effect.
+//!
+//! Most other writes depend on their key's state, so the store checks them first and returns a plan
+//! (ADR 8). This is optimistic concurrency control: the check is repeated if the key has changed
+//! meanwhile, and that of a patch also if the node has another writer or level by then.
 //!
 //! Invariant: at the moment when the store applies a checked write, a new check would lead to the
 //! same write, apart from what other replicas' patches have added. This holds because all writes
 //! reach the store through this module, which records them in the open checks.
 
-use std::sync::Arc;
+mod plans;
+mod space;
+mod trials;
 
 use super::checks::{Interference, OpenChecks};
 use super::effect::{Commit, Effects, GateEffect, PendingWrite, WriteCheck};
 use super::node_state::NodeState;
 use super::patch_queues::PatchQueues;
-use super::request::{ClientOutcome, ReplyChannel};
+use super::request::{ReplyChannel, ReplyTo};
 use super::room::{RoomReport, SpaceReservations};
-use crate::core::accounting::databases::is_redis_key;
-use crate::core::accounting::weights::put_weight_max;
 use crate::core::clock::wall_time::WallTime;
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{Member, WriteId};
-use crate::core::metadata::{GroupRole, Metadata};
+use crate::core::metadata::Metadata;
 use crate::core::replica::RequestScope;
-use crate::core::request::{Change, ClientRefusal, ClientWrite, KeyOutcome, KeyResult};
+use crate::core::request::{Change, ClientRefusal, ClientWrite, KeyResult};
 use crate::core::roles::KeyRoles;
 use crate::core::store::{RepairPage, WritePlan};
 use crate::core::wire::Level;
-use crate::core::write::plan::PatchPlan;
 use crate::core::write::{Content, PushedWrite, Write};
 
 /// The most patches that wait for their turn. Further ones are refused.
@@ -51,6 +53,52 @@ pub(super) struct WriteContext<'a, 'n, C> {
 }
 
 impl<C> WriteContext<'_, '_, C> {
+    /// Refuses a client whose timestamp is too far ahead of the wall time. Its write would drag the
+    /// node's hybrid logical clock along, and win over later writes at other nodes.
+    fn skew_refusal(&self, metadata: &Metadata, max_drift_ms: u64) -> Option<ClientRefusal> {
+        let ahead_ms = self.node.replica.skew_ms(metadata, self.wall.ms);
+        (ahead_ms > max_drift_ms).then_some(ClientRefusal::ClockSkew { ahead_ms })
+    }
+
+    /// Has the replica give a write its ID and its dependencies. Returns the reply channel instead
+    /// if the node has no writer, because it owns no shard.
+    #[expect(clippy::result_large_err, reason = "the success is larger still")]
+    fn assign_id(
+        &mut self,
+        pending: PendingWrite<C>,
+        deadline: Option<Timestamp>,
+        plan: &mut WritePlan,
+        reserved_bytes: u64,
+    ) -> Result<Commit<C>, ReplyTo<C>> {
+        let PendingWrite {
+            write,
+            metadata,
+            reply,
+        } = pending;
+        let replica = &mut *self.node.replica;
+        let patch = write.change.as_patch().cloned();
+        let with_causes = plans::with_causes_of(&plan.patch, &metadata);
+        let observed = with_causes.as_ref().unwrap_or(&metadata);
+        let content_for = |id| plans::content(write.change, deadline, &plan.patch, id);
+        let wall_ms = replica.timestamp_ms(self.wall.ms, reply.now());
+        let Some((write, previous_timestamp)) =
+            replica.write_with(write.key, content_for, observed, wall_ms)
+        else {
+            return Err(reply);
+        };
+        if let Some(patch) = &patch {
+            plan.patch.advance(patch);
+        }
+        Ok(Commit {
+            pushed: PushedWrite::alone(write, previous_timestamp),
+            outcome: plan.outcome.take(),
+            reserved_bytes,
+            reply,
+            sent: metadata,
+            patch,
+        })
+    }
+
     fn request_checkpoint(&mut self) {
         if self.node.replica.mark_written() {
             self.effects.push(GateEffect::RequestCheckpoint);
@@ -74,22 +122,20 @@ impl<C: ReplyChannel> WritePipeline<C> {
         pending: PendingWrite<C>,
         context: &mut WriteContext<'_, '_, C>,
     ) {
-        if pending.write.needs_strings() {
-            let level = if pending.write.needs_shares() {
-                Level::Shares
-            } else {
-                Level::Strings
-            };
+        if let Some(level) = plans::level_of_sender(&pending.write) {
             context.node.replica.adopt_level(level);
         }
-        if pending.metadata.role != GroupRole::Trial
-            && !self.needs_check(&pending.write, context.node)
-        {
-            return self.commit(pending, &mut WritePlan::default(), context);
+        if !trials::is_trial(&pending) && !self.needs_check(&pending.write, context.node) {
+            self.commit(pending, &mut WritePlan::default(), context);
+        } else if takes_turns(&pending.write) {
+            self.queue_patch(pending, context);
+        } else {
+            self.check_next(Some(Box::new(pending)), context);
         }
-        if !takes_turns(&pending.write) {
-            return self.check_next(Some(Box::new(pending)), context);
-        }
+    }
+
+    /// Begins the check of a patch once the earlier patches of its key have ended.
+    fn queue_patch(&mut self, pending: PendingWrite<C>, context: &mut WriteContext<'_, '_, C>) {
         if self.patch_queues.waiting() >= WAITING_MAX {
             return context
                 .effects
@@ -112,8 +158,8 @@ impl<C: ReplyChannel> WritePipeline<C> {
     }
 
     fn needs_check(&self, write: &ClientWrite, node: &NodeState<'_>) -> bool {
-        // A flush sends many such DELETEs, and the store can tell their outcomes as it applies them.
-        if write.is_forced_delete() && is_redis_key(&write.key) {
+        // The store can tell the outcome of such a DELETE as it applies it.
+        if write.is_forced_delete() && self.room.roles().is_deleted_in_bulk(&write.key) {
             return !node.replica.has_tombstone_room();
         }
         write.needs_check()
@@ -246,7 +292,17 @@ impl<C: ReplyChannel> WritePipeline<C> {
         let options = pending.write.options;
         loop {
             let next = self.end_turn(&pending.write);
-            self.commit(*pending, &mut plan, context);
+            if trials::is_trial(&pending) {
+                trials::answer(
+                    *pending,
+                    &mut plan,
+                    &mut self.room,
+                    self.max_drift_ms,
+                    context,
+                );
+            } else {
+                self.commit(*pending, &mut plan, context);
+            }
             pending = next?;
             let now = context
                 .node
@@ -269,122 +325,36 @@ impl<C: ReplyChannel> WritePipeline<C> {
         }
     }
 
-    /// Returns the refusal for a write that may add `bytes`, unless the store has room for it.
-    fn room_refusal(
-        &mut self,
-        key: &Key,
-        role: GroupRole,
-        bytes: u64,
-        plan: &WritePlan,
-    ) -> Option<ClientRefusal> {
-        let in_all = bytes.saturating_add(plan.room_afterwards.unwrap_or(0));
-        if plan.fits_in_place || role.may_use_reserve() && self.room.fits_in_group(key, in_all) {
-            None
-        } else if plan.room_afterwards.is_some() {
-            self.room.refusal_of_all(in_all)
-        } else if plan.may_use_reserve {
-            self.room
-                .admit_touch(if role == GroupRole::Trial { 0 } else { bytes })
-        } else {
-            self.room.refusal(key, bytes)
-        }
-    }
-
-    /// Assigns a write ID to a client's write, and advances `plan` past that write.
+    /// Makes a client's write, or refuses it. Advances `plan` past that write.
     fn commit(
         &mut self,
-        pending: PendingWrite<C>,
+        mut pending: PendingWrite<C>,
         plan: &mut WritePlan,
         context: &mut WriteContext<'_, '_, C>,
     ) {
-        let PendingWrite {
-            mut write,
-            metadata,
-            reply,
-        } = pending;
-        let wall = context.wall;
-        let ahead_ms = context.node.replica.skew_ms(&metadata, wall.ms);
-        if ahead_ms > self.max_drift_ms {
-            return context
-                .effects
-                .refuse(reply, ClientRefusal::ClockSkew { ahead_ms });
+        if let Some(refusal) = context.skew_refusal(&pending.metadata, self.max_drift_ms) {
+            return context.effects.refuse(pending.reply, refusal);
         }
-        let mut deadline = write.ttl_ms.map(|ttl_ms| {
-            let now = context.node.replica.time_for(&metadata, wall);
-            Timestamp::from_ms(now.ms().saturating_add(ttl_ms))
-        });
-        if let Some(change) = plan.chosen.take() {
-            write.change = change;
-            deadline = plan.patch.deadline;
-        }
-        let reserved_bytes = room_for(&write, &metadata, plan, context.node);
-        let is_in_span = metadata.is_in_span && metadata.role == GroupRole::InSpan;
-        let refusal = self
-            .room_refusal(&write.key, metadata.role, reserved_bytes, plan)
-            .filter(|_| !(is_in_span && context.node.replica.use_span_credit(reserved_bytes)));
-        if let Some(refusal) =
-            refusal.or_else(|| claim_disk_for_copy(&plan.patch, metadata.role, context.node))
-        {
-            return context.effects.refuse(reply, refusal);
-        }
-        if metadata.role == GroupRole::Trial {
-            return context.effects.push(GateEffect::Respond(
-                reply,
-                trial_outcome(reserved_bytes, plan),
-            ));
-        }
-        let replica = &mut *context.node.replica;
-        let with_causes = with_causes_of(&plan.patch, &metadata);
-        let patch = write.change.as_patch().cloned();
-        let content_for = |id| match (write.change, deadline) {
-            (Change::Put(value), None) => Content::Value(value),
-            (Change::Put(value), Some(deadline)) => Content::Expiring(value, deadline),
-            (Change::Delete, _) => Content::Tombstone,
-            (
-                Change::Patch(_)
-                | Change::Touch
-                | Change::Save(_)
-                | Change::Edit(_)
-                | Change::Copy(_),
-                _,
-            ) => Content::Patch(plan.patch.changes(patch.as_deref(), id)),
+        let deadline = plans::adopt(&mut pending, plan, context.node.replica, context.wall);
+        let reserved_bytes = match space::claim(&mut self.room, &pending, plan, context.node) {
+            Ok(bytes) => bytes,
+            Err(refusal) => return context.effects.refuse(pending.reply, refusal),
         };
-        let observed = with_causes.as_ref().unwrap_or(&metadata);
-        let wall_ms = replica.timestamp_ms(wall.ms, reply.now());
-        let written = replica.write_with(write.key, content_for, observed, wall_ms);
-        if let Some(patch) = patch.as_ref().filter(|_| written.is_some()) {
-            plan.patch.advance(patch);
+        match context.assign_id(pending, deadline, plan, reserved_bytes) {
+            Ok(commit) => self.announce(commit, context),
+            Err(reply) => context.effects.refuse(reply, ClientRefusal::Moved),
         }
-        let Some((write, previous_timestamp)) = written else {
-            return context.effects.refuse(reply, ClientRefusal::Moved);
-        };
-        if metadata.is_in_span && patch.is_some() && reserved_bytes == 0 {
-            replica.credit_span(write.weight());
-        }
-        self.checks.record(std::slice::from_ref(&write));
-        context.effects.push(GateEffect::Commit(Commit {
-            pushed: PushedWrite::alone(write, previous_timestamp),
-            outcome: plan.outcome.take(),
-            reserved_bytes,
-            reply,
-            sent: metadata,
-            patch,
-        }));
-        self.room.reserve(reserved_bytes);
+    }
+
+    /// Emits the effect by which the store applies a write, and the peers get it.
+    fn announce(&mut self, commit: Commit<C>, context: &mut WriteContext<'_, '_, C>) {
+        space::credit_span(&commit, context.node.replica);
+        self.checks
+            .record(std::slice::from_ref(&commit.pushed.write));
+        self.room.reserve(commit.reserved_bytes);
+        context.effects.push(GateEffect::Commit(commit));
         context.request_checkpoint();
     }
-}
-
-fn trial_outcome(reserved_bytes: u64, plan: &WritePlan) -> ClientOutcome {
-    let added = if plan.fits_in_place {
-        0
-    } else {
-        reserved_bytes.saturating_add(plan.room_afterwards.unwrap_or(0))
-    };
-    ClientOutcome::Key(
-        KeyOutcome::Edited(added.try_into().unwrap_or(u32::MAX)),
-        None,
-    )
 }
 
 /// True if a new check would lead to the same write as `plan`.
@@ -419,49 +389,6 @@ fn is_still_valid<C>(
     has_same_key
         && has_same_context
         && reply.admitted.now <= replica.time_for(metadata, context.wall)
-}
-
-/// Returns the most that a write adds to the store. Removing what exists needs no room. Neither
-/// does a forced DELETE while the budget for tombstones lasts, so a full store takes revocations.
-fn room_for(write: &ClientWrite, metadata: &Metadata, plan: &WritePlan, node: &NodeState) -> u64 {
-    let entries = metadata.deps.clock.len() + plan.patch.causes.len();
-    let bytes = match &write.change {
-        Change::Put(value) => put_weight_max(&write.key, value, entries),
-        Change::Delete if node.replica.has_tombstone_room() => 0,
-        _ if plan.added_bytes == 0 => 0,
-        _ => plan.added_bytes + entries * Write::DEPENDENCY_WEIGHT,
-    };
-    bytes as u64
-}
-
-/// Claims room on the disk for the value that a touch logs. Returns the refusal if there is none.
-fn claim_disk_for_copy(
-    plan: &PatchPlan,
-    role: GroupRole,
-    node: &mut NodeState<'_>,
-) -> Option<ClientRefusal> {
-    let copy = plan
-        .ttl_overrides
-        .iter()
-        .find_map(|(_, copy)| copy.as_ref())?;
-    let sizes = std::iter::once(copy.size());
-    let has_room = node.replica.claim_room(sizes, role);
-    (!has_room).then_some(ClientRefusal::StoreFull)
-}
-
-/// Returns `metadata` with the writes and the time that a patch must follow, if it lacks any.
-fn with_causes_of(plan: &PatchPlan, metadata: &Metadata) -> Option<Metadata> {
-    if plan.causes.is_empty() && plan.after <= metadata.timestamp && plan.base <= metadata.deps.base
-    {
-        return None;
-    }
-    let mut extended = metadata.clone();
-    extended.timestamp = extended.timestamp.max(plan.after).max(plan.base);
-    extended.raise_base(plan.base);
-    for cause in &plan.causes {
-        (Arc::make_mut(&mut extended.deps).clock).raise(cause.writer, cause.timestamp);
-    }
-    Some(extended)
 }
 
 /// True if a write waits for the earlier patches of its key. Any other is checked at once.

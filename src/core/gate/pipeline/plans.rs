@@ -1,0 +1,79 @@
+//! Turns the plan of a checked write into the parts of its version: change, deadline and causes.
+//!
+//! A plain PUT has the default plan, which changes nothing.
+
+use std::sync::Arc;
+
+use crate::core::clock::wall_time::WallTime;
+use crate::core::gate::effect::PendingWrite;
+use crate::core::id::timestamp::Timestamp;
+use crate::core::id::writer::WriteId;
+use crate::core::metadata::Metadata;
+use crate::core::replica::Replica;
+use crate::core::request::{Change, ClientWrite};
+use crate::core::store::WritePlan;
+use crate::core::wire::Level;
+use crate::core::write::Content;
+use crate::core::write::plan::PatchPlan;
+
+/// Returns the level that the node which has sent `write` must have reached. `None` for the writes
+/// of HTTP, which any node may send.
+pub(super) fn level_of_sender(write: &ClientWrite) -> Option<Level> {
+    if !write.needs_strings() {
+        None
+    } else if write.needs_shares() {
+        Some(Level::Shares)
+    } else {
+        Some(Level::Strings)
+    }
+}
+
+/// Replaces the requested change by the one that the plan has chosen, if it has. Returns the
+/// deadline that a PUT gives its value.
+pub(super) fn adopt<C>(
+    pending: &mut PendingWrite<C>,
+    plan: &mut WritePlan,
+    replica: &Replica,
+    wall: WallTime,
+) -> Option<Timestamp> {
+    if let Some(change) = plan.chosen.take() {
+        pending.write.change = change;
+        return plan.patch.deadline;
+    }
+    let ttl_ms = pending.write.ttl_ms?;
+    let now = replica.time_for(&pending.metadata, wall);
+    Some(Timestamp::from_ms(now.ms().saturating_add(ttl_ms)))
+}
+
+/// Returns the content of the version that `change` writes under `id`.
+pub(super) fn content(
+    change: Change,
+    deadline: Option<Timestamp>,
+    plan: &PatchPlan,
+    id: WriteId,
+) -> Content {
+    match (change, deadline) {
+        (Change::Put(value), None) => Content::Value(value),
+        (Change::Put(value), Some(deadline)) => Content::Expiring(value, deadline),
+        (Change::Delete, _) => Content::Tombstone,
+        (Change::Patch(patch), _) => Content::Patch(plan.changes(Some(&patch), id)),
+        (Change::Touch | Change::Save(_) | Change::Edit(_) | Change::Copy(_), _) => {
+            Content::Patch(plan.changes(None, id))
+        }
+    }
+}
+
+/// Returns `metadata` with the writes and the time that a patch must follow, if it lacks any.
+pub(super) fn with_causes_of(plan: &PatchPlan, metadata: &Metadata) -> Option<Metadata> {
+    if plan.causes.is_empty() && plan.after <= metadata.timestamp && plan.base <= metadata.deps.base
+    {
+        return None;
+    }
+    let mut extended = metadata.clone();
+    extended.timestamp = extended.timestamp.max(plan.after).max(plan.base);
+    extended.raise_base(plan.base);
+    for cause in &plan.causes {
+        (Arc::make_mut(&mut extended.deps).clock).raise(cause.writer, cause.timestamp);
+    }
+    Some(extended)
+}

@@ -1,0 +1,94 @@
+//! Decides whether the store has room for a write.
+//!
+//! A PUT needs room for its value. The other rules let a full store go on serving: it takes writes
+//! that do not enlarge their key, touches, and the rest of a Redis group that has begun.
+
+use crate::core::accounting::weights::put_weight_max;
+use crate::core::gate::effect::{Commit, PendingWrite};
+use crate::core::gate::node_state::NodeState;
+use crate::core::gate::room::SpaceReservations;
+use crate::core::id::Key;
+use crate::core::metadata::{GroupRole, Metadata};
+use crate::core::replica::Replica;
+use crate::core::request::{Change, ClientRefusal, ClientWrite};
+use crate::core::store::WritePlan;
+use crate::core::write::Write;
+use crate::core::write::plan::PatchPlan;
+
+/// Returns the bytes that the caller must reserve for a write.
+///
+/// # Errors
+/// The refusal, if the store or the disk has no room for it.
+pub(super) fn claim<C>(
+    room: &mut SpaceReservations,
+    pending: &PendingWrite<C>,
+    plan: &WritePlan,
+    node: &mut NodeState<'_>,
+) -> Result<u64, ClientRefusal> {
+    let PendingWrite {
+        write, metadata, ..
+    } = pending;
+    let bytes = added_bytes_max(write, metadata, plan, node.replica);
+    let is_in_span = metadata.is_in_span && metadata.role == GroupRole::InSpan;
+    let refusal = store_refusal(room, &write.key, metadata.role, bytes, plan)
+        .filter(|_| !(is_in_span && node.replica.use_span_credit(bytes)))
+        .or_else(|| claim_disk_for_copy(&plan.patch, metadata.role, node.replica));
+    refusal.map_or(Ok(bytes), Err)
+}
+
+/// Lets the open span add as much as its removals have freed, so that it can move data in a full
+/// store.
+pub(super) fn credit_span<C>(commit: &Commit<C>, replica: &mut Replica) {
+    if commit.sent.is_in_span && commit.patch.is_some() && commit.reserved_bytes == 0 {
+        replica.credit_span(commit.pushed.write.weight());
+    }
+}
+
+/// Returns the most that a write adds to the store. Removing what exists needs no room. Neither
+/// does a forced DELETE while the budget for tombstones lasts, so a full store takes revocations.
+fn added_bytes_max(
+    write: &ClientWrite,
+    metadata: &Metadata,
+    plan: &WritePlan,
+    replica: &Replica,
+) -> u64 {
+    let entries = metadata.deps.clock.len() + plan.patch.causes.len();
+    let bytes = match &write.change {
+        Change::Put(value) => put_weight_max(&write.key, value, entries),
+        Change::Delete if replica.has_tombstone_room() => 0,
+        _ if plan.added_bytes == 0 => 0,
+        _ => plan.added_bytes + entries * Write::DEPENDENCY_WEIGHT,
+    };
+    bytes as u64
+}
+
+/// Returns the refusal for a write that may add `bytes`, unless the store has room for it.
+fn store_refusal(
+    room: &mut SpaceReservations,
+    key: &Key,
+    role: GroupRole,
+    bytes: u64,
+    plan: &WritePlan,
+) -> Option<ClientRefusal> {
+    let in_all = bytes.saturating_add(plan.room_afterwards.unwrap_or(0));
+    if plan.fits_in_place || role.may_use_reserve() && room.fits_in_group(key, in_all) {
+        None
+    } else if plan.room_afterwards.is_some() {
+        room.refusal_of_all(in_all)
+    } else if plan.may_use_reserve {
+        room.admit_touch(if role == GroupRole::Trial { 0 } else { bytes })
+    } else {
+        room.refusal(key, bytes)
+    }
+}
+
+/// Claims room on the disk for the value that a touch logs. Returns the refusal if there is none.
+fn claim_disk_for_copy(
+    plan: &PatchPlan,
+    role: GroupRole,
+    replica: &mut Replica,
+) -> Option<ClientRefusal> {
+    let copy = plan.ttl_overrides.iter().find_map(|(_, it)| it.as_ref())?;
+    let has_room = replica.claim_room(std::iter::once(copy.size()), role);
+    (!has_room).then_some(ClientRefusal::StoreFull)
+}

@@ -1,0 +1,192 @@
+//! Plans the writes of the Redis port: saves, edits and copies (ADR 46, ADR 47).
+//!
+//! Such a write states an intention, such as "add these members". The key's owner chooses the PUT,
+//! DELETE, patch or touch that carries it out.
+
+use std::borrow::Cow;
+
+use super::{WritePlan, check_write, failure, plan_cells, plan_forced_delete, plan_put};
+use crate::core::crdt::{CheckedAddition, KeyCells, KeyView, PatchQuery, Planner, Save, SaveKind};
+use crate::core::id::Key;
+use crate::core::id::timestamp::Timestamp;
+use crate::core::request::{
+    Addition, Change, ClientWrite, CopyStep, Edit, KeyOutcome, KeyResult, RedisType,
+};
+use crate::core::store::layout::activity::cache_locks::CACHE_LOCK_BYTES_MAX;
+use crate::core::store::layout::contents::Contents;
+use crate::core::store::layout::table::KeyHash;
+use crate::core::store::repair::conflicts::is_cache_entry;
+use crate::core::write::Value;
+use crate::core::write::patch::PatchError;
+
+/// Records a write whose condition holds, if it takes or releases a lock in the cache.
+pub(super) fn update_cache_locks(contents: &Contents, write: &ClientWrite, now: Timestamp) {
+    let Some(recent_use) = &contents.recent_use else {
+        return;
+    };
+    let key = &write.key;
+    let mut cache_locks = recent_use.cache_locks.borrow_mut();
+    if matches!(write.change, Change::Delete) {
+        cache_locks.remove(KeyHash::of(key).short());
+    } else if write.if_unchanged.is_some()
+        && is_cache_entry(key, &contents.ledger.evictable)
+        && write.weight() as u64 <= CACHE_LOCK_BYTES_MAX
+        && !contents.has_value(key, now)
+    {
+        cache_locks.insert(key);
+    }
+}
+
+/// Plans a change of a collection, or an increment.
+pub(super) fn plan_edit(
+    contents: &Contents,
+    key: &Key,
+    edit: &Edit,
+    query: PatchQuery,
+) -> Result<WritePlan, KeyResult> {
+    let fail = |outcome| failure(contents, key, query.now, outcome);
+    let plan = match edit {
+        Edit::Add(addition) => plan_addition(contents, key, addition, query)
+            .map_err(|it| fail(KeyOutcome::Rejected(it)))?,
+        _ => plan_collection_edit(contents, key, edit, query)?,
+    };
+    // The edit may end one of several incarnations, which a touch behind it would not extend.
+    if plan.patch.ttl_overrides.len() > 1 && query.options.expire.is_some() {
+        return Err(fail(KeyOutcome::Conflict));
+    }
+    Ok(plan)
+}
+
+fn plan_collection_edit(
+    contents: &Contents,
+    key: &Key,
+    edit: &Edit,
+    query: PatchQuery,
+) -> Result<WritePlan, KeyResult> {
+    let now = query.now;
+    let view = contents.view_of(key, contents.cells_or_none(key), now);
+    let resolved = KeyView::resolve(view.as_ref(), key, edit, now);
+    let resolved = resolved.map_err(|it| failure(contents, key, now, it))?;
+    let mut chosen = if resolved.leaves_empty_version {
+        ClientWrite::delete(key.clone())
+    } else {
+        resolved.patch
+    };
+    chosen.options.expire = chosen.options.expire.or(query.options.expire);
+    let plan = check_write(contents, &chosen, query.context, now)?;
+    Ok(WritePlan {
+        outcome: Some(KeyOutcome::Edited(resolved.count)),
+        // A move frees as much as it adds, and a stream's mark is smaller than an entry.
+        fits_in_place: plan.fits_in_place
+            || edit.needs_no_room() && chosen.change.patches_elements(),
+        chosen: Some(chosen.change),
+        ..plan
+    })
+}
+
+fn plan_addition(
+    contents: &Contents,
+    key: &Key,
+    addition: &Addition,
+    mut query: PatchQuery,
+) -> Result<WritePlan, PatchError> {
+    let cells = contents.cells_or_none(key);
+    let view = contents.view_of(key, Cow::Borrowed(&cells), query.now);
+    let checked = CheckedAddition::of(addition, view.as_ref(), &cells, query.now)?;
+    // A hash may be a session, of which no part must outlast a concurrent logout.
+    query.options.if_exists = view.is_some() && addition.kind == RedisType::Hash;
+    contents.meter.count_keys(1);
+    let planner = Planner::new(key, &cells, query);
+    Ok(WritePlan {
+        outcome: Some(KeyOutcome::Added(checked.result)),
+        ..plan_cells(&planner, planner.plan_addition(checked), false)
+    })
+}
+
+/// Plans a SET, which becomes a touch, a string cell or a PUT.
+pub(super) fn plan_save(
+    contents: &Contents,
+    key: &Key,
+    value: &Value,
+    query: PatchQuery,
+) -> WritePlan {
+    let cells = contents.cells_or_none(key);
+    let planner = Planner::new(key, &cells, query);
+    let deadline = planner.deadline();
+    let value = value.with_box(deadline.is_some());
+    let is_live_session = || {
+        query.context.has_shares
+            && contents.sessions.contains(key)
+            && query.now < cells.live_until()
+    };
+    // In a cache, a SET of the old bytes must not lose against a concurrent change.
+    let kind = if contents.ledger.evictable.contains(key) && !is_live_session() {
+        SaveKind::Put
+    } else {
+        Save::over(&cells, query.now).kind(&value, deadline)
+    };
+    match kind {
+        SaveKind::Touch => plan_cells(&planner, planner.plan_touch(), false),
+        SaveKind::Cell => plan_cells(
+            &planner,
+            planner.plan_string(value),
+            cells.live_until() <= query.now,
+        ),
+        SaveKind::Put => {
+            let mut plan = plan_put(contents, key, &value, query.context);
+            plan.patch.deadline = deadline;
+            plan.chosen = Some(Change::Put(value));
+            plan
+        }
+    }
+}
+
+/// Plans one of the writes by which RENAME or an import copies a large collection.
+pub(super) fn plan_copy(
+    contents: &Contents,
+    key: &Key,
+    step: &CopyStep,
+    query: PatchQuery,
+) -> Result<WritePlan, KeyResult> {
+    match step {
+        CopyStep::Begin { value, total_bytes } => {
+            let mut plan = plan_put(contents, key, value, query.context);
+            plan.patch.deadline = Planner::new(key, &KeyCells::default(), query).deadline();
+            plan.chosen = Some(Change::Put(value.clone()));
+            plan.fits_in_place = false;
+            // A cache counts as free room, but must keep the source beside its copy.
+            plan.room_afterwards = Some(if contents.ledger.evictable.contains(key) {
+                total_bytes.saturating_mul(2)
+            } else {
+                total_bytes.saturating_sub(contents.bytes_of(key))
+            });
+            Ok(plan)
+        }
+        CopyStep::Clear { total_bytes } => {
+            let is_at_risk =
+                contents.has_value(key, query.now) && !contents.ledger.evictable.contains(key);
+            Ok(WritePlan {
+                chosen: Some(Change::Delete),
+                room_afterwards: is_at_risk
+                    .then(|| total_bytes.saturating_sub(contents.bytes_of(key))),
+                ..plan_forced_delete(contents, key, query.now)
+            })
+        }
+        CopyStep::Continue { version, patch } => {
+            let current = contents.version_id(key).map(|it| it.timestamp);
+            if current != Some(*version) {
+                let outcome = if current > Some(*version) {
+                    KeyOutcome::Absent
+                } else {
+                    KeyOutcome::Conflict
+                };
+                return Err(failure(contents, key, query.now, outcome));
+            }
+            let mut write = ClientWrite::patch(key.clone(), patch.clone());
+            write.options.if_exists = true;
+            let mut plan = check_write(contents, &write, query.context, query.now)?;
+            plan.chosen = Some(write.change);
+            Ok(plan)
+        }
+    }
+}
