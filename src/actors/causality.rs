@@ -17,6 +17,7 @@ mod catch_up;
 mod clients;
 mod copies;
 mod effects;
+mod inputs;
 mod level;
 mod maintenance;
 mod merging;
@@ -33,6 +34,7 @@ use std::sync::Arc;
 
 use actix::{Actor, ActorContext, Context, Handler, SpawnHandle};
 
+use self::inputs::{ReplicaInput, ReplicaMessage, Sequel};
 use self::waiting::Waiters;
 use crate::core::Millis;
 use crate::core::gate::{Gate, GateConfig};
@@ -223,7 +225,7 @@ pub struct Causality {
     span_handle: Option<Arc<SpanHandle>>,
     has_span_timer: bool,
     /// The work that runs after the events that the open span keeps back.
-    sequels: Vec<spans::Sequel>,
+    sequels: Vec<Sequel>,
     /// The followers of the latest group since the last deferral of a checkpoint.
     followers: usize,
     /// The replica's effects. The queue is empty between messages, and kept for its allocation.
@@ -305,11 +307,6 @@ impl Causality {
     fn now(&self) -> Millis {
         self.parts.uptime.now()
     }
-
-    fn tick(&mut self, ctx: &mut Context<Self>) {
-        self.pass_to_replica(ReplicaEvent::Tick, ctx);
-        self.after_span(ctx, |causality, _| causality.update_copy_gauges());
-    }
 }
 
 impl Actor for Causality {
@@ -321,30 +318,23 @@ impl Actor for Causality {
     }
 }
 
-impl Handler<Mail<ViewChanged>> for Causality {
-    type Result = ();
-
-    fn handle(&mut self, mail: Mail<ViewChanged>, ctx: &mut Context<Self>) {
-        let membership = Box::new(mail.open().membership);
-        let members_up = as_gauge(membership.view.len());
-        self.parts.metrics.members_up.set(members_up);
-        self.pass_to_replica(ReplicaEvent::MembershipChanged(membership), ctx);
-        self.after_span(ctx, |causality, _| {
+impl ReplicaMessage for ViewChanged {
+    fn into_input(self, causality: &mut Causality) -> ReplicaInput {
+        let members_up = as_gauge(self.membership.view.len());
+        causality.parts.metrics.members_up.set(members_up);
+        let event = ReplicaEvent::MembershipChanged(Box::new(self.membership));
+        ReplicaInput::of(event).then(|causality| {
             causality.update_down_gauges();
             causality.update_map_gauges();
-        });
+        })
     }
 }
 
-impl Handler<Mail<Drain>> for Causality {
-    type Result = ();
-
-    fn handle(&mut self, mail: Mail<Drain>, ctx: &mut Context<Self>) {
-        self.pass_to_replica(ReplicaEvent::Stopping, ctx);
-        let reply = mail.open().reply;
-        self.after_span(ctx, |_, _| {
-            let _ = reply.send(());
-        });
+impl ReplicaMessage for Drain {
+    fn into_input(self, _: &mut Causality) -> ReplicaInput {
+        ReplicaInput::of(ReplicaEvent::Stopping).then(|_| {
+            let _ = self.reply.send(());
+        })
     }
 }
 

@@ -1,5 +1,6 @@
 //! The protocol that only the Redis port needs.
 
+pub(crate) mod delegation;
 pub(crate) mod history;
 pub mod home;
 mod overdue;

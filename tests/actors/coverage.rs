@@ -28,12 +28,16 @@ fn module_names(folder: &Path) -> BTreeSet<String> {
     names.filter(|name| name != "mod").collect()
 }
 
-/// Returns the message types `M` for which `code` has an `impl Handler<Mail<M>>`.
+/// Returns the message types `M` for which `code` has an `impl Handler<Mail<M>>`, or an
+/// `impl ReplicaMessage for M`.
 fn handled_messages(code: &str) -> BTreeSet<&str> {
+    let prefixes = ["impl Handler<Mail<", "impl ReplicaMessage for "];
     let impls = code
         .lines()
-        .filter_map(|line| line.strip_prefix("impl Handler<Mail<"));
-    impls.filter_map(|rest| rest.split('>').next()).collect()
+        .filter_map(|line| prefixes.iter().find_map(|it| line.strip_prefix(it)));
+    impls
+        .filter_map(|rest| rest.split(['>', ' ']).next())
+        .collect()
 }
 
 /// True if `code` builds a value of type `message`: as a struct or tuple literal, as one of its

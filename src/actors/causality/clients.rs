@@ -5,8 +5,8 @@ use std::time::Duration;
 use actix::{AsyncContext, Context, Handler};
 
 use super::Causality;
+use super::inputs::ImmediateEvent;
 use crate::core::gate::{ClientOutcome, Commit, GateEffect, GateEvent, GateMetric, NodeState};
-use crate::core::replica::ReplicaEvent;
 use crate::core::request::ClientRefusal;
 use crate::core::write::PushedWrite;
 use crate::messages::causality::{
@@ -126,7 +126,7 @@ impl Causality {
             GateEffect::ApplyPage(page) => edges.apply_page.tell(ApplyPage { page }),
             GateEffect::Stage(step) => edges.stage_cells.tell(StageCells(step)),
             GateEffect::RequestCheckpoint => edges.persist_tick.tell(PersistTick),
-            GateEffect::PublishLevel => self.pass_to_replica(ReplicaEvent::LevelRaised, ctx),
+            GateEffect::PublishLevel => self.notify_replica(ImmediateEvent::LevelRaised, ctx),
             GateEffect::Count(GateMetric::Parked) => metrics.requests_parked.inc(),
             GateEffect::Count(GateMetric::ParkingFull) => metrics.parked_overflows.inc(),
             GateEffect::Count(GateMetric::LostWrites) => {
@@ -192,9 +192,7 @@ impl Handler<Mail<ClientRequest>> for Causality {
         let waiting = self.gate.waiting_requests();
         self.pass_to_gate(GateEvent::Request(request), ctx);
         if is_in_span && self.gate.waiting_requests() > waiting {
-            for event in self.spans.release_input() {
-                self.pass_to_replica(event, ctx);
-            }
+            self.release_input(ctx);
         }
         self.review_span(ctx);
         self.check_deadlines(ctx);
@@ -231,7 +229,7 @@ impl Handler<Mail<StoreUsageChanged>> for Causality {
 
     fn handle(&mut self, mail: Mail<StoreUsageChanged>, ctx: &mut Context<Self>) {
         let StoreUsageChanged { room, entries } = mail.open();
-        self.pass_to_replica(ReplicaEvent::StoreCounted(entries), ctx);
+        self.notify_replica(ImmediateEvent::StoreCounted(entries), ctx);
         self.pass_to_gate(GateEvent::StoreRoom(room), ctx);
     }
 }

@@ -3,6 +3,7 @@
 use actix::{Context, Handler};
 
 use super::Causality;
+use super::inputs::{ReplicaInput, ReplicaMessage};
 use crate::core::id::writer::Member;
 use crate::core::replica::ReplicaEvent;
 use crate::messages::causality::{AwaitCopies, PushAcknowledged};
@@ -44,12 +45,9 @@ impl Handler<Mail<AwaitCopies>> for Causality {
     }
 }
 
-impl Handler<Mail<PushAcknowledged>> for Causality {
-    type Result = ();
-
-    fn handle(&mut self, mail: Mail<PushAcknowledged>, ctx: &mut Context<Self>) {
-        let PushAcknowledged { peer, writer, upto } = mail.open();
-        let peer = Member::new(peer);
-        self.pass_to_replica(ReplicaEvent::PushAcknowledged(peer, writer, upto), ctx);
+impl ReplicaMessage for PushAcknowledged {
+    fn into_input(self, _: &mut Causality) -> ReplicaInput {
+        let peer = Member::new(self.peer);
+        ReplicaInput::of(ReplicaEvent::PushAcknowledged(peer, self.writer, self.upto))
     }
 }

@@ -1,9 +1,10 @@
-//! Passes events to the replica, and performs its effects.
+//! Performs the replica's effects.
 
 use std::time::Duration;
 
 use actix::{AsyncContext, Context};
 
+use super::inputs::ImmediateEvent;
 use super::{Causality, CausalityParts, ReplyChannels};
 use crate::core::Millis;
 use crate::core::gate::GateEvent;
@@ -28,22 +29,7 @@ impl Clocks for CausalityParts {
 }
 
 impl Causality {
-    /// Has the replica process an event, and performs all effects. An open span defers that.
-    pub(super) fn pass_to_replica(
-        &mut self,
-        event: ReplicaEvent<ReplyChannels>,
-        ctx: &mut Context<Self>,
-    ) {
-        let Some(event) = self.spans.hold_event(event) else {
-            return;
-        };
-        self.replica.handle(event, &self.parts, &mut self.effects);
-        while let Some(effect) = self.effects.pop_front() {
-            self.perform_for_replica(effect, ctx);
-        }
-    }
-
-    fn perform_for_replica(
+    pub(super) fn perform_for_replica(
         &mut self,
         effect: ReplicaEffect<ReplyChannels>,
         ctx: &mut Context<Self>,
@@ -56,7 +42,7 @@ impl Causality {
                     Some(event) => self.pass_to_gate(event, ctx),
                     None => {}
                 }
-                self.pass_to_replica(ReplicaEvent::GateNotified(continuation), ctx);
+                self.notify_replica(ImmediateEvent::GateNotified(continuation), ctx);
             }
             ReplicaEffect::ScheduleTick(delay_ms) => {
                 ctx.run_later(Duration::from_millis(delay_ms), Self::tick);
@@ -123,7 +109,9 @@ impl Causality {
             }
             ReplicaEffect::RequestCheckpoint => edges.persist_tick.tell(PersistTick),
             ReplicaEffect::DeferCheckpoint => self.defer_checkpoint(ctx),
-            ReplicaEffect::GatherChanges(delay_ms) => Self::start_gathering_timer(delay_ms, ctx),
+            ReplicaEffect::GatherChanges(delay_ms) => {
+                Self::submit_later(ReplicaEvent::GatheringEnded, delay_ms, ctx)
+            }
             ReplicaEffect::Persist { checkpoint, sync } => self.persist(checkpoint, sync),
             ReplicaEffect::PersistThenSync(checkpoint) => self.persist_then_sync(checkpoint, ctx),
             ReplicaEffect::AnnounceDiskHung(is_hung) => self.announce_disk_state(is_hung),

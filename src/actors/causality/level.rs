@@ -1,12 +1,10 @@
 //! Handles an operator's request for a level, and reports the level.
 
-use actix::{Context, Handler};
-
 use super::Causality;
+use super::inputs::{ReplicaInput, ReplicaMessage};
 use crate::core::replica::ReplicaEvent;
 use crate::core::wire::Level;
 use crate::messages::causality::RaiseLevel;
-use crate::messages::mailbox::Mail;
 
 impl Causality {
     pub(super) fn report_level(&self, level: Level) {
@@ -22,11 +20,8 @@ impl Causality {
     }
 }
 
-impl Handler<Mail<RaiseLevel>> for Causality {
-    type Result = ();
-
-    fn handle(&mut self, mail: Mail<RaiseLevel>, ctx: &mut Context<Self>) {
-        let RaiseLevel { level, reply } = mail.open();
-        self.pass_to_replica(ReplicaEvent::LevelRequested(level, reply), ctx);
+impl ReplicaMessage for RaiseLevel {
+    fn into_input(self, _: &mut Causality) -> ReplicaInput {
+        ReplicaInput::of(ReplicaEvent::LevelRequested(self.level, self.reply))
     }
 }

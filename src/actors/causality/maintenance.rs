@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use actix::{Context, Handler};
 use prometheus::IntGaugeVec;
 
 use super::Causality;
+use super::inputs::{ReplicaInput, ReplicaMessage};
 use crate::core::Millis;
 use crate::core::id::ShardId;
 use crate::core::id::timestamp::Timestamp;
@@ -14,7 +14,6 @@ use crate::core::id::writer::Member;
 use crate::core::replica::{ReplicaEvent, ShardLoss, TickReport};
 use crate::messages::causality::{DismissLosses, TombstoneLimitCrossed};
 use crate::messages::lifecycle::MemoryMeasured;
-use crate::messages::mailbox::Mail;
 use crate::metrics::as_gauge;
 
 impl Causality {
@@ -154,41 +153,33 @@ fn set_members(gauge: &IntGaugeVec, shown: &mut BTreeSet<Member>, members: BTree
     *shown = members;
 }
 
-impl Handler<Mail<TombstoneLimitCrossed>> for Causality {
-    type Result = ();
-
-    fn handle(&mut self, mail: Mail<TombstoneLimitCrossed>, ctx: &mut Context<Self>) {
-        let TombstoneLimitCrossed { full } = mail.open();
-        self.pass_to_replica(ReplicaEvent::TombstonesFull(full), ctx);
-        if full {
+impl ReplicaMessage for TombstoneLimitCrossed {
+    fn into_input(self, _: &mut Causality) -> ReplicaInput {
+        if self.full {
             log::warn!("the tombstones have reached tombstones-max or their share of the store");
         } else {
             log::info!("the tombstones are within their budget again");
         }
+        ReplicaInput::of(ReplicaEvent::TombstonesFull(self.full))
     }
 }
 
-impl Handler<Mail<DismissLosses>> for Causality {
-    type Result = ();
-
-    fn handle(&mut self, mail: Mail<DismissLosses>, ctx: &mut Context<Self>) {
-        for shard in self.reported.data_losses.keys() {
+impl ReplicaMessage for DismissLosses {
+    fn into_input(self, causality: &mut Causality) -> ReplicaInput {
+        for shard in causality.reported.data_losses.keys() {
             log::info!("an operator has dismissed the report of lost data in shard {shard}");
         }
-        let request = mail.open();
-        self.after_span(ctx, |causality, ctx| {
+        ReplicaInput::deferred(|causality| {
             causality.report_data_losses(BTreeMap::new());
             // The store answers after its next checkpoint, which the event requests.
-            causality.parts.edges.dismiss_losses.tell(request);
-            causality.pass_to_replica(ReplicaEvent::LossesDismissed, ctx);
-        });
+            causality.parts.edges.dismiss_losses.tell(self);
+            ReplicaEvent::LossesDismissed
+        })
     }
 }
 
-impl Handler<Mail<MemoryMeasured>> for Causality {
-    type Result = ();
-
-    fn handle(&mut self, mail: Mail<MemoryMeasured>, ctx: &mut Context<Self>) {
-        self.pass_to_replica(ReplicaEvent::MemoryMeasured(mail.open().0.pressure), ctx);
+impl ReplicaMessage for MemoryMeasured {
+    fn into_input(self, _: &mut Causality) -> ReplicaInput {
+        ReplicaInput::of(ReplicaEvent::MemoryMeasured(self.0.pressure))
     }
 }

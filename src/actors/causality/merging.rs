@@ -1,12 +1,10 @@
 //! Logs and counts two events: replicas that hold different values, and merges. In a merge, the
 //! replicas of a shard compare all their data because old writes have reappeared.
 
-use actix::{Context, Handler};
-
 use super::Causality;
+use super::inputs::{ReplicaInput, ReplicaMessage};
 use crate::core::replica::ReplicaEvent;
 use crate::messages::causality::DigestComputed;
-use crate::messages::mailbox::Mail;
 use crate::metrics::as_gauge;
 
 impl Causality {
@@ -49,11 +47,8 @@ impl Causality {
     }
 }
 
-impl Handler<Mail<DigestComputed>> for Causality {
-    type Result = ();
-
-    fn handle(&mut self, mail: Mail<DigestComputed>, ctx: &mut Context<Self>) {
-        let DigestComputed(digest) = mail.open();
-        self.pass_to_replica(ReplicaEvent::DigestComputed(digest), ctx);
+impl ReplicaMessage for DigestComputed {
+    fn into_input(self, _: &mut Causality) -> ReplicaInput {
+        ReplicaInput::of(ReplicaEvent::DigestComputed(self.0))
     }
 }

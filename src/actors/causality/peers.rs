@@ -2,14 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use actix::{Context, Handler};
-
 use super::Causality;
+use super::inputs::{ReplicaInput, ReplicaMessage};
 use crate::core::id::ShardId;
 use crate::core::id::writer::Member;
 use crate::core::replica::{ReplicaEvent, ShardLoss};
 use crate::messages::causality::{DeliverBatch, PeerReported};
-use crate::messages::mailbox::Mail;
 use crate::messages::peers::{LinkChanged, PushesDelayed};
 use crate::metrics::as_gauge;
 
@@ -43,50 +41,36 @@ impl Causality {
     }
 }
 
-impl Handler<Mail<DeliverBatch>> for Causality {
-    type Result = ();
-
-    fn handle(&mut self, mail: Mail<DeliverBatch>, ctx: &mut Context<Self>) {
-        let DeliverBatch { batch, reply } = mail.open();
-        let event = ReplicaEvent::Pushed {
-            batch,
-            has_room: self.mailbox_room() > 0,
-            reply,
-        };
-        self.pass_to_replica(event, ctx);
+impl ReplicaMessage for DeliverBatch {
+    fn into_input(self, causality: &mut Causality) -> ReplicaInput {
+        ReplicaInput::of(ReplicaEvent::Pushed {
+            batch: self.batch,
+            has_room: causality.mailbox_room() > 0,
+            reply: self.reply,
+        })
     }
 }
 
-impl Handler<Mail<LinkChanged>> for Causality {
-    type Result = ();
-
-    fn handle(&mut self, mail: Mail<LinkChanged>, ctx: &mut Context<Self>) {
-        let LinkChanged { peer, status } = mail.open();
-        self.pass_to_replica(ReplicaEvent::LinkChanged(Member::new(peer), status), ctx);
+impl ReplicaMessage for LinkChanged {
+    fn into_input(self, causality: &mut Causality) -> ReplicaInput {
+        let peer = Member::new(self.peer);
         // A peer's series are dropped when its link stops.
-        self.reported.clock_ahead_ms.remove(&Member::new(peer));
+        causality.reported.clock_ahead_ms.remove(&peer);
+        ReplicaInput::of(ReplicaEvent::LinkChanged(peer, self.status))
     }
 }
 
-impl Handler<Mail<PushesDelayed>> for Causality {
-    type Result = ();
-
-    fn handle(&mut self, mail: Mail<PushesDelayed>, ctx: &mut Context<Self>) {
-        let PushesDelayed { peer, arriving } = mail.open();
-        self.pass_to_replica(
-            ReplicaEvent::PushesDelayed(Member::new(peer), arriving),
-            ctx,
-        );
+impl ReplicaMessage for PushesDelayed {
+    fn into_input(self, _: &mut Causality) -> ReplicaInput {
+        let peer = Member::new(self.peer);
+        ReplicaInput::of(ReplicaEvent::PushesDelayed(peer, self.arriving))
     }
 }
 
-impl Handler<Mail<PeerReported>> for Causality {
-    type Result = ();
-
-    fn handle(&mut self, mail: Mail<PeerReported>, ctx: &mut Context<Self>) {
-        let heartbeat = mail.open().heartbeat;
-        self.update_clock_gauges(heartbeat.from.member, heartbeat.raw_wall_ms);
-        self.pass_to_replica(ReplicaEvent::PeerReported(heartbeat), ctx);
-        self.after_span(ctx, |causality, _| causality.update_level_gauge());
+impl ReplicaMessage for PeerReported {
+    fn into_input(self, causality: &mut Causality) -> ReplicaInput {
+        let heartbeat = self.heartbeat;
+        causality.update_clock_gauges(heartbeat.from.member, heartbeat.raw_wall_ms);
+        ReplicaInput::of(ReplicaEvent::PeerReported(heartbeat)).then(|it| it.update_level_gauge())
     }
 }

@@ -2,16 +2,16 @@
 
 use std::time::Duration;
 
-use actix::{ActorFutureExt, AsyncContext, Context, Handler, WrapFuture};
+use actix::Context;
+use futures::FutureExt;
 use tokio::sync::oneshot;
 
 use super::Causality;
-use crate::core::Millis;
+use super::inputs::{ReplicaInput, ReplicaMessage};
 use crate::core::replica::durability::persistence::{DISK_HUNG_AFTER_MS, SyncPolicy, deferral_for};
 use crate::core::replica::{ReplicaCheckpoint, ReplicaEvent};
 use crate::messages::causality::{AcknowledgementRequested, PersistTick, Persisted};
 use crate::messages::lifecycle::DiskStateChanged;
-use crate::messages::mailbox::Mail;
 use crate::messages::store::Persist;
 use crate::messages::turn;
 
@@ -47,24 +47,16 @@ impl Causality {
             sync: false,
             synced: Some(reply),
         });
-        ctx.spawn(synced.into_actor(self).map(|result, causality, ctx| {
-            let is_durable = result.is_ok();
-            causality.pass_to_replica(ReplicaEvent::SyncEnded { is_durable }, ctx);
-        }));
+        let ended = synced.map(|result| ReplicaEvent::SyncEnded {
+            is_durable: result.is_ok(),
+        });
+        self.submit_when_ready(ended, ctx);
     }
 
     pub(super) fn defer_checkpoint(&mut self, ctx: &mut Context<Self>) {
         let wait_ms = deferral_for(std::mem::take(&mut self.followers));
-        let others_served = turn::pause(wait_ms).into_actor(self);
-        ctx.spawn(others_served.map(|(), causality, ctx| {
-            causality.pass_to_replica(ReplicaEvent::CheckpointTick, ctx);
-        }));
-    }
-
-    pub(super) fn start_gathering_timer(delay_ms: Millis, ctx: &mut Context<Self>) {
-        ctx.run_later(Duration::from_millis(delay_ms), |causality, ctx| {
-            causality.pass_to_replica(ReplicaEvent::GatheringEnded, ctx);
-        });
+        let others_served = turn::pause(wait_ms);
+        self.submit_when_ready(others_served.map(|()| ReplicaEvent::CheckpointTick), ctx);
     }
 
     /// Starts a periodic timer if the sync policy has an interval. It ensures that the latest
@@ -75,34 +67,25 @@ impl Causality {
         {
             // Checking four times per interval makes a sync at most a quarter of it late.
             let period = Duration::from_millis((interval_ms / 4).max(1));
-            ctx.run_interval(period, |causality, ctx| {
-                causality.pass_to_replica(ReplicaEvent::SyncTick, ctx);
-            });
+            Self::submit_every(|| ReplicaEvent::SyncTick, period, ctx);
         }
     }
 }
 
-impl Handler<Mail<Persisted>> for Causality {
-    type Result = ();
-
-    fn handle(&mut self, mail: Mail<Persisted>, ctx: &mut Context<Self>) {
-        self.pass_to_replica(ReplicaEvent::Persisted(mail.open()), ctx);
+impl ReplicaMessage for Persisted {
+    fn into_input(self, _: &mut Causality) -> ReplicaInput {
+        ReplicaInput::of(ReplicaEvent::Persisted(self))
     }
 }
 
-impl Handler<Mail<PersistTick>> for Causality {
-    type Result = ();
-
-    fn handle(&mut self, mail: Mail<PersistTick>, ctx: &mut Context<Self>) {
-        let PersistTick = mail.open();
-        self.pass_to_replica(ReplicaEvent::CheckpointTick, ctx);
+impl ReplicaMessage for PersistTick {
+    fn into_input(self, _: &mut Causality) -> ReplicaInput {
+        ReplicaInput::of(ReplicaEvent::CheckpointTick)
     }
 }
 
-impl Handler<Mail<AcknowledgementRequested>> for Causality {
-    type Result = ();
-
-    fn handle(&mut self, _: Mail<AcknowledgementRequested>, ctx: &mut Context<Self>) {
-        self.pass_to_replica(ReplicaEvent::GatheringEnded, ctx);
+impl ReplicaMessage for AcknowledgementRequested {
+    fn into_input(self, _: &mut Causality) -> ReplicaInput {
+        ReplicaInput::of(ReplicaEvent::GatheringEnded)
     }
 }

@@ -1,9 +1,8 @@
 //! Fetches missing writes from peers and applies them; this is called a repair (protocol §4). Also
 //! answers peers' repair requests, exports, and requests for a summary of the replica's data.
 
-use actix::{Context, Handler};
-
 use super::Causality;
+use super::inputs::{ReplicaInput, ReplicaMessage};
 use crate::core::accounting::summary::StoreSummary;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::Member;
@@ -13,7 +12,7 @@ use crate::core::wire::{RepairRefusal, RepairResponse};
 use crate::messages::causality::{
     DigestReport, ExportSnapshot, ReadDigest, ReadRepair, RepairFetched,
 };
-use crate::messages::mailbox::{Mail, Reply};
+use crate::messages::mailbox::Reply;
 use crate::messages::store::{ReadSnapshot, ReadSummary};
 
 impl Causality {
@@ -58,44 +57,36 @@ impl Causality {
     }
 }
 
-impl Handler<Mail<RepairFetched>> for Causality {
-    type Result = ();
-
-    fn handle(&mut self, mail: Mail<RepairFetched>, ctx: &mut Context<Self>) {
-        let fetched = mail.open();
+impl ReplicaMessage for RepairFetched {
+    fn into_input(self, _: &mut Causality) -> ReplicaInput {
         let ended = EndedRepair {
-            peer: Member::new(fetched.from),
-            request_id: fetched.request_id,
-            result: fetched.result,
+            peer: Member::new(self.from),
+            request_id: self.request_id,
+            result: self.result,
         };
-        self.pass_to_replica(ReplicaEvent::RepairEnded(Box::new(ended)), ctx);
+        ReplicaInput::of(ReplicaEvent::RepairEnded(Box::new(ended)))
     }
 }
 
-impl Handler<Mail<ReadRepair>> for Causality {
-    type Result = ();
-
-    fn handle(&mut self, mail: Mail<ReadRepair>, ctx: &mut Context<Self>) {
-        let ReadRepair { request, reply } = mail.open();
-        if !self.parts.edges.read_page.has_room() {
-            return drop(reply.send(RepairResponse::Refused(RepairRefusal::Busy)));
+impl ReplicaMessage for ReadRepair {
+    fn into_input(self, causality: &mut Causality) -> ReplicaInput {
+        let Self { request, reply } = self;
+        if !causality.parts.edges.read_page.has_room() {
+            drop(reply.send(RepairResponse::Refused(RepairRefusal::Busy)));
+            return ReplicaInput::default();
         }
-        self.pass_to_replica(ReplicaEvent::RepairRequested(Box::new(request), reply), ctx);
+        ReplicaInput::of(ReplicaEvent::RepairRequested(Box::new(request), reply))
     }
 }
 
-impl Handler<Mail<ExportSnapshot>> for Causality {
-    type Result = ();
-
-    fn handle(&mut self, mail: Mail<ExportSnapshot>, ctx: &mut Context<Self>) {
-        self.pass_to_replica(ReplicaEvent::ExportRequested(mail.open()), ctx);
+impl ReplicaMessage for ExportSnapshot {
+    fn into_input(self, _: &mut Causality) -> ReplicaInput {
+        ReplicaInput::of(ReplicaEvent::ExportRequested(self))
     }
 }
 
-impl Handler<Mail<ReadDigest>> for Causality {
-    type Result = ();
-
-    fn handle(&mut self, mail: Mail<ReadDigest>, ctx: &mut Context<Self>) {
-        self.pass_to_replica(ReplicaEvent::SummaryRequested(mail.open().reply), ctx);
+impl ReplicaMessage for ReadDigest {
+    fn into_input(self, _: &mut Causality) -> ReplicaInput {
+        ReplicaInput::of(ReplicaEvent::SummaryRequested(self.reply))
     }
 }

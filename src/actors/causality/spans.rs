@@ -1,13 +1,12 @@
 //! Opens groups, and releases the work that their span has kept back.
 
-use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
 use actix::{AsyncContext, Context, Handler};
 
 use super::{Causality, ReplyChannels};
-use crate::core::gate::{ClientOutcome, GateEffect, GateEvent, NodeState, Operation};
+use crate::core::gate::{ClientOutcome, GateEffect, GateEvent, NodeState};
 use crate::core::redis::span::{EndedSpan, LONG_SPAN_US, SpanSize, TICK_US};
 use crate::core::request::ClientRefusal;
 use crate::core::wire::detached::SharedCompression;
@@ -20,32 +19,7 @@ use crate::messages::peers::{ExpeditePushes, PushSpan, PushWrite, SendHeartbeat}
 use crate::messages::store::RecordSpans;
 use crate::metrics::as_gauge;
 
-type Work = dyn FnOnce(&mut Causality, &mut Context<Causality>);
-
-/// See [`Causality::after_span`].
-pub(super) struct Sequel(Box<Work>);
-
-impl fmt::Debug for Sequel {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str("Sequel")
-    }
-}
-
 impl Causality {
-    /// Runs `sequel` once the replica has processed all events so far. A handler must use this for
-    /// any work that relies on its event, which an open span may keep back.
-    pub(super) fn after_span(
-        &mut self,
-        ctx: &mut Context<Self>,
-        sequel: impl FnOnce(&mut Self, &mut Context<Self>) + 'static,
-    ) {
-        if self.spans.is_open() {
-            self.sequels.push(Sequel(Box::new(sequel)));
-        } else {
-            sequel(self, ctx);
-        }
-    }
-
     /// Sends a write to the key's other owners, now or at the end of the span.
     pub(super) fn push(&mut self, pushed: PushedWrite) {
         if let Some(pushed) = self.spans.hold_push(pushed) {
@@ -89,19 +63,13 @@ impl Causality {
         if let Some(handle) = self.span_handle.take() {
             handle.end();
         }
-        for event in span.events {
-            self.pass_to_replica(event, ctx);
-        }
-        for Sequel(sequel) in std::mem::take(&mut self.sequels) {
-            sequel(self, ctx);
-        }
+        self.replay_held(span.events, ctx);
         let writes = self.spans.take_waiting_writes();
         self.admit_writes(writes, ctx);
         self.publish_long_spans();
     }
 
-    /// Returns a request unless it must wait: a write for a long span, and another node's read for
-    /// a span that has written its key. This node's own Redis clients wait for their turn instead.
+    /// Returns a request unless it must wait for the end of the open span.
     pub(super) fn hold_for_span(
         &mut self,
         request: ClientRequest,
@@ -111,17 +79,10 @@ impl Causality {
             return Some(request);
         }
         let now_us = self.parts.uptime.now_us();
-        let must_wait = match &request.operation {
-            Operation::Write(_) => self.spans.is_long(now_us),
-            Operation::Get { key } | Operation::Query(key, _) => {
-                // The next read of a group in steps may be for a key that the span has written.
-                let is_in_group = request.metadata.as_of.is_some();
-                request.metadata.is_forwarded
-                    && (is_in_group && self.spans.is_long(now_us) || self.spans.has_written(key))
-            }
-            _ => false,
-        };
-        if !must_wait {
+        if !self
+            .spans
+            .must_wait(&request.operation, &request.metadata, now_us)
+        {
             return Some(request);
         }
         if let Err(request) = self.spans.hold_write(request, now_us) {

@@ -6,7 +6,9 @@ use super::Store;
 use crate::core::gate::ClientOutcome;
 use crate::core::store::EvictionTrigger;
 use crate::messages::mailbox::Mail;
-use crate::messages::store::{ApplyLocalWrite, CheckWrite, ReadKey, WriteChecked};
+use crate::messages::store::{
+    ApplyLocalWrite, CheckWrite, ReadContributors, ReadKey, WriteChecked,
+};
 
 impl Handler<Mail<ApplyLocalWrite>> for Store {
     type Result = ();
@@ -71,5 +73,14 @@ impl Handler<Mail<CheckWrite>> for Store {
             .write_checked
             .tell(WriteChecked { check, verdict });
         self.end_message(ctx);
+    }
+}
+
+impl Handler<Mail<ReadContributors>> for Store {
+    type Result = ();
+
+    fn handle(&mut self, mail: Mail<ReadContributors>, _: &mut Context<Self>) {
+        let ReadContributors { key, reply } = mail.open();
+        let _ = reply.send(self.versions.contributors(&key));
     }
 }

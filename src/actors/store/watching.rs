@@ -17,7 +17,7 @@ use crate::core::store::Job;
 use crate::core::watch::{Feeds, OpenError, PULSE_MS, PollResponse, ReaderId};
 use crate::messages::mailbox::{Mail, Reply};
 use crate::messages::store::{
-    AdvanceFeeds, AwaitChanges, FindKeys, OpenFeed, PollFeeds, ReadContributors, ReadWatchStamp,
+    AdvanceFeeds, AwaitChanges, FindKeys, OpenFeed, PollFeeds, ReadWatchStamp,
 };
 use crate::metrics::as_gauge;
 
@@ -182,15 +182,6 @@ impl Handler<Mail<FindKeys>> for Store {
     fn handle(&mut self, mail: Mail<FindKeys>, _: &mut Context<Self>) {
         let FindKeys { keys, reply } = mail.open();
         let _ = reply.send(keys.iter().map(|it| self.versions.may_have(it)).collect());
-    }
-}
-
-impl Handler<Mail<ReadContributors>> for Store {
-    type Result = ();
-
-    fn handle(&mut self, mail: Mail<ReadContributors>, _: &mut Context<Self>) {
-        let ReadContributors { key, reply } = mail.open();
-        let _ = reply.send(self.versions.contributors(&key));
     }
 }
 

@@ -7,7 +7,7 @@ use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{ShardRange, WriteId, Writer};
 use crate::core::id::{Address, Scope};
 use crate::core::metadata::Metadata;
-use crate::core::metadata::waiver::{Backlog, WriterCaps};
+use crate::core::metadata::waiver::{Backlog, Waiver, WriterCaps};
 use crate::core::write::Dependencies;
 
 /// The replica's report on its backlog is used for this long.
@@ -33,9 +33,48 @@ pub(crate) struct ClientHistory {
     backlog_valid_until: Millis,
 }
 
+/// One attempt of a request of the node session.
+#[derive(Debug)]
+pub(crate) struct SessionAttempt<'a> {
+    pub(crate) deps: &'a Dependencies,
+    /// The scope of the command, if it is a decision.
+    pub(crate) decides: Option<Scope>,
+    /// The writers for which earlier attempts have waited in vain.
+    pub(crate) given_up: &'a WriterCaps,
+    pub(crate) is_last: bool,
+    /// True if the request belongs to a group that has already written.
+    pub(crate) continues_group: bool,
+}
+
 impl ClientHistory {
+    /// Adds to `waiver`, which has the writes of members that are down, all others that `attempt`
+    /// does not wait for. Returns the caps of their writers.
+    pub(crate) fn extend_waiver(
+        &mut self,
+        waiver: &mut Waiver,
+        attempt: &SessionAttempt<'_>,
+        now: Millis,
+    ) -> WriterCaps {
+        let SessionAttempt { deps, decides, .. } = *attempt;
+        if decides == Some(Scope::Site) {
+            self.forgo_decisions(&waiver.missing);
+        }
+        let given_up = self.sparing_decisions(decides, attempt.given_up.clone());
+        waiver.skip(&given_up, deps);
+        self.give_up(&waiver.missing, now);
+        let mut skipped = self.sparing_decisions(decides, self.caps());
+        skipped.extend(given_up);
+        waiver.skip(&skipped, deps);
+        // A span holds back the ticks that advance the watermark, so a group may never reach a base
+        // that one of its own responses has brought. A refusal would leave half of the group.
+        if attempt.is_last && attempt.continues_group {
+            waiver.skip_base(deps);
+        }
+        skipped
+    }
+
     /// Records that a request skips `missing`, because its writers are down or overdue.
-    pub(crate) fn give_up(&mut self, missing: &Dependencies, now: Millis) {
+    fn give_up(&mut self, missing: &Dependencies, now: Millis) {
         if !missing.is_empty() {
             self.overdue.record(missing, now);
             self.written
@@ -58,7 +97,7 @@ impl ClientHistory {
 
     /// Records that a site's decision skips `missing`, whose writers are down. Later ones then do
     /// not wait for those writes either, when their writers return.
-    pub(crate) fn forgo_decisions(&mut self, missing: &Dependencies) {
+    fn forgo_decisions(&mut self, missing: &Dependencies) {
         self.decided[Scope::Site as usize]
             .retain(|writer, _| missing.clock.get(writer) == Timestamp::ZERO);
     }
@@ -68,11 +107,7 @@ impl ClientHistory {
     }
 
     /// Raises `caps`, so that a decision in `scope` waits for the earlier ones.
-    pub(crate) fn sparing_decisions(
-        &self,
-        scope: Option<Scope>,
-        mut caps: WriterCaps,
-    ) -> WriterCaps {
+    fn sparing_decisions(&self, scope: Option<Scope>, mut caps: WriterCaps) -> WriterCaps {
         if let Some(scope) = scope {
             for (writer, cap) in &mut caps {
                 *cap = self.decided(scope).get(writer).max(*cap);
@@ -140,7 +175,7 @@ impl ClientHistory {
     /// A [stand-in](Self::is_stand_in) goes on serving the client, and may lack the writes of the
     /// nearest owners. Of the other writers in its shard, the client therefore awaits only its own
     /// writes. The same holds for a writer whose link withholds writes.
-    pub(crate) fn caps(&self) -> WriterCaps {
+    fn caps(&self) -> WriterCaps {
         let mut caps = self.backlog.caps.clone();
         let mut stand_ins: Vec<Writer> = caps.keys().copied().collect();
         stand_ins.retain(|it| self.is_stand_in(it));
@@ -172,6 +207,32 @@ mod tests {
 
     use super::*;
     use crate::core::testing::writer;
+
+    #[test]
+    fn only_the_last_attempt_of_a_group_that_has_written_skips_a_base_without_a_missing_writer() {
+        let base = Timestamp::from_ms(5);
+        let base_sent = |is_last, continues_group| {
+            let mut metadata = Metadata::default();
+            metadata.raise_base(base);
+            let attempt = SessionAttempt {
+                deps: &metadata.deps,
+                decides: Some(Scope::Site),
+                given_up: &WriterCaps::new(),
+                is_last,
+                continues_group,
+            };
+            let mut waiver = Waiver::default();
+            ClientHistory::default().extend_waiver(&mut waiver, &attempt, 0);
+            waiver.lower(&mut metadata);
+            let sent = metadata.deps.base;
+            waiver.restore(&mut metadata);
+            assert_eq!(metadata.deps.base, base, "the session keeps its dependency");
+            sent
+        };
+        assert_eq!(base_sent(true, true), Timestamp::ZERO);
+        assert_eq!(base_sent(false, true), base);
+        assert_eq!(base_sent(true, false), base);
+    }
 
     #[test]
     fn no_cap_hides_an_own_write_whichever_owner_has_taken_the_latest() {

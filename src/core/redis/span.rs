@@ -19,7 +19,9 @@ use std::ops::Add;
 
 pub use self::heartbeats::HeartbeatRepeater;
 pub use self::long_spans::LongSpans;
+use crate::core::gate::Operation;
 use crate::core::id::Key;
+use crate::core::metadata::Metadata;
 use crate::core::replica::{ReplicaEvent, Replies};
 use crate::core::write::{PushedWrite, Write};
 
@@ -317,6 +319,22 @@ impl<R: Replies, G, W> Spans<R, G, W> {
     /// True if the open span has a write.
     pub fn has_writes(&self) -> bool {
         self.open.as_ref().is_some_and(|it| !it.pushes.is_empty())
+    }
+
+    /// True if a request from outside the open span must wait for its end: a write if the span is
+    /// long, and another node's read if it could see half of a group. This node's own Redis clients
+    /// wait for the locks of their keys instead.
+    pub fn must_wait(&mut self, operation: &Operation, metadata: &Metadata, now_us: u64) -> bool {
+        match operation {
+            Operation::Write(_) => self.is_long(now_us),
+            Operation::Get { key } | Operation::Query(key, _) => {
+                // The next read of a group in steps may be for a key that the span has written.
+                let is_in_group = metadata.as_of.is_some();
+                metadata.is_forwarded
+                    && (is_in_group && self.is_long(now_us) || self.has_written(key))
+            }
+            _ => false,
+        }
     }
 
     /// True if the open span has a write of `key`.

@@ -15,11 +15,10 @@ use tokio::sync::mpsc;
 
 use super::relay::OutgoingRelay;
 use crate::core::compat;
-use crate::core::id::writer::ShardRange;
 use crate::core::id::{Address, Scope, ShardId};
-use crate::core::sharding::routing::{Distance, OwnerChoice, Topology};
-use crate::core::wire::DETOUR_VERSION;
-use crate::core::wire::relay::{Callback, Condition, RelayedHistory, decode_head, encode_head};
+use crate::core::redis::delegation::ShardOwners;
+use crate::core::sharding::routing::Topology;
+use crate::core::wire::relay::{Callback, RelayedHistory, decode_head, encode_head};
 use crate::redis::commands::context::Context;
 use crate::redis::commands::publishing::deferral;
 use crate::redis::commands::spec::Flags;
@@ -57,71 +56,47 @@ pub(super) fn owner_for(
     }
 }
 
-/// Prefers the owner that has the site's dependencies, unless a fit one is nearer.
 fn owner_of_group(context: &Context, shard: ShardId) -> Option<Address> {
     let site = &context.port.site.as_ref()?.handle;
     let topology = context.store.handle().topology();
     if !compat::all_know_groups(&topology) {
         return None;
     }
-    let range = ShardRange::new(shard, topology.map.shard_count())?;
-    let fit = fit_owners(site, &topology, shard);
+    let owners = shard_owners(context, site, &topology, shard);
     let history = context.store.history();
-    let mut best = history.best_owner(range, &fit);
-    let mut owners = topology.candidates(shard, OwnerChoice::Nearest);
-    let mut in_site = owners.clone();
-    in_site.retain(|it| !topology.is_outside_site(*it));
-    if best.is_none_or(|it| in_site.contains(&it)) {
-        let latest = context.port.metadata.latest_owners.of(shard);
-        best = (latest.filter(|it| in_site.contains(it)))
-            .or_else(|| history.latest_author(range, &in_site))
-            .or(best);
-    }
-    let slow = context.port.metadata.slow_owners.lock().clone();
-    site.read(|view, _| {
-        let serves = |owner| {
-            view.homes
-                .condition_of(owner)
-                .is_some_and(|it| it != Condition::Stopping)
-        };
-        owners.retain(|it| serves(*it));
-        let nearest = *owners.iter().min_by_key(|it| slow.contains(it))?;
-        let is_as_good =
-            |it: &Address| !fit.contains(&nearest) || topology.is_as_near(*it, nearest);
-        let is_as_quick = |it: &Address| !slow.contains(it) || slow.contains(&nearest);
-        best.filter(|it| owners.contains(it) && is_as_quick(it) && is_as_good(it))
-            .or(Some(nearest))
-    })
+    history.read(|it| owners.for_group(&topology, it))
 }
 
 /// Returns the distant owner that serves all keys of `commands`, if it can run them.
 fn distant_owner(context: &Context, commands: &[Command]) -> Option<Address> {
-    let site = context.port.site.as_ref()?;
+    let site = &context.port.site.as_ref()?.handle;
     let topology = context.store.handle().topology();
     let mut keys = commands
         .iter()
         .flat_map(|it| &it.keys)
         .chain(context.watches.keys());
     let shard = topology.map.shard_of(keys.next()?);
-    if topology.owns(shard) || keys.any(|it| topology.map.shard_of(it) != shard) {
+    if topology.owns(shard)
+        || keys.any(|it| topology.map.shard_of(it) != shard)
+        || commands.iter().any(|it| it.keys.is_empty())
+    {
         return None;
     }
-    // That owner has all writes on which the commands depend.
-    let range = ShardRange::new(shard, topology.map.shard_count())?;
-    let owner = context.store.history().best_owner(range, &[])?;
-    let fit = fit_owners(&site.handle, &topology, shard);
-    let is_suitable = fit.contains(&owner)
-        && fit
-            .iter()
-            .all(|it| topology.distance_to(*it) > Distance::LOCAL)
-        && topology.version_for(owner) >= Some(DETOUR_VERSION)
-        && commands.iter().all(|it| !it.keys.is_empty());
-    is_suitable.then_some(owner)
+    let owners = shard_owners(context, site, &topology, shard);
+    let history = context.store.history();
+    history.read(|it| owners.for_queued_commands(&topology, it))
 }
 
-fn fit_owners(site: &SiteHandle, topology: &Topology, shard: ShardId) -> Vec<Address> {
-    let mut owners = topology.candidates(shard, OwnerChoice::Nearest);
-    site.read(|view, _| owners.retain(|it| view.homes.is_fit(*it)));
+fn shard_owners(
+    context: &Context,
+    site: &SiteHandle,
+    topology: &Topology,
+    shard: ShardId,
+) -> ShardOwners {
+    let observed = &context.port.metadata;
+    let mut owners = site.read(|view, _| ShardOwners::of(shard, topology, &view.homes));
+    owners.slow.clone_from(&observed.slow_owners.lock());
+    owners.latest_responder = observed.latest_owners.of(shard);
     owners
 }
 

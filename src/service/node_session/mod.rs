@@ -51,6 +51,7 @@ use crate::core::id::writer::WriteId;
 use crate::core::id::{Key, Scope};
 use crate::core::metadata::Metadata;
 use crate::core::metadata::waiver::{Waiver, WriterCaps};
+use crate::core::redis::history::SessionAttempt;
 use crate::core::replica::TimePin;
 use crate::core::request::{ClientRefusal, ClientWrite, KeyOutcome};
 use crate::core::snapshot::Snapshot;
@@ -686,21 +687,14 @@ impl NodeSession {
         } else {
             waiver(self.handle(), &metadata).await?
         };
-        let mut history = self.shared.lock();
-        if caller.decides == Some(Scope::Site) {
-            history.forgo_decisions(&waiver.missing);
-        }
-        let given_up = history.sparing_decisions(caller.decides, given_up.clone());
-        waiver.skip(&given_up, &metadata.deps);
-        history.give_up(&waiver.missing, now);
-        let mut skipped = history.sparing_decisions(caller.decides, history.caps());
-        skipped.extend(given_up);
-        waiver.skip(&skipped, &metadata.deps);
-        // A merge can hold the watermark below a base that the group's own write has brought. No
-        // writer is then missing, and a refusal would leave half of the group.
-        if retries.is_last() && caller.group.as_ref().is_some_and(|it| it.has_written()) {
-            waiver.skip_base(&metadata.deps);
-        }
+        let attempt = SessionAttempt {
+            deps: &metadata.deps,
+            decides: caller.decides,
+            given_up,
+            is_last: retries.is_last(),
+            continues_group: caller.group.as_ref().is_some_and(|it| it.has_written()),
+        };
+        let skipped = self.shared.lock().extend_waiver(&mut waiver, &attempt, now);
         Ok(RequestContext {
             metadata,
             wait_ms: Some(ATTEMPT_WAIT_MS),

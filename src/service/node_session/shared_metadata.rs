@@ -4,9 +4,8 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::core::clock::Clock;
+use crate::core::id::Scope;
 use crate::core::id::timestamp::Timestamp;
-use crate::core::id::writer::ShardRange;
-use crate::core::id::{Address, Scope};
 use crate::core::metadata::Metadata;
 use crate::core::redis::history::ClientHistory;
 use crate::core::wire::relay::RelayedHistory;
@@ -77,14 +76,9 @@ impl SharedMetadata {
         self.lock().outdate_backlog();
     }
 
-    /// Returns the node that is most likely to have all the callers' writes in `shard`.
-    pub(crate) fn best_owner(&self, shard: ShardRange, fit: &[Address]) -> Option<Address> {
-        Some(self.lock().best_writer(shard, fit)?.member.address())
-    }
-
-    /// Returns the one of `owners` that has made the callers' latest dependency in `shard`.
-    pub(crate) fn latest_author(&self, shard: ShardRange, owners: &[Address]) -> Option<Address> {
-        self.lock().latest_author(shard, owners)
+    /// Lends the history to `read`, which must take no other lock.
+    pub(crate) fn read<T>(&self, read: impl FnOnce(&ClientHistory) -> T) -> T {
+        read(&self.lock())
     }
 
     /// Adds the metadata with which a home has responded to `sent`, and the commands' writes.

@@ -1,0 +1,169 @@
+//! The only ways in which events reach the replica.
+//!
+//! An open span holds most events back until it ends. Code that ran directly after passing an event
+//! could therefore find the replica unchanged. No handler can make that mistake, because none can
+//! pass an event: it returns a [`ReplicaInput`], and states any later work in that.
+
+use std::fmt;
+use std::time::Duration;
+
+use actix::{ActorFutureExt, AsyncContext, Context, Handler, WrapFuture};
+
+use super::{Causality, ReplyChannels};
+use crate::core::Millis;
+use crate::core::replica::{Continuation, ReplicaEvent};
+use crate::messages::mailbox::Mail;
+
+pub(super) type Event = ReplicaEvent<ReplyChannels>;
+
+/// A message that `Causality` handles by passing an event to its replica.
+pub(super) trait ReplicaMessage: Send + 'static {
+    fn into_input(self, causality: &mut Causality) -> ReplicaInput;
+}
+
+/// An event for the replica, and the work that relies on it. The default has neither.
+#[derive(Default)]
+#[must_use]
+pub(super) struct ReplicaInput {
+    event: Option<Event>,
+    sequel: Option<Sequel>,
+}
+
+impl ReplicaInput {
+    pub(super) fn of(event: Event) -> Self {
+        Self {
+            event: Some(event),
+            sequel: None,
+        }
+    }
+
+    /// Makes the event only once the replica has processed all earlier ones.
+    pub(super) fn deferred(make: impl FnOnce(&mut Causality) -> Event + 'static) -> Self {
+        Self {
+            event: None,
+            sequel: Some(Sequel(Box::new(|causality| Some(make(causality))))),
+        }
+    }
+
+    /// Runs `work` once the replica has processed the event.
+    pub(super) fn then(self, work: impl FnOnce(&mut Causality) + 'static) -> Self {
+        let sequel = Sequel(Box::new(|causality| {
+            work(causality);
+            None
+        }));
+        Self {
+            sequel: Some(sequel),
+            ..self
+        }
+    }
+}
+
+type Work = dyn FnOnce(&mut Causality) -> Option<Event>;
+
+/// Work that waits until the replica has processed all earlier events. It may return another.
+pub(super) struct Sequel(Box<Work>);
+
+impl fmt::Debug for Sequel {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("Sequel")
+    }
+}
+
+/// The events that no span holds back. The replica has processed one when its sender goes on.
+pub(super) enum ImmediateEvent {
+    GateNotified(Continuation<ReplyChannels>),
+    LevelRaised,
+    StoreCounted(u64),
+}
+
+impl<M: ReplicaMessage> Handler<Mail<M>> for Causality {
+    type Result = ();
+
+    fn handle(&mut self, mail: Mail<M>, ctx: &mut Context<Self>) {
+        let input = mail.open().into_input(self);
+        self.submit(input, ctx);
+    }
+}
+
+impl Causality {
+    pub(super) fn notify_replica(&mut self, event: ImmediateEvent, ctx: &mut Context<Self>) {
+        let event = match event {
+            ImmediateEvent::GateNotified(continuation) => ReplicaEvent::GateNotified(continuation),
+            ImmediateEvent::LevelRaised => ReplicaEvent::LevelRaised,
+            ImmediateEvent::StoreCounted(entries) => ReplicaEvent::StoreCounted(entries),
+        };
+        self.pass_to_replica(event, ctx);
+    }
+
+    /// Runs the protocol's periodic work. The replica schedules the next tick.
+    pub(super) fn tick(&mut self, ctx: &mut Context<Self>) {
+        let input = ReplicaInput::of(ReplicaEvent::Tick).then(Self::update_copy_gauges);
+        self.submit(input, ctx);
+    }
+
+    pub(super) fn submit_later(event: Event, delay_ms: Millis, ctx: &mut Context<Self>) {
+        ctx.run_later(Duration::from_millis(delay_ms), |causality, ctx| {
+            causality.pass_to_replica(event, ctx);
+        });
+    }
+
+    pub(super) fn submit_every(event: fn() -> Event, period: Duration, ctx: &mut Context<Self>) {
+        ctx.run_interval(period, move |causality, ctx| {
+            causality.pass_to_replica(event(), ctx);
+        });
+    }
+
+    pub(super) fn submit_when_ready(
+        &self,
+        event: impl Future<Output = Event> + 'static,
+        ctx: &mut Context<Self>,
+    ) {
+        let event = event.into_actor(self);
+        ctx.spawn(event.map(|event, causality, ctx| causality.pass_to_replica(event, ctx)));
+    }
+
+    /// Passes on the peers' writes that the open span has held back, and lets later ones through.
+    pub(super) fn release_input(&mut self, ctx: &mut Context<Self>) {
+        for event in self.spans.release_input() {
+            self.pass_to_replica(event, ctx);
+        }
+    }
+
+    /// Passes on the `events` that a span has held back until its end, and runs their sequels.
+    pub(super) fn replay_held(&mut self, events: Vec<Event>, ctx: &mut Context<Self>) {
+        for event in events {
+            self.pass_to_replica(event, ctx);
+        }
+        for sequel in std::mem::take(&mut self.sequels) {
+            self.run_sequel(sequel, ctx);
+        }
+    }
+
+    fn submit(&mut self, input: ReplicaInput, ctx: &mut Context<Self>) {
+        if let Some(event) = input.event {
+            self.pass_to_replica(event, ctx);
+        }
+        match input.sequel {
+            Some(sequel) if self.spans.is_open() => self.sequels.push(sequel),
+            Some(sequel) => self.run_sequel(sequel, ctx),
+            None => {}
+        }
+    }
+
+    fn run_sequel(&mut self, Sequel(work): Sequel, ctx: &mut Context<Self>) {
+        if let Some(event) = work(self) {
+            self.pass_to_replica(event, ctx);
+        }
+    }
+
+    /// Has the replica process an event, and performs all effects. An open span defers that.
+    fn pass_to_replica(&mut self, event: Event, ctx: &mut Context<Self>) {
+        let Some(event) = self.spans.hold_event(event) else {
+            return;
+        };
+        self.replica.handle(event, &self.parts, &mut self.effects);
+        while let Some(effect) = self.effects.pop_front() {
+            self.perform_for_replica(effect, ctx);
+        }
+    }
+}
