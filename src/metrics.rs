@@ -147,7 +147,8 @@ families! {
     redis_error_replies: IntCounterVec("causet_redis_error_replies_total", &["command", "code"]);
     /// Those of them that a correct client causes too, as when it probes for a feature.
     redis_expected_errors: IntCounterVec("causet_redis_expected_errors_total", &["command", "code"]);
-    /// Unix time at which a RENAME or LTRIM last took counts or elements of another site, with its key.
+    /// Unix time at which a RENAME or LTRIM last took counts or elements of another site, with its
+    /// key.
     redis_hazard: IntGaugeVec("causet_redis_hazard_timestamp_seconds", &["command", "key"]);
     /// 1 while a client subscribes to keyspace notifications, which no node sends.
     redis_keyspace_subscription: IntGaugeVec("causet_redis_keyspace_subscription", &[]);
@@ -400,7 +401,8 @@ families! {
     /// Seconds by which this node's wall clock is ahead (negative: behind) of a majority that
     /// overrules it; otherwise 0.
     clock_overruled: IntGauge("causet_clock_overruled_seconds");
-    /// How far the timestamps of new writes are ahead of the time in use; 0 within the allowed drift.
+    /// How far the timestamps of new writes are ahead of the time in use; 0 within the allowed
+    /// drift.
     timestamps_ahead: IntGauge("causet_timestamps_ahead_seconds");
     /// 1 for a peer address whose messages, in either direction, were recently refused as meant for
     /// another cluster or node.

@@ -8,8 +8,8 @@
 //!
 //! [`KeyCells`] has three kinds of state:
 //!
-//! - The [`Incarnations`] are the key's version, TTL overrides and strings. They decide which whole value counts,
-//!   and when each part expires.
+//! - The [`Incarnations`] are the key's version, TTL overrides and strings. They decide which whole
+//!   value counts, and when each part expires.
 //! - The [`Parts`] are the other cells, and sums over them. The sums make a patch cost only as much
 //!   as it changes. A key that has only been touched has no parts, and its value is never parsed.
 //! - The dependencies of all its patches and touches.
@@ -19,11 +19,12 @@
 //! [`Planner`] checks a write, and [`KeyGarbage`] finds what can be collected. The Redis port reads
 //! and edits single parts through a [`KeyView`].
 //!
-//! Invariant: the sums of the parts agree with the incarnations. Every change of the incarnations is therefore
-//! followed by [`Parts::follow`] or [`Parts::recounted`]. Likewise, each TTL override knows whether
-//! anything belongs to its incarnation.
+//! Invariant: the sums of the parts agree with the incarnations. Every change of the incarnations
+//! is therefore followed by [`Parts::follow`] or [`Parts::recounted`]. Likewise, each TTL override
+//! knows whether anything belongs to its incarnation.
 //!
-//! No request and no step visits all ended incarnations, which an outage lets grow without bound (ADR 53).
+//! No request and no step visits all ended incarnations, which an outage lets grow without bound
+//! (ADR 53).
 
 mod collection;
 mod counter;
@@ -114,8 +115,8 @@ impl KeyCells {
     }
 
     /// Applies the changes of one write. Returns the earliest time at which a reader can tell that:
-    /// zero for a new value, and [`Timestamp::MAX`] for a TTL override of nothing. Returns `None` if no
-    /// change had an effect.
+    /// zero for a new value, and [`Timestamp::MAX`] for a TTL override of nothing. Returns `None`
+    /// if no change had an effect.
     pub(crate) fn apply(
         &mut self,
         changes: &[CellChange],
@@ -382,7 +383,8 @@ impl KeyCells {
         self.incarnations.id_of(name).or_else(part)
     }
 
-    /// Returns the largest write ID of any TTL override or string, and of any patch that was applied.
+    /// Returns the largest write ID of any TTL override or string, and of any patch that was
+    /// applied.
     pub(crate) fn newest(&self) -> Option<WriteId> {
         let mut newest = self.parts.as_ref().and_then(|it| it.newest);
         self.incarnations
@@ -395,7 +397,8 @@ impl KeyCells {
         self.incarnations.record_content()
     }
 
-    /// Returns the content of the version as its PUT has written it, if a TTL override may override that.
+    /// Returns the content of the version as its PUT has written it, if a TTL override may override
+    /// that.
     pub(crate) fn original_content(&self) -> Option<Content> {
         self.incarnations.original_content()
     }
@@ -501,8 +504,8 @@ impl KeyCells {
         if is_selected(self.incarnations.term().live_until()) {
             sum = sum.wrapping_add(parts.hidden().hash);
         }
-        // Of the parts that follow a string, readers see only the shares of its incarnation. Another replica
-        // may have collected the rest.
+        // Of the parts that follow a string, readers see only the shares of its incarnation.
+        // Another replica may have collected the rest.
         if let Some(leader) = self.incarnations.leader() {
             let is_unseen = |it: &&ExpiryBucket| {
                 it.sums.shares == 0 || it.key.incarnation != leader.incarnation

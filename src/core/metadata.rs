@@ -169,8 +169,8 @@ impl Metadata {
         joined
     }
 
-    /// Adds the `response` to a request that carried `sent`, an earlier state of this metadata. Like
-    /// [`Metadata::join`] of both, but in place.
+    /// Adds the `response` to a request that carried `sent`, an earlier state of this metadata.
+    /// Like [`Metadata::join`] of both, but in place.
     pub fn advance(&mut self, sent: &Self, response: &Self) {
         self.timestamp = self.timestamp.max(response.timestamp);
         if response.deps == sent.deps {

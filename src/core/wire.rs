@@ -358,8 +358,8 @@ pub enum RepairQuery {
     },
     /// Asks for further cells of an open page. The request repeats the number of that page's.
     Fragment(FragmentQuery),
-    /// Like `PagedWrites`, but the fragments may also have TTL overrides and strings. Only from protocol
-    /// 12 on.
+    /// Like `PagedWrites`, but the fragments may also have TTL overrides and strings. Only from
+    /// protocol 12 on.
     PagedCells {
         /// The slots to repair.
         ranges: Vec<RequestedRange>,

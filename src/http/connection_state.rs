@@ -43,8 +43,8 @@ pub(crate) enum Phase {
     /// The headers have arrived, followed by a body that they do not declare. The connection stops
     /// reading, because actix-web would parse that body as the next request.
     BodyWithoutLength,
-    /// A handler is running. The connection sets no deadline, because the code that reads the body has
-    /// its own limits.
+    /// A handler is running. The connection sets no deadline, because the code that reads the body
+    /// has its own limits.
     Request,
     /// The server rejected a request before reading its body. It reads and discards up to
     /// `remaining` more bytes, because some clients read the response only after sending the whole

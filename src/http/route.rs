@@ -81,7 +81,8 @@ pub enum Route {
 }
 
 impl Route {
-    /// The routes that a node serves. They are tried in this order, so the frequent ones come first.
+    /// The routes that a node serves. They are tried in this order, so the frequent ones come
+    /// first.
     pub const ALL: [Self; 40] = [
         Self::ReadKey,
         Self::WriteKey,

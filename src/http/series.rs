@@ -1,8 +1,8 @@
 //! The series of the request metrics that exist at 0 from the start.
 //!
 //! All combinations of route, method and status would make thousands of series. The table therefore
-//! lists the responses that the API gives to each route's own methods. Other combinations, such as a
-//! wrong method, appear with their first response.
+//! lists the responses that the API gives to each route's own methods. Other combinations, such as
+//! a wrong method, appear with their first response.
 
 use crate::metrics::Metrics;
 

@@ -1,7 +1,7 @@
 //! Messages to `Store`, the actor that holds the current version of each key.
 //!
-//! `Causality` sends all reads and writes to `Store`, and they arrive in order. A read therefore sees
-//! every write that `Causality` had recorded as applied before it sent the read.
+//! `Causality` sends all reads and writes to `Store`, and they arrive in order. A read therefore
+//! sees every write that `Causality` had recorded as applied before it sent the read.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -163,8 +163,8 @@ pub struct FindKeys {
     pub reply: Reply<Vec<bool>>,
 }
 
-/// Service → `Store`: asks for the [contributors](crate::core::store::Store::contributors) of a key.
-/// The answer is a hint, which waits for no dependency.
+/// Service → `Store`: asks for the [contributors](crate::core::store::Store::contributors) of a
+/// key. The answer is a hint, which waits for no dependency.
 #[derive(Debug)]
 pub struct ReadContributors {
     /// The key.

@@ -84,14 +84,16 @@ impl Transfers {
             guard,
         }) = self.0.recv().await
         {
-            // After a failure, the worker's runtime goes on polling the socket, which is only slower.
+            // After a failure, the worker's runtime goes on polling the socket, which is only
+            // slower.
             if let Err(error) = admitted.stream.move_to_this_thread() {
                 log::debug!("cannot move a connection to the actors' thread: {error}");
             }
             let serve = serve.clone();
             actix_rt::spawn(async move {
                 // A write to a newly registered socket would wait. TLS may have a malformed request
-                // in its buffer, and actix-web then closes without waiting for its response to leave.
+                // in its buffer, and actix-web then closes without waiting for its response to
+                // leave.
                 let _ = admitted.stream.socket().writable().await;
                 serve(admitted, peer).await;
                 drop(guard);

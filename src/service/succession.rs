@@ -1,7 +1,8 @@
 //! Keeps a node of a site running until another owner of its shard has its writes (protocol §27).
 //!
-//! Redis clients skip the writes of a node that is down. If the link to the next owner has a backlog,
-//! a planned stop would otherwise hide the site's own writes, and so repeat counts and jobs.
+//! Redis clients skip the writes of a node that is down. If the link to the next owner has a
+//! backlog, a planned stop would otherwise hide the site's own writes, and so repeat counts and
+//! jobs.
 
 use std::cell::Cell;
 use std::time::Duration;

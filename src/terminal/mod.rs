@@ -10,7 +10,8 @@ pub(crate) mod unused_prefixes;
 use std::io::{self, IsTerminal, Write};
 
 /// Writes `line` and a line break to standard error, and ignores errors. Control characters are
-/// escaped, except line breaks, tabs, and a leading carriage return that overwrites a progress count.
+/// escaped, except line breaks, tabs, and a leading carriage return that overwrites a progress
+/// count.
 pub(crate) fn eprint_line(line: &str) {
     let (start, text) = line.split_at(usize::from(line.starts_with('\r')));
     let _ = writeln!(io::stderr(), "{start}{}", escape::lines(text));

@@ -122,8 +122,8 @@ pub trait LinkStream: AsyncRead + AsyncWrite + Unpin + Send + fmt::Debug {
     /// would deliver them once a partition heals.
     fn reset(self: Box<Self>);
 
-    /// Returns `Pending`, and arranges a wake-up, only if a read would do the same. `Ready` does not
-    /// promise any bytes.
+    /// Returns `Pending`, and arranges a wake-up, only if a read would do the same. `Ready` does
+    /// not promise any bytes.
     fn poll_readable(&self, _: &mut Context<'_>) -> Poll<io::Result<()>> {
         Poll::Ready(Ok(()))
     }

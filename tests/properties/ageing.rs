@@ -1,5 +1,5 @@
-//! A key ages through many incarnations while a member is down, so that none of them is collected. The
-//! counted work of each command, and of each step at the member's return, stays bounded.
+//! A key ages through many incarnations while a member is down, so that none of them is collected.
+//! The counted work of each command, and of each step at the member's return, stays bounded.
 
 use std::sync::Arc;
 

@@ -24,7 +24,8 @@ pub(crate) const CLOCK_ENTRY: usize = 48;
 pub(crate) const KEY_CELLS: usize = 256;
 /// A further TTL override, which also moves the first one to the heap.
 pub(crate) const TTL_OVERRIDE: usize = 2 * 96;
-/// The sums of a key with cells other than TTL overrides, and the entry of such a key in the key index.
+/// The sums of a key with cells other than TTL overrides, and the entry of such a key in the key
+/// index.
 pub(crate) const PARTS: usize = 448;
 /// A packed key without its cells, and its entries in the slot and in the key index.
 pub(crate) const PACKED_KEY: usize = 208;

@@ -1,9 +1,10 @@
 //! Decides which cells of a key can be collected, and when (protocol §22).
 //!
-//! - The parts of an incarnation go together, once all have expired. Otherwise a late touch would restore
-//!   some of them, and different ones at each replica. In a large key, that takes several steps.
-//! - The version's incarnation includes the cells that expire with it. They would otherwise return under
-//!   their own deadlines.
+//! - The parts of an incarnation go together, once all have expired. Otherwise a late touch would
+//!   restore some of them, and different ones at each replica. In a large key, that takes several
+//!   steps.
+//! - The version's incarnation includes the cells that expire with it. They would otherwise return
+//!   under their own deadlines.
 //! - A cell stays while it may hide a field or member of the version. A touch can restore a removed
 //!   value, so no cell goes before a removed version does.
 //! - A TTL override goes after the last part of its incarnation.
@@ -170,8 +171,8 @@ impl<'a> KeyGarbage<'a> {
     }
 
     /// Like [`Self::collection_times`], for the garbage of one kind whose [start](Self::began)
-    /// satisfies `includes`. Tombstones and TTL overrides have none. The condition must change at most
-    /// once as the time grows.
+    /// satisfies `includes`. Tombstones and TTL overrides have none. The condition must change at
+    /// most once as the time grows.
     pub(crate) fn first_collection(
         self,
         cleanup: Cleanup,
@@ -291,7 +292,8 @@ impl<'a> KeyGarbage<'a> {
         }
     }
 
-    /// Returns the names and write IDs of the parts that pass `incarnations` and satisfy `includes`.
+    /// Returns the names and write IDs of the parts that pass `incarnations` and satisfy
+    /// `includes`.
     fn parts_where(
         self,
         incarnations: IncarnationFilter,
@@ -309,8 +311,8 @@ impl<'a> KeyGarbage<'a> {
             })
     }
 
-    /// Returns the counts of the tombstones, the expired cells and the unused TTL overrides. Those that
-    /// stay because a live part needs them are left out, as the collection cannot free them.
+    /// Returns the counts of the tombstones, the expired cells and the unused TTL overrides. Those
+    /// that stay because a live part needs them are left out, as the collection cannot free them.
     pub(super) fn tombstone_summary(self) -> StoreSummary {
         let mut summary = StoreSummary::default();
         if let Some(strings) = self.incarnations.strings() {
@@ -348,7 +350,8 @@ impl<'a> KeyGarbage<'a> {
         summary
     }
 
-    /// True if the version or any cell with a value belongs to `incarnation`, even if it has expired.
+    /// True if the version or any cell with a value belongs to `incarnation`, even if it has
+    /// expired.
     pub(super) fn uses(self, incarnation: Incarnation) -> bool {
         self.incarnations.version_incarnation() == Some(incarnation)
             || self

@@ -3,9 +3,9 @@
 //! That value is the version's, unless one of the [`Strings`] leads. For the parts, the leading
 //! string then takes the version's place.
 //!
-//! A TTL override overrides the deadline of its incarnation. It extends the version only if it has a copy of the
-//! value, and reads then use that copy. Replicas thus agree whether or not they had removed the
-//! version's own value when the TTL override arrived.
+//! A TTL override overrides the deadline of its incarnation. It extends the version only if it has
+//! a copy of the value, and reads then use that copy. Replicas thus agree whether or not they had
+//! removed the version's own value when the TTL override arrived.
 
 pub(super) mod strings;
 pub(super) mod ttl_overrides;
@@ -297,7 +297,8 @@ impl Incarnations {
     /// Returns the GC horizon from which no concurrent write can extend the version's incarnation.
     pub(super) fn version_due_at(&self) -> Option<Timestamp> {
         let id = self.version_id()?;
-        // The TTL override may have shortened the incarnation, and a concurrent touch may still undo that.
+        // The TTL override may have shortened the incarnation, and a concurrent touch may still
+        // undo that.
         let written = self
             .ttl_override(Incarnation::begun_by(id))
             .map_or(id, |ttl_override| ttl_override.id);
@@ -349,7 +350,8 @@ impl Incarnations {
         }
     }
 
-    /// Returns the time at which a part expires. `own` is the deadline that it has without a TTL override.
+    /// Returns the time at which a part expires. `own` is the deadline that it has without a TTL
+    /// override.
     pub(super) fn deadline_of(
         &self,
         incarnation: Incarnation,
@@ -422,7 +424,8 @@ impl Incarnations {
         self.leader().is_some() || self.value().is_some_and(Value::is_raw)
     }
 
-    /// Returns the string and its TTL override, if there is nothing else but a version that it rewrites.
+    /// Returns the string and its TTL override, if there is nothing else but a version that it
+    /// rewrites.
     pub(super) fn lone_string(&self) -> Option<(&WinningString, Option<&TtlOverride>)> {
         let leader = self.leader()?;
         let ttl_override = self

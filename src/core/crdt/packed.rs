@@ -1,7 +1,8 @@
 //! The cells of a small key at rest (ADR 37).
 //!
-//! The parts lie in one buffer, without the sums that follow from them. The incarnations and the clocks
-//! stay outside, because the former share the version's value and pruning changes the latter.
+//! The parts lie in one buffer, without the sums that follow from them. The incarnations and the
+//! clocks stay outside, because the former share the version's value and pruning changes the
+//! latter.
 //!
 //! Invariant: unpacking gives back exactly the state that was packed.
 

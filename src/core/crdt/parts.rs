@@ -1,8 +1,8 @@
 //! The fields, members and increments of one key, and the sums over them.
 //!
 //! Each cell counts in one place. A cell with a value counts in its bucket. A tombstone counts as
-//! garbage, unless it hides a part of the version. All methods that take the [`Incarnations`] rely on
-//! getting those by which the cells were counted.
+//! garbage, unless it hides a part of the version. All methods that take the [`Incarnations`] rely
+//! on getting those by which the cells were counted.
 
 mod base;
 pub(super) mod buckets;
@@ -228,8 +228,8 @@ impl Parts {
         }
     }
 
-    /// Returns the cells that the version of `incarnations` does not erase, counted again. Takes time in
-    /// proportion to their number.
+    /// Returns the cells that the version of `incarnations` does not erase, counted again. Takes
+    /// time in proportion to their number.
     pub(super) fn recounted(&self, incarnations: &Incarnations) -> Self {
         let mut new = Self::over(incarnations);
         let erased_before = incarnations
@@ -253,8 +253,9 @@ impl Parts {
         self.base = Base::default();
     }
 
-    /// Adapts the sums to a new TTL override of the `overridden` incarnation, or to the removal of a value. `before`
-    /// is the version's earlier state. Returns the earliest time at which a reader can tell.
+    /// Adapts the sums to a new TTL override of the `overridden` incarnation, or to the removal of
+    /// a value. `before` is the version's earlier state. Returns the earliest time at which a
+    /// reader can tell.
     pub(super) fn follow(
         &mut self,
         before: ValueLifetime,

@@ -1,4 +1,5 @@
-//! Decides whether a key takes a patch, and on which incarnation, deadline and total the patch builds.
+//! Decides whether a key takes a patch, and on which incarnation, deadline and total the patch
+//! builds.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -115,9 +116,9 @@ impl<'a> Planner<'a> {
             .map_or_else(|| Cow::Owned(Parts::over(self.incarnations)), Cow::Borrowed)
     }
 
-    /// Makes the refill of an emptied collection take its unexpired incarnation again, with no deadline
-    /// but that of its own expiry. In an outage, a tag would otherwise keep one TTL override for each of
-    /// its invalidations.
+    /// Makes the refill of an emptied collection take its unexpired incarnation again, with no
+    /// deadline but that of its own expiry. In an outage, a tag would otherwise keep one TTL
+    /// override for each of its invalidations.
     fn rejoin_incarnation(&self, plan: &mut PatchPlan) {
         let ttl_overrides = self.incarnations.ttl_overrides();
         if plan.incarnation == PlannedIncarnation::New
@@ -137,8 +138,8 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Gives a new incarnation the TTL override that a touch behind the write would give it (ADR 64). A full
-    /// store then needs no room for the key's next expiry.
+    /// Gives a new incarnation the TTL override that a touch behind the write would give it
+    /// (ADR 64). A full store then needs no room for the key's next expiry.
     fn ttl_override_new_incarnation(&self, plan: &mut PatchPlan) {
         plan.ttl_overrides_new_incarnation = plan.incarnation == PlannedIncarnation::New
             && self.query.options.expire.is_some()
@@ -290,7 +291,8 @@ impl<'a> Planner<'a> {
         incarnations
     }
 
-    /// Returns the basis of an `if-exists` patch that has found no version, but cells of `incarnation`.
+    /// Returns the basis of an `if-exists` patch that has found no version, but cells of
+    /// `incarnation`.
     fn basis_among_cells(&self, incarnation: Incarnation, now: Timestamp) -> Basis {
         let parts = self.cells.live_parts(now);
         // The first cell of the incarnation may lie behind a million of another.

@@ -17,8 +17,9 @@ use crate::core::write::cell::{Cell, CellChange, CellName, NameRef};
 /// The bytes that a page is charged for a cell that is examined and not sent.
 const SKIPPED_CELL_BYTES: usize = 8;
 
-/// The most TTL overrides in a page, of those that its fragments list. Without its TTL override, an incarnation has a
-/// bucket for each deadline of its cells, and the latest incarnations may be large.
+/// The most TTL overrides in a page, of those that its fragments list. Without its TTL override, an
+/// incarnation has a bucket for each deadline of its cells, and the latest incarnations may be
+/// large.
 const EARLY_TTL_OVERRIDES: usize = 64;
 
 /// The state of a peer that asks for cells.
@@ -83,7 +84,8 @@ impl KeyCells {
         self.incarnations.cell_count() * Write::CELL_WEIGHT
     }
 
-    /// Returns the TTL overrides and strings that a peer needs ahead of the [ranges](Self::range_for).
+    /// Returns the TTL overrides and strings that a peer needs ahead of the
+    /// [ranges](Self::range_for).
     pub(crate) fn incarnations_for(&self, peer: CellQuery) -> Vec<CellChange> {
         let change = |cell: Arc<Cell>| {
             peer.wants(&cell.id)

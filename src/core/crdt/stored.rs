@@ -271,7 +271,8 @@ impl StoredCell {
         self.shared.tag.as_ref()
     }
 
-    /// Returns the incarnation that the cell names, or else that of all untagged cells with its deadline.
+    /// Returns the incarnation that the cell names, or else that of all untagged cells with its
+    /// deadline.
     pub(super) fn incarnation(&self) -> Incarnation {
         (self.tag()).map_or_else(
             || Incarnation::ending_at(self.deadline()),
@@ -290,8 +291,9 @@ impl StoredCell {
         self.shared.amount()
     }
 
-    /// Returns the cleanup that a tombstone needs, and `None` for any other cell. That of an element
-    /// does not stay for a member that is away, because a queue's would displace all other deletes.
+    /// Returns the cleanup that a tombstone needs, and `None` for any other cell. That of an
+    /// element does not stay for a member that is away, because a queue's would displace all other
+    /// deletes.
     pub(super) fn cleanup(&self) -> Option<Cleanup> {
         match self.shared.content {
             CellContent::Expired => Some(Cleanup::CollectExpired),

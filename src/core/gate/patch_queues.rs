@@ -33,7 +33,8 @@ impl<T> Default for PatchQueues<T> {
 }
 
 impl<T> PatchQueues<T> {
-    /// Returns the patch if its turn begins at once. Otherwise [`PatchQueues::pass`] returns it later.
+    /// Returns the patch if its turn begins at once. Otherwise [`PatchQueues::pass`] returns it
+    /// later.
     pub(super) fn join(&mut self, key: &Key, patch: T) -> Option<T> {
         if let Some(turn) = self.keys.get_mut(key) {
             turn.push_back(patch);

@@ -203,7 +203,8 @@ impl LinkSession {
     }
 
     /// True if the output has room for a frame of the Redis port. These come after the pushes, on
-    /// which they often depend, and have room beyond theirs, so that neither kind starves the other.
+    /// which they often depend, and have room beyond theirs, so that neither kind starves the
+    /// other.
     pub fn takes_relay(&self) -> bool {
         self.output.len() < self.relay_limit
     }

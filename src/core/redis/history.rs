@@ -155,7 +155,8 @@ impl ClientHistory {
     }
 
     /// Returns the one of `owners` that has made the latest write in `shard` on which the client
-    /// depends. It had the earlier ones then, even if another history, such as the global one, wrote.
+    /// depends. It had the earlier ones then, even if another history, such as the global one,
+    /// wrote.
     pub(crate) fn latest_author(&self, shard: ShardRange, owners: &[Address]) -> Option<Address> {
         let writes = self.metadata.deps.clock.write_ids();
         let author = |write: WriteId| write.writer.member.address();

@@ -354,8 +354,8 @@ impl Replica {
         self.levels.current()
     }
 
-    /// Returns the level that clients can count on. It exceeds [`Replica::level`] only at a new node
-    /// that is alone and has had no write.
+    /// Returns the level that clients can count on. It exceeds [`Replica::level`] only at a new
+    /// node that is alone and has had no write.
     pub fn offered_level(&self) -> Level {
         self.levels.offered(&self.peers)
     }

@@ -1,7 +1,8 @@
 //! The writes by which RENAME or an import replaces a key with a large collection (ADR 47).
 //!
 //! A PUT writes the first parts, and the owner makes each further patch only over that version. A
-//! later PUT thus ends the copy, but merges with the patches that were made while it was on its way.
+//! later PUT thus ends the copy, but merges with the patches that were made while it was on its
+//! way.
 
 use std::sync::Arc;
 

@@ -82,8 +82,9 @@ pub struct GarbageBounds {
     pub gc_horizon: Timestamp,
     /// Whether the tombstones of DELETEs are exempt from `gc_horizon`.
     pub delete_retention: DeleteRetention,
-    /// The expired versions and incarnations that began by this time stay as long as DELETEs do, because a
-    /// member may have touched them while it was away. `None` if no member can have done so.
+    /// The expired versions and incarnations that began by this time stay as long as DELETEs do,
+    /// because a member may have touched them while it was away. `None` if no member can have done
+    /// so.
     pub cut: Option<Timestamp>,
     /// True while a member that is down keeps `gc_horizon` from advancing.
     pub is_held_back: bool,

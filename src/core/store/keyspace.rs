@@ -17,8 +17,9 @@
 //! | the release of a slot  | yes        |             |              |          |
 //!
 //! Invariant: the record of a key with cells has the value and the deadline that the version has
-//! under its TTL override, or those of the leading string. Counts, digests and lists therefore treat it
-//! like any other record. The cells keep the version's own content, for repairs and the log.
+//! under its TTL override, or those of the leading string. Counts, digests and lists therefore
+//! treat it like any other record. The cells keep the version's own content, for repairs and the
+//! log.
 
 pub(super) mod staging;
 
@@ -140,7 +141,8 @@ impl Keyspace {
 
     /// Removes the values of a key whose deadline is at most `upto`.
     ///
-    /// All parts of an incarnation expire in one step. A key with many incarnations may need further steps.
+    /// All parts of an incarnation expire in one step. A key with many incarnations may need
+    /// further steps.
     pub(super) fn expire(&mut self, key: &Key, upto: Timestamp) {
         self.contents.meter.count_keys(1);
         if let Some(cells) = self.contents.patched(key) {

@@ -6,8 +6,8 @@ use super::PROTOCOL;
 
 /// The first protocol version that has patches.
 pub const PATCH_VERSION: u8 = 8;
-/// The first protocol version that has incarnations, and the [options](crate::core::request::WriteOptions)
-/// of a write.
+/// The first protocol version that has incarnations, and the
+/// [options](crate::core::request::WriteOptions) of a write.
 pub const INCARNATIONS_VERSION: u8 = 9;
 /// The first protocol version that has strings.
 pub const STRINGS_VERSION: u8 = 11;

@@ -137,8 +137,8 @@ pub enum RelayFrame {
     Script(Chunk),
     /// A client has sent SCRIPT FLUSH.
     FlushScripts,
-    /// A part of a [`Publication`] and its payload. A node of the same site responds with the number
-    /// of its subscriptions that match.
+    /// A part of a [`Publication`] and its payload. A node of the same site responds with the
+    /// number of its subscriptions that match.
     Publication(Chunk),
     /// A step of a detour, which the sender or the receiver passes on. Only from protocol 12 on,
     /// like all later frames.
@@ -179,9 +179,9 @@ impl RelayFrame {
 /// the commands at once if their client is still there. Only from protocol 13 on.
 pub const DELAYED: &str = "DELAYED";
 
-/// The code of a [refusal](RelayResponse::refusal) whose text names the cause of an outage. The last
-/// reply may be incomplete, and the client's connection must close after it. Only for a sender that
-/// has reported [queues](QueueReport).
+/// The code of a [refusal](RelayResponse::refusal) whose text names the cause of an outage. The
+/// last reply may be incomplete, and the client's connection must close after it. Only for a sender
+/// that has reported [queues](QueueReport).
 pub const CLOSED: &str = "CLOSED";
 
 /// The number of a blocked command at its client's node.

@@ -30,11 +30,11 @@ pub enum CellContent {
     Member,
     /// The tombstone of a removed field, member or string, or of a total that was folded.
     Removed,
-    /// A TTL override whose deadline has passed, without its copy. Nodes of protocol 8 also leave this
-    /// tombstone in place of any other expired cell.
+    /// A TTL override whose deadline has passed, without its copy. Nodes of protocol 8 also leave
+    /// this tombstone in place of any other expired cell.
     Expired,
-    /// A TTL override, with a copy of the value if its incarnation is that of a PUT. Another replica may have
-    /// removed that value before the TTL override arrives.
+    /// A TTL override, with a copy of the value if its incarnation is that of a PUT. Another
+    /// replica may have removed that value before the TTL override arrives.
     TtlOverride(Option<Value>),
     /// A share, or its tombstone.
     Share(Box<Share>),
@@ -57,12 +57,13 @@ pub struct Cell {
     pub name: CellName,
     /// The latest write to the cell. All cells of one patch have the same.
     pub id: WriteId,
-    /// The time at which the cell expires, unless a TTL override or the version overrides it. A removal
-    /// has none.
+    /// The time at which the cell expires, unless a TTL override or the version overrides it. A
+    /// removal has none.
     pub deadline: Option<Timestamp>,
     /// The value or tombstone.
     pub content: CellContent,
-    /// `None` in a TTL override, a string or a tombstone, and below level 3. [`CellChange`] encodes it.
+    /// `None` in a TTL override, a string or a tombstone, and below level 3. [`CellChange`] encodes
+    /// it.
     #[serde(skip)]
     pub tag: Option<IncarnationTag>,
 }
@@ -173,7 +174,8 @@ impl CellChange {
         }
     }
 
-    /// Returns the first write of a share or of a string's incarnation. Other writers continue those cells.
+    /// Returns the first write of a share or of a string's incarnation. Other writers continue
+    /// those cells.
     pub fn origin(&self) -> Option<WriteId> {
         match self.identity() {
             (CellName::Share(..), first) => Some(first),

@@ -34,8 +34,8 @@ pub enum ValueType {
     Elements(ElementKind),
 }
 
-/// Identifies a cell within its key. The variants after `TtlOverride` need level 4, and the last two
-/// level 5.
+/// Identifies a cell within its key. The variants after `TtlOverride` need level 4, and the last
+/// two level 5.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CellName {
     /// A top-level field of an object.
@@ -92,7 +92,8 @@ impl CellName {
         }
     }
 
-    /// Returns the write that began the incarnation of a string or a rewrite; `None` for any other cell.
+    /// Returns the write that began the incarnation of a string or a rewrite; `None` for any other
+    /// cell.
     pub fn string_origin(&self) -> Option<WriteId> {
         match self {
             Self::String(origin) | Self::Rewrite(origin) => Some(*origin),
@@ -105,8 +106,8 @@ impl CellName {
         self.value_type() != ValueType::Other
     }
 
-    /// Returns the size of a cell with this name and without a value, in bytes. The incarnation in a
-    /// part's name is left out, so that a key takes as many parts at every level.
+    /// Returns the size of a cell with this name and without a value, in bytes. The incarnation in
+    /// a part's name is left out, so that a key takes as many parts at every level.
     pub fn bytes(&self) -> usize {
         FIXED_BYTES
             + match self {

@@ -1,9 +1,9 @@
 //! Incarnations: the parts of a key that share one deadline (protocol §22).
 //!
-//! A PUT begins an incarnation, and so does a patch that creates its key. Every later cell names the incarnation
-//! that it has joined. A touch moves the deadline of an incarnation by writing its *TTL override*, a cell that is
-//! named after the incarnation. The touch therefore also extends the incarnation's concurrent patches, and
-//! cannot extend the value of a concurrent PUT.
+//! A PUT begins an incarnation, and so does a patch that creates its key. Every later cell names
+//! the incarnation that it has joined. A touch moves the deadline of an incarnation by writing its
+//! *TTL override*, a cell that is named after the incarnation. The touch therefore also extends the
+//! incarnation's concurrent patches, and cannot extend the value of a concurrent PUT.
 
 use serde::{Deserialize, Serialize};
 
@@ -40,8 +40,8 @@ impl Incarnation {
         }
     }
 
-    /// Returns the timestamp of the write that began the incarnation, or zero if the cells are older than
-    /// all incarnations with a [`IncarnationTag`].
+    /// Returns the timestamp of the write that began the incarnation, or zero if the cells are
+    /// older than all incarnations with a [`IncarnationTag`].
     pub fn began(self) -> Timestamp {
         if self.generation == Generation::UNKNOWN {
             Timestamp::ZERO

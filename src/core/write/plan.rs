@@ -33,8 +33,8 @@ pub struct PatchPlan {
     pub fold: Option<Box<Fold>>,
     /// The amount that the ID of an increment already has, and keeps.
     pub repeated_amount: Option<i128>,
-    /// The key's version and TTL overrides, on which the write depends. It leaves out those that are
-    /// stable, or that the same writer has made.
+    /// The key's version and TTL overrides, on which the write depends. It leaves out those that
+    /// are stable, or that the same writer has made.
     pub causes: Vec<WriteId>,
     /// The write must be dated after this time, or it would belong to an expired version.
     pub after: Timestamp,

@@ -1,7 +1,7 @@
 //! Shares: the cells by which the increments of a field, a score or a fraction add up (ADR 58).
 //!
-//! A share is the total that one writer has added to one field in one incarnation. Its name does not
-//! include its first write, so a field that is counted and reset in turns reuses its cells.
+//! A share is the total that one writer has added to one field in one incarnation. Its name does
+//! not include its first write, so a field that is counted and reset in turns reuses its cells.
 
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;

@@ -1,8 +1,8 @@
 //! Holds `openapi.json` against the code, so that the two cannot drift apart.
 //!
 //! The document is edited by hand. These tests compare it with the route table, the request
-//! metrics, the rules for access and the errors. `tests/system/openapi/` compares it with the responses of
-//! a running cluster.
+//! metrics, the rules for access and the errors. `tests/system/openapi/` compares it with the
+//! responses of a running cluster.
 
 mod access;
 mod errors;

@@ -65,7 +65,8 @@ pub(crate) async fn setbit(context: &mut Context<'_>, call: Call<'_>) -> Command
     string.write(context).await
 }
 
-/// Returns the bits in the unit that the argument `index` names: 8, unless there is one and it is BIT.
+/// Returns the bits in the unit that the argument `index` names: 8, unless there is one and it is
+/// BIT.
 fn parse_unit(call: Call, index: usize) -> CommandResult<usize> {
     match call.request.arguments(index).next() {
         Some(unit) if is_word(unit, "BIT") => Ok(1),

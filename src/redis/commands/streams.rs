@@ -68,7 +68,8 @@ struct Trimming {
 }
 
 impl Trimming {
-    /// Takes the option at `index`, and returns the index after it. Returns `None` for another word.
+    /// Takes the option at `index`, and returns the index after it. Returns `None` for another
+    /// word.
     fn take(&mut self, call: Call, index: usize) -> CommandResult<Option<usize>> {
         let option = call.argument(index);
         let rest = call.request.count() - index - 1;

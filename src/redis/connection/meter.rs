@@ -1,8 +1,8 @@
 //! Times and counts a client's commands at its own node, wherever they run (ADR 62).
 //!
-//! An *answer* is one command, or several that a run, a relay or an EXEC has answered together. Each
-//! of its commands gets the time of the whole answer, because the client has waited for that. The
-//! time ends when the next answer begins, or when the disk has confirmed the writes.
+//! An *answer* is one command, or several that a run, a relay or an EXEC has answered together.
+//! Each of its commands gets the time of the whole answer, because the client has waited for that.
+//! The time ends when the next answer begins, or when the disk has confirmed the writes.
 
 use crate::redis::commands::context::Context;
 use crate::redis::commands::scripts;

@@ -137,7 +137,8 @@ impl Command {
         self.check_decision(context)
     }
 
-    /// Refuses a pop or a stream unless its keys have one home for all sites, and are never evicted.
+    /// Refuses a pop or a stream unless its keys have one home for all sites, and are never
+    /// evicted.
     fn check_single_home(&self, context: &Context) -> CommandResult {
         let port = context.port;
         // A rotation hands nothing out. Caches wait for a signal with it.

@@ -25,8 +25,8 @@ impl ForeignWatches {
         }
     }
 
-    /// Returns the stamp of `key`, which it gives one if it `watches`. Each of the home's tenures has
-    /// other stamps, because another home may have written between them.
+    /// Returns the stamp of `key`, which it gives one if it `watches`. Each of the home's tenures
+    /// has other stamps, because another home may have written between them.
     pub(crate) fn stamp(&self, key: &Key, watches: bool, tenure: Tenure) -> Option<u64> {
         let mut stamps = self.lock();
         let stamp = if watches {

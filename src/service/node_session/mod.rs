@@ -484,7 +484,8 @@ impl NodeSession {
     }
 
     /// Makes unconditional writes of distinct keys in any order, and passes each key and its result
-    /// to `on_result`. After an error, the other writes may have been made only if the error says so.
+    /// to `on_result`. After an error, the other writes may have been made only if the error says
+    /// so.
     pub(crate) async fn write_all(
         &self,
         writes: Vec<ClientWrite>,
@@ -578,7 +579,8 @@ impl NodeSession {
             .collect())
     }
 
-    /// Runs `attempt` with the present metadata and its waiver, and again after a transient refusal.
+    /// Runs `attempt` with the present metadata and its waiver, and again after a transient
+    /// refusal.
     async fn retry<C: Borrow<Caller>, T>(
         &self,
         mut caller: C,

@@ -46,8 +46,8 @@ pub(crate) struct ExportSummary {
     pub(crate) is_partial: bool,
 }
 
-/// Writes the keys of all shards that are in `scope`. With `requires_all`, any reason why the export
-/// may lack writes is a failure.
+/// Writes the keys of all shards that are in `scope`. With `requires_all`, any reason why the
+/// export may lack writes is a failure.
 pub(crate) async fn export(
     target: &Target,
     output: &Output,

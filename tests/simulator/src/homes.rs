@@ -160,8 +160,8 @@ impl HomesPlan {
         plan
     }
 
-    /// Also draws near sites, a planned stop while the link between the sites has a backlog, and the
-    /// role `queue`. A plan without these keeps the history that its seed has in the tests.
+    /// Also draws near sites, a planned stop while the link between the sites has a backlog, and
+    /// the role `queue`. A plan without these keeps the history that its seed has in the tests.
     #[must_use]
     pub fn varied(mut self) -> Self {
         let rng = &mut ChaCha8Rng::seed_from_u64(self.seed ^ 0x7A21);

@@ -54,7 +54,8 @@ pub(super) struct RecordedWrite {
     pub(super) deadline: Option<Timestamp>,
     /// The incarnation that a patch has joined, from level 3 on.
     pub(super) tag: Option<IncarnationTag>,
-    /// The incarnations that a touch has leased, each with a flag that is true if it extends a version.
+    /// The incarnations that a touch has leased, each with a flag that is true if it extends a
+    /// version.
     pub(super) ttl_overrides: Vec<(Incarnation, bool)>,
     /// The bytes that the write takes in a store.
     pub(super) bytes: u64,

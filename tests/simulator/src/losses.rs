@@ -132,8 +132,8 @@ impl LossTracker {
         damages.all(|(at_ms, _)| *at_ms <= since_ms)
     }
 
-    /// True if a fault destroyed the last lasting vector clock of `slot` that covered `write`, which
-    /// is at `index` in the ledger.
+    /// True if a fault destroyed the last lasting vector clock of `slot` that covered `write`,
+    /// which is at `index` in the ledger.
     ///
     /// This happens when the only node with the write crashes while a peer is copying its slots.
     /// The write may survive in a slot that the peer has already copied. But a write ID does not

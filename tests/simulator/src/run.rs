@@ -253,8 +253,8 @@ impl Run {
         self.sleep_until(time).await;
     }
 
-    /// Sleeps until `time`. Meanwhile judges the answers that arrive, and checks the stranded writes
-    /// whose time has come.
+    /// Sleeps until `time`. Meanwhile judges the answers that arrive, and checks the stranded
+    /// writes whose time has come.
     async fn sleep_until(&mut self, time: Instant) {
         loop {
             let due_ms = self.losses.stranded_until_ms();

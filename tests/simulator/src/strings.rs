@@ -2,7 +2,8 @@
 //!
 //! The clients send the writes of the Redis port, and record the text in each response. After the
 //! run, the oracle checks that each owner has chosen a write that its request allows, and that the
-//! rules of incarnations allow each response. It knows the ledger and the excuses, and reads no store.
+//! rules of incarnations allow each response. It knows the ledger and the excuses, and reads no
+//! store.
 
 mod clients;
 mod incarnations;

@@ -1,8 +1,9 @@
 //! The strings of one key: one cell for each incarnation (protocol §22, ADR 46).
 //!
-//! Sites that create a key concurrently each begin an incarnation, and neither erases the other's. The incarnation
-//! with the latest save or touch *leads*: it gives the key's value, even once it has expired, or
-//! the others would return. An expired string stays whole, because a touch carries no value.
+//! Sites that create a key concurrently each begin an incarnation, and neither erases the other's.
+//! The incarnation with the latest save or touch *leads*: it gives the key's value, even once it
+//! has expired, or the others would return. An expired string stays whole, because a touch carries
+//! no value.
 //!
 //! Invariant: [`Strings::elect`] has run since the last change of a string or a TTL override.
 
@@ -262,8 +263,8 @@ impl Strings {
             .filter_map(|cell| StringIncarnation::of(cell, ttl_overrides))
     }
 
-    /// Returns the incarnations that a save at `now` ends, unless it writes to them. The oldest is spared
-    /// if it has expired, because a site that is cut off may keep it alive by touches.
+    /// Returns the incarnations that a save at `now` ends, unless it writes to them. The oldest is
+    /// spared if it has expired, because a site that is cut off may keep it alive by touches.
     pub(crate) fn rivals<'a>(
         &'a self,
         ttl_overrides: &'a TtlOverrides,

@@ -115,8 +115,8 @@ impl Summary<ListedTtlOverride> for TtlOverrideSummary {
 
 type TtlOverrideList = Sequence<ListedTtlOverride, TtlOverrideSummary>;
 
-/// TTL overrides in the order of their incarnations. The only TTL override of a session takes no allocation, and has no
-/// room to note whether it is used.
+/// TTL overrides in the order of their incarnations. The only TTL override of a session takes no
+/// allocation, and has no room to note whether it is used.
 #[derive(Debug, Clone)]
 pub(crate) enum TtlOverrides {
     One(TtlOverride),
@@ -139,7 +139,8 @@ fn search(list: &TtlOverrideList, incarnation: Incarnation) -> Result<usize, usi
 
 /// Changes.
 impl TtlOverrides {
-    /// Stores a TTL override in place of any other of its incarnation. One that enters the list counts as used.
+    /// Stores a TTL override in place of any other of its incarnation. One that enters the list
+    /// counts as used.
     pub(crate) fn set(&mut self, ttl_override: TtlOverride) {
         let listed = |ttl_override| ListedTtlOverride {
             ttl_override,
@@ -193,7 +194,8 @@ impl TtlOverrides {
         }
     }
 
-    /// Drops the TTL overrides that are older than `version`. Takes time in proportion to the others.
+    /// Drops the TTL overrides that are older than `version`. Takes time in proportion to the
+    /// others.
     pub(super) fn erase_before(&mut self, version: WriteId) {
         let all = std::mem::take(self);
         for ttl_override in all.written_since(0, Some(version.timestamp.previous())) {
@@ -231,7 +233,8 @@ impl TtlOverrides {
         }
     }
 
-    /// Iterates from the index `start` on, but may omit the TTL overrides that are not later than `since`.
+    /// Iterates from the index `start` on, but may omit the TTL overrides that are not later than
+    /// `since`.
     pub(crate) fn written_since(
         &self,
         start: usize,

@@ -255,8 +255,8 @@ impl<'a> Answering<'a, '_> {
         Ok(())
     }
 
-    /// Finds few parts of a large collection at random places. If nearly all places have tombstones,
-    /// as after many pops in an outage, it takes the parts that follow one of them.
+    /// Finds few parts of a large collection at random places. If nearly all places have
+    /// tombstones, as after many pops in an outage, it takes the parts that follow one of them.
     fn draw(&self, seed: u64, count: usize, may_repeat: bool) -> Option<Vec<MergedPart<'a>>> {
         if count > self.head.len / 4 {
             return None;

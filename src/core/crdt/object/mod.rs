@@ -2,8 +2,8 @@
 //!
 //! As a CRDT, an object is a map of last-writer-wins registers, one for each field.
 //!
-//! At level 4, a Redis hash without a version has a copy of a field for each incarnation. A field that a
-//! DELETE hides would otherwise displace the one of the key's next incarnation.
+//! At level 4, a Redis hash without a version has a copy of a field for each incarnation. A field
+//! that a DELETE hides would otherwise displace the one of the key's next incarnation.
 
 use super::collection::json_text::{close, push_string};
 use super::parts::LiveParts;

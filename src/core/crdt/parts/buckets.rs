@@ -1,8 +1,8 @@
 //! Sums over the cells of a key that have a value and expire together.
 //!
 //! Most keys have one bucket. A read, a digest and a touch go through the buckets, and not through
-//! the cells. In an outage, a key keeps a bucket for each of its ended incarnations, and they skip those by
-//! the summaries of the [`Sequence`].
+//! the cells. In an outage, a key keeps a bucket for each of its ended incarnations, and they skip
+//! those by the summaries of the [`Sequence`].
 
 use std::ops::{Range, RangeInclusive};
 
@@ -19,7 +19,8 @@ use crate::core::write::incarnation::Incarnation;
 /// One step expires no more incarnations of a key. A repair or a replay can bring any number.
 const EXPIRED_AT_ONCE: usize = 256;
 
-/// The properties that all cells of a bucket share. The order keeps each incarnation's buckets together.
+/// The properties that all cells of a bucket share. The order keeps each incarnation's buckets
+/// together.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct BucketKey {
     /// True if the cells expire with the version, whichever incarnation they name.
@@ -100,8 +101,8 @@ pub(crate) struct ExpiryBucket {
     pub(crate) latest: Timestamp,
     /// True once the cells count as removed. They are then hidden even from a slow clock.
     pub(crate) is_expired: bool,
-    /// Once all buckets of the incarnation have expired, the time from which it can be collected. Otherwise
-    /// [`Timestamp::MAX`], as always for the buckets that follow the version.
+    /// Once all buckets of the incarnation have expired, the time from which it can be collected.
+    /// Otherwise [`Timestamp::MAX`], as always for the buckets that follow the version.
     pub(crate) due_at: Timestamp,
     /// The cells that are members of a sorted set, or elements; `None` until there is one.
     pub(crate) scores: Option<Box<ScoreList>>,
@@ -248,8 +249,9 @@ impl ExpiryBuckets {
         });
     }
 
-    /// Gives the buckets that follow the version, and those of the `overridden` incarnation, the deadline that
-    /// `incarnations` has for them now. Returns the earliest time at which a reader can tell.
+    /// Gives the buckets that follow the version, and those of the `overridden` incarnation, the
+    /// deadline that `incarnations` has for them now. Returns the earliest time at which a reader
+    /// can tell.
     pub(super) fn retime(
         &mut self,
         overridden: Option<Incarnation>,

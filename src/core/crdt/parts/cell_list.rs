@@ -1,7 +1,7 @@
 //! The cells of one key, in the order of their names.
 //!
-//! In an outage, a small key can gather millions of tombstones and of cells whose incarnations have ended.
-//! Scans skip both by the summaries of the [`Sequence`].
+//! In an outage, a small key can gather millions of tombstones and of cells whose incarnations have
+//! ended. Scans skip both by the summaries of the [`Sequence`].
 
 use std::ops::Range;
 
@@ -15,8 +15,9 @@ use crate::core::id::timestamp::Timestamp;
 use crate::core::write::cell::{FieldCopy, NameRef};
 use crate::core::write::incarnation::Incarnation;
 
-/// Selects some incarnations by their beginnings: the oldest, and all from the second oldest on. The ended
-/// incarnations of a key lie before those that are live, apart from one that another site has kept alive.
+/// Selects some incarnations by their beginnings: the oldest, and all from the second oldest on.
+/// The ended incarnations of a key lie before those that are live, apart from one that another site
+/// has kept alive.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct IncarnationFilter {
     oldest: Timestamp,
@@ -130,8 +131,8 @@ impl CellList {
         self.cells.iter()
     }
 
-    /// Iterates within a range of names over the cells that pass `incarnations`, or override a part of the
-    /// version.
+    /// Iterates within a range of names over the cells that pass `incarnations`, or override a part
+    /// of the version.
     pub(crate) fn effective<'a>(
         &'a self,
         after: Option<NameRef<'_>>,
@@ -191,8 +192,8 @@ impl CellList {
         }
     }
 
-    /// Iterates over the cells for one field, and the one that all incarnations share comes first. It may
-    /// omit those that are not [effective](Self::effective).
+    /// Iterates over the cells for one field, and the one that all incarnations share comes first.
+    /// It may omit those that are not [effective](Self::effective).
     pub(crate) fn copies_of<'a>(
         &'a self,
         label: &[u8],

@@ -1,7 +1,8 @@
 //! Counts the fields that have a value in several incarnations, so that HLEN visits no cell.
 //!
-//! The combinations of incarnations grow with their number, so a key with many buckets keeps no counts.
-//! Nearly all of those incarnations have ended, and a reader examines the fields of the others.
+//! The combinations of incarnations grow with their number, so a key with many buckets keeps no
+//! counts. Nearly all of those incarnations have ended, and a reader examines the fields of the
+//! others.
 
 use super::buckets::BucketKey;
 use crate::core::crdt::incarnations::Incarnations;

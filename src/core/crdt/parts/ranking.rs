@@ -1,7 +1,7 @@
 //! The order of a sorted set: by score, and then by member. Elements all have the same score.
 //!
-//! Each bucket of cells has a [`ScoreList`] of its own, so the expiry of an incarnation changes no list. A
-//! [`Ranking`] reads the lists of the live buckets as one.
+//! Each bucket of cells has a [`ScoreList`] of its own, so the expiry of an incarnation changes no
+//! list. A [`Ranking`] reads the lists of the live buckets as one.
 
 use std::borrow::Cow;
 use std::cmp::Ordering;

@@ -1,9 +1,9 @@
 //! Counts and ranks the fields of a key that has shares (ADR 58).
 //!
 //! A sum spans cells of several buckets, so no bucket can rank it. Such a key therefore has one
-//! [`Tally`] for the cells that are live at one time, and each change of a cell updates it. The tally
-//! serves every reader that finds the same cells live. If an incarnation ends while another goes on, the
-//! next reader makes a new one.
+//! [`Tally`] for the cells that are live at one time, and each change of a cell updates it. The
+//! tally serves every reader that finds the same cells live. If an incarnation ends while another
+//! goes on, the next reader makes a new one.
 //!
 //! A field that the version still shows is left to the reader, who has the version's text.
 

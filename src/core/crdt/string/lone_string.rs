@@ -144,7 +144,8 @@ impl LoneString {
     }
 
     /// Like [`KeyCells::apply`], for a save or a touch that has a deadline, continues this string's
-    /// incarnation, and is later than its cells. Returns `None` and changes nothing for any other write.
+    /// incarnation, and is later than its cells. Returns `None` and changes nothing for any other
+    /// write.
     pub(crate) fn apply(
         &mut self,
         changes: &[CellChange],
@@ -176,7 +177,8 @@ impl LoneString {
         })
     }
 
-    /// Returns the new value, if any, and the TTL override of a write that [`LoneString::apply`] takes.
+    /// Returns the new value, if any, and the TTL override of a write that [`LoneString::apply`]
+    /// takes.
     fn continuation<'c>(&self, changes: &'c [CellChange]) -> Option<(Option<&'c Value>, &'c Cell)> {
         let origin = self.record.origin.get();
         let (value, ttl_override) = match changes {

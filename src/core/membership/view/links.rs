@@ -1,4 +1,5 @@
-//! Detects failures from the status of this node's links and from its peers' reports (protocol §11).
+//! Detects failures from the status of this node's links and from its peers' reports
+//! (protocol §11).
 //!
 //! A member is up if this node hears it, or if a peer that this node hears does. Reports contain
 //! only first-hand knowledge, so no rumour can keep a dead member up. A member goes down

@@ -126,8 +126,8 @@ impl Homes {
         sites.filter(move |it| self.hop_without_queue(it, now) == Some(NextHop::OutOfReach))
     }
 
-    /// Returns the way of a command that needs the home of a queue, if `site` is out of reach. After
-    /// a start or a pause, the command waits for the first links.
+    /// Returns the way of a command that needs the home of a queue, if `site` is out of reach.
+    /// After a start or a pause, the command waits for the first links.
     pub fn hop_without_queue(&self, site: &Zone, now: Millis) -> Option<NextHop> {
         let is_starting = self.started_at.is_none_or(|it| now < it + SEEK_MS);
         let hop = if is_starting || self.awaits_other_sites(Scope::Assigned) {
@@ -138,7 +138,8 @@ impl Homes {
         self.is_queue_out_of_reach(site, now).then_some(hop)
     }
 
-    /// Returns the earliest running take-over of `lost` by another site within reach, and that site.
+    /// Returns the earliest running take-over of `lost` by another site within reach, and that
+    /// site.
     fn first_other_takeover(&self, lost: &Zone) -> Option<(Takeover, &Zone)> {
         let others = self.linked().filter(|it| !self.shares(Scope::Site, it.1));
         others

@@ -8,9 +8,9 @@
 //! report, or if its watermark trails a GC horizon by as much, as after it was forgotten. This node
 //! is also far behind if it lacks a write of a peer whose link is settling.
 //!
-//! A link *withholds* writes while it settles, and while it is broken to a peer that is up and cannot
-//! stand in, because it is distant or in another site. This node cannot see the links of other
-//! shards' owners, and takes its own for theirs.
+//! A link *withholds* writes while it settles, and while it is broken to a peer that is up and
+//! cannot stand in, because it is distant or in another site. This node cannot see the links of
+//! other shards' owners, and takes its own for theirs.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

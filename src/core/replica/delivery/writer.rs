@@ -89,8 +89,8 @@ impl LocalWriter {
         self.totals_ended = timestamp;
     }
 
-    /// Records the progress that a tick has found. `heard_at` is `None` while an owner has no report
-    /// that the replica has caught up with.
+    /// Records the progress that a tick has found. `heard_at` is `None` while an owner has no
+    /// report that the replica has caught up with.
     pub(crate) fn record_progress(&mut self, heard_at: Option<Millis>, gc_horizon: Timestamp) {
         self.heard_at = self.heard_at.max(heard_at.unwrap_or_default());
         self.gc_horizon = gc_horizon;

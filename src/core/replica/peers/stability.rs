@@ -482,7 +482,8 @@ mod tests {
         assert!(stable(&mut tracker).is_empty());
         tracker.record_heartbeat(heartbeat(3, 800, 0), 0, true);
         assert_eq!(stable(&mut tracker), watermark(700));
-        // The node lacks the writes of both reports, but its watermark has passed those of the first.
+        // The node lacks the writes of both reports, but its watermark has passed those of the
+        // first.
         for (closed_ms, applied_ms) in [(750, 600), (780, 950)] {
             tracker.record_heartbeat(heartbeat(2, closed_ms, applied_ms), 0, true);
             assert_eq!(stable(&mut tracker), watermark(750));

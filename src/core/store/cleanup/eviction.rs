@@ -2,7 +2,8 @@
 //!
 //! The choice is CLOCK (Corbató, 1968). A hand moves through the evictable keys in the order of the
 //! key index. It spares a key that is hot or was used since its last visit, and takes any other.
-//! It takes a [cache lock](crate::core::store::layout::activity::cache_locks) only when the hot keys have cooled down and gone.
+//! It takes a [cache lock](crate::core::store::layout::activity::cache_locks) only when the hot
+//! keys have cooled down and gone.
 //!
 //! All replicas of a shard reach the threshold with the same write, but only the one whose client
 //! made that write evicts at once. The others wait a moment for its evictions.
@@ -67,7 +68,8 @@ pub(crate) struct Eviction {
 }
 
 impl Eviction {
-    /// Passes on the time. Returns cache locks and the reads since the last tick, for the other owners.
+    /// Passes on the time. Returns cache locks and the reads since the last tick, for the other
+    /// owners.
     pub(crate) fn tick(&mut self, store: &Store) -> Vec<u32> {
         let Some(recent_use) = &store.contents().recent_use else {
             return Vec::new();

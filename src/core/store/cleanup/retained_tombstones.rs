@@ -35,8 +35,8 @@ impl KeepRule {
         }
     }
 
-    /// True for the tombstone of a version or incarnation that `began` then. Other tombstones have no such
-    /// time.
+    /// True for the tombstone of a version or incarnation that `began` then. Other tombstones have
+    /// no such time.
     pub(super) fn keeps(self, began: Option<Timestamp>) -> bool {
         match self {
             Self::Nothing => false,

@@ -72,7 +72,8 @@ pub(crate) struct StagedKey {
     pub(crate) peer: RangeState,
     full: bool,
     progress: StagingProgress,
-    /// True once a fragment has had a TTL override or a string. The fragments then list all of those.
+    /// True once a fragment has had a TTL override or a string. The fragments then list all of
+    /// those.
     has_incarnations: bool,
     /// True if a fragment has brought a cell.
     pub(super) has_additions: bool,

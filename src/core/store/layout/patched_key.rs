@@ -200,7 +200,8 @@ impl PatchedKey {
         }
     }
 
-    /// Returns the content of the version as its PUT has written it, if a TTL override may override that.
+    /// Returns the content of the version as its PUT has written it, if a TTL override may override
+    /// that.
     pub(crate) fn original_content(&self) -> Option<Content> {
         match &self.form {
             Form::Working(cells) => cells.original_content(),

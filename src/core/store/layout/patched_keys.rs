@@ -1,7 +1,7 @@
 //! The keys of one slot that have cells, in a sorted vector.
 //!
-//! A binary search would miss the CPU's cache at each key that it compares. A lookup therefore scans
-//! short hashes of the keys, which lie side by side.
+//! A binary search would miss the CPU's cache at each key that it compares. A lookup therefore
+//! scans short hashes of the keys, which lie side by side.
 
 use std::ops::BitOr;
 

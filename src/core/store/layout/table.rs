@@ -4,9 +4,10 @@
 //! records would be up to half empty. A record contains its key, unless the key is long, so a
 //! lookup follows no pointer for the comparison.
 //!
-//! A record holds only the fields that differ from key to key. Records share their [`SharedFields`]. The
-//! dependencies lie in a second table until they are stable; see the `pruning` module. Deadlines
-//! and the times of tombstones lie in a vector of their own, which is quick to scan.
+//! A record holds only the fields that differ from key to key. Records share their
+//! [`SharedFields`]. The dependencies lie in a second table until they are stable; see the
+//! `pruning` module. Deadlines and the times of tombstones lie in a vector of their own, which is
+//! quick to scan.
 //!
 //! The hash function is fixed, so the order of the records depends only on the order of the calls.
 

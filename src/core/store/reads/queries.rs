@@ -1,7 +1,8 @@
 //! Answers the queries of the Redis port (ADR 47).
 //!
 //! An answer takes the place of the value in the key's state, so its reader depends on the same
-//! writes as after a GET. One that exceeds a step is left to the caller, with a snapshot of the key.
+//! writes as after a GET. One that exceeds a step is left to the caller, with a snapshot of the
+//! key.
 
 use std::borrow::Cow;
 use std::sync::Arc;

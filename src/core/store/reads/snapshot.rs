@@ -82,7 +82,8 @@ impl StoreSnapshot {
     }
 
     /// Returns one line of JSON for each key with a value, grouped into chunks. No chunk is empty,
-    /// and all but the last have at least `bytes` bytes. The line of a large collection spans chunks.
+    /// and all but the last have at least `bytes` bytes. The line of a large collection spans
+    /// chunks.
     pub fn lines(self, bytes: usize) -> impl Iterator<Item = String> {
         export_lines::chunks(self.slots, self.now, bytes)
     }

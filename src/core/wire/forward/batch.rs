@@ -44,7 +44,8 @@ pub struct PartRequest {
 }
 
 impl PartRequest {
-    /// Returns a request that reads nothing. It only has an owner check `metadata` for all its slots.
+    /// Returns a request that reads nothing. It only has an owner check `metadata` for all its
+    /// slots.
     pub fn without_keys(shard_range: ShardRange, metadata: Metadata, wait: Option<Wait>) -> Self {
         let query = PartQuery {
             shard_range,

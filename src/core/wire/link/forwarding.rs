@@ -5,7 +5,8 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use crate::core::sharding::map::MapId;
 use crate::core::wire::forward::{ForwardResponse, ForwardedOperation};
 
-/// The maximum [weight](ForwardedOperation::weight) of a request in a frame, and of a read's response.
+/// The maximum [weight](ForwardedOperation::weight) of a request in a frame, and of a read's
+/// response.
 pub const FORWARD_MAX_BYTES: usize = 16 << 10;
 
 /// The maximum number of requests that may await their responses, in each direction.

@@ -1,7 +1,7 @@
 //! WATCH. A key's token combines its state with its stamp at the home.
 //!
-//! The state shows an expiry, and a write that has not passed the home. The stamp shows a change that
-//! was undone. No other node has it, so a transaction fails after a change of the home.
+//! The state shows an expiry, and a write that has not passed the home. The stamp shows a change
+//! that was undone. No other node has it, so a transaction fails after a change of the home.
 
 use crate::core::id::Key;
 use crate::core::request::{Answer, KeyQuery};

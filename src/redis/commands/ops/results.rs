@@ -1,7 +1,7 @@
 //! Stores the result of SUNIONSTORE, ZRANGESTORE and the like.
 //!
-//! A large result outlasts its span, so a crash can interrupt it. If the target is also a source, no
-//! repetition could restore it after a deletion. It is therefore changed in place.
+//! A large result outlasts its span, so a crash can interrupt it. If the target is also a source,
+//! no repetition could restore it after a deletion. It is therefore changed in place.
 
 use std::collections::HashSet;
 use std::ops::Range;

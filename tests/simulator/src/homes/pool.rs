@@ -133,7 +133,8 @@ impl<'a> Pool<'a> {
         Err(interruption)
     }
 
-    /// Sends a pipeline to the next node. It may wait, and fail during any fault or for lack of room.
+    /// Sends a pipeline to the next node. It may wait, and fail during any fault or for lack of
+    /// room.
     pub(super) async fn call_untimed(&mut self, pipeline: &str) -> Result<String, Interruption> {
         let period = self.judge.period(Keyspace::Global);
         let replies = self.call_unjudged(pipeline).await?;

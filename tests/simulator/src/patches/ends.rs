@@ -1,8 +1,8 @@
 //! Bounds the time at which the parts of a write expire, as one answer may see it.
 //!
-//! A part ends with the PUT that it follows, or else with its incarnation. The latest touch of an incarnation
-//! overrides the deadline of all its writes. An answer need not include every touch and PUT, so
-//! several deadlines may be possible.
+//! A part ends with the PUT that it follows, or else with its incarnation. The latest touch of an
+//! incarnation overrides the deadline of all its writes. An answer need not include every touch and
+//! PUT, so several deadlines may be possible.
 
 use causet::core::write::incarnation::Incarnation;
 
@@ -90,7 +90,8 @@ impl Ends<'_> {
         self.overridden(patch, tag.incarnation, own)
     }
 
-    /// Returns the deadline of `write` under the TTL overrides of `incarnation`. `own` is that without any.
+    /// Returns the deadline of `write` under the TTL overrides of `incarnation`. `own` is that
+    /// without any.
     fn overridden(&self, write: &Write, incarnation: Incarnation, own: Deadline) -> Deadline {
         let mut ends = own;
         for (touch, is_required) in &self.touches {
@@ -120,7 +121,8 @@ impl Ends<'_> {
 }
 
 /// True if a merge may have kept `touch` from extending `write`, which otherwise `ends` then. Some
-/// replica must have collected the incarnation under that deadline, or the TTL override before it met the write.
+/// replica must have collected the incarnation under that deadline, or the TTL override before it
+/// met the write.
 fn may_be_too_late(touch: &Write, write: &Write, ends: Deadline) -> bool {
     let excuses = &touch.excuses;
     let touched_ms = touch.id.timestamp.ms();

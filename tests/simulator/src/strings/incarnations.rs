@@ -1,8 +1,8 @@
 //! The states that one key can have in one answer, by the rules of strings.
 //!
-//! A DEL or PUT erases the incarnations that began before it. Each other incarnation has the text of its latest
-//! save, and the deadline of its latest TTL override. The incarnation with the latest save or touch *leads*, and
-//! gives the key's value even when it has expired.
+//! A DEL or PUT erases the incarnations that began before it. Each other incarnation has the text
+//! of its latest save, and the deadline of its latest TTL override. The incarnation with the latest
+//! save or touch *leads*, and gives the key's value even when it has expired.
 //!
 //! An answer must include some writes and may include others, so several states can be possible. A
 //! final read includes all, and has one. Collection changes no state, except in a merge.
@@ -111,7 +111,8 @@ impl<'a> Reading<'a> {
         leaders
     }
 
-    /// Returns the writes of which one gives `incarnation` its deadline while it has the text of `save`.
+    /// Returns the writes of which one gives `incarnation` its deadline while it has the text of
+    /// `save`.
     fn terms(
         &self,
         save: &StringWrite<'_>,
@@ -149,7 +150,8 @@ impl<'a> Reading<'a> {
         })
     }
 
-    /// True if some write erases `incarnation`, and leaves the incarnation `spared`, or else no incarnation at all.
+    /// True if some write erases `incarnation`, and leaves the incarnation `spared`, or else no
+    /// incarnation at all.
     fn may_be_erased(&self, incarnation: WriteId, spared: Option<WriteId>) -> bool {
         let mut resets = self.possible.iter().filter(|it| it.erases(incarnation));
         resets.any(|it| match spared {
@@ -169,7 +171,8 @@ impl<'a> Reading<'a> {
     }
 
     /// The price of a merge: true if `reset`, or a later one, may have been collected while the
-    /// first write of `incarnation` was out of reach. A later save of the incarnation earns no excuse.
+    /// first write of `incarnation` was out of reach. A later save of the incarnation earns no
+    /// excuse.
     fn may_undo(&self, incarnation: WriteId, reset: &StringWrite<'_>) -> bool {
         let first = self.possible.iter().filter(|it| it.id == incarnation);
         let mut separations = first.flat_map(|it| &it.excuses.separations);
@@ -189,8 +192,9 @@ impl<'a> Reading<'a> {
             })
     }
 
-    /// The price of a merge: true if a replica may have collected `incarnation` while it missed a write of
-    /// the key. For that replica, the incarnation was ended, had expired, or had an expired leader.
+    /// The price of a merge: true if a replica may have collected `incarnation` while it missed a
+    /// write of the key. For that replica, the incarnation was ended, had expired, or had an
+    /// expired leader.
     fn may_be_collected(&self, incarnation: WriteId) -> bool {
         self.possible
             .iter()

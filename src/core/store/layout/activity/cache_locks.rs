@@ -1,8 +1,9 @@
 //! Remembers the cache entries that may be locks, so that the eviction takes them last.
 //!
-//! A *cache lock* is a small cache entry that a conditional write has created, as SET with NX does. No
-//! stored or sent format marks it, so only the owner that checked the write knows it, and only
-//! until it restarts. That owner shares its cache locks as reads, which makes them hot at the others.
+//! A *cache lock* is a small cache entry that a conditional write has created, as SET with NX does.
+//! No stored or sent format marks it, so only the owner that checked the write knows it, and only
+//! until it restarts. That owner shares its cache locks as reads, which makes them hot at the
+//! others.
 //!
 //! Applications also fill caches by SET with NX, so only the latest cache locks are kept.
 
@@ -84,7 +85,8 @@ impl CacheLocks {
         self.by_hash.len().min(CACHE_LOCKS_PER_TICK)
     }
 
-    /// Checks the next cache locks in rotation. Returns those that are held, and forgets the others.
+    /// Checks the next cache locks in rotation. Returns those that are held, and forgets the
+    /// others.
     pub(crate) fn tick(&mut self, is_held: impl Fn(&Key) -> bool) -> Vec<u32> {
         let later = self.by_hash.range(self.cursor..);
         let rotation = later.chain(self.by_hash.range(..self.cursor));

@@ -1,4 +1,5 @@
-//! Tells a Redis transaction whether a key has changed since its WATCH, even if it has changed back.
+//! Tells a Redis transaction whether a key has changed since its WATCH, even if it has changed
+//! back.
 //!
 //! A watched key has a *stamp*, which no other table or later watch repeats. A change removes it.
 //! No UNWATCH reaches the table, so it keeps only the latest keys, and a transaction on any other
@@ -21,8 +22,8 @@ pub struct WatchStamps {
 }
 
 impl WatchStamps {
-    /// Returns the stamp of `key`, and gives it one if it has none. The `seed` must differ from those
-    /// of other tables.
+    /// Returns the stamp of `key`, and gives it one if it has none. The `seed` must differ from
+    /// those of other tables.
     pub fn watch(&mut self, key: &Key, seed: u64) -> u64 {
         let hash = key_hash(key.as_bytes());
         let stamp = self.stamp(key).unwrap_or_else(|| {

@@ -1,7 +1,7 @@
 //! A vector that consists of small allocations of one size.
 //!
-//! The slots of a store grow at the same pace. Plain vectors would move through the allocator's size
-//! classes together, and leave the pages of each class mostly empty but still in use.
+//! The slots of a store grow at the same pace. Plain vectors would move through the allocator's
+//! size classes together, and leave the pages of each class mostly empty but still in use.
 
 use std::hint::black_box;
 

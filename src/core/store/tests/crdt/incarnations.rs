@@ -1,5 +1,5 @@
-//! The rules for the incarnations and TTL overrides of one key, `k1`. `tests/properties/incarnations` has the races
-//! between replicas.
+//! The rules for the incarnations and TTL overrides of one key, `k1`.
+//! `tests/properties/incarnations` has the races between replicas.
 
 use super::*;
 use crate::core::request::{ClientWrite, Expire};

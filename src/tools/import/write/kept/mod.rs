@@ -1,4 +1,5 @@
-//! Examines the keys that an import has not overwritten, and restores the parts that they have lost.
+//! Examines the keys that an import has not overwritten, and restores the parts that they have
+//! lost.
 
 mod gaps;
 mod sliced;
