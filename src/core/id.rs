@@ -6,6 +6,11 @@
 //!
 //! The parser accepts an address in any spelling of its IP address or host name. Every other
 //! identifier has exactly one text form, and the parser rejects all other spellings.
+//!
+//! A write ID is called a *dot* in the literature; ours has a hybrid logical timestamp in place of
+//! a counter. Start at [`writer`], then [`timestamp`]. `address` and `host` have node addresses,
+//! `key` and `text` have keys, `zone` names failure domains, and `scope` says which nodes share a
+//! home for Redis commands.
 
 mod address;
 mod host;

@@ -19,6 +19,10 @@
 //!
 //! A client's JSON library may re-encode the metadata. The parser therefore accepts integers as
 //! doubles ([`JsonInteger`]), `[]` for an empty object, and `null` for an empty or absent field.
+//!
+//! This is the *causal context* of COPS (Lloyd et al., 2011), but with one entry for each writer
+//! instead of each key. Start at [`Metadata`]. `binary` has its form between nodes, [`waiver`] the
+//! dependencies that a request may skip, and `group_role` a write's role in a Redis transaction.
 
 pub(super) mod binary;
 mod group_role;
@@ -53,14 +57,15 @@ pub struct Metadata {
     /// if there is none.
     pub read_token: u64,
     /// The [pinned](crate::core::replica::TimePin) time at which the request judges deadlines, or
-    /// `None` for the present. It is no part of the JSON form.
+    /// `None` for the present. It is not part of the JSON form.
     pub as_of: Option<Timestamp>,
-    /// The role of a write in its group. It travels only with `as_of`.
+    /// The role of a write in its Redis transaction or script. It is sent to other nodes only if
+    /// `as_of` is set.
     pub role: GroupRole,
-    /// True for a request of a group in this node's open [span](super::redis::span). No form of the
-    /// metadata has it.
+    /// True for a request of a transaction or script in this node's open
+    /// [span](super::redis::span). It is never serialized.
     pub is_in_span: bool,
-    /// True for a request that another node has forwarded. No form of the metadata has it.
+    /// True for a request that another node has forwarded. It is never serialized.
     pub is_forwarded: bool,
 }
 
@@ -133,8 +138,8 @@ impl Metadata {
         deps.clock.raise(version.id.writer, version.id.timestamp);
     }
 
-    /// Returns the [`read_token`] that a write of `key` expects if this is its `if-unchanged`.
-    /// Empty metadata expects that the key is absent.
+    /// Returns the [`read_token`] that `key` must have for a write whose `if-unchanged` condition
+    /// is this metadata. Empty metadata expects that the key is absent.
     pub fn expected_token(&self, key: &Key) -> u64 {
         if *self == Self::default() {
             read_token(key, None)
@@ -151,8 +156,8 @@ impl Metadata {
     }
 
     /// Combines the metadata of responses to parallel requests that all carried this metadata. An
-    /// entry that one of them has dropped stays dropped, although other shards pass it through.
-    /// Returns `None` without a response.
+    /// entry that one response has dropped stays dropped, even if other shards have returned it
+    /// unchanged. Returns `None` if there are no responses.
     pub fn join<'a>(&self, responses: impl Iterator<Item = &'a Self>) -> Option<Self> {
         let responses: Vec<_> = responses.collect();
         let mut joined: Option<Self> = None;

@@ -1,5 +1,11 @@
-//! The protocol state of one replica: which writes it has applied, and which writes its peers
-//! report. It decides which requests the node may serve, and never reads or changes a value.
+//! The replication state machine of one node: which writes it has applied, and which writes its
+//! peers report. It decides which requests the node may serve, and never reads or changes a value.
+//! Values live in the store, and membership is decided elsewhere.
+//!
+//! A node pushes each new write to the shard's other owners, and by default does not wait for them.
+//! A pushed write whose causes are missing waits in [`delivery::buffer`]. Pushes may be lost, so a
+//! replica that has missed writes or returns from an outage fetches them by anti-entropy, here
+//! called *repair*; see [`recovery`].
 //!
 //! Invariants:
 //! - If the vector clock covers a write, the replica has already passed that write to the store. A
@@ -7,20 +13,21 @@
 //! - A new write's timestamp is larger than every timestamp that its client has seen. It is also
 //!   larger than the closed timestamp and the watermark.
 //!
-//! The caller passes each [`ReplicaEvent`] to [`Replica::handle`], and performs the resulting
-//! [`ReplicaEffect`]s. Apart from that, only clients' requests change a replica.
-//! `step` has the order of each event's work, and `queries` has the read-only methods.
+//! Start at [`Replica::handle`] in `step`: the caller passes it each [`ReplicaEvent`], and performs
+//! the resulting [`ReplicaEffect`]s. Apart from that, only clients' requests change a replica.
+//! `queries` has the read-only methods, and `lifecycle` and `health` describe the node's condition.
 //!
-//! A [`Replica`] is made of parts. Each part owns its fields, and its module states its invariant.
-//! The changes that span several parts are here, in `repair` and in `checkpoint`. Rules without
-//! state take the parts that they need as arguments: `admission`, `availability`, `short_wait`,
-//! `causes`, `pushes`, `missing` and `member_progress`.
+//! A [`Replica`] is made of parts that each own their fields. The changes that span several parts
+//! are here, in `recovery::repair` and in `durability::checkpoint`. The parts are in seven folders,
+//! each of which imports only earlier ones:
 //!
-//! A push may be lost, and by default a client's write does not wait for it. Replicas still
-//! converge, because each one fetches its missing writes by anti-entropy, here called *repair*.
-//!
-//! Values live in the store, and membership is decided elsewhere. [`persistence`] schedules the
-//! checkpoints, and a [`survey`] tells an export which writes it must hold.
+//! 1. [`peers`]: the other members, their links and their latest reports.
+//! 2. [`delivery`]: applies pushed writes in causal order, and keeps the vector clocks.
+//! 3. `time`: the hybrid logical clock, the trusted wall time, and when expired values may go.
+//! 4. `progress`: the watermarks, and when tombstones may be collected.
+//! 5. `admission`: whether the replica has the dependencies of a client's request.
+//! 6. [`recovery`]: fills an empty replica, repairs a stale one, and merges returning data.
+//! 7. [`durability`]: checkpoints, their schedule, and resuming from one after a restart.
 
 mod admission;
 pub mod delivery;
@@ -132,9 +139,11 @@ pub struct ReplicaOptions {
     pub disk_backlog_bytes: usize,
     /// A page of a full repair is shortened if it might remove more entries than this.
     pub page_removals_max: u64,
-    /// The level that the replica takes as soon as the members allow it.
+    /// The level (the set of write kinds in use) that the replica takes as soon as the members
+    /// allow it.
     pub level: Level,
-    /// False makes the replica part of an existing cluster, which takes no level unasked.
+    /// True if the replica may found a new cluster, which takes the highest level by itself. If
+    /// false, the replica counts as part of an existing cluster.
     pub may_found: bool,
 }
 
@@ -156,6 +165,7 @@ impl Default for ReplicaOptions {
 struct Maintenance {
     /// Values whose deadline is at most this time can be removed.
     expire_upto: Timestamp,
+    /// The rule for removing values with later deadlines, if no majority has checked the time.
     presumed_expiry: Option<PresumedExpiry>,
     /// The writers that may still write, or whose last write is recent. The store must remember the
     /// latest tombstone that it has collected for each of them.
@@ -209,9 +219,10 @@ pub struct Replica {
     disk: Option<PersistSchedule>,
     /// The number of keys, tombstones and cells that the store has last reported.
     store_entries: u64,
-    /// The latest wall time that a write of the open span uses; `None` between spans.
+    /// The latest wall time that a write of the open span uses; `None` between spans. A span is all
+    /// that the node writes while a Redis transaction or script runs (protocol §29).
     span_ceiling_ms: Option<u64>,
-    /// The bytes that the open span may add to a store whose reserve is spent.
+    /// The bytes that the open span may still add once the store is full and its reserve is spent.
     span_credit: u64,
     memory_pressure: MemoryPressure,
     options: ReplicaOptions,
@@ -365,7 +376,8 @@ impl Replica {
             let closed = self.possibly_closed_upto(now);
             self.merging
                 .inspect_heartbeat(&self.peers, &self.slots, &heartbeat, closed);
-            // Only a touch can extend a key that another replica has collected.
+            // Only a touch (a change of a key's TTL) can keep a key alive that another replica has
+            // collected, and lower levels have no touches.
             if self.level() >= Level::Incarnations {
                 self.merging.inspect_return(&self.slots, &heartbeat, closed);
             }
@@ -388,7 +400,7 @@ impl Replica {
     }
 }
 
-/// The level (protocol §23).
+/// The level: the set of write kinds that the cluster uses (protocol §23).
 impl Replica {
     /// Raises the level if the cluster is new, or the settings ask for it.
     fn review_level(&mut self) {
@@ -469,10 +481,12 @@ impl Replica {
         self.span_credit = 0;
     }
 
-    /// Records that the open span has removed parts of this weight. Their tombstones keep the room
-    /// for a while, so a group that moves them to another key could not finish in a full store.
+    /// Credits the open span with room for the parts of keys that it has removed, whose size is
+    /// `weight`. Their tombstones occupy the room for a while. Without the credit, a transaction
+    /// that moves the parts to another key could not finish in a full store.
     pub(in crate::core) fn credit_span(&mut self, weight: usize) {
-        // This also covers a few small writes for each part. The span's size bounds the sum.
+        // The factor also allows a few small writes for each removed part. The size limit of a span
+        // bounds the total credit.
         const FACTOR: u64 = 8;
         if self.span_ceiling_ms.is_some() {
             self.span_credit += FACTOR * weight as u64;
@@ -496,7 +510,8 @@ impl Replica {
         self.memory_pressure >= MemoryPressure::RefuseValues
     }
 
-    /// Claims room for a client's values of these sizes. False if the memory or the disk has none.
+    /// Claims room for a client's values of these sizes. Returns false if the memory or the disk
+    /// has no room.
     pub(in crate::core) fn claim_room(
         &mut self,
         sizes: impl ExactSizeIterator<Item = usize>,
@@ -504,7 +519,8 @@ impl Replica {
     ) -> bool {
         let has_memory = !self.is_out_of_memory() || sizes.len() == 0 || role == GroupRole::InSpan;
         let disk = self.disk.as_mut();
-        // The room that the disk keeps for peers is also the reserve for groups.
+        // The disk keeps extra room for peers' writes. An admitted transaction or script may use
+        // that room too, so that it does not fail halfway.
         let source = if role.may_use_reserve() {
             ValueSource::Peer
         } else {
@@ -569,8 +585,9 @@ impl Replica {
         (wall.support != TimeSupport::Pending).then(|| self.time.pin(time, now))
     }
 
-    /// Returns how far a node session can depend on the writers of the shards that are far behind,
-    /// without waiting for a repair. The `outsiders` of its site stand in for no owner in it.
+    /// Returns the writes that a node session should not wait for, because only a long repair will
+    /// bring them. `outsiders` are the members outside this node's site. They count as owners of a
+    /// shard only if no other owner is as near.
     pub fn backlog(&mut self, outsiders: &BTreeSet<Member>, now: Millis) -> Backlog {
         self.backlogs
             .report(&self.peers, &self.slots, outsiders, now)
@@ -595,7 +612,8 @@ impl Replica {
         let have_losses_changed = self
             .data_losses
             .review(&self.peers, &self.slots, now, wall.ms);
-        // A page names the stable clocks of the time when it was read, however long it travels.
+        // A repair page refers by ID to the stable clock parts of the time when it was read. Those
+        // parts must stay cached for as long as its request is in flight.
         let oldest_request = self.requests.oldest_sent_at();
         self.stable_clocks.prune(oldest_request.unwrap_or(now));
         self.backlogs.tick(&self.peers, &self.slots, now);
@@ -628,8 +646,9 @@ impl Replica {
         }
     }
 
-    /// Returns the least time of the buffered writes whose writers' further pushes are delayed. A
-    /// span whose start were closed would be dropped, and a repair would bring it slot by slot.
+    /// Returns a limit for the closed timestamp, in milliseconds: just before the oldest buffered
+    /// write whose writer's further pushes are delayed. That write may begin a span. If its
+    /// timestamp were closed, the span would be dropped, and a repair would bring it slot by slot.
     fn arriving_spans_ms(&self) -> u64 {
         let arriving = self.peers.arriving().values();
         let heads = arriving.filter_map(|it| self.buffer.first_of(it.first.writer));
@@ -664,7 +683,8 @@ impl Replica {
             self.digests.discard_own_digest();
             return None;
         }
-        // A wrong clock that has dated writes ahead may have removed their values after their TTL.
+        // A node whose clock was ahead may already have removed values that expire in the future.
+        // The digest's expiry cutoff therefore counts from the latest write, if that is later.
         let written = self
             .slots
             .assigned()

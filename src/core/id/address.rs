@@ -69,7 +69,8 @@ impl Address {
     /// Parses an address from a client, accepting only the form that nodes print. Does not add the
     /// host name to the process-wide table of names, so clients cannot fill that table.
     pub(super) fn parse_canonical(text: &str) -> Result<Self, ParseIdError> {
-        // The usual case is not printed again: the parser allows leading zeros only in the port.
+        // Fast path: an IPv4 address need not be printed to check that it is canonical, because the
+        // parser allows leading zeros only in the port.
         if let Ok(socket) = text.parse::<SocketAddrV4>()
             && !text.contains(":0")
         {

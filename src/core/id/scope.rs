@@ -1,16 +1,17 @@
-//! The kinds of home that Redis commands have (protocol §27).
+//! The kinds of *home*: the node that runs the Redis commands for a set of keys (protocol §27).
 
 use serde::{Deserialize, Serialize};
 
-/// The keys and nodes that share a home.
+/// Says for which keys, and for which nodes' clients, a home runs the Redis commands.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Scope {
     /// All keys, for the nodes of one site.
     Site,
     /// The keys under a global prefix, for all nodes that have such a prefix.
     Global,
-    /// The keys that are assigned to a site. Their home is that of the site, once it has the
-    /// decisions of the homes that have stood in. Only from protocol 12 on.
+    /// The keys that are assigned to one site, such as those of a queue. That site's home runs
+    /// their commands, once it has the writes that other homes made while they stood in for it.
+    /// Only from protocol 12 on.
     Assigned,
 }
 

@@ -1,4 +1,4 @@
-//! Short texts without an allocation, for keys.
+//! The string type of keys, which stores short texts inline, without an allocation.
 
 use triomphe::Arc;
 
@@ -11,7 +11,8 @@ pub(crate) const INLINE_BYTES: usize = 22;
 pub(crate) enum CompactText {
     /// The length, and the bytes padded with zeros.
     Inline(u8, [u8; INLINE_BYTES]),
-    /// The standard `Arc` would add a count of weak references to each allocation.
+    /// A longer text, in a `triomphe` `Arc`. The standard `Arc` would add a count of weak
+    /// references to each allocation.
     Shared(Arc<str>),
 }
 
@@ -36,7 +37,7 @@ impl CompactText {
         }
     }
 
-    /// This is faster than [`CompactText::as_str`].
+    /// Returns the UTF-8 bytes. This is faster than [`CompactText::as_str`].
     #[inline]
     pub(crate) fn as_bytes(&self) -> &[u8] {
         match self {

@@ -33,7 +33,7 @@ impl TryFrom<u64> for Timestamp {
     }
 }
 
-/// The form in which a text in memory holds a timestamp.
+/// Native-endian bytes, for timestamps that are packed into a stored cell's text in memory.
 impl Timestamp {
     pub(crate) fn to_bytes(self) -> [u8; 8] {
         self.0.to_ne_bytes()

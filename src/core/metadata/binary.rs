@@ -13,7 +13,7 @@ use crate::core::write::Dependencies;
 /// owner reads the token of a request, so an earlier release runs the request at its present time.
 const AS_OF: u64 = 1 << 63;
 
-/// From protocol 12 on, the three bits below that one hold [`Metadata::role`].
+/// From protocol 12 on, the three bits below `AS_OF` hold [`Metadata::role`].
 const ROLE_UNIT: u64 = 1 << 60;
 
 /// Serializes a field with `#[serde(with = "MetadataFields")]`. Clients get a different, JSON form.

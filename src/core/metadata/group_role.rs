@@ -1,20 +1,24 @@
-//! The part that a write has in a transaction, a script or a command of several writes.
+//! The role of a write in a *group*: a Redis transaction, script or command of several writes.
 
-/// Tells the gate which refusals a write is spared, so that its group does not end halfway
-/// (protocol §29). The numbers are part of protocol 12.
+/// Tells the gate which checks to relax for a write, so that its group (a Redis transaction, script
+/// or command of several writes) does not fail halfway (protocol §29). The numbers are part of
+/// protocol 12.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub enum GroupRole {
-    /// The write is judged by itself.
+    /// The write gets all the usual checks.
     #[default]
     Alone = 0,
-    /// The write is only judged, and not made. If it would succeed, its outcome is `Edited` with
-    /// the bytes that it would add.
+    /// A dry run: the write is checked, but not made. If it would succeed, its outcome is `Edited`
+    /// with the bytes that it would add.
     Trial = 1,
-    /// The first write of a group whose room has been judged. It may use the reserve.
+    /// The first write of a group that was found to fit into the store. It may use the store's
+    /// reserve.
     Admitted = 2,
-    /// A later write. It may use the reserve, and no pause of the process refuses it.
+    /// A later write of a group that runs outside a span. It may use the reserve, and is not
+    /// refused after a pause of the process.
     InSteps = 3,
-    /// A later write within a span. It also passes a lack of memory, which the span bounds.
+    /// Like `InSteps`, but within a span. The write is also accepted if memory is short, because a
+    /// span's size is limited.
     InSpan = 4,
 }
 
@@ -36,7 +40,7 @@ impl GroupRole {
         self >= Self::Admitted
     }
 
-    /// True if the write's group has made others.
+    /// True if the write's group has already made other writes.
     pub fn continues_group(self) -> bool {
         self >= Self::InSteps
     }

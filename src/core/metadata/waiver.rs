@@ -12,7 +12,8 @@ use crate::core::id::writer::{Member, Writer};
 use crate::core::metadata::Metadata;
 use crate::core::write::Dependencies;
 
-/// For some writers, the last write for which a request waits. Zero stands for none.
+/// For each listed writer, the latest of its writes for which a request waits. Zero means that the
+/// request waits for none of them.
 pub type WriterCaps = BTreeMap<Writer, Timestamp>;
 
 /// The writes that a replica does not expect soon, although their writers are up.
@@ -21,9 +22,9 @@ pub struct Backlog {
     /// The writers of the shards that are far behind, each with the last of its writes that all
     /// slots of the nearest owners have.
     pub caps: WriterCaps,
-    /// The peers whose links withhold writes, or have just done so.
+    /// The peers whose links carry no writes because they are settling or broken, or just were.
     pub withholding: BTreeSet<Member>,
-    /// Like `caps`, for the known writers of those peers.
+    /// Like `caps`, for the known writers of the peers in `withholding`.
     pub withheld_caps: WriterCaps,
 }
 
@@ -51,7 +52,7 @@ impl Waiver {
     }
 
     /// Also waives the entries of `deps` beyond their caps, whether or not their writers are down.
-    /// The base goes too, because it may stand for such writes.
+    /// The base is waived too, because it may stand for such writes.
     pub fn skip(&mut self, caps: &WriterCaps, deps: &Dependencies) {
         for (&writer, &cap) in caps {
             let timestamp = deps.clock.get(&writer);

@@ -5,10 +5,17 @@
 //! stopped waiting for it, the response reports that dependency as lost (protocol §7).
 //!
 //! An entry of the metadata stands for all writes of its writer up to its timestamp, in any slot.
-//! A loss must not free the client from those of them that have survived.
+//! If only some of them are lost, the client must still see the others.
 //!
-//! A `base` names no write, so no loss can be reported for an entry that has left the metadata. A
-//! stable entry is therefore *in doubt*, and stays, if some replica may yet turn out to lack it.
+//! An entry normally leaves the metadata once it is stable, and the timestamp `base` replaces it.
+//! No loss can be reported for it after that. A stable entry is therefore *in doubt*, and stays, if
+//! some replica may yet turn out to lack its write.
+//!
+//! Checking a client's own dependencies gives the session guarantees of Terry et al. (1994).
+//!
+//! Start at `DependencyCheck::admit`. `short_wait` decides whether a request waits briefly for a
+//! missing write. `availability` and `backlogs` find the dependencies that a request may skip,
+//! because their writers are down or the owners are far behind. `watching` checks a watch's cursor.
 
 pub(super) mod availability;
 pub(super) mod backlogs;
@@ -33,9 +40,10 @@ use crate::core::sharding::placement::{Slot, slot_of};
 use crate::core::wire::forward::LossReport;
 use crate::core::write::{Dependencies, Version};
 
-/// Metadata keeps this many entries in doubt, the newest. They fit into a cookie.
+/// Metadata keeps at most this many entries in doubt (stable, but possibly lost), the newest ones.
+/// That many fit into a cookie.
 const DOUBTS_MAX: usize = 16;
-/// An entry in doubt goes after ten days, the lifetime of a cookie.
+/// An entry in doubt leaves the metadata after ten days, the lifetime of a cookie.
 const DOUBT_MAX_MS: u64 = 10 * 86_400_000;
 
 /// The event that a parked request waits for. With `Some(writer)`, it waits for that writer's write
@@ -60,7 +68,8 @@ pub struct Admission {
     pub stable: Arc<Watermark>,
     /// The part of `stable` that holds for the members that are away too.
     pub shared: Arc<Watermark>,
-    /// The request's entries of ended writers that this replica cannot confirm, and placeholders.
+    /// The entries that must stay in the metadata although they are stable: those of ended writers
+    /// that this replica cannot confirm, and placeholders for a `base` that another shard has lost.
     pub unchecked: Clock,
     /// The writes in the request's metadata that are lost: the replica lacks them and no longer
     /// waits for them.
@@ -248,8 +257,9 @@ impl<'a> DependencyCheck<'a> {
         is_held.then_some(admission).ok_or(AdmitError::NotOwner)
     }
 
-    /// Adds an entry for each shard that has lost the writes up to `base`, because the response may
-    /// raise the base. No clock covers a placeholder, so the owners report it as lost.
+    /// Adds a placeholder entry for each shard that has lost the writes up to `base`. The response
+    /// may raise the base, which would hide that loss. No clock covers a placeholder, so the owners
+    /// report it as lost.
     fn add_placeholders(&self, base: Timestamp, entries: &mut Clock) {
         for range in self.peers.emptied_since(base) {
             let writer = Writer {
@@ -286,8 +296,9 @@ impl<'a> DependencyCheck<'a> {
         unchecked
     }
 
-    /// Returns the writes that all owned slots have: their least clock, and their least watermark
-    /// as the `base`. It omits the writers that have ended and whose writes all members have.
+    /// Returns the writes that all owned slots have: the pointwise minimum of their vector clocks,
+    /// and their lowest watermark as the `base`. It omits the writers that have ended and whose
+    /// writes all members have.
     pub(super) fn coverage(&self) -> Dependencies {
         let states = || (self.states_in_scope(RequestScope::All)).map(|(it, _)| &it.coverage);
         let writers = states().flat_map(|it| it.clock.recent().iter());
@@ -319,7 +330,8 @@ impl<'a> DependencyCheck<'a> {
                 .or_else(|| self.slots.handoff().get(slot));
             range_state.map(|range_state| (range_state, Some(slot)))
         });
-        // No request reads the copy for a pending map.
+        // Slots that only a pending shard map assigns to this node are skipped: no request reads
+        // them.
         let owned = matches!(scope, RequestScope::All).then(|| self.peers.owned_slots());
         let is_read =
             move |it: &&RangeState| owned.as_ref().is_some_and(|own| it.slots.intersects(own));

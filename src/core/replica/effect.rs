@@ -22,8 +22,9 @@ use crate::core::write::{SpanBounds, Write};
 /// An action for the caller. Large contents are boxed, so that the effects of a push stay cheap.
 #[derive(Debug)]
 pub enum ReplicaEffect<R: Replies> {
-    /// Passes a notice to the gate, performs the gate's effects, and then returns the continuation
-    /// as `GateNotified`, before any other event. No effect follows this one.
+    /// Passes a notice to the gate, which holds the clients' requests. The caller performs the
+    /// gate's effects, and then returns the continuation as `GateNotified`, before any other event.
+    /// No effect follows this one.
     NotifyGate(GateNotice, Continuation<R>),
     /// Sets the timer for the next `Tick`.
     ScheduleTick(Millis),
@@ -35,7 +36,7 @@ pub enum ReplicaEffect<R: Replies> {
     RefusePush(PushRefusal, R::Push),
     /// Has the store acknowledge a writer's writes up to this timestamp, once they are persisted.
     AcknowledgePush(Timestamp, R::Push),
-    /// Tells the store's journal of the spans among the writes that follow.
+    /// Tells the store's journal which of the following writes form spans (atomic runs of writes).
     RecordSpans(Vec<SpanBounds>),
     /// Answers a repair request that needs nothing from the store.
     AnswerRepair(Box<RepairResponse>, R::Repair),
@@ -43,24 +44,27 @@ pub enum ReplicaEffect<R: Replies> {
     ReadPage {
         /// The slots to read, with the clocks of both replicas.
         ranges: Vec<PageQuery>,
-        /// The mark of the pending merge, or zero.
+        /// The time at which old data returned, if that merge is still pending; otherwise zero.
         merge_mark: Timestamp,
         /// The page size that the peer wants; `None` for the default.
         page_bytes: Option<usize>,
-        /// The cells that the page may leave to fragments.
+        /// Which cells of a large key the page may leave out. The peer fetches them in fragments.
         paging: Paging,
         /// Receives the page.
         reply: R::Repair,
     },
-    /// Has the store answer with further cells of an open page, in the size that the peer wants.
+    /// Has the store answer with the next fragment of a key that was too large for its repair page,
+    /// in the size that the peer wants.
     ReadFragment(Box<FragmentQuery>, Option<usize>, R::Repair),
-    /// Answers an operator with the level from before, or with the members that block the rise.
+    /// Answers a request to raise the level: with the previous level, or with the members that
+    /// block the rise.
     AnswerLevel(Result<Level, Vec<Member>>, R::Level),
     /// Has the store answer an export, without the values that have expired by this time.
     ReadSnapshot(Timestamp, R::Export),
     /// Has the store answer with a summary, without the values that have expired by this time.
     ReadSummary(Timestamp, R::Summary),
-    /// Tells the store's feeds of the replica's progress at this monotonic time.
+    /// Tells the store's change feeds, which serve watches, of the replica's progress at this
+    /// monotonic time.
     AdvanceFeeds(Box<FeedProgress>, Millis),
     /// Has the store remove expired values and old tombstones.
     CollectGarbage(Box<GarbageBounds>),
@@ -72,7 +76,7 @@ pub enum ReplicaEffect<R: Replies> {
     RequestCheckpoint,
     /// Repeats the `CheckpointTick` once the thread has served its sockets and its other tasks.
     DeferCheckpoint,
-    /// Sets a timer for `GatheringEnded`.
+    /// Sets a timer for `GatheringEnded`, so that further changes can join the next checkpoint.
     GatherChanges(Millis),
     /// Has the store write its changes and a checkpoint. `Persisted` must follow.
     Persist {
@@ -81,13 +85,14 @@ pub enum ReplicaEffect<R: Replies> {
         /// True if the log must be synced.
         sync: bool,
     },
-    /// Like `Persist` without a sync. Then sync the log in the background, and report `SyncEnded`.
+    /// Has the store write a checkpoint like `Persist`, but sync the log afterwards in the
+    /// background. `SyncEnded` must follow that sync.
     PersistThenSync(ReplicaCheckpoint),
     /// Tells the membership and the links that the disk hangs (true), or responds again.
     AnnounceDiskHung(bool),
     /// Tells the membership that the bootstrap has ended (true), or has begun again.
     AnnounceBootstrapped(bool),
-    /// Has the membership activate a shard map, whose slots all members that are up have copied.
+    /// Has the membership activate a shard map. All members that are up have copied their slots.
     ActivateMap(MapId),
     /// Asks the membership to forget the members that are down. They have kept the tombstones over
     /// their budget for this long.
@@ -107,13 +112,14 @@ pub enum GateNotice {
     Delivered(Vec<Write>),
     /// The replica has applied a page of a repair, and then the buffered writes that waited for it.
     Repaired(Box<RepairPage>, Vec<Write>),
-    /// A part of an open page has arrived.
+    /// A part of a repair page with large keys has arrived. The store must stage it until the page
+    /// is complete.
     Staged(Box<StagingStep>),
     /// The watermarks may have risen.
     Tick,
     /// The deadline of a waiting request may have passed.
     TimePassed,
-    /// A peer has reported its clock, which may settle the wall time.
+    /// A peer has reported its wall clock, which may end the requests' wait for a trusted time.
     ClockReported,
     /// Another shard map has become active.
     MapChanged,
@@ -145,12 +151,13 @@ pub enum Observation {
     Repaired {
         /// The number of writes that were new to the replica.
         writes: usize,
-        /// The number of those that another member than the sender has made.
+        /// The number of new writes that the sender has only passed on from other members.
         relayed: usize,
     },
     /// A repair from this peer has failed for this reason.
     RepairFailed(Member, String),
-    /// The replica has looked for peers to copy from, which updates its bootstrap's blockers.
+    /// The replica has looked for peers to copy from. The set of members that block its bootstrap
+    /// may have changed.
     SourcesReviewed,
 }
 
@@ -161,13 +168,13 @@ pub struct TickReport {
     pub wall: WallTime,
     /// True if a merge has just completed.
     pub has_merged: bool,
-    /// The lead of the timestamps over the wall time, if no tolerated clock explains it.
+    /// How far the hybrid logical clock is ahead of the wall time; `None` within the allowed drift.
     pub timestamps_ahead_ms: Option<u64>,
     /// The timestamp up to which the store may collect tombstones.
     pub gc_horizon: Timestamp,
-    /// The member that delays that collection the most, among those that are down.
+    /// The member that delays tombstone collection the most, among those that are down.
     pub held_back_by: Option<Member>,
-    /// True if such a member keeps the tombstones over their budget.
+    /// True if a member that is down keeps the tombstones over their budget.
     pub is_at_tombstone_limit: bool,
     /// For how long each recipient of this node's pushes has lacked a write.
     pub lags_ms: BTreeMap<Member, Millis>,

@@ -57,7 +57,7 @@ pub enum ReplicaEvent<R: Replies> {
     Pushed {
         /// The writes, all of one writer.
         batch: WriteBatch,
-        /// False if the store or the links take no more work.
+        /// False if the store or the links are overloaded. The replica then refuses the push.
         has_room: bool,
         /// Receives the acknowledgement or the refusal.
         reply: R::Push,
@@ -70,7 +70,8 @@ pub enum ReplicaEvent<R: Replies> {
     RepairEnded(Box<EndedRepair>),
     /// An operator asks for at least this level.
     LevelRequested(Level, R::Level),
-    /// The gate has passed on writes that have raised the level.
+    /// Clients' writes have raised the level, and the gate has passed them on. The replica must
+    /// still persist and announce the new level.
     LevelRaised,
     /// An operator has dismissed the reports of losses. With a disk, a checkpoint always follows.
     LossesDismissed,
@@ -79,9 +80,10 @@ pub enum ReplicaEvent<R: Replies> {
     ExportRequested(R::Export),
     /// A tool asks for a summary of the data.
     SummaryRequested(R::Summary),
-    /// A requested checkpoint has its turn.
+    /// The events that were queued before a `RequestCheckpoint` are done, so the checkpoint may
+    /// begin.
     CheckpointTick,
-    /// A sync may be due.
+    /// The timer for periodic syncs of the log has fired.
     SyncTick,
     /// The delay of a `GatherChanges` has passed, or a peer waits for its acknowledgements.
     GatheringEnded,
@@ -89,7 +91,7 @@ pub enum ReplicaEvent<R: Replies> {
     Persisted(WrittenCheckpoint),
     /// The sync of a `PersistThenSync` has ended.
     SyncEnded {
-        /// False if the disk has deferred it, or has failed.
+        /// False if the disk has deferred the sync, or has failed.
         is_durable: bool,
     },
     /// The store has answered a `ComputeDigest`.
@@ -98,7 +100,7 @@ pub enum ReplicaEvent<R: Replies> {
     StoreCounted(u64),
     /// The tombstones have used up their budget (true), or are within it again.
     TombstonesFull(bool),
-    /// The resident memory of the process calls for this measure.
+    /// The resident memory of the process has been measured, and amounts to this pressure.
     MemoryMeasured(MemoryPressure),
     /// The gate has handled the notice of a `NotifyGate`.
     GateNotified(Continuation<R>),
@@ -119,6 +121,7 @@ pub struct EndedRepair {
 #[derive(Debug)]
 pub struct Continuation<R: Replies>(pub(super) Remainder<R>);
 
+/// The point at which an event's work resumes once the gate has handled a notice.
 #[derive(Debug)]
 pub(super) enum Remainder<R: Replies> {
     EndWaits,

@@ -1,4 +1,5 @@
-//! The facts from which a node judges its fitness to be a home (protocol §27).
+//! The facts from which a node judges its fitness to be a *home*: the node that runs the Redis
+//! commands of its site (protocol §27).
 
 use crate::core::Millis;
 use crate::core::id::timestamp::Timestamp;
@@ -11,12 +12,13 @@ pub struct ReplicaHealth {
     pub wall_ms: u64,
     /// True once the node has caught up since its start.
     pub has_caught_up: bool,
-    /// True if the node has peers, and a steady link to none.
+    /// True if the node has peers, but no steady link to any of them.
     pub is_isolated: bool,
     /// The replica's lag: it has all writes that its peers had reported this long ago. `None`
     /// stands for over five seconds.
     pub lag_ms: Option<Millis>,
-    /// The time that the checkpoint in progress has taken so far, unless its size explains that.
+    /// The time that the checkpoint in progress has taken so far; zero while the checkpoint's size
+    /// explains the wait.
     pub disk_wait_ms: Millis,
     /// True if the disk has no room for a client's value.
     pub is_disk_full: bool,

@@ -2,6 +2,13 @@
 //! their links, and their latest reports.
 //!
 //! Invariant: a report counts only while its sender is a member in the generation that sent it.
+//!
+//! This folder only records evidence; `core::membership` decides who is a member and who is up.
+//! Each heartbeat carries a *report*: the sender's vector clocks, watermarks and closed timestamp.
+//!
+//! Start at `Peers`, through which the other parts of the replica read all this. [`stability`]
+//! keeps the reports, and derives from them which writes every member has (causal stability).
+//! `level` decides which kinds of write all members understand.
 
 pub(super) mod level;
 pub mod stability;
@@ -27,7 +34,8 @@ pub(super) struct Peers {
     cluster: Arc<ClusterState>,
     /// The members that the failure detector considers up.
     up: BTreeSet<Member>,
-    /// Those of them that no dial has reached since the start.
+    /// The members that are in `up` only by the grace period after this node's start, and to which
+    /// a connection attempt has failed.
     unreached: BTreeSet<Member>,
     /// The latest status of the link to each peer.
     links: BTreeMap<Member, LinkStatus>,
@@ -114,13 +122,15 @@ impl Peers {
         self.stability.record_heartbeat(heartbeat, now, agrees);
     }
 
-    /// Sets the slots by which [`Peers::sharing`] selects.
+    /// Records the slots that this node holds. [`Peers::sharing`] returns the peers that hold any
+    /// of them.
     pub(super) fn set_held_slots(&mut self, slots: SlotSet) {
         self.stability.set_held_slots(slots);
     }
 
-    /// Returns the timestamp that all members have closed, and up to which `assigned` has their
-    /// reported writes. `closed` is this node's closed timestamp.
+    /// Returns the timestamp to which this node's watermark may rise: no member makes more writes
+    /// up to it, and `assigned` has the writes that they have reported. `closed` is this node's
+    /// closed timestamp.
     pub(super) fn closed_and_covered(
         &mut self,
         closed: Timestamp,
@@ -188,7 +198,8 @@ impl Peers {
         self.up.contains(&member)
     }
 
-    /// Like [`Peers::is_up`], but the grace period of the start-up ends with a failed dial.
+    /// True if `member` is up, unless that is only by the grace period after this node's start and
+    /// a connection attempt to it has failed.
     pub(super) fn may_exchange_writes(&self, member: Member) -> bool {
         self.is_up(member) && !self.unreached.contains(&member)
     }
@@ -220,7 +231,8 @@ impl Peers {
         self.stability.peer(peer, &self.cluster)
     }
 
-    /// Returns the reports of `peer` if its last heartbeat is recent by the timing of its link.
+    /// Returns the reports of `peer` if its last heartbeat is recent. A slow link allows a longer
+    /// silence.
     pub(super) fn reachable_peer(&self, peer: Member, now: Millis) -> Option<&PeerReports> {
         let silence_ms = self.silence_ms.max(self.link(peer).silence_ms);
         let reports = self.reports(peer);
@@ -241,8 +253,8 @@ impl Peers {
             .filter_map(move |it| self.reachable_peer(it, now))
     }
 
-    /// Returns the time up to which this replica has the reported writes of all other owners, or
-    /// `None` if it has caught up with no report of one.
+    /// Returns the time up to which this replica has the reported writes of all other owners.
+    /// Returns `None` if it has not caught up with any report of some owner.
     pub(super) fn heard_owners_at(&self, now: Millis) -> Option<Millis> {
         let mut times = self.other_owners().map(|it| self.reports(it)?.covered_at());
         times.try_fold(now, |earliest, time| Some(earliest.min(time?)))

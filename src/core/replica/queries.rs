@@ -1,4 +1,4 @@
-//! The read-only methods of a [`Replica`]. Each goes to the parts that can answer it.
+//! The read-only methods of a [`Replica`]. Most delegate to one of the replica's parts.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -48,8 +48,9 @@ impl Replica {
         self.dependency_check().is_met(scope, awaited)
     }
 
-    /// Returns the writes that all owned slots have: their least clock, and their least watermark
-    /// as the `base`. It omits the writers that have ended and whose writes all members have.
+    /// Returns the writes that all owned slots have: the pointwise minimum of their vector clocks,
+    /// and their lowest watermark as the `base`. It omits the writers that have ended and whose
+    /// writes all members have.
     pub fn coverage(&self) -> Dependencies {
         self.dependency_check().coverage()
     }
@@ -105,8 +106,8 @@ impl Replica {
             .check_cursor(self.cluster(), &self.slots, cursor, admission)
     }
 
-    /// Returns the progress for the feeds. The caller must have passed all applied writes to the
-    /// store.
+    /// Returns the replica's progress for the change feeds, which serve watches. The caller must
+    /// have passed all applied writes to the store.
     pub fn feed_progress(&self, is_serving: bool, wall: WallTime, now: Millis) -> FeedProgress {
         let owners: Vec<Member> = self.peers.other_owners().collect();
         let sends_writes = |owner: &Member| {
@@ -200,7 +201,7 @@ impl Replica {
         self.catch_up.status()
     }
 
-    /// Returns the facts that decide whether the node is fit to be a home.
+    /// Returns the facts that decide whether the node is fit to run its site's Redis commands.
     pub fn health(&self, is_in_long_span: bool, wall_ms: u64, now: Millis) -> ReplicaHealth {
         let is_steady = |peer| self.link(peer).contact == Contact::Steady;
         ReplicaHealth {
@@ -226,7 +227,8 @@ impl Replica {
             && self.cluster().away_members().next().is_none()
     }
 
-    /// True if a linked peer assembles spans, but applies each in one step, as 0.6.0 does.
+    /// True if a linked peer applies each span (a transaction's writes) in one step, as v0.6.0
+    /// does. This node must then keep its spans small.
     pub fn has_peer_for_small_spans(&self) -> bool {
         let mut versions = self.peers.others().filter_map(|it| self.link(it).version);
         versions.any(|it| (SPAN_VERSION..LONG_SPAN_VERSION).contains(&it))
@@ -378,9 +380,9 @@ impl Replica {
         self.peers.link(peer)
     }
 
-    /// True if the sender of `report` holds slots that this node holds too. No other report can
-    /// lead to a request. Handoff copies count, because their release may need the peer's stable
-    /// clock.
+    /// True if the sender of `report` holds slots that this node holds too. Only such a report can
+    /// lead to a repair request. Handoff copies count, because their release may need the peer's
+    /// stable clock.
     pub(super) fn shares_slots(&self, report: &ProgressReport) -> bool {
         self.slots.overlaps(&report.range_states)
     }
@@ -416,7 +418,7 @@ impl Replica {
         self.copies.recipients()
     }
 
-    /// Returns the silent members for which this node's copy or the pending shard map waits.
+    /// Returns the silent members for which this node's bootstrap or the pending shard map waits.
     pub fn awaited_members(&self) -> BTreeSet<Member> {
         member_progress::awaited_members(&self.peers, &self.bootstrap)
     }

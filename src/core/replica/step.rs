@@ -1,8 +1,12 @@
 //! The order of the protocol: the work and the effects that follow from each event.
 //!
-//! The gate makes writes when it releases parked requests, and the rest of an event must see them:
-//! a checkpoint or a heartbeat has to cover them. A step therefore ends where it notifies the gate,
-//! and names its `Remainder`. The functions of one event follow each other in their file.
+//! The gate, which holds the clients' requests, makes writes when it releases parked requests. The
+//! rest of an event's work must see those writes: a checkpoint or a heartbeat has to cover them. A
+//! step therefore ends where it notifies the gate, and a `Remainder` says where the work resumes.
+//!
+//! Start at `Step::handle`, which dispatches each event to `replication` (heartbeats, pushes and
+//! repairs), `tick` (the periodic work), `membership` or `checkpoints`. The functions of one event
+//! follow each other in their file.
 
 mod checkpoints;
 mod membership;
@@ -35,7 +39,7 @@ impl Replica {
     }
 }
 
-/// The surroundings of one event's work.
+/// The context in which one event is handled: the replica, the clocks and the queue for effects.
 struct Step<'a, R: Replies> {
     replica: &'a mut Replica,
     clocks: &'a dyn Clocks,

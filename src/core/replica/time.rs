@@ -7,6 +7,12 @@
 //! A node first hides an expired value and later removes it. Hiding is reversible, so the node
 //! decides by its own time. Removal is permanent, so the node also checks the other members'
 //! clocks. A minority of members with wrong clocks therefore cannot cause a removal.
+//!
+//! The hybrid logical clock follows Kulkarni et al. (2014). Its physical part is the wall time that
+//! the members' clocks support (`core::clock::wall_time`), which may differ from the local clock.
+//!
+//! Start at `Timekeeper`. `checked_time` decides up to which time expired values may be removed,
+//! and `time_pins` holds that time back while a transaction runs.
 
 mod checked_time;
 pub(super) mod time_pins;
@@ -32,8 +38,8 @@ pub(super) struct Timekeeper {
     last_wall: WallTime,
     /// The latest reading of the hybrid logical clock.
     hlc: Timestamp,
-    /// The latest timestamp of a write that was not too far ahead when the replica applied it. A
-    /// write from the far future hides that one in `hlc`.
+    /// The latest timestamp of a write that was not too far ahead when the replica applied it.
+    /// `hlc` cannot supply this value once a write from the far future has raised it.
     plausible_write: Timestamp,
     /// The limit for `plausible_write`, from the latest reading of the wall time.
     plausible_upto: Timestamp,
@@ -117,8 +123,8 @@ impl Timekeeper {
         self.last_wall
     }
 
-    /// Returns the lead of the hybrid logical clock over `wall_ms`, if no tolerated clock explains
-    /// it. Such timestamps stem from a clock that was wrong, and make values expire early.
+    /// Returns the lead of the hybrid logical clock over `wall_ms`, if it exceeds the allowed
+    /// drift. Such timestamps stem from a clock that was wrong, and make values expire early.
     pub(super) fn excessive_lead_ms(&self, wall_ms: u64) -> Option<u64> {
         let lead_ms = self.hlc.ms().saturating_sub(wall_ms);
         (lead_ms > self.max_drift_ms).then_some(lead_ms)
@@ -141,7 +147,8 @@ impl Timekeeper {
         self.pins.add(time, now)
     }
 
-    /// Returns the wall time that this node reports, which its transactions hold back.
+    /// Returns the wall time that this node reports to its peers: `wall`, or the earliest time that
+    /// a running transaction has pinned.
     pub(super) fn held_ms(&self, wall: WallTime) -> u64 {
         self.pins.hold(wall.ms)
     }
@@ -199,8 +206,9 @@ impl Timekeeper {
         metadata.timestamp.ms().saturating_sub(wall_ms)
     }
 
-    /// Returns the time up to which this node may remove all expired values, and the rule for later
-    /// ones if the checked time lags. Neither passes a reachable wall clock.
+    /// Returns the time up to which this node may remove all expired values. If no majority has
+    /// checked a later time, it also returns the rule for removing values with later deadlines.
+    /// Neither result passes the wall clock of a reachable member.
     pub(super) fn expired_upto(
         &mut self,
         peers: &Peers,

@@ -24,7 +24,7 @@ pub(crate) fn waiver(
 ) -> Waiver {
     let mut waiver = Waiver::default();
     for (writer, timestamp) in deps.clock.iter() {
-        // No owner waits for a write behind the stable watermark: it is there, or lost.
+        // No owner waits for a write at or below the stable watermark: it is applied or lost.
         let is_decided = peers.has_passed(stable, &WriteId { timestamp, writer });
         if is_decided || peers.may_exchange_writes(writer.member) {
             continue;
@@ -42,8 +42,9 @@ pub(crate) fn waiver(
     waiver
 }
 
-/// True if `base` stems from absent members that have stopped waiting for the reachable ones. Some
-/// reachable owner has then not reached it, and none can pass it on by a repair.
+/// True if `base` was issued by the other side of a partition, which has forgotten this side. Some
+/// reachable owner's watermark is then below `base`, and no reachable owner can raise it by a
+/// repair.
 fn is_base_out_of_reach(peers: &Peers, slots: &HeldSlots, base: Timestamp, now: Millis) -> bool {
     let states = || {
         let up = peers

@@ -1,16 +1,17 @@
-//! Finds the shards whose nearest owners are all far behind, as after a heal (ADR 44).
+//! Finds the shards whose nearest owners are all far behind, as after a partition (ADR 44).
 //!
 //! A repair brings a shard's slots up to date one after another. A client that reads a repaired
-//! slot depends on writes that the other slots get only much later. If all callers of a node share
-//! that client, they must not wait for those writes, or ask for them across the busy link.
+//! slot depends on writes that the other slots get only much later. If that client is a node
+//! session, which all callers of a node share, they must not wait for those writes, or ask for them
+//! across the busy link.
 //!
 //! An owner is *far behind* if it lacks a write that was known here [`LAG_MS`] before the owner's
 //! report, or if its watermark trails a GC horizon by as much, as after it was forgotten. This node
 //! is also far behind if it lacks a write of a peer whose link is settling.
 //!
-//! A link *withholds* writes while it settles, and while it is broken to a peer that is up and
-//! cannot stand in, because it is distant or in another site. This node cannot see the links of
-//! other shards' owners, and takes its own for theirs.
+//! A link *withholds* writes while it settles after an outage. It also does while it is broken to a
+//! peer that is up, but too distant or in another site to serve requests instead of this node. This
+//! node cannot see the links of other shards' owners, and assumes that they are like its own.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -29,11 +30,13 @@ use crate::core::sharding::routing::Distance;
 
 /// A healthy owner needs less than this to receive, persist and report a write.
 const LAG_MS: Millis = 2_000;
-/// A shard stays far behind for this long, which covers the short last rounds of its repair.
+/// A shard counts as far behind for this long after it last was, which covers the short last rounds
+/// of its repair.
 const LINGER_MS: Millis = 3_000;
 const SAMPLE_INTERVAL_MS: Millis = 450;
 const SAMPLES_MAX: usize = 12;
 
+/// Tracks which shards are far behind, and which links withhold writes.
 #[derive(Debug, Default)]
 pub(crate) struct Backlogs {
     /// The latest writes that this node or a reachable peer had at each time, oldest first.
@@ -46,7 +49,8 @@ pub(crate) struct Backlogs {
 struct OwnerState<'a> {
     member: Member,
     states: Vec<&'a RangeState>,
-    /// `None` during and just after a long span, which holds back the owner's reports and input.
+    /// When `states` were current. `None` during and just after a long transaction or script at the
+    /// owner, which delays its reports and its incoming writes.
     known_at: Option<Millis>,
 }
 
@@ -126,7 +130,8 @@ impl Backlogs {
         backlog
     }
 
-    /// Returns the age of the latest sample whose writes this node has.
+    /// Returns this node's replication lag: the age of the latest sample whose writes it has.
+    /// Returns `None` if it lacks writes of every sample.
     pub(crate) fn own_lag_ms(
         &self,
         peers: &Peers,
@@ -162,7 +167,8 @@ impl OwnerState<'_> {
         })
     }
 
-    /// True if another owner has long stopped waiting for this one.
+    /// True if another owner's GC horizon is far ahead of this owner's watermark, as after this
+    /// owner was forgotten.
     fn was_passed(&self, peers: &Peers, now: Millis) -> bool {
         peers.reachable(now).flat_map(states_of).any(|theirs| {
             let horizon_ms = theirs.gc_horizon.highest().ms();
@@ -173,7 +179,8 @@ impl OwnerState<'_> {
         })
     }
 
-    /// Returns `None` for the owner's own writers, and for those of other shards.
+    /// Returns the last write of `writer` that all of the owner's slots have. Returns `None` for
+    /// the owner's own writers, and for the writers of other shards.
     fn last_of(&self, writer: Writer) -> Option<Timestamp> {
         let entries = self
             .states_for(writer)
@@ -183,7 +190,8 @@ impl OwnerState<'_> {
 }
 
 /// Returns the reachable owners that have copied `range` and are about as near as the nearest. This
-/// node comes first if it is one. The `outsiders` of its site count only if there is no other.
+/// node comes first if it is one. `outsiders`, the members outside this node's site, count only if
+/// no other owner is left.
 fn nearest_owners<'a>(
     peers: &'a Peers,
     slots: &'a HeldSlots,

@@ -1,10 +1,11 @@
 //! Checks that the replica's history continues that of a watch's cursor (protocol §19).
 //!
-//! A watermark passes a cursor's `since` in any cluster, so it proves nothing about the history. A
-//! cursor therefore names *witnesses*: runs of each shard's owners. While a run is a member, this
-//! replica's watermark advances only over writes that the run has reported. A replica that has seen
-//! a witness run until `since` thus shares its history. No replica of another cluster has, and
-//! neither has one that was emptied or restored together with the shard's other owners.
+//! Watermarks follow the wall clock, so even an unrelated cluster's watermark passes a cursor's
+//! `since`. A cursor therefore names *witnesses*: runs (generations) of each shard's owners. While
+//! a run is a member, this replica's watermark advances only over writes that the run has reported.
+//! A replica that has seen a witness run until `since` thus shares its history. No replica of
+//! another cluster has, and neither has one that was emptied or restored together with the shard's
+//! other owners.
 //!
 //! Invariant: each ended run is recorded with a watermark that every slot had reached by its end.
 
@@ -21,7 +22,7 @@ use crate::core::watch::{Cursor, ResetReason, RunId};
 /// The number of ended runs that a replica remembers. Cursors that name only older ones are reset.
 const ENDED_RUNS_MAX: usize = 1_024;
 
-/// The state that only watches need. It is not persisted.
+/// The history against which a replica checks the cursors of watches. It is not persisted.
 #[derive(Debug, Default)]
 pub(crate) struct WatchHistory {
     /// The runs that have ended, oldest first, each with this replica's watermark at its end.
@@ -89,7 +90,8 @@ impl WatchHistory {
         }
     }
 
-    /// Records the least watermark of the slots: a slot that is not copied yet may start empty.
+    /// Records that the run `generation` has ended, with the lowest watermark of the assigned
+    /// slots. A higher one would be wrong for a slot that is not copied yet, and may start empty.
     pub(crate) fn record_ended_run(
         &mut self,
         slots: &HeldSlots,

@@ -29,7 +29,7 @@ pub struct BufferLimits {
 #[derive(Debug, Default)]
 struct WriterQueue {
     writes: VecDeque<PushedWrite>,
-    /// The number of the last writes that belong to a span whose end has not arrived.
+    /// How many writes at the back of the queue belong to a span whose end has not arrived.
     unfinished: usize,
 }
 
@@ -38,7 +38,7 @@ struct WriterQueue {
 pub struct CausalBuffer {
     queues: BTreeMap<Writer, WriterQueue>,
     writes: usize,
-    /// The number of buffered writes that end their spans.
+    /// The number of complete spans in the buffer. A write outside any span counts as one.
     spans: usize,
     bytes: usize,
     limits: BufferLimits,
@@ -85,7 +85,7 @@ impl CausalBuffer {
         self.release_spans(true, try_apply);
     }
 
-    /// Like [`CausalBuffer::release`], but skips the spans that are still arriving. A long one
+    /// Like [`CausalBuffer::release`], but skips the spans that are still arriving. A long span
     /// would otherwise be examined again for each push.
     pub fn release_finished(&mut self, try_apply: impl FnMut(&[PushedWrite]) -> bool) {
         self.release_spans(false, try_apply);

@@ -6,7 +6,7 @@ use crate::core::sharding::placement::{Slot, slot_of};
 use crate::core::write::cell::CellChange;
 use crate::core::write::{PushedWrite, Write};
 
-/// True if `own` has applied the writer's write before `pushed`.
+/// True if `own` has applied the previous write of the writer of `pushed`, or there is none.
 pub(crate) fn follows(own: &RangeState, pushed: &PushedWrite) -> bool {
     let previous = pushed.previous();
     previous.is_none_or(|previous| own.coverage.clock.covers(&previous))
@@ -45,8 +45,9 @@ pub(crate) fn awaited_causes(
     causes.chain(slot.and_then(|_| missing_origin(range_state, write)))
 }
 
-/// Returns the first write of a string or share that `write` continues, if the replica lacks one.
-/// It waits for that even below the watermark, because it would take the cell for erased.
+/// If `write` continues a cell that another writer began (a string's incarnation or a counter's
+/// share), returns that first write unless the replica has applied it. `write` waits for it even
+/// below the watermark. Otherwise the replica would conclude that the cell had been erased.
 fn missing_origin(range_state: &RangeState, write: &Write) -> Option<WriteId> {
     let changes = write.version.content.cell_changes()?.iter();
     let mut origins = changes.filter_map(CellChange::origin);

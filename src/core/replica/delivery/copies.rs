@@ -1,5 +1,5 @@
 //! Tracks which of this node's writes each peer has, from its acknowledgements and its reports.
-//! Clients that wait for several copies need that, and so does the gauge of the replication lag.
+//! This serves the clients that wait for several copies, and the gauge of the replication lag.
 //!
 //! Invariant: an acknowledgement counts only while its sender runs in the same generation. A peer
 //! that has restarted may have lost the writes.

@@ -131,9 +131,9 @@ impl HeldSlots {
     /// Tries to apply consecutive writes of one span. Returns false if they must still wait.
     ///
     /// Each range state in the writer's shard range records them in its own vector clock, all or
-    /// none. It does so once the span has ended, if it has the writer's previous write and the
-    /// causes of all. A write is added to `ready` when the range state that contains its key
-    /// records it.
+    /// none. It does so once the whole span has arrived, if it has the writer's previous write and
+    /// the causes of every write in the span. A write is added to `ready` when the range state that
+    /// contains its key records it.
     pub(super) fn try_apply(&mut self, span: &[PushedWrite], ready: &mut Vec<Write>) -> bool {
         let Some(last) = span.last() else {
             return true;
@@ -142,7 +142,8 @@ impl HeldSlots {
         let range_slots = self.slots_of(id.writer.range);
         let mut is_done = true;
         for range_state in self.assigned.iter_mut() {
-            // A write below the watermark is left to a repair, which sets the merge mark.
+            // A write below the watermark is left to a repair. The repair notices that old data has
+            // returned, and starts a merge.
             let start = span
                 .iter()
                 .position(|it| range_state.coverage.awaits(&it.write.id()));
@@ -176,8 +177,8 @@ impl HeldSlots {
         repaired
     }
 
-    /// Raises the watermarks of the assigned slots. The history of those that had none begins at
-    /// `origin`.
+    /// Raises the watermarks of the assigned slots. Slots that get their first watermark record
+    /// `origin` as the time at which they started empty.
     pub(crate) fn raise_watermarks(&mut self, watermark: &Watermark, origin: Timestamp) {
         for range_state in self.assigned.iter_mut() {
             if range_state.coverage.watermark.is_empty() {

@@ -11,7 +11,8 @@ use crate::core::write::{PushedWrite, SpanBounds, Write};
 pub(crate) struct Delivery {
     /// The writes that the store has to apply, in order. Each write comes after its dependencies.
     pub(crate) ready: Vec<Write>,
-    /// The spans of several writes from which those stem.
+    /// The bounds of the spans (atomic runs of several writes) to which the writes in `ready`
+    /// belong.
     pub(crate) spans: Vec<SpanBounds>,
     /// The number of writes in the batch that were buffered, because earlier writes are still
     /// missing.

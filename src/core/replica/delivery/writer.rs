@@ -11,12 +11,15 @@ use crate::core::membership::cluster::NodeIdentity;
 use crate::core::sharding::map::ShardMap;
 use crate::core::wire::Level;
 
-/// An owner counts as silent after this time. It is also the shortest window of a total.
+/// Another owner counts as silent after this time. While one is silent, a *total* (the cell that
+/// sums one writer's increments) takes increments only for a window of at least this length.
 const WINDOW_MIN_MS: Millis = 1_000;
-/// A longer window is this fraction of the silence. An hour then takes about a hundred totals.
+/// In a long silence, a total's window is the silence divided by this number. An hour of silence
+/// then creates about a hundred totals.
 const WINDOWS_PER_SILENCE: Millis = 16;
 
-/// The writer of this node's new writes, and the end of its sequence.
+/// The writer identity that this node puts into new write IDs, and the state that its next write
+/// builds on.
 #[derive(Debug)]
 pub(crate) struct LocalWriter {
     member: Member,
@@ -26,7 +29,8 @@ pub(crate) struct LocalWriter {
     next_generation: Generation,
     /// The timestamp of the current identity's last write; zero if it has made none.
     last_written: Timestamp,
-    /// Increments do not continue the totals that began at or below this timestamp.
+    /// Increments do not continue the totals (this writer's sums of increments) that began at or
+    /// below this timestamp.
     totals_ended: Timestamp,
     /// The replica has every write that the other owners had reported by this time.
     heard_at: Millis,
@@ -89,15 +93,16 @@ impl LocalWriter {
         self.totals_ended = timestamp;
     }
 
-    /// Records the progress that a tick has found. `heard_at` is `None` while an owner has no
-    /// report that the replica has caught up with.
+    /// Records the replica's progress at a tick. It has all writes that the other owners had
+    /// reported by `heard_at`, which is `None` until it has caught up with a report of each owner.
     pub(crate) fn record_progress(&mut self, heard_at: Option<Millis>, gc_horizon: Timestamp) {
         self.heard_at = self.heard_at.max(heard_at.unwrap_or_default());
         self.gc_horizon = gc_horizon;
     }
 
-    /// Decides at a tick whether the replica has all writes of this node's earlier identities. A
-    /// member that is away may have some, and does not hold the horizon back.
+    /// Decides at a tick whether the replica has all writes of this node's earlier identities. The
+    /// GC horizon proves that only while no member is away: such a member may have some of the
+    /// writes, and does not hold the horizon back.
     pub(crate) fn review_inheritance(&mut self, now: Timestamp, is_any_away: bool) {
         let started = *self.started.get_or_insert(now);
         self.inherits_shares |= self.gc_horizon > started && !is_any_away;

@@ -48,8 +48,8 @@ pub struct ReplicaCheckpoint {
     pub merge_marks: MergeMarks,
     /// The kinds of write that the store may hold.
     pub level: Level,
-    /// The reports for the operator. `None` below level 4, whose formats cannot hold any, and if
-    /// recovery has found none.
+    /// The reports of lost data and dropped tombstones, for the operator. `None` below level 4,
+    /// whose formats cannot hold any, and if recovery from the disk has found none.
     pub losses: Option<LossReports>,
 }
 

@@ -14,8 +14,8 @@ pub enum SyncPolicy {
     /// The log is synced at this interval, in milliseconds. An acknowledged write always survives a
     /// process crash. It survives a power failure only once the next sync has completed.
     Interval(Millis),
-    /// Like `Interval`, but a sync follows its checkpoint, and later checkpoints pass it for a
-    /// limited time.
+    /// Like `Interval`, but the sync runs in the background. Later checkpoints do not wait for it,
+    /// unless it takes over 2 s.
     Background(Millis),
     /// Syncing is left to the operating system. An acknowledged write survives a process crash, but
     /// may be lost in a power failure.
@@ -30,23 +30,23 @@ const PROGRESS_EVERY_MS: Millis = 1_000;
 /// more than a write within it, so a peer's stream of pushes shares few checkpoints.
 const GATHER_MS: Millis = 10;
 
-/// A checkpoint is deferred for further clients' writes at most this long. The last turn of the
-/// other tasks may exceed that.
+/// A checkpoint waits at most this long for further clients' writes to join it. The other tasks'
+/// last run before the checkpoint may exceed this limit.
 const DEFERRAL_MS: Millis = 2;
-/// The most writes of clients, and the most promised room, that a deferred checkpoint gathers. A
-/// larger checkpoint saves little more.
+/// A checkpoint is deferred no further once it has this many clients' writes, or has reserved
+/// `DEFERRED_BYTES_MAX` of disk room. A larger checkpoint saves little more.
 const DEFERRED_WRITES_MAX: usize = 128;
 const DEFERRED_BYTES_MAX: u64 = 256 << 10;
 
-/// Checkpoints pass a sync in the background for this long, and then wait for it. That bounds the
-/// writes which a power failure can lose.
+/// New checkpoints may begin during a background sync for this long, and then wait for it. That
+/// bounds the writes which a power failure can lose.
 const PASSING_MAX_MS: Millis = 2_000;
 
 /// A disk that spends this long on one checkpoint counts as hung.
 pub const DISK_HUNG_AFTER_MS: Millis = 10_000;
 
-/// A checkpoint with writes of this size is large, as after a long span. The disk keeps pace with
-/// it if it takes 10 MiB in a second.
+/// A checkpoint with writes of this size is large, as after a long transaction. A healthy disk is
+/// expected to write it at `LARGE_BYTES_PER_MS`, about 10 MiB a second.
 const LARGE_BYTES: u64 = 4 << 20;
 const LARGE_BYTES_PER_MS: u64 = 10 << 10;
 
@@ -72,7 +72,7 @@ pub(crate) enum ValueSource {
 pub struct DiskRoom {
     /// The limit for clients' writes.
     pub for_clients: u64,
-    /// The limit for pushes and repairs. It is never the smaller one.
+    /// The limit for pushes and repairs. It is at least `for_clients`.
     pub for_peers: u64,
 }
 
@@ -102,8 +102,9 @@ pub struct WrittenCheckpoint {
     pub is_compacting: bool,
 }
 
-/// Returns how long a deferred checkpoint waits for the commands that queue behind a group. They
-/// run one by one, so a single turn of the thread brings none of their writes.
+/// Returns how long a deferred checkpoint waits for `followers` commands that queue behind a Redis
+/// transaction or script. They run one by one, so yielding to the other tasks once would bring none
+/// of their writes.
 pub fn deferral_for(followers: usize) -> Millis {
     const FOLLOWERS_PER_MS: u64 = 6;
     (followers as u64 / FOLLOWERS_PER_MS).min(DEFERRAL_MS)
@@ -118,9 +119,9 @@ fn log_bytes(value_bytes: usize) -> u64 {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum UnsavedChanges {
     None,
-    /// They wait for further changes to join them.
+    /// The changes wait briefly, so that further changes can share their checkpoint.
     Gathering,
-    /// They need a checkpoint as soon as one can begin.
+    /// The changes need a checkpoint as soon as one can begin.
     Due,
 }
 
@@ -137,9 +138,9 @@ struct WriteGroup {
 /// A sync that runs in the background.
 #[derive(Debug)]
 struct RunningSync {
-    /// The progress that heartbeats may report afterwards.
+    /// The progress that heartbeats may report once the sync has ended.
     report: Arc<ProgressReport>,
-    /// For how long the running process has waited for it.
+    /// For how long the process has waited for the sync, not counting pauses of the process.
     waited_ms: Millis,
 }
 
@@ -160,7 +161,7 @@ pub(crate) struct PersistSchedule {
     synced_at: Millis,
     /// For how long the running process has waited for the checkpoint in progress.
     waited_ms: Millis,
-    /// A disk that keeps pace may be busy with a large checkpoint until this time.
+    /// Even a healthy disk may be busy with a large checkpoint until this time.
     busy_until: Millis,
     /// The room that the disk had after the last checkpoint.
     room: DiskRoom,
@@ -210,8 +211,8 @@ impl PersistSchedule {
         }
     }
 
-    /// True while too many values wait for the disk. Their requests do not bound them, because a
-    /// client may leave before its response.
+    /// True while too many values wait for the disk. The number of open requests does not bound
+    /// these values, because a client may leave before its response.
     pub(crate) fn is_behind(&self) -> bool {
         self.promised_in_progress + self.promised > self.promised_max
     }
@@ -286,7 +287,7 @@ impl PersistSchedule {
     }
 
     /// True if the requested checkpoint should let the other tasks run first, because their last
-    /// turn has brought writes (ADR 52). The caller must then ask again.
+    /// run has brought more writes (ADR 52). The caller must then ask again.
     pub(crate) fn defer(&mut self, now: Millis) -> bool {
         let group = &mut self.group;
         let earlier = std::mem::replace(&mut group.deferred_writes, group.writes);
@@ -296,8 +297,9 @@ impl PersistSchedule {
             && now - *group.deferred_at.get_or_insert(now) < DEFERRAL_MS
     }
 
-    /// Records changes for which no client waits. Returns the time after which the caller must
-    /// [end the gathering](Self::end_gathering), or `None` if they join earlier changes.
+    /// Records changes for which no client waits. Returns the time after which the caller must [end
+    /// the gathering](Self::end_gathering), or `None` if earlier changes are already waiting for a
+    /// checkpoint.
     pub(crate) fn gather(&mut self, now: Millis) -> Option<Millis> {
         if self.changes != UnsavedChanges::None {
             return None;
@@ -342,8 +344,8 @@ impl PersistSchedule {
         Some(sync)
     }
 
-    /// Gives the disk time for writes of this size that reach it together. A peer's span has
-    /// claimed its room earlier, push by push.
+    /// Allows the disk extra time if `bytes` of writes reach it together. A peer's span needs its
+    /// own call, because it has claimed its room earlier, push by push.
     pub(crate) fn expect_writes(&mut self, bytes: u64, now: Millis) {
         if bytes >= LARGE_BYTES {
             let expected_ms = DISK_HUNG_AFTER_MS.min(bytes / LARGE_BYTES_PER_MS);

@@ -1,14 +1,15 @@
 //! The replica's level, which decides which kinds of write it may make (protocol §23).
 //!
-//! Repairs relay writes, so a cell can reach any member. A node therefore raises the level only
-//! while it has a link in a new version to all of them. It adopts a higher level from any heartbeat
-//! or cell that it receives. With a data directory, it announces a level only once that has the
-//! level's format, so no restart takes an announcement back.
+//! Repairs relay writes, so a write of a new kind can reach any member. A node therefore raises the
+//! level only while it has a link to every member, in a protocol version with that level. It adopts
+//! a higher level from any heartbeat or cell that it receives. With a data directory, it announces
+//! a level only once the directory has the level's format, so no restart takes an announcement
+//! back.
 //!
 //! A node that has started empty may also raise the level unasked, or without all members:
 //!
-//! - It is *founding* until it hears a node that is not. Once all members are, the cluster is new,
-//!   and takes the highest level.
+//! - It is *founding* until it hears a node that is not. Once all members are founding, the cluster
+//!   is new, and takes the highest level.
 //! - It takes the level of its settings unless it has reached a node that lacks that level.
 //!
 //! Invariant: neither the level nor the announced level ever falls.
@@ -20,7 +21,7 @@ use crate::core::wire::{Heartbeat, Level};
 use crate::core::write::cell::CellChange;
 use crate::core::write::{Content, Value, Write};
 
-/// The level in use, and that of the data directory.
+/// A replica's level (the set of write kinds in use): in memory, on disk and in the settings.
 #[derive(Debug)]
 pub(crate) struct Levels {
     level: Level,
@@ -98,8 +99,8 @@ impl Levels {
         self.level < self.configured || self.is_founding && self.level < Level::HIGHEST
     }
 
-    /// Takes the highest level in a new cluster, and otherwise that of the settings, if the members
-    /// allow that. The node must be serving, or it may not know all of them.
+    /// Takes the highest level in a new cluster, and otherwise the configured level, if the members
+    /// allow it. The node must be serving, or it may not know all members.
     ///
     /// A node that is alone waits until it `has_writes`, because it may yet join an older cluster.
     pub(crate) fn review(&mut self, peers: &Peers, has_writes: bool) {

@@ -25,11 +25,12 @@ pub struct StabilityTracker {
     peers: BTreeMap<Member, PeerReports>,
     /// The stable watermark: the least watermark of all members. It never decreases.
     stable: Watermark,
-    /// The latest origin in any report, for which `origins` was computed.
+    /// The latest origin (the time at which slots started empty) in any report. `origins` is
+    /// computed again when this changes.
     latest_origin: Timestamp,
     /// All slots of the cluster, grouped by their origins in ascending order.
     origins: Vec<(Timestamp, SlotSet)>,
-    /// The slots that the last call of `set_held_slots` has named.
+    /// The slots that this node holds, as of the last call of `set_held_slots`.
     held_slots: SlotSet,
     /// The peers whose latest report names any of `held_slots`.
     sharing_peers: BTreeSet<Member>,
@@ -42,7 +43,7 @@ pub struct PeerReports {
     pub latest: Arc<Heartbeat>,
     /// When the latest heartbeat arrived.
     pub received_at: Millis,
-    /// When the peer last repeated a heartbeat, as it does during a long span.
+    /// When the peer last repeated a heartbeat, as it does during a long transaction or script.
     pub repeated_at: Option<Millis>,
     /// The report in the peer's second-latest heartbeat. The peer's pushes from that time are no
     /// longer in flight: each has arrived or is lost.
@@ -183,8 +184,8 @@ impl StabilityTracker {
     /// timestamp of any member. A member makes no more writes at or below its closed timestamp.
     ///
     /// A peer reports its closed timestamp together with the writes that it has. The timestamp
-    /// counts only once `range_states` includes those writes. `own` holds this node and its closed
-    /// timestamp.
+    /// counts only once `range_states` includes those writes. `own` is this node, and `closed` its
+    /// closed timestamp.
     pub fn closed_and_covered(
         &mut self,
         own: Member,
@@ -202,15 +203,16 @@ impl StabilityTracker {
         least
     }
 
-    /// Raises the stable watermark to the least watermark of any member, and returns it. `own`
-    /// holds this node and its watermark. The result never decreases. That is safe even if a member
-    /// loses its data, because the member copies the data back before it serves again.
+    /// Raises the stable watermark to the least watermark of any member, and returns it. `own` is
+    /// this node, and `watermark` its watermark. The result never decreases. That is safe even if a
+    /// member loses its data, because the member copies the data back before it serves again.
     ///
     /// A peer's watermark counts only once this node awaits none of the writes that came with it.
-    /// One of them may be a touch of a key that would otherwise be collected.
+    /// One of them may extend the TTL of a key that would otherwise be collected.
     ///
-    /// It waits until it can pass the origins of all members' slots. A client's `base`
-    /// comes from it, and would otherwise be taken for one from before those slots started empty.
+    /// The stable watermark also stands still until it can pass the origins of all members' slots,
+    /// the times at which they started empty. A client's `base` comes from the stable watermark,
+    /// and a `base` at or below an origin would be reported as lost.
     pub fn stable(
         &mut self,
         own: Member,
@@ -293,7 +295,7 @@ impl PeerReports {
         bootstrapped.fold(SlotSet::empty(), |slots, it| slots.union(&it.slots))
     }
 
-    /// Returns the arrival of the latest report whose writes this node has, if there is one.
+    /// Returns the arrival time of the latest report whose writes this node has, if there is one.
     pub fn covered_at(&self) -> Option<Millis> {
         self.covered.as_ref().map(|it| it.received_at)
     }
@@ -321,7 +323,8 @@ impl PeerReports {
     }
 }
 
-/// Groups slots by their origins. Of several holders of a slot, the earliest counts.
+/// Groups slots by their origins, the times at which they started empty. If several nodes hold a
+/// slot, the earliest origin counts.
 fn slots_by_origin(mut states: Vec<&RangeState>) -> Vec<(Timestamp, SlotSet)> {
     states.retain(|it| it.history.origin > Timestamp::ZERO);
     states.sort_by_key(|it| it.history.origin);

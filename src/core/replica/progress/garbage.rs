@@ -29,8 +29,8 @@ impl GcState {
         self.is_over_budget
     }
 
-    /// Returns for how long the tombstones have been over their budget while their collection
-    /// `is_held_back`, or `None` unless both hold now.
+    /// Returns for how long the tombstones have been over their budget while a member that is down
+    /// holds back their collection (`is_held_back`). Returns `None` unless both are true now.
     pub(crate) fn measure_blockage(&mut self, is_held_back: bool, now: Millis) -> Option<Millis> {
         let is_blocked = self.is_over_budget && is_held_back;
         self.blocked_since = is_blocked.then(|| self.blocked_since.unwrap_or(now));

@@ -6,8 +6,9 @@
 //! Such a member may hold an older write to a deleted key. A replica's own start counts as a
 //! return: it may have missed one while it was down.
 //!
-//! The member may also have touched a key that has expired here. It can know only the keys from
-//! before the *cut*: the last time that it was in the view, or else the time of its forgetting.
+//! The member may also have touched (extended the TTL of) a key that has expired here. It can know
+//! only the keys from before the *cut*: the last time that it was in the view, or else the time of
+//! its forgetting.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,19 +22,21 @@ use crate::core::membership::cluster::ClusterState;
 use crate::core::replica::peers::Peers;
 use crate::core::store::DeleteRetention;
 
-/// Allows for the writes between a tick and a member's departure from the view.
+/// Added to the cut, to cover the writes between a tick and a member's departure from the view.
 const CUT_MARGIN_MS: u64 = 1_000;
 
-/// The dates of the members' absences.
+/// Records when members were away, to decide for how long the store keeps tombstones for them.
 #[derive(Debug)]
 pub(crate) struct Retention {
     /// The tombstones of DELETEs stay until the stable watermark has passed this timestamp.
     keep_deletes_until: Timestamp,
     /// The latest timestamp that each member may have received.
     last_in_view: BTreeMap<Member, Timestamp>,
-    /// The latest cut of the absences for which tombstones are being kept, if there is one.
+    /// The latest timestamp that an absent member may have received; `None` if no tombstones are
+    /// being kept for such a member.
     cut: Option<Timestamp>,
-    /// The last stable watermark from before those absences; empty if they predate this run.
+    /// The last stable watermark from before the members went away; empty if that was before this
+    /// process started.
     stable_before_cut: Arc<Watermark>,
 }
 
@@ -56,7 +59,8 @@ impl Retention {
         }
     }
 
-    /// Dates the cut. `latest` is the largest timestamp that the replica knows.
+    /// Updates the latest timestamp that each member may have received, and from it the cut.
+    /// `latest` is the largest timestamp that the replica knows.
     pub(crate) fn record_view(&mut self, peers: &Peers, latest: Timestamp) {
         let cluster = peers.cluster();
         self.last_in_view
@@ -77,7 +81,8 @@ impl Retention {
         }
     }
 
-    /// Returns the latest start of an incarnation that an absent member may have touched, if any.
+    /// Returns the cut, if there is one. An absent member may have extended the TTL of any key
+    /// whose incarnation began by then.
     pub(crate) fn cut(&self) -> Option<Timestamp> {
         self.cut
     }
@@ -102,7 +107,8 @@ impl Retention {
             self.keep_deletes_until = Timestamp::MAX;
             return DeleteRetention::MemberAway;
         }
-        // The first tick dates the return. Later ones correct a date from a clock that was ahead.
+        // The first tick with no member away records the time of the return. Later ticks lower that
+        // time if it came from a clock that was ahead.
         let present = Timestamp::from_ms(peers.slowest_reachable_clock_ms(wall_ms, now));
         self.keep_deletes_until =
             (self.keep_deletes_until).min(present.max(watermarks.closed_timestamp()));

@@ -73,7 +73,7 @@ impl StableClocks {
         self.known.insert(stable.id(), (stable.clone(), now));
     }
 
-    /// Drops the parts that had long been unused at the time `as_of`.
+    /// Drops the cached stable parts that had been unused for `UNUSED_MAX_MS` at the time `as_of`.
     pub(crate) fn prune(&mut self, as_of: Millis) {
         (self.known).retain(|_, (_, used_at)| as_of < *used_at + UNUSED_MAX_MS);
     }

@@ -20,7 +20,8 @@ use crate::core::replica::peers::Peers;
 /// The round trips that the closed timestamp's margin allows for retransmissions of a push.
 const MARGIN_ROUND_TRIPS: u64 = 4;
 
-/// The progress of a replica as a whole. The watermark of each slot is in [`HeldSlots`].
+/// The closed timestamp and the stable watermark of a replica. The watermark of each slot is in
+/// [`HeldSlots`].
 #[derive(Debug)]
 pub(crate) struct Watermarks {
     closed_timestamp: Timestamp,
@@ -84,7 +85,9 @@ impl Watermarks {
         if timestamp == Timestamp::ZERO {
             return;
         }
-        // A slow clock can put the first watermark of slots before the loss of their data.
+        // Slots that have started empty take their first watermark as their origin. With a slow
+        // clock, that could predate the loss of their data, so the origin is raised above all known
+        // watermarks.
         let earlier = peers.highest_watermark(slots.assigned());
         let origin = timestamp.max(earlier.next());
         slots.raise_watermarks(&uniform(peers, timestamp), origin);

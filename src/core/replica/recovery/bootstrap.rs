@@ -30,8 +30,8 @@ const SOURCE_PATIENCE_MS: Millis = 30_000;
 pub(crate) struct Bootstrap {
     /// When the node started or its slots last changed.
     started_at: Millis,
-    /// The time of each peer's last heartbeat during the copy, and the slots that it had
-    /// completely.
+    /// For each peer, the time of its last heartbeat during the bootstrap, and the slots of which
+    /// it then had a complete copy.
     offers: BTreeMap<Member, (Millis, SlotSet)>,
     /// The slots of which the replica has received a page, even if the sender's copy is incomplete.
     fetched: SlotSet,
@@ -45,8 +45,9 @@ pub(crate) struct Bootstrap {
     /// has given up looking for a peer. Until then the node must not write: peers that do not know
     /// of this run would not wait for its writes.
     is_acknowledged: bool,
-    /// How long the node looks for a source, and how long while a link is still pending.
+    /// How long the node looks for a peer to copy from.
     search_ms: Millis,
+    /// The longer limit for that search while a member's link is still pending.
     pending_max_ms: Millis,
 }
 
@@ -105,7 +106,8 @@ impl Bootstrap {
         self.serve_provisionally(owned, now);
     }
 
-    /// Makes `slots` provisional, except those whose source has only recently fallen silent.
+    /// Lets the node serve `slots` although they are uncopied, except those whose source has only
+    /// recently fallen silent.
     fn serve_provisionally(&mut self, slots: SlotSet, now: Millis) {
         self.offers
             .retain(|_, (at, _)| now - *at < SOURCE_PATIENCE_MS);
@@ -137,8 +139,8 @@ impl Bootstrap {
         offers.fold(slots.uncopied(), |rest, it| rest.difference(&it))
     }
 
-    /// Returns the uncopied slots to fetch from `peer`: those of which it has a complete copy and,
-    /// once, those that it serves provisionally.
+    /// Returns the uncopied slots to fetch from `peer`: those of which it has a complete copy, and
+    /// those that it serves provisionally. A provisional slot is fetched only once.
     pub(super) fn offered_slots(&self, slots: &HeldSlots, peer: &PeerReports) -> SlotSet {
         let uncopied = slots.uncopied();
         if uncopied.is_empty() {

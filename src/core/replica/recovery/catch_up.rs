@@ -3,8 +3,8 @@
 //! A node that resumes from its data directory serves at once, without the writes that it missed.
 //! It has *caught up* with a peer once the peer has acknowledged its generation, their link is
 //! steady, and it has the writes that the peer had at that acknowledgement. The target is one fixed
-//! report, so a node under constant load reaches it too. A long repair leaves the node behind by as
-//! long, so a new target follows for as long as the repairs get shorter.
+//! report, so a node under constant load reaches it too. The peer keeps writing during a long
+//! repair, so the node then takes a new target, for as long as each round is shorter than the last.
 //!
 //! The node has caught up once that holds for every member, apart from those that have been silent
 //! for [`PATIENCE_MS`]. Silence does not excuse a member that is the only known source of data
@@ -49,6 +49,7 @@ pub(crate) struct CatchUp {
     status: CatchUpStatus,
 }
 
+/// How far the node is in catching up with one peer.
 #[derive(Debug, Default)]
 struct PeerProgress {
     /// When the peer was last able to supply writes; `None` if it never was.
@@ -66,7 +67,8 @@ struct CatchUpTarget {
     acknowledged_at: Millis,
     /// The peer's wall time at that moment.
     wall_ms: u64,
-    /// The first report that includes the writes which the peer had then; `None` until it arrives.
+    /// The first report that includes the writes which the peer had at its acknowledgement; `None`
+    /// until it arrives.
     report: Option<Arc<ProgressReport>>,
     /// When `report` was chosen.
     chosen_at: Millis,
@@ -197,8 +199,9 @@ impl CatchUpTarget {
     /// Takes the peer's latest report as the target, if there is none yet and the report is recent.
     ///
     /// A peer reports its last checkpoint, which may be older than its acknowledgement. The closed
-    /// timestamp dates the checkpoint, because it trails the wall time by at least the margin. It
-    /// stands still while a member is down, and the passing of time must then do as evidence.
+    /// timestamp dates the checkpoint, because it trails the wall time by at least the margin. The
+    /// closed timestamp stands still while a member is down, so any report is accepted after
+    /// `PATIENCE_MS`.
     fn choose_report(&mut self, replica: &Replica, reports: &PeerReports, now: Millis) {
         let report = &reports.latest.report;
         let made_after_ms = report.closed_timestamp.ms() + replica.watermarks.margin_ms();
@@ -212,7 +215,8 @@ impl CatchUpTarget {
         }
     }
 
-    /// Drops a reached target, and returns true, if a later one would bring the node much closer.
+    /// Drops the reached report and returns true, if catching up with a later report would bring
+    /// the node much closer to the peer.
     fn renew(&mut self, now: Millis) -> bool {
         let round_ms = now - self.chosen_at;
         let previous_ms = self.previous_round_ms.replace(round_ms);

@@ -1,11 +1,11 @@
 //! Notices that a shard has lost data, for the operator (protocol §7).
 //!
-//! When a peer's generation ends, its last report is a *legacy*: writes that the cluster once had.
-//! The legacy is dropped in the slots where any member has these writes. In the other slots they
-//! are lost once an owner's watermark has passed them.
+//! When a peer's generation ends, this node keeps the peer's *final report*, which names writes
+//! that the cluster once had. The report is dropped for the slots in which any member has these
+//! writes. In the other slots, the writes are lost once an owner's watermark has passed them.
 //!
-//! Only a node that outlives the loss can tell. From level 4 on, its checkpoints hold the legacies
-//! that are lost, but not those that are still in doubt.
+//! Only a node that outlives the loss can tell. From level 4 on, its checkpoints hold the final
+//! reports whose writes are lost, but not those that are still undecided.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -24,9 +24,10 @@ use crate::core::sharding::slots::SlotSet;
 
 /// A loss is reported for three days, which outlasts a weekend.
 const REPORT_MS: Millis = 3 * 86_400_000;
-/// Beyond this number of legacies, the oldest is dropped.
+/// Beyond this number of final reports, the oldest is dropped.
 const LEGACIES_MAX: usize = 256;
 
+/// The writes that an ended generation of a peer last reported, and that may be lost.
 #[derive(Debug)]
 struct FinalReport {
     /// The slots in which no member is known to have the writes.
@@ -51,14 +52,16 @@ struct Discovery {
 pub struct ShardLoss {
     /// The time since the node noticed it.
     pub age_ms: Millis,
-    /// The monotonic time of that; `None` if it was before the start of this process.
+    /// The monotonic time at which the node noticed the loss; `None` if that was before the start
+    /// of this process.
     pub found_at: Option<Millis>,
 }
 
+/// Tracks the final reports of ended generations, and which of their writes are lost.
 #[derive(Debug, Default)]
 pub(crate) struct DataLosses {
     legacies: VecDeque<FinalReport>,
-    /// The legacies that were lost at the last review, in the form for checkpoints.
+    /// The final reports whose writes were lost at the last review, in the form for checkpoints.
     lost: Arc<[LostWriteReport]>,
 }
 
@@ -82,7 +85,8 @@ impl DataLosses {
         &self.lost
     }
 
-    /// Ends the present reports. A legacy that is still in doubt may cause a new one.
+    /// Stops reporting the known losses. A final report that is still undecided may cause a new
+    /// one.
     pub(crate) fn dismiss(&mut self) {
         self.legacies.retain(|it| it.lost_at.is_none());
         self.lost = Arc::default();
@@ -105,8 +109,8 @@ impl DataLosses {
         }
     }
 
-    /// Compares the legacies with the latest state of each member. Returns true if that has changed
-    /// the lost ones.
+    /// Compares the final reports with the latest state of each member. Returns true if the list of
+    /// losses has changed.
     pub(crate) fn review(
         &mut self,
         peers: &Peers,
@@ -129,7 +133,8 @@ impl DataLosses {
                     is_restored: false,
                 });
             }
-            // Until the peers have reported their clocks, a wrong one here must not erase a loss.
+            // Until the peers have reported their clocks, a wrong local clock must not end the
+            // reporting of a loss.
             let is_over =
                 |at: Discovery| at.report(now, wall_ms).is_none() && peers.have_all_reported();
             !legacy.slots.is_empty() && !legacy.lost_at.is_some_and(is_over)
@@ -166,8 +171,8 @@ impl DataLosses {
 }
 
 impl Discovery {
-    /// Returns `None` once the report's time is over. The wall clock can jump, so it counts only
-    /// across a restart.
+    /// Returns the loss to report, or `None` once it is older than `REPORT_MS`. The wall clock can
+    /// jump, so it determines the age only across a restart.
     fn report(self, now: Millis, wall_ms: u64) -> Option<ShardLoss> {
         let mut age_ms = now - self.known_since;
         if self.is_restored {
@@ -190,7 +195,9 @@ impl FinalReport {
     fn find_in(&mut self, state: &RangeState) {
         let common = self.slots.intersection(&state.slots);
         let clock = &state.coverage.clock;
-        // The writers that end after a loss make an unknown stable part look complete.
+        // An unresolved stable part counts as covering all writes up to its largest timestamp.
+        // Writers that end after a loss raise that timestamp, and would make the lost writes seem
+        // to be back.
         let is_evidence = self.lost_at.is_none()
             || clock.stable().is_resolved() && self.clock.stable().is_resolved()
             || clock.stable().highest() <= self.clock.highest();

@@ -1,7 +1,7 @@
 //! The reports of lost data and dropped tombstones, as a checkpoint holds them (protocol §7, §8).
 //!
 //! The replica knows the lost writes, and the store the dropped tombstones. The store adds its part
-//! when it persists a checkpoint, so no crash can keep a drop and lose its report.
+//! when it persists a checkpoint, so a crash cannot leave tombstones dropped without a report.
 
 use std::sync::Arc;
 
@@ -32,7 +32,7 @@ impl LossReports {
 pub struct LostWriteReport {
     /// The slots that lack the writes.
     pub slots: SlotSet,
-    /// The writes have returned once a member's clock covers this one.
+    /// The clock that names the lost writes. They have returned once a member's clock covers it.
     pub clock: VectorClock,
     /// The wall time at which the node noticed the loss.
     pub found_wall_ms: u64,
@@ -42,9 +42,11 @@ pub struct LostWriteReport {
 /// the stored format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct DroppedTombstones {
-    /// True if the member can undo a DELETE.
+    /// True if tombstones of DELETEs were dropped, so the returning member may restore deleted
+    /// keys.
     pub deletes: bool,
-    /// True if a key that the member has touched may end.
+    /// True if expired keys were dropped, so a key may end although the member has extended its
+    /// TTL.
     pub expired: bool,
 }
 

@@ -39,7 +39,8 @@ pub struct MemberProgress {
     pub up: bool,
     /// True if the member was forgotten automatically and has not returned.
     pub is_away: bool,
-    /// True if the member is silent, and this node's copy or the pending shard map waits for it.
+    /// True if the member is silent, and this node's bootstrap or the pending shard map waits for
+    /// it.
     pub is_awaited: bool,
     /// True if this node knows a shard map that the member has not activated yet.
     pub has_pending_map: bool,
@@ -97,8 +98,8 @@ pub(crate) fn is_replicated_everywhere(peers: &Peers, slots: &HeldSlots) -> bool
     peers.all_up(|reports| includes_all(reports.latest.report.range_states.iter(), &range_states))
 }
 
-/// True if another owner has reported this node's writes up to `time`, or if there is no other. An
-/// owner that is down or away counts only if all are.
+/// True if another owner has reported this node's writes up to `time`, or if there is no other
+/// owner. Owners that are down or away count only if no other owner is up.
 pub(crate) fn is_passed_on(peers: &Peers, slots: &HeldSlots, time: Timestamp) -> bool {
     let has_writes = |owner: Member| {
         let theirs = (peers.reports(owner)).map_or(&[][..], |it| &it.latest.report.range_states);
@@ -126,7 +127,7 @@ fn has_writes_until(theirs: &[RangeState], own: &RangeState, time: Timestamp) ->
     own.coverage.clock.is_empty() || shared().next().is_some() && shared().all(has_writes)
 }
 
-/// Returns the silent members for which this node's copy or the pending shard map waits.
+/// Returns the silent members for which this node's bootstrap or the pending shard map waits.
 pub(crate) fn awaited_members(peers: &Peers, bootstrap: &Bootstrap) -> BTreeSet<Member> {
     let pending = peers.cluster().newest_map();
     let stranded = peers.stranded_slots();

@@ -47,8 +47,8 @@ pub struct MergeMarks {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum MergeStep {
     None,
-    /// The full repairs begin. A page in flight was read before the mark became stable, so it must
-    /// not count.
+    /// The full repairs begin. A repair page that is still in flight was read before the merge mark
+    /// became stable, so it must not count towards them.
     Began,
     /// The last full repair has ended.
     Completed,
@@ -72,7 +72,7 @@ pub(crate) struct Merging {
     /// For each peer, the slots whose whole content this replica still has to compare with that
     /// peer.
     full_repairs: BTreeMap<Member, SlotSet>,
-    /// A return for which no mark has been set.
+    /// How this replica has returned to the cluster, while it may still need a merge mark for that.
     unmarked_return: Option<RejoinKind>,
 }
 
@@ -89,16 +89,16 @@ impl Merging {
         self.unmarked_return = self.unmarked_return.max(Some(kind));
     }
 
-    /// Records that the replica's slots have changed. A peer's horizon may be ahead of new slots
-    /// without any return.
+    /// Records that the replica's slots have changed. A peer's GC horizon is normally ahead of
+    /// newly assigned slots, so that is then no sign of an old checkpoint.
     pub(crate) fn record_new_slots(&mut self) {
         self.unmarked_return
             .take_if(|it| *it == RejoinKind::FromDisk);
     }
 
-    /// Sets the mark if the replica was forgotten, or has started below the GC horizon of this
-    /// peer. It may then keep a key alive that the peer has collected, although no write is late.
-    /// `closed` is as for [`Self::inspect_page`].
+    /// Sets the merge mark if the replica was forgotten, or has started below the GC horizon of the
+    /// heartbeat's sender. The replica may then keep a key alive that the peer has collected,
+    /// although no write is late. `closed` is as for [`Self::inspect_page`].
     pub(crate) fn inspect_return(
         &mut self,
         slots: &HeldSlots,
@@ -138,10 +138,10 @@ impl Merging {
         (latest > settled).then_some(latest)
     }
 
-    /// Updates the mark from a page of a repair. Call it before applying the page, which must hold
-    /// only writes that are new to this replica. `has_missed_deletes` is the result of that
-    /// function for the page. A new mark is later than `closed`, the latest time that any watermark
-    /// may have passed.
+    /// Updates the merge mark from a page of a repair. Call it before applying the page, which must
+    /// hold only writes that are new to this replica. `has_missed_deletes` is true if the peer may
+    /// have collected tombstones that this replica never applied. A new mark is later than
+    /// `closed`, the latest time that any watermark may have passed.
     pub(super) fn inspect_page(
         &mut self,
         peers: &Peers,
@@ -165,9 +165,10 @@ impl Merging {
         self.marks.latest = mark;
     }
 
-    /// Sets the mark if another owner's watermark has passed a write that only this replica has.
-    /// That owner would set it when it fetches the write, but may end before it has passed it on.
-    /// The heartbeat's clocks must be resolved. `closed` is as for [`Self::inspect_page`].
+    /// Sets the merge mark if another owner's watermark has passed a write that only this replica
+    /// has. That owner would set the mark when it fetches the write, but may stop before it has
+    /// passed the mark on. The heartbeat's clocks must be resolved. `closed` is as for
+    /// [`Self::inspect_page`].
     pub(crate) fn inspect_heartbeat(
         &mut self,
         peers: &Peers,
@@ -324,7 +325,8 @@ fn is_late(slots: &HeldSlots, write: &Write) -> bool {
     let is_late = |id: WriteId| Some(id.timestamp) <= watermark;
     match write.version.content.cell_changes() {
         None => is_late(write.id()),
-        // A version erases a total by its first increment, however recent its last one is.
+        // A counter's total is dated by its first increment, however recent its last one is. That
+        // date decides whether a PUT or DELETE erases the total.
         Some(changes) => (changes.iter())
             .any(|change| matches!(change, CellChange::Set(cell) if is_late(cell.first_id()))),
     }

@@ -10,6 +10,11 @@
 //! that makes no progress.
 //!
 //! A replica never applies a write that its clock covers, so a deleted value cannot return.
+//!
+//! Start at `Replica::next_repair` (asking), `Replica::plan_repair` (answering) and
+//! `Replica::receive_repair` (applying a response, called a *page*). `missing` decides which writes
+//! need a repair, `requests` chooses the peer, `window` sizes the requests, and `open_page`
+//! collects the fragments of large keys.
 
 mod missing;
 mod open_page;
@@ -61,7 +66,7 @@ pub(crate) enum RepairOutcome {
     /// The replica needs more of the peer's vector clock before it can fetch writes. The caller may
     /// send the next request at once.
     ClockFetch,
-    /// The store has to stage a part of an open page.
+    /// The store has to stage a part of a page whose large keys are still arriving in fragments.
     Stage(StagingStep),
     /// The store has to apply the page first. It then applies the listed writes, which were
     /// buffered until their dependencies arrived.
@@ -147,9 +152,10 @@ impl Replica {
         let cluster = self.peers.cluster();
         match purpose {
             RepairReason::Bootstrap => true,
-            // Most of these fit into one page.
+            // Most catch-up repairs fit into one page.
             RepairReason::CatchUp => false,
-            // A reshard waits for catch-ups, and those wait for all requests in flight.
+            // A reshard waits for catch-up repairs, which wait for all requests in flight. A full
+            // repair therefore starts with one request while a shard map is pending.
             RepairReason::Compare => cluster.newest_map().id() == cluster.active_map().id(),
         }
     }
@@ -425,7 +431,8 @@ impl Replica {
         let mut parts = page.parts.iter();
         let has_missed = parts.any(|part| has_missed_deletes(&self.slots, provisional, part));
         if has_missed {
-            // A replica that still had one of those tombstones may have erased the open totals.
+            // A replica that still had one of the missed tombstones may have erased this writer's
+            // counter totals, so later increments must start new ones.
             self.writer.end_totals(self.time.hlc());
         }
         let closed = self.possibly_closed_upto(now);

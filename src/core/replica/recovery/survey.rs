@@ -49,7 +49,7 @@ impl AppliedWrites {
     }
 }
 
-/// The state of one node at one moment, in its own words.
+/// One node's answer to a survey: its identity, the members that it knows, and its writes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeReport {
     /// The node's cluster name and address.

@@ -15,7 +15,8 @@ impl<R: Replies> Step<'_, R> {
         }
     }
 
-    /// Like [`Self::request_checkpoint`], for changes that no client waits for.
+    /// Requests a checkpoint for changes that no client waits for. It may be delayed briefly, so
+    /// that further changes share it.
     pub(super) fn gather_changes(&mut self) {
         let disk = self.replica.disk.as_mut();
         match disk.and_then(|disk| disk.gather(self.clocks.now())) {
@@ -108,7 +109,8 @@ impl<R: Replies> Step<'_, R> {
         }
     }
 
-    /// Counts a tick of `period_ms` against the checkpoint in progress.
+    /// Adds `period_ms` to the time that the checkpoint in progress has taken, and announces it if
+    /// the disk then counts as hung.
     pub(super) fn check_disk(&mut self, period_ms: Millis) {
         if let Some(disk) = &mut self.replica.disk {
             let was_hung = disk.is_hung();

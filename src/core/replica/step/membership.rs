@@ -76,13 +76,15 @@ impl<R: Replies> Step<'_, R> {
         self.emit(ReplicaEffect::AnswerLevel(raised.map(|()| before), reply));
     }
 
-    /// Takes the highest level in a new cluster, or that of the settings, if that is due.
+    /// Raises the level if possible: to the highest in a new cluster, otherwise to the configured
+    /// one.
     pub(super) fn review_level(&mut self) {
         self.replica.review_level();
         self.publish_level();
     }
 
-    /// Passes a rise of the level on to the disk or, without one, to the peers.
+    /// If the level has risen, requests a checkpoint. A node without a disk tells its peers at
+    /// once.
     pub(super) fn publish_level(&mut self) {
         let Some(level) = self.replica.levels.take_rise() else {
             return;

@@ -14,7 +14,8 @@ use crate::core::wire::{
 };
 use crate::core::write::{Content, Write};
 
-/// The bytes of values that a node without memory accepts beside each delete.
+/// A node that is out of memory still accepts this many bytes of values for each delete in the same
+/// batch.
 const BYTES_PER_DELETE: usize = 256;
 const NO_ROOM: &str = "this node's memory or disk has no room for it";
 
@@ -84,7 +85,7 @@ impl<R: Replies> Step<'_, R> {
 
 /// This replica's repairs (protocol §4).
 impl<R: Replies> Step<'_, R> {
-    /// Sends the repair requests that are due, as far as those in flight leave room.
+    /// Sends the repair requests that are due, up to the limit on requests in flight.
     pub(super) fn start_repairs(&mut self) {
         if self.replica.lifecycle.is_closed() || self.is_repair_held() {
             return;
@@ -152,7 +153,8 @@ impl<R: Replies> Step<'_, R> {
         self.receive_response(peer, number, response.ok_or_else(|| NO_ROOM.to_owned()));
     }
 
-    /// Claims room for a page, and shortens it to one step of the store.
+    /// Claims memory and disk room for a repair page, and shortens the page so that the store can
+    /// apply it in one bounded step.
     fn fit_response(&mut self, mut response: RepairResponse) -> Result<RepairResponse, String> {
         if matches!(response, RepairResponse::Fragment(_))
             && self.replica.memory_pressure >= MemoryPressure::RefuseValues

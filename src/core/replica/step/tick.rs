@@ -23,7 +23,8 @@ impl<R: Replies> Step<'_, R> {
         let gc_horizon = self.replica.garbage.raise_horizon(due.collect_upto);
         let held_back_by = self.replica.peers.held_back_by();
         let is_held_back = held_back_by.is_some();
-        // Only a touch can extend a key that has expired here.
+        // An absent member can keep a key alive that has expired here only by a touch (a change of
+        // the key's TTL), and lower levels have no touches.
         let has_touches = self.replica.level() >= Level::Incarnations;
         let cut = self.replica.retention.cut().filter(|_| has_touches);
         let round_trips = recipients
@@ -108,13 +109,14 @@ impl<R: Replies> Step<'_, R> {
         self.emit(ReplicaEffect::ScheduleTick(period_ms.max(1)));
     }
 
-    /// Follows the catch-up at every tick, so that its result does not depend on when a probe asks.
+    /// Updates the catch-up status. This runs at every tick, so that the status does not depend on
+    /// when a readiness probe asks.
     fn update_catch_up(&mut self) {
         if *self.replica.catch_up_status() == CatchUpStatus::CaughtUp {
             return;
         }
         let now = self.clocks.now();
-        // The update reads the rest of the replica, so it cannot borrow its own part in place.
+        // The update borrows the whole replica, so `catch_up` is moved out of it meanwhile.
         let mut catch_up = std::mem::replace(&mut self.replica.catch_up, CatchUp::new(now));
         catch_up.update(self.replica, now);
         self.replica.catch_up = catch_up;

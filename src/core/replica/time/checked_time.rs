@@ -26,6 +26,7 @@ impl Reading {
     }
 }
 
+/// The checked time and the presumed time, which limit the removal of expired values.
 #[derive(Debug, Default)]
 pub(crate) struct CheckedTime {
     /// `None` until other members have checked a time.
@@ -51,16 +52,17 @@ impl CheckedTime {
         readings.map(|it| it.at(now)).max().unwrap_or(0)
     }
 
-    /// Returns the limit for the closed timestamp, if the members' clocks are no sufficient one. A
-    /// member that is only down limits it by its last report.
+    /// Returns the presumed time as an extra limit for the closed timestamp, if members are away
+    /// and no majority is reachable. A member that is merely down needs no such limit, because its
+    /// last report already holds the closed timestamp back.
     pub(crate) fn closable_ms(&self, peers: &Peers, now: Millis) -> Option<u64> {
         (has_away_members(peers) && !has_majority(peers, now)).then(|| self.presumed_ms(now))
     }
 
-    /// Brings both times up to date.
+    /// Brings the checked time and the presumed time up to date.
     pub(crate) fn advance(&mut self, peers: &Peers, now: Millis, wall_ms: u64) {
-        // A peer counts as reachable for some time after its last report. That lag must not enter
-        // either time, where it would last for a whole outage.
+        // A peer counts as reachable for some time after its last report. The report's age is added
+        // to its clock, or both times would lag by that age for a whole outage.
         let slowest = |own_ms, clock_of: fn(&PeerReports) -> u64| {
             let aged = |peer: &PeerReports| clock_of(peer).saturating_add(now - peer.received_at);
             peers.reachable(now).map(aged).fold(own_ms, u64::min)

@@ -2,14 +2,14 @@
 //!
 //! While a pin exists, the node reports no later wall time. To the cluster it then looks like a
 //! member with a slow clock, so no owner removes a value that the transaction can still see, or
-//! closes a timestamp at which the transaction could still extend one.
+//! closes a timestamp at which the transaction could still extend a deadline.
 
 use std::sync::{Arc, Weak};
 
 use crate::core::Millis;
 use crate::core::id::timestamp::Timestamp;
 
-/// An older pin holds nothing back, so keys may then expire within its transaction.
+/// A pin holds the time back for at most this long. Keys may expire within a longer transaction.
 const HOLD_MAX_MS: Millis = 30_000;
 
 /// A time that stays usable for [`Metadata::as_of`](crate::core::metadata::Metadata::as_of) until

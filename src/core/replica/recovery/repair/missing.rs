@@ -1,5 +1,5 @@
-//! Tells the writes that are lost, and need a repair, from those that are still on their way
-//! (protocol §4).
+//! Distinguishes the writes whose push was lost, and which need a repair, from those that are still
+//! on their way (protocol §4).
 //!
 //! A write that a peer's previous heartbeat reported and this replica lacks is lost, unless
 //!
@@ -99,8 +99,9 @@ impl InFlightWrites<'_> {
             let is_coming = |cause: WriteId| {
                 delayed.contains(&cause.writer) || self.is_in_flight(own, cause, now)
             };
-            // A write that awaits nothing is behind a write that other slots lack, or the watermark
-            // has passed its cause. No push need ever come to release it.
+            // If a buffered write awaits no cause here, it is queued behind a write that other
+            // slots lack, or the watermark has passed its cause. No push may ever release it, so it
+            // does not count as delayed.
             let span = self.span_from(head);
             let mut causes = span
                 .flat_map(|it| awaited_causes(own, &it.write))

@@ -3,8 +3,9 @@
 //! The page's request stays in flight until the last fragment, so no other repair changes its slot.
 //! The replica adopts the page's clock only then.
 //!
-//! After a failure, another peer could serve the slot at once, but would begin again. The replica
-//! therefore repeats the request for a time that grows with the work that it would lose.
+//! After a failure, another peer could serve the slot at once, but would start from the first
+//! fragment. The replica therefore retries with the same peer, for a time that grows with the work
+//! that it would lose.
 
 use std::collections::VecDeque;
 
@@ -15,24 +16,27 @@ use crate::core::sharding::placement::slot_of;
 use crate::core::store::{Fragment, FragmentQuery, PageRest, RepairPage, StagedPage};
 use crate::core::write::cell::{CellChange, CellName};
 
+/// A failed fragment is retried for this many times as long as the earlier fragments took.
 const PATIENCE_PER_MS_OF_WORK: u64 = 4;
-/// The sender keeps its snapshot for longer than this.
+/// The longest time for which a fragment is retried. The sender keeps its snapshot of the key for
+/// longer than this.
 const PATIENCE_MAX_MS: Millis = 20_000;
 
+/// A received repair page, and the progress of fetching the large keys that it has left out.
 #[derive(Debug)]
 pub(crate) struct OpenPage {
     page: RepairPage,
     id: u64,
     /// The keys that are not complete yet.
     keys: VecDeque<Key>,
-    /// The end of the latest fragment of the first of them.
+    /// The cell name at which the latest fragment of the first key in `keys` ended.
     after: Option<CellName>,
     is_requested: bool,
     opened_at: Millis,
     progressed_at: Millis,
     /// See [`StagedPage::oldest`].
     oldest: Timestamp,
-    /// The size of the new cells that are no tombstones.
+    /// The size of the new cells that are not tombstones.
     value_bytes: usize,
 }
 
@@ -81,7 +85,8 @@ impl OpenPage {
         })
     }
 
-    /// Records a fragment, which must be adapted to the replica's clock.
+    /// Records a fragment. The caller must first adapt it to the replica's clock
+    /// (`Fragment::adapt`).
     pub(crate) fn record(&mut self, fragment: &Fragment, now: Millis) {
         let changes = fragment
             .write

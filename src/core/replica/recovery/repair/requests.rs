@@ -20,8 +20,8 @@ use crate::core::membership::cluster::NodeIdentity;
 use crate::core::sharding::slots::SlotSet;
 use crate::core::store::FragmentQuery;
 
-/// While other peers deliver pages, a peer that has had its turn waits this long for another. A
-/// long repair thus returns to a near peer that has failed once.
+/// While other peers deliver pages, a peer that has completed a round or failed is ranked last for
+/// this long. A long repair thus returns to a near peer that has failed once.
 const TURN_MS: Millis = 5_000;
 
 /// The reason for a repair.
@@ -67,9 +67,10 @@ impl RepairInFlight {
     }
 }
 
+/// A round of repair: the requests to one peer for one set of slots.
 #[derive(Debug)]
 struct RepairRound {
-    /// Its slots are those that are neither repaired nor requested at the moment.
+    /// The round's peer and reason, and the slots that are neither repaired nor requested yet.
     rest: DueRepair,
     /// `None` if the peer is near.
     window: Option<Window>,
@@ -85,7 +86,7 @@ impl RepairRound {
 #[derive(Debug)]
 pub(crate) struct RepairRequests {
     in_flight: Vec<RepairInFlight>,
-    /// `None` between rounds. No request joins those in flight then.
+    /// `None` between rounds. No new request is sent then until those in flight have ended.
     round: Option<RepairRound>,
     /// The number of the latest request. It also rotates the choice among equally near peers.
     number: u64,
@@ -136,8 +137,8 @@ impl RepairRequests {
         Some(sources.swap_remove(at).0)
     }
 
-    /// All near peers count as equally near. A distant peer keeps its round, and its warm
-    /// connections, unless another is twice as near.
+    /// Returns the distance by which `source` is ranked. All near peers count as equally near. A
+    /// distant peer keeps its round, and its warm connections, unless another is twice as near.
     fn distance(&self, source: &DueRepair, round_trip_ms: u64) -> u64 {
         let round = self.round.as_ref().filter(|round| round.serves(source));
         match round.and_then(|round| round.window) {

@@ -56,8 +56,9 @@ impl Window {
         })
     }
 
-    /// Fragments follow each other, so each may fill the window. Their cells count with their
-    /// memory, which is several times their size on the link.
+    /// Returns the size to request for a fragment. Only one is in flight at a time, so it may fill
+    /// the window. Its cells are measured by their size in memory, which is several times their
+    /// size on the link.
     pub(super) fn fragment_bytes(self) -> usize {
         4 * self.bytes
     }
