@@ -83,7 +83,8 @@ pub struct Environment {
     pub recovered: Option<RecoveredState>,
     /// The protocol versions that the node speaks.
     pub versions: VersionRange,
-    /// False keeps a new cluster from taking the highest level, as if it had been upgraded.
+    /// If true, a new cluster starts at the highest level. If false, it behaves like an upgraded
+    /// cluster, whose level rises only on request.
     pub may_found: bool,
     /// The observer of all writes and reads; `None` outside simulations.
     pub tap: Option<Rc<dyn WriteTap>>,
@@ -104,7 +105,8 @@ pub struct Node {
     disk: Option<Rc<dyn Disk>>,
     flush_timeout: Duration,
     seed: u64,
-    /// `None` without a site, and once its actor has started.
+    /// The channels for the `Site` actor. `None` if the node has no site, or once that actor has
+    /// started.
     site_inputs: RefCell<Option<SiteInputs>>,
 }
 

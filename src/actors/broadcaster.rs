@@ -46,7 +46,7 @@ pub struct LinkEdges {
     pub push_span: Edge<PushSpan>,
     /// Asks the peer to acknowledge the pushes at once.
     pub expedite_pushes: Edge<ExpeditePushes>,
-    /// Tells the peer of recent reads.
+    /// Tells the peer which evictable keys were read recently.
     pub share_reads: Edge<ShareReads>,
     /// Returns a large write that the peer is fetching.
     pub read_large_write: Edge<ReadLargeWrite>,
@@ -90,11 +90,13 @@ impl std::fmt::Debug for BroadcasterParts {
     }
 }
 
+/// A started `PeerLink` actor, and the role and the stride that it was last given.
 #[derive(Debug)]
 struct RunningLink {
     edges: LinkEdges,
     role: LinkRole,
-    /// The stride that the link's last heartbeat has announced.
+    /// The number of heartbeat intervals between two heartbeats on this link, as the last heartbeat
+    /// announced it.
     stride: u8,
 }
 
@@ -110,7 +112,7 @@ pub struct Broadcaster {
     liveness: Arc<LivenessReport>,
     cadence: Cadence,
     has_left: bool,
-    /// True while the node keeps no links, so that its peers take it for down.
+    /// True while the disk hangs. The node then keeps no links, so that its peers consider it down.
     is_disk_hung: bool,
     parts: BroadcasterParts,
 }
@@ -131,7 +133,7 @@ impl Broadcaster {
     }
 
     /// Returns the link to `peer`, and starts it if necessary. Returns `None` before the first
-    /// heartbeat, after the goodbye, while the disk hangs, and for one guest too many.
+    /// heartbeat, after the goodbye, while the disk hangs, and for a guest beyond `GUESTS_MAX`.
     fn link_to(&mut self, peer: Address) -> Option<&mut RunningLink> {
         if !self.links.contains_key(&peer) {
             let guests = self.links.len().saturating_sub(self.roles.len());
@@ -181,7 +183,7 @@ impl Broadcaster {
         let is_for_all = self.cadence.includes_slow_links(self.parts.uptime.now());
         for (peer, link) in &mut self.links {
             let stride = self.cadence.stride(*peer);
-            // A peer must be told of a longer stride before it can rely on one.
+            // A link skips heartbeats only after it has announced a stride above 1 to its peer.
             if std::mem::replace(&mut link.stride, stride) == 1 || stride == 1 || is_for_all {
                 let announcement = Announcement {
                     heartbeat: encoded.clone(),

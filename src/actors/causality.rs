@@ -80,7 +80,8 @@ pub struct CausalityConfig {
     /// milliseconds.
     pub wait_max_ms: u64,
     /// How long a request may wait for its dependencies if it specifies no wait, in milliseconds.
-    /// With 0, a missing dependency causes an immediate refusal. `None` selects the short wait.
+    /// With 0, a missing dependency causes an immediate refusal. `None` selects the short wait: a
+    /// request waits briefly, and only for writes that are already on their way.
     pub wait_default_ms: Option<u64>,
     /// The time between heartbeats, in milliseconds. It is halved while the replica is starting.
     pub heartbeat_ms: u64,
@@ -90,7 +91,8 @@ pub struct CausalityConfig {
     pub page_removals_max: u64,
     /// The level to which the node raises the cluster as soon as all members allow it.
     pub level: Level,
-    /// False keeps a new cluster from taking the highest level, as if it had been upgraded.
+    /// If true, a new cluster starts at the highest level. If false, it behaves like an upgraded
+    /// cluster, whose level rises only on request.
     pub may_found: bool,
 }
 
@@ -107,7 +109,7 @@ pub struct CausalityEdges {
     pub acknowledge_push: Edge<AcknowledgePush>,
     /// Has `Store` apply one page of missing writes that this node has fetched from a peer.
     pub apply_page: Edge<ApplyPage>,
-    /// To `Store`: prepares the large keys of an open page.
+    /// Has `Store` stage the cells of large keys that a repair fetches in fragments.
     pub stage_cells: Edge<StageCells>,
     /// Has `Store` answer a GET.
     pub read_key: Edge<ReadKey>,
@@ -121,7 +123,7 @@ pub struct CausalityEdges {
     pub advance_feeds: Edge<AdvanceFeeds>,
     /// Has `Store` answer a peer's repair request.
     pub read_page: Edge<ReadPage>,
-    /// To `Store`: reads further cells of an open page.
+    /// Has `Store` answer a peer's request for the next fragment of a repair page.
     pub read_fragment: Edge<ReadFragment>,
     /// Has `Store` answer an export with a snapshot.
     pub read_snapshot: Edge<ReadSnapshot>,
@@ -146,13 +148,14 @@ pub struct CausalityEdges {
     pub persist_tick: Edge<PersistTick>,
     /// Has `Broadcaster` send a local write to the other replicas that hold its key.
     pub push_write: Edge<PushWrite>,
-    /// Likewise, for the writes of a span.
+    /// Has `Broadcaster` send all writes of a span to the other replicas, in one message.
     pub push_span: Edge<PushSpan>,
     /// Tells the journal in `Store` which writes belong together.
     pub record_spans: Edge<RecordSpans>,
-    /// Leads back to this actor. The groups of a span report on it.
+    /// Leads back to this actor. A group uses it to report that it has left its span, or is
+    /// blocked.
     pub group_changed: Edge<GroupChanged>,
-    /// Has `Broadcaster` ask those replicas to acknowledge the writes at once.
+    /// Has `Broadcaster` ask the other replicas to acknowledge this node's writes at once.
     pub expedite_pushes: Edge<ExpeditePushes>,
     /// Has `Broadcaster` send a heartbeat to all peers.
     pub send_heartbeat: Edge<SendHeartbeat>,
@@ -186,11 +189,13 @@ pub struct CausalityParts {
     pub sync: Option<SyncPolicy>,
     /// The actor's limits and intervals.
     pub config: CausalityConfig,
-    /// The roles of the keys, which tell those that the node may delete for room.
+    /// The roles that the settings give to key prefixes. They determine which keys the node may
+    /// evict.
     pub roles: KeyRoles,
     /// The edges to the other actors.
     pub edges: CausalityEdges,
-    /// The cell in which the actor publishes its long spans.
+    /// The shared value in which the actor publishes the state of long spans (those that have been
+    /// open for 100 ms or more).
     pub long_spans: SharedValue<LongSpans>,
     /// The node's metrics.
     pub metrics: Metrics,
@@ -221,12 +226,14 @@ pub struct Causality {
     gate: Gate<ClientChannel>,
     spans: Spans<ReplyChannels, OpenGroup, ClientRequest>,
     heartbeats: HeartbeatRepeater,
-    /// `None` between spans.
+    /// The handle that the groups of the open span share. `None` while no span is open.
     span_handle: Option<Arc<SpanHandle>>,
     has_span_timer: bool,
-    /// The work that runs after the events that the open span keeps back.
+    /// The work that must run once the replica has processed the events that the open span holds
+    /// back.
     sequels: Vec<Sequel>,
-    /// The followers of the latest group since the last deferral of a checkpoint.
+    /// The number of commands that wait for the keys of the latest group. A deferred checkpoint
+    /// waits longer if there are many, and resets the number.
     followers: usize,
     /// The replica's effects. The queue is empty between messages, and kept for its allocation.
     effects: VecDeque<ReplicaEffect<ReplyChannels>>,

@@ -71,7 +71,8 @@ pub struct PeerLinkConfig {
     pub link: LinkRules,
     /// The limits on queued writes and on the size of a batch.
     pub outbox: OutboxLimits,
-    /// How long a call may make no progress on a fast network. Distance adds to it.
+    /// How long a call may make no progress on a fast network. A long round trip to the peer
+    /// extends the timeout.
     pub call_timeout: Duration,
 }
 
@@ -111,7 +112,8 @@ pub struct PeerLinkParts {
     pub transport: Rc<dyn PeerTransport>,
     /// This node's identity, and its record of refused connections.
     pub sender: Rc<dyn Sender>,
-    /// The protocol versions that the link offers at the lowest level.
+    /// The protocol versions that the link offers while the cluster is at the lowest level. A
+    /// higher level rules out the older ones.
     pub versions: VersionRange,
     /// Executes the requests that the peer forwards.
     pub executor: RequestExecutor,
@@ -209,8 +211,8 @@ impl PeerLink {
         }
     }
 
-    /// Makes `established` the link's connection. A node dials beside its current connection only
-    /// to move the session.
+    /// Makes `established` the link's connection. A node that already has a connection dials only
+    /// in order to move the session to a new one.
     fn adopt(&mut self, established: Established) {
         let is_move = established.has_dialled || established.is_continuation;
         match self.connection.as_mut().map(|it| &mut it.carrier) {
@@ -218,7 +220,8 @@ impl PeerLink {
                 self.reporter.report_move(established.stream.is_encrypted());
                 carrier.move_to(established.stream);
             }
-            // The session that the peer continues has ended here. The peer then dials again.
+            // The peer wants to continue a session that has already ended at this node. After the
+            // reset, the peer dials again.
             _ if established.is_continuation => established.stream.reset(),
             _ => self.begin_session(established),
         }
@@ -258,7 +261,8 @@ impl PeerLink {
             // The peer's name may have to be looked up again.
             self.parts.transport.disconnect(self.peer);
         }
-        // The loser of a race fails too, while the winner is still in progress.
+        // If both nodes dial at once, one attempt fails while the other is still in progress. That
+        // failure does not show that the peer is absent.
         if self.connection.is_none() && !self.connector.is_shaking_hands() {
             self.link.record_absence(failure.contact(), self.now());
         }
@@ -304,8 +308,8 @@ impl PeerLink {
         self.connection.as_mut().map(|it| &mut it.session)
     }
 
-    /// Stops offering the versions that lack the node's level, and ends a connection in one of
-    /// them.
+    /// Stops offering the protocol versions that do not support the node's level, and closes the
+    /// connection if it uses such a version.
     fn follow_level(&mut self) {
         let versions = self.parts.versions.at(self.announcement.heartbeat.level);
         let version = self.link.status(self.now()).version;

@@ -1,12 +1,14 @@
-//! The `Site` actor owns a node's choice of homes, its handovers, and the connections on which
-//! Redis commands are relayed (protocol §27, ADR 51). Only a node with `--redis-site` has one.
+//! The `Site` actor chooses this node's *homes*: the nodes that run the Redis commands of its site
+//! and those for global keys. It also owns the handovers between homes, and the connections on
+//! which commands are relayed (protocol §27, ADR 51). Only a node with `--redis-site` has this
+//! actor.
 //!
-//! [`Homes`] makes the choices. After each step, the actor publishes a [`SiteView`], so a command
-//! sends it no message. Relayed commands and their responses pass its connections, but not its
-//! mailbox.
+//! [`Homes`] makes the choices. After each step, the actor publishes a [`SiteView`], so routing a
+//! command needs no message to the actor. Relayed commands and their responses use the actor's
+//! connections, but do not pass through its mailbox.
 //!
-//! Invariant: a command runs as a home only with a permit from a view, and a handover waits until
-//! all permits of the earlier views have returned.
+//! Invariant: this node runs a command as the home only while the command holds a permit from a
+//! view. A handover waits until all permits of the earlier views have been dropped.
 
 mod assembly;
 mod connection;
@@ -49,11 +51,11 @@ const TICK: Duration = Duration::from_millis(TICK_MS);
 /// The parts from which a [`Site`] is built.
 #[derive(Debug)]
 pub struct SiteParts {
-    /// The cell in which the actor publishes. It holds the initial state.
+    /// The shared value in which the actor publishes its view. It holds the initial state.
     pub view: SharedValue<SiteView>,
     /// The members, as `View` publishes them.
     pub topology: SharedValue<Topology>,
-    /// To `Causality`.
+    /// To `Causality`: asks for the replica's health.
     pub read_health: Edge<ReadHealth>,
     /// The receiver of the actor's events.
     pub port: SitePort,
@@ -63,7 +65,8 @@ pub struct SiteParts {
     pub metrics: Metrics,
 }
 
-/// See the [module documentation](self).
+/// The actor that chooses the homes of the Redis port, and owns the connections for relayed
+/// commands.
 #[derive(Debug)]
 pub struct Site {
     parts: SiteParts,
@@ -72,8 +75,8 @@ pub struct Site {
     handovers: Handovers,
     detours: Detours,
     gauges: HomeGauges,
-    /// The links' connections wait here for the node's first health, which has the wall time that
-    /// a report needs.
+    /// The links' new connections. They wait here until the first `ReplicaHealth` arrives, because
+    /// a report to a peer needs the wall time in it. `None` afterwards.
     unopened: Option<mpsc::UnboundedReceiver<RelayOpened>>,
 }
 
@@ -154,10 +157,11 @@ impl Site {
         }
     }
 
-    /// Runs apart from the ticks, because a long mailbox at `Causality` is no pause of the process.
+    /// Polls `Causality` for the replica's health. The polling is separate from the ticks, so that
+    /// a long mailbox at `Causality` is not mistaken for a pause of the process.
     fn follow_health(&mut self, context: &mut Context<Self>) {
         let (reply, health) = oneshot::channel();
-        // A refused message drops its reply, and the next attempt follows.
+        // If the mailbox is full, the reply channel is dropped, and the next poll follows.
         let _ = self.parts.read_health.offer(ReadHealth { reply });
         context.spawn(health.into_actor(self).map(|health, site, context| {
             if let Ok(health) = health {
@@ -206,7 +210,8 @@ impl Site {
         });
     }
 
-    /// Returns `None` if the connection has ended, or a later one has replaced it.
+    /// Returns the peer's state if `channel` is its current connection. Returns `None` if that
+    /// connection has ended, or a later one has replaced it.
     fn current(&mut self, channel: &Arc<RelayChannel>) -> Option<&mut Peer> {
         self.peers
             .get_mut(&channel.peer)
@@ -270,7 +275,8 @@ impl StreamHandler<(Arc<RelayChannel>, ConnectionEvent)> for Site {
                 self.step(context, |site, now| {
                     site.handovers.add_request(channel, id, scope, now);
                 });
-                // A successor before 0.7.0 stops waiting at that time, so a tick could be late.
+                // A successor with a release before 0.7.0 stops waiting after `HANDOVER_MS`. The
+                // next regular tick could answer too late, so an extra step runs at that time.
                 context.run_later(Duration::from_millis(HANDOVER_MS), |site, context| {
                     site.step(context, |_, _| {});
                 });
@@ -282,13 +288,14 @@ impl StreamHandler<(Arc<RelayChannel>, ConnectionEvent)> for Site {
                         site.homes.disconnect(channel.peer, now);
                     });
                 }
-                // The unanswered commands now find the view without this connection.
+                // The channel closes after the step, so that the commands which it fails see a view
+                // without this connection.
                 channel.close();
             }
         }
     }
 
-    /// The actor outlasts each connection.
+    /// Keeps the actor running when a connection's stream ends. By default, actix would stop it.
     fn finished(&mut self, _: &mut Context<Self>) {}
 }
 

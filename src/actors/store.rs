@@ -68,9 +68,10 @@ pub struct StoreParts {
     pub page_limits: PageLimits,
     /// The limits on bytes and tombstones.
     pub limits: StoreLimits,
-    /// The keys that the node may delete for room.
+    /// The keys that the node may evict to free space.
     pub evictable: KeyPrefixes,
-    /// Those of them that merge like sessions.
+    /// The evictable keys that hold sessions (`--redis-sessions`). Concurrent writes to them merge
+    /// by the rules for sessions.
     pub sessions: KeyPrefixes,
     /// The keys that are assigned to a site.
     pub assigned: KeyPrefixes,
@@ -78,8 +79,8 @@ pub struct StoreParts {
     pub pace: JobPace,
     /// The limits of the feeds for watches.
     pub feed_limits: FeedLimits,
-    /// The IDs of feeds, their readers and open pages count up from this. It must be far from the
-    /// IDs of the node's earlier runs.
+    /// The first ID for feeds, their readers and open repair pages; later IDs count up from it. It
+    /// must be far from the IDs of the node's earlier runs.
     pub first_feed_id: u64,
     /// To `Causality`: the result of the check of a write.
     pub write_checked: Edge<WriteChecked>,
@@ -89,7 +90,7 @@ pub struct StoreParts {
     pub usage_changed: Edge<StoreUsageChanged>,
     /// To `Causality`: the tombstones have used up their budget, or are within it again.
     pub tombstones_full: Edge<TombstoneLimitCrossed>,
-    /// To `Causality`: the keys to delete for room.
+    /// To `Causality`: the keys to evict.
     pub evict_keys: Edge<EvictKeys>,
     /// To `Causality`: a checkpoint has been persisted.
     pub persisted: Edge<Persisted>,
@@ -114,7 +115,8 @@ pub struct Store {
     jobs: Jobs,
     counts: VecDeque<PendingCount>,
     awaiting_persist: AwaitingPersist,
-    /// The report for the operator, which every checkpoint holds.
+    /// The kinds of tombstone that were dropped although a member that is away may need them. They
+    /// are reported to the operator, and saved in every checkpoint.
     dropped: DroppedTombstones,
     watching: Watching,
     served_pages: ServedPages,
@@ -172,8 +174,8 @@ impl Store {
         ctx.spawn(install);
     }
 
-    /// Applies peers' writes. The links run between the steps of a large span, but the store takes
-    /// no message, so no reader sees a part of it.
+    /// Applies peers' writes, in several steps if there are many. The links run between the steps,
+    /// but the store handles no other message, so no reader sees a part of a span.
     fn apply_in_steps(&mut self, writes: Vec<Write>, ctx: &mut Context<Self>) {
         if step_length(&writes) == writes.len() {
             self.versions.apply_pushed(writes);
@@ -246,7 +248,7 @@ impl Store {
     }
 }
 
-/// Returns the number of the first writes that make one step.
+/// Returns how many writes from the start of `writes` belong to the next step.
 fn step_length(writes: &[Write]) -> usize {
     let mut weight = 0;
     let is_last = |write: &Write| {
@@ -289,7 +291,7 @@ impl Handler<Mail<ApplyEvictions>> for Store {
     fn handle(&mut self, mail: Mail<ApplyEvictions>, ctx: &mut Context<Self>) {
         let writes = self.open_mutation(mail).writes;
         self.jobs.note_evicted();
-        // After a refusal, the next write or tick tries again.
+        // No writes mean that `Causality` could not evict now. The next write or tick tries again.
         if !writes.is_empty() {
             self.versions.apply_evictions(writes);
             self.finish_writes(ctx);

@@ -73,8 +73,9 @@ pub struct ViewParts {
 pub struct View {
     /// The peer list that was last sent to `Broadcaster`.
     sent_links: Option<LinksChanged>,
-    /// True if a round trip or a zone may have changed since the topology was published. It waits
-    /// for the next tick, because the round trips of a busy machine change many times a second.
+    /// True if a round trip or a zone may have changed since the topology was published. Publishing
+    /// waits for the next tick, because the round trips of a busy machine change many times a
+    /// second.
     is_topology_outdated: bool,
     /// The earliest uptime for the next warning that the cluster cannot forget (stop waiting for)
     /// any down member.

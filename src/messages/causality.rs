@@ -113,7 +113,8 @@ pub struct DigestReport {
 /// replica is not serving or is in the middle of a repair, `Causality` drops the reply channel.
 #[derive(Debug)]
 pub struct ExportSnapshot {
-    /// Receives the snapshot, and the writes that all of its slots have.
+    /// Receives the snapshot, and the set of writes that the replica has applied in all of the
+    /// snapshot's slots.
     pub reply: Reply<(StoreSnapshot, Dependencies)>,
 }
 
@@ -131,16 +132,17 @@ pub struct NodeStatus {
     pub serving: ServingStatus,
     /// True while the node refuses writes and has no links, because its disk hangs.
     pub is_disk_hung: bool,
-    /// The kinds of write in use.
+    /// The cluster's level: the set of write kinds that it uses.
     pub level: Level,
 }
 
-/// Service → `Causality`: raises the cluster's level, if every member has a link that allows it.
+/// Service → `Causality`: raises the cluster's level (the set of write kinds in use), if the link
+/// to every member supports the new level.
 #[derive(Debug)]
 pub struct RaiseLevel {
-    /// The least level to have afterwards.
+    /// The level to reach. A cluster at a higher level stays there.
     pub level: Level,
-    /// Receives the level from before, or the members that block the rise.
+    /// Receives the previous level, or the members that prevent raising it.
     pub reply: Reply<Result<Level, Vec<Address>>>,
 }
 
@@ -158,7 +160,8 @@ pub struct ReadCatchUp {
     pub reply: Reply<CatchUpStatus>,
 }
 
-/// `Site` → `Causality`: asks for the facts that decide whether the node is fit to be a home.
+/// `Site` → `Causality`: asks for the facts that decide whether the node is fit to be a home, the
+/// node that runs a site's Redis commands.
 #[derive(Debug)]
 pub struct ReadHealth {
     /// Receives the facts.
@@ -170,23 +173,27 @@ pub struct ReadHealth {
 pub struct ReadWaiver {
     /// The dependencies that the client sent.
     pub deps: Arc<Dependencies>,
-    /// Receives the entries that only members which are down can satisfy.
+    /// Receives the dependencies that only members which are down can satisfy.
     pub reply: Reply<Waiver>,
 }
 
-/// Service → `Causality`: asks which writes a node session would have to await a repair for.
+/// Service → `Causality`: asks which writes this node does not expect soon, although their writers
+/// are up. The node session (the causal session that Redis clients share) would have to wait for a
+/// repair to get them.
 #[derive(Debug)]
 pub struct ReadBacklog {
-    /// The members outside this node's site, which stand in for no owner in it.
+    /// The members outside this node's site. They do not count as substitutes for the site's
+    /// owners.
     pub outsiders: BTreeSet<Member>,
     /// Receives the writes for which the node session should not wait.
     pub reply: Reply<Backlog>,
 }
 
-/// Service → `Causality`: pins the present time for a transaction.
+/// Service → `Causality`: pins the current time, so that all requests of a transaction can judge
+/// expiry as of the same moment.
 #[derive(Debug)]
 pub struct PinTime {
-    /// The client's metadata. The time is no earlier than its timestamp.
+    /// The client's metadata. The pinned time is no earlier than its timestamp.
     pub metadata: Metadata,
     /// Receives `None` while the node is checking its wall clock.
     pub reply: Reply<Option<TimePin>>,
@@ -201,17 +208,19 @@ pub struct StoreLimitCrossed {
     pub disk_full: bool,
 }
 
-/// `Store` → `Causality`: the store's room or size has changed notably.
+/// `Store` → `Causality`: the store's free space or its number of entries has changed notably.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct StoreUsageChanged {
-    /// The room that is left, and the reservations that have ended.
+    /// The free bytes, and the reserved bytes that applied writes have released since the last
+    /// report.
     pub room: RoomReport,
     /// The number of keys, tombstones and cells in the owned slots.
     pub entries: u64,
 }
 
-/// `Store` → `Causality`: deletes keys for room. `Causality` always responds with one
-/// [`ApplyEvictions`](super::store::ApplyEvictions), and `Store` sends no further keys until then.
+/// `Store` → `Causality`: asks to evict keys, in order to free space. `Causality` always responds
+/// with one [`ApplyEvictions`](super::store::ApplyEvictions), and `Store` sends no further keys
+/// until then.
 #[derive(Debug)]
 pub struct EvictKeys {
     /// Evictable keys that have a value.
@@ -262,7 +271,8 @@ pub struct PushAcknowledged {
 /// writes.
 #[derive(Debug)]
 pub struct AwaitCopies {
-    /// The key and ID of each write. The count is the least of any of them, among its key's owners.
+    /// The key and ID of each write. The reported count is that of the write with the fewest copies
+    /// among its key's owners.
     pub writes: Vec<(Key, WriteId)>,
     /// The number of copies to wait for, including this node's.
     pub wanted: usize,

@@ -28,12 +28,12 @@ pub struct PushWrite {
     pub pushed: PushedWrite,
     /// The peers that get the write, chosen by the shard map in use when this node made the write.
     pub recipients: Arc<BTreeSet<Address>>,
-    /// `None` for a small write.
+    /// The compressed form of a large write, which all links share. `None` for a small write.
     pub compression: Option<SharedCompression>,
 }
 
 /// `Causality` → `Broadcaster` → `PeerLink`: sends the writes of a span, which all have the same
-/// recipients. As one message, a large span fills no mailbox.
+/// recipients. They travel in one message, so that a large span does not fill a mailbox.
 #[derive(Debug, Clone)]
 pub struct PushSpan(pub Arc<[PushWrite]>);
 
@@ -101,16 +101,17 @@ pub struct ForwardOnLink {
     pub peer: Address,
     /// The request.
     pub request: Box<LinkRequest>,
-    /// Receives the owner's response, or `None` if the request has had no effect and must travel as
-    /// a call. It is dropped if the connection ends first; a write's outcome is then unknown.
+    /// Receives the owner's response, or `None` if the request has had no effect and must be sent
+    /// as an HTTP call instead. The channel is dropped if the connection ends first; a write's
+    /// outcome is then unknown.
     pub reply: Reply<Option<ForwardResponse>>,
 }
 
-/// `PeerLink` → the Redis port of a node with a site: a connection has begun. Both channels close
-/// when it ends.
+/// `PeerLink` → the Redis port of a node with a site: a link has a new connection, on which Redis
+/// commands can be relayed. Both channels close when it ends.
 #[derive(Debug)]
 pub struct RelayOpened {
-    /// The other end.
+    /// The peer at the other end of the connection.
     pub peer: Address,
     /// The frames for the peer. The link takes them as fast as its socket does.
     pub outgoing: mpsc::Sender<RelayFrame>,
@@ -180,14 +181,16 @@ pub struct PushesDelayed {
     pub arriving: Option<ArrivingWrites>,
 }
 
-/// `Broadcaster` → `PeerLink`: the peer's role has changed. A link starts with a guest.
+/// `Broadcaster` → `PeerLink`: the peer's role has changed. A new link treats its peer as a guest
+/// (a node that is not a member).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SetRole {
     /// The new role.
     pub role: LinkRole,
 }
 
-/// `PeerLink` → `Broadcaster`: the link to a guest has no connection and is not making one.
+/// `PeerLink` → `Broadcaster`: the link to a guest (a node that is not a member) has no connection
+/// and is not making one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LinkIdle {
     /// The guest's address.

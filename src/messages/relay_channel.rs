@@ -1,4 +1,5 @@
-//! This node's requests on one connection to a peer. Any thread may send them.
+//! Sends relayed Redis commands and other requests on one connection to a peer, and matches the
+//! responses to them. Any thread may send requests.
 //!
 //! A request has no timeout. The peer answers it in bounded time, or else its link breaks.
 
@@ -17,29 +18,32 @@ use crate::core::wire::relay::{Chunk, DetourId, DetourStep, RelayFrame, RelayId}
 pub struct RelayMessage {
     /// The head and the body.
     pub bytes: Bytes,
-    /// A message of one chunk is free.
+    /// Counts the bytes against the response budget until the message is dropped. `None` for a
+    /// message that arrived in a single chunk.
     pub(crate) _charge: Option<Charge>,
 }
 
 /// The reason why a request has no response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RelayFailure {
-    /// Nothing has run.
+    /// The peer did not get or did not accept the request. No command has run.
     NotTaken,
-    /// The commands may have run.
+    /// The request was sent, but no response arrived. The commands may have run.
     Unanswered,
 }
 
-/// A request with which an owner calls its delegation's home back.
+/// A callback: a request from an owner that runs delegated commands to the home that delegated
+/// them. It comes with the connection and the request ID for the response.
 pub(crate) type CallbackRequest = (Arc<RelayChannel>, RelayId, RelayMessage);
 
 type RelayResult = Result<RelayMessage, RelayFailure>;
 
+/// The requests on one connection that still wait for their responses.
 #[derive(Debug, Default)]
 struct Awaited {
     latest: RelayId,
     replies: BTreeMap<RelayId, oneshot::Sender<RelayResult>>,
-    /// The receivers of the callbacks of delegations.
+    /// For each delegation in progress, the channel to the task that handles its callbacks.
     callbacks: BTreeMap<RelayId, mpsc::Sender<CallbackRequest>>,
     is_closed: bool,
 }
@@ -47,16 +51,17 @@ struct Awaited {
 /// The sending end of a connection that the `Site` actor owns.
 #[derive(Debug)]
 pub struct RelayChannel {
-    /// The other end.
+    /// The peer at the other end of the connection.
     pub peer: Address,
     outgoing: mpsc::Sender<RelayFrame>,
     awaited: Mutex<Awaited>,
-    /// The states of the node's scripts at the start of the connection, and as the peer has them.
+    /// Two positions in the change history of this node's script cache: at the start of the
+    /// connection, and up to which the peer has been sent the changes.
     pub(crate) scripts_at_start: OnceLock<u64>,
     pub(crate) scripts_sent: tokio::sync::Mutex<u64>,
 }
 
-/// Forgets a request whose caller has gone.
+/// A guard for a request in progress. Dropping it stops waiting for the response and for callbacks.
 pub(crate) struct Registration<'a>(&'a RelayChannel, pub(crate) RelayId);
 
 impl Drop for Registration<'_> {
@@ -97,7 +102,8 @@ impl RelayChannel {
             .await
     }
 
-    /// Like [`RelayChannel::relay`], to an owner of the commands' keys that is not their home.
+    /// Like [`RelayChannel::relay`], but delegates the commands: their home sends them to an owner
+    /// of their keys. That owner's requests back to the home arrive on `callbacks`.
     pub(crate) async fn delegate(
         &self,
         request: Bytes,
@@ -118,7 +124,8 @@ impl RelayChannel {
         .await
     }
 
-    /// Passes a callback on, or declines it if it was discarded or its delegation has ended.
+    /// Passes a callback to the task that waits for `delegation`. Declines the callback if its
+    /// bytes were discarded (`message` is `None`), or if the delegation has ended.
     pub(crate) fn receive_callback(
         self: &Arc<Self>,
         delegation: RelayId,
@@ -134,7 +141,8 @@ impl RelayChannel {
         }
     }
 
-    /// A detour ends with this connection, so its caller need not know whether the step has left.
+    /// Sends one step of a detour (a connection through a third node). A failure is not reported,
+    /// because the detour ends together with this connection.
     pub(crate) async fn send_detour(&self, id: DetourId, step: DetourStep) {
         self.send([RelayFrame::Detour(id.into(), step)]).await;
     }
@@ -181,7 +189,7 @@ impl RelayChannel {
         }
     }
 
-    /// Leaves all requests unanswered.
+    /// Fails all waiting requests as [`RelayFailure::Unanswered`], and refuses further ones.
     pub(crate) fn close(&self) {
         let mut awaited = self.awaited();
         awaited.is_closed = true;

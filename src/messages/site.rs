@@ -16,29 +16,31 @@ use crate::core::id::{Address, Scope, Zone};
 use crate::core::redis::home::{Homes, NextHop, TakeoverRefusal};
 use crate::core::wire::relay::{RelayId, RelayedHistory, WaiterMessage};
 
-/// Service → `Site`: keeps plain commands from a home for a while, because it has refused one that
-/// this node could run.
+/// Service → `Site`: stops sending plain commands (those that cannot grant a lock) to a home for a
+/// while, because the home has refused a command that this node could run.
 #[derive(Debug)]
 pub struct AvoidHome {
     /// The scope of the refused command.
     pub scope: Scope,
-    /// The node that has refused it.
+    /// The home that has refused the command.
     pub home: Address,
     /// Signalled once the view shows the change.
     pub reply: Reply<()>,
 }
 
-/// Service → `Site`: gives up the node's homes, before a planned stop.
+/// Service → `Site`: makes this node stop being a home (the node that runs a site's Redis
+/// commands), before a planned stop.
 #[derive(Debug)]
 pub struct LeaveSite {
-    /// Signalled once the successors serve, or the time for a handover has passed.
+    /// Signalled once the new homes serve, or the time for a handover has passed.
     pub reply: Reply<()>,
 }
 
-/// Service → `Site`: lets the node's site stand in for the queues of a site that is out of reach.
+/// Service → `Site`: lets this node's site take over the queues of another site, which is
+/// unreachable.
 #[derive(Debug)]
 pub struct TakeOver {
-    /// The lost site.
+    /// The unreachable site.
     pub site: Zone,
     /// Receives the result, once the view shows it.
     pub reply: Reply<Result<(), TakeoverRefusal>>,
@@ -63,17 +65,17 @@ impl HomePermit {
     }
 }
 
-/// The state of the `Site` actor after its latest step. A reader must not keep it across a wait,
-/// because it holds the permits.
+/// A snapshot of the `Site` actor's state, published after each of its steps. A reader must not
+/// keep it across a wait, because the permits in it would delay a handover.
 #[derive(Debug)]
 pub struct SiteView {
-    /// The choice of the homes.
+    /// The state machine that chooses the home of each scope.
     pub homes: Homes,
-    /// True if a detour of two other nodes leads through this one.
+    /// True if this node passes on the frames of two other nodes whose own link is broken.
     pub(crate) carries_detours: bool,
     /// The present connection to each peer.
     pub channels: BTreeMap<Address, Arc<RelayChannel>>,
-    /// One for each scope in which this node takes itself for the home.
+    /// A permit for each scope in which this node considers itself the home.
     pub(crate) permits: [Option<HomePermit>; Scope::ALL.len()],
 }
 
@@ -88,10 +90,11 @@ impl SiteView {
         }
     }
 
-    /// Admits a command if this node is its home. A view from before a pause admits none.
+    /// Returns a permit to run a command, if this node is the command's home. A view from before a
+    /// pause of the process admits no command.
     ///
     /// # Errors
-    /// The way that the command must take instead.
+    /// The next hop of the command, if this node may not run it.
     pub fn admit(
         &self,
         scope: Scope,
@@ -104,7 +107,7 @@ impl SiteView {
     /// Like [`SiteView::admit`], for keys that are assigned to `site`.
     ///
     /// # Errors
-    /// The way that the command must take instead.
+    /// The next hop of the command, if this node may not run it.
     pub fn admit_assigned(
         &self,
         site: &Zone,
@@ -124,17 +127,18 @@ impl SiteView {
     }
 }
 
-/// The Redis port, as the `Site` actor knows it.
+/// The `Site` actor's channel to the Redis port, and the port's limits on incoming messages.
 #[derive(Debug, Clone)]
 pub struct SitePort {
-    /// The port empties this channel on the actors' thread, so it holds only a few reads.
+    /// The events for the port. The channel is unbounded, but the port empties it on the actors'
+    /// thread, so it holds only the events of a few socket reads.
     pub events: mpsc::UnboundedSender<SiteEvent>,
     /// The budget for the messages that are arriving.
     pub budget: ResponseBudget,
     /// The size of the largest request or response.
     pub relay_max_bytes: usize,
-    /// A response up to this size is taken even beyond the budget, because a dropped one leaves its
-    /// writes in doubt.
+    /// A response up to this size is accepted even beyond the budget, because dropping it would
+    /// leave the outcome of its writes unknown.
     pub assured_response_bytes: usize,
     /// The size of the largest script.
     pub script_max_bytes: usize,
@@ -156,7 +160,7 @@ pub enum SiteEvent {
     PeerLinked(Arc<RelayChannel>, Zone),
     /// A peer has ended its connection in a planned stop.
     PeerStopped(Address),
-    /// The port must run commands, and respond.
+    /// A peer has relayed commands. The port must run them, and respond.
     CommandsRelayed(RelayedCommands),
     /// A peer has sent a script.
     ScriptShared(RelayMessage),
@@ -164,13 +168,16 @@ pub enum SiteEvent {
     ScriptsFlushed,
     /// A peer has published a message. It is empty if it was too large.
     MessagePublished(Arc<RelayChannel>, RelayId, Bytes),
-    /// A peer has sent a step of a blocked command.
+    /// A peer has sent a message about a blocked command, such as BLPOP.
     WaiterSignalled(Address, WaiterMessage),
-    /// A peer has sent the writes that their site has made in place of another.
+    /// A peer of this site has reported the writes that the site has made while standing in for
+    /// another site.
     StandInsShared(Clock),
-    /// A peer's request for a handover is due. The port must respond with its history.
+    /// This node is ready to hand a scope over to the peer that asked for it. The port must respond
+    /// with its causal history.
     HomeReleased(Arc<RelayChannel>, RelayId, Scope),
-    /// A peer has handed over. That counts once the port has adopted its history, and replies.
+    /// A peer has handed a scope over, and sent its causal history. The handover is complete once
+    /// the port has adopted that history and replied.
     HistoryReceived(Scope, RelayedHistory, Reply<()>),
 }
 
@@ -183,7 +190,7 @@ pub struct RelayedCommands {
     pub id: RelayId,
     /// The head and the commands.
     pub message: RelayMessage,
-    /// A pause after this time ends the commands.
+    /// When the request arrived. The commands are dropped if the process is paused after this time.
     pub received_at: Millis,
     /// True if the peer is the commands' home, and this node an owner of their keys.
     pub is_delegated: bool,

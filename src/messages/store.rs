@@ -69,7 +69,7 @@ pub struct ApplyLocalWrite {
     pub write: Write,
     /// The outcome, if the check of the write has decided it.
     pub outcome: Option<KeyOutcome>,
-    /// The room that `Causality` has reserved for the write.
+    /// The space in the store that `Causality` has reserved for the write.
     pub reserved_bytes: u64,
     /// True if an earlier write of its span already counts towards the mailbox's limit.
     pub continues_span: bool,
@@ -77,7 +77,8 @@ pub struct ApplyLocalWrite {
     pub reply: ClientReply,
 }
 
-/// Tells the journal of spans whose writes come directly before or after this message.
+/// Tells the store's journal of recent writes where spans begin and end, so that a snapshot read
+/// sees each span whole. The spans' writes come directly before or after this message.
 #[derive(Debug)]
 pub struct RecordSpans(pub Vec<SpanBounds>);
 
@@ -86,7 +87,7 @@ pub struct RecordSpans(pub Vec<SpanBounds>);
 pub struct ReadKey {
     /// The key to look up.
     pub key: Key,
-    /// The query whose answer replaces the value, if any.
+    /// If set, the response has the answer to this query instead of the key's value.
     pub query: Option<Arc<KeyQuery>>,
     /// The time of the request. A value that expires at or before this time counts as absent.
     pub now: Timestamp,
@@ -108,18 +109,20 @@ pub struct WriteChecked {
     pub verdict: Result<WritePlan, KeyResult>,
 }
 
-/// Reads a part of a snapshot: the current versions, or the changes to an earlier part. `Store`
-/// refuses a page until it has built its sorted index of the keys for the first time.
+/// Reads this shard's part of a snapshot: the current versions, or the changes since an earlier
+/// part. `Store` refuses to list a page of keys until it has built its sorted index for the first
+/// time.
 #[derive(Debug)]
 pub struct ReadPart {
     /// The keys to read, and the replica's state.
     pub read: Box<AdmittedQuery>,
-    /// Delivers the part. Its admission has the time and the stable watermark.
+    /// Delivers the part. Its `admitted` field also supplies the time of the read and the stable
+    /// watermark.
     pub reply: ClientReply,
 }
 
-/// Opens a feed for a watch whose cursor `Causality` has admitted. `Store` drops the feed unless a
-/// [`PollFeeds`] wants it within ten seconds.
+/// Opens a feed (one shard's stream of changes) for a watch whose cursor `Causality` has admitted.
+/// `Store` drops the feed unless a [`PollFeeds`] wants it within ten seconds.
 #[derive(Debug)]
 pub struct OpenFeed {
     /// The keys to follow.
@@ -142,14 +145,15 @@ pub struct PollFeeds {
     pub reply: Reply<PollResponse>,
 }
 
-/// Service → `Store`: asks for the next write or repair that changes each of some keys.
+/// Service → `Store`: asks to be notified when a write or a repair next changes any of the given
+/// keys.
 #[derive(Debug)]
 pub struct AwaitChanges {
     /// The keys. Each is reported once, however often it was asked for.
     pub keys: Vec<Key>,
     /// Keys of earlier requests that are of no further interest.
     pub dropped: Vec<Key>,
-    /// Receives each key after its change, also those of earlier requests.
+    /// Receives each awaited key once it has changed, including the keys of earlier requests.
     pub changes: mpsc::UnboundedSender<Key>,
 }
 
@@ -164,16 +168,18 @@ pub struct FindKeys {
 }
 
 /// Service → `Store`: asks for the [contributors](crate::core::store::Store::contributors) of a
-/// key. The answer is a hint, which waits for no dependency.
+/// key: the members that have written its counts or list elements. The answer is a hint, which
+/// waits for no dependency.
 #[derive(Debug)]
 pub struct ReadContributors {
     /// The key.
     pub key: Key,
-    /// Receives no member if this node does not store the key.
+    /// Receives the members. The set is empty if this node does not store the key.
     pub reply: Reply<BTreeSet<Member>>,
 }
 
-/// Service → `Store`: returns the [stamp](crate::core::store::WatchStamps) of a key.
+/// Service → `Store`: returns the [stamp](crate::core::store::WatchStamps) of a key: a number that
+/// a Redis WATCH gives the key, and that any change of the key removes.
 #[derive(Debug)]
 pub struct ReadWatchStamp {
     /// The key.
@@ -184,7 +190,8 @@ pub struct ReadWatchStamp {
     pub reply: Reply<Option<u64>>,
 }
 
-/// Service → `Store`: asks how keys are stored. The answer takes one step's budget.
+/// Service → `Store`: asks how keys are stored. `Store` does at most one step's worth of work for
+/// the answer.
 #[derive(Debug)]
 pub struct Examine {
     /// The question.
@@ -197,7 +204,8 @@ pub struct Examine {
     pub reply: Reply<Examined>,
 }
 
-/// Service → `Store`: evicts ahead of a reshard. The request lapses unless it is repeated.
+/// Service → `Store`: evicts cached keys before a reshard that unites shards. The request lapses
+/// unless it is repeated.
 #[derive(Debug)]
 pub struct ShrinkCache {
     /// The part of its limit that the store may fill.
@@ -211,7 +219,8 @@ pub struct ShrinkCache {
 pub struct AdvanceFeeds {
     /// The replica's progress.
     pub progress: FeedProgress,
-    /// The node's monotonic time, by which the record of recent deletes and the journal age.
+    /// The node's monotonic time. `Store` uses it to drop old entries from the record of recent
+    /// deletes and from the journal.
     pub uptime: Millis,
 }
 
@@ -226,13 +235,14 @@ pub struct ReadPage {
     pub merge_mark: Timestamp,
     /// The page size that the peer wants; `None` for the default.
     pub page_bytes: Option<usize>,
-    /// The cells that the page may leave to fragments.
+    /// Which cells of a large key the page may omit, for the peer to fetch later in fragments.
     pub paging: Paging,
     /// Delivers the page to the peer.
     pub reply: Reply<RepairResponse>,
 }
 
-/// Reads further cells of an open page.
+/// Reads the next fragment of an open page: a repair page whose large keys are sent in several
+/// responses.
 #[derive(Debug)]
 pub struct ReadFragment {
     /// The page, the key, and the position in it.
@@ -243,7 +253,8 @@ pub struct ReadFragment {
     pub reply: Reply<RepairResponse>,
 }
 
-/// Prepares the large keys of an open page, which a later [`ApplyPage`] makes visible.
+/// Stages the cells of large keys that a repair fetches in fragments. They stay invisible until a
+/// later [`ApplyPage`].
 #[derive(Debug)]
 pub struct StageCells(pub Box<StagingStep>);
 
@@ -261,7 +272,7 @@ pub struct ReadSnapshot {
     pub slots: SlotSet,
     /// Values that expire at or before this time are omitted.
     pub now: Timestamp,
-    /// The writes that all of the slots have.
+    /// The set of writes that the replica has applied in all of `slots`.
     pub coverage: Dependencies,
     /// Receives the snapshot and `coverage`.
     pub reply: Reply<(StoreSnapshot, Dependencies)>,
@@ -291,8 +302,9 @@ pub struct ReleaseSlots {
 }
 
 /// Computes a hash of the stored values and sends it to `Causality` as
-/// [`DigestComputed`](super::causality::DigestComputed). If a new cutoff takes more than one step,
-/// `Store` sends nothing, because writes may come in between. `Causality` asks again at each tick.
+/// [`DigestComputed`](super::causality::DigestComputed). If moving the hash to a new cutoff time
+/// takes more than one step, `Store` sends nothing, because writes may come in between. `Causality`
+/// asks again at each tick.
 #[derive(Debug)]
 pub struct ComputeDigest {
     /// Identifies the state to hash. It holds a hash of the replica's current vector clocks, and a
@@ -313,12 +325,12 @@ pub struct Persist {
     pub checkpoint: ReplicaCheckpoint,
     /// True if the data must be synced to the disk before the responses are sent.
     pub sync: bool,
-    /// Asks for a sync in the background instead, and is signalled once that has succeeded. It is
-    /// dropped if the disk defers the sync.
+    /// If set, `Store` syncs in the background, without delaying the responses, and signals this
+    /// channel once the sync has succeeded. The channel is dropped if the disk defers the sync.
     pub synced: Option<Reply<()>>,
 }
 
-/// `Causality` → `Store`: continues the report of the recovered checkpoint. It precedes the first
-/// [`Persist`].
+/// `Causality` → `Store`: after a restart, restores the report of dropped tombstones from the
+/// recovered checkpoint. The message precedes the first [`Persist`].
 #[derive(Debug)]
 pub struct RestoreDropped(pub DroppedTombstones);

@@ -66,8 +66,9 @@ pub fn measure<T>(began: Instant, turn: impl FnOnce() -> T) -> (T, &'static str,
     (result, longest, ended)
 }
 
-/// Ends when the thread has polled its sockets, and `ms` have passed. It is a task of its own,
-/// because a message to the actor would end a yield within the actor's task early.
+/// Waits until the thread has polled its sockets and `ms` milliseconds have passed. The wait runs
+/// in a separate task, because a message to the actor would end a yield within the actor's task
+/// early.
 pub(crate) async fn pause(ms: u64) {
     let task = actix_rt::spawn(async move {
         if ms == 0 {

@@ -24,7 +24,8 @@ pub enum TapEvent<'a> {
     Read(Option<&'a Key>, WallTime),
     /// A repair has evicted a key, without a write.
     LateEviction(&'a LateEviction),
-    /// A part of this key that had ended at this time was collected. The event may be repeated.
+    /// Garbage collection has removed a tombstone of this key, which dates from this time. The
+    /// event may be repeated.
     Collected(&'a Key, Timestamp),
 }
 

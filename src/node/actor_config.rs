@@ -75,7 +75,8 @@ const PENDING_MAX_MS: u64 = 3_000;
 /// Values of this many bytes may always wait for the disk, however small the limit on bodies is.
 const DISK_BACKLOG_MIN_BYTES: usize = 16 << 20;
 
-/// With a smaller budget, a repair would take a round trip for every few keys.
+/// The lower bound of `page_removals_max`. With a smaller value, a repair would take a round trip
+/// for every few keys.
 const PAGE_REMOVALS_MIN: u64 = 32;
 
 pub(super) fn causality_config(settings: &Settings, may_found: bool) -> CausalityConfig {
@@ -115,7 +116,8 @@ pub(super) fn causality_config(settings: &Settings, may_found: bool) -> Causalit
 /// it may serve itself.
 const FEEDS_PER_WATCHER: usize = 8;
 
-/// A due key takes about 90 bytes, so those of all feeds take up to a quarter of the store limit.
+/// The bytes of the store limit for each due key (a changed key that a feed has yet to report). A
+/// due key takes about 90 bytes, so all feeds together use up to a quarter of the store limit.
 const STORE_BYTES_PER_DUE_KEY: u64 = 360;
 const DUE_KEYS_IN_ALL_MIN: usize = 100_000;
 
@@ -137,8 +139,9 @@ pub(super) fn peer_message_max(settings: &Settings) -> usize {
 }
 
 /// Returns the size limit for a page of a repair, or for a large write. Before protocol 10, a page
-/// has whole keys, and only the store's limit bounds the tombstones of one key. A message takes up
-/// to three times their memory. A touch adds a copy of the value to its patch.
+/// has whole keys, and only the store's limit bounds the tombstones of one key. In a message,
+/// tombstones take up to three times as many bytes as in memory. A touch (a change of the TTL) adds
+/// a copy of the value to its patch.
 pub(super) fn repair_response_max(settings: &Settings) -> usize {
     let store = usize::try_from(settings.limits.store_max_bytes).unwrap_or(usize::MAX);
     (store.saturating_mul(3)).saturating_add(2 * peer_message_max(settings))

@@ -10,10 +10,11 @@ use crate::messages::mailbox::Edge;
 use crate::metrics::anonymous_memory;
 use crate::service::NodeHandle;
 
-/// The log repeats a measure no sooner than this.
+/// The minimum time between two warnings about memory pressure, unless the pressure rises.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Runs for as long as the node does. Returns at once if the system reports no resident memory.
+/// Measures the memory periodically, for as long as the node runs. Returns at once if the system
+/// reports no resident memory.
 pub(super) async fn run(
     limit: u64,
     store_ceiling: u64,

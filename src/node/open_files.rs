@@ -27,11 +27,12 @@ const SPARE_LINK_FILES: usize = 512;
 /// The connections for repairs and for fetching large writes.
 const REPAIR_CALLS: usize = 512;
 
-/// With a Redis port, the number of connections for forwarding that come before those of further
-/// clients.
+/// With a Redis port, the maximum number of connections that are set aside for forwarding before
+/// clients get their share.
 const REDIS_FORWARDS: usize = 1_024;
 
-/// The least that the shares need in all. Six shares are rounded up to 1.
+/// The minimum number of descriptors for all kinds of connection together. Each of the six kinds
+/// gets a share of at least 1.
 const SHARED_FILES_MIN: usize = 16;
 const SHARES: usize = 6;
 

@@ -23,7 +23,8 @@ use crate::transport::http::{DIRECTORY_HEADER, HEALTH_BODY};
 /// node exists, because it cannot tell a silent node from a broken network.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// A probe reads no more of a response. The digest of a large cluster is the longest.
+/// The most bytes of a response that a probe reads. The longest response is the digest of a large
+/// cluster.
 const RESPONSE_MAX_BYTES: u64 = 64 << 20;
 
 /// True if another node responds at `address`, which should lead to this node's `listener`.

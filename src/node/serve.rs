@@ -46,13 +46,14 @@ use crate::transport::stream::Stream;
 /// How long a shutdown waits for the HTTP server to finish sending its responses.
 const LAST_RESPONSES: Duration = Duration::from_millis(300);
 
-/// An owner refuses forwarded calls for this long after its goodbye, and for a round trip. A write
-/// whose call met the closing port instead would have an unknown outcome.
+/// After its goodbye, a node keeps its port open for this long plus a round trip, and refuses
+/// forwarded calls. A write whose call met the closing port instead would have an unknown outcome.
 const PEER_NOTICE: Duration = Duration::from_millis(100);
 const ROUND_TRIP_MAX_MS: u64 = 500;
 
-/// A node of a site fails its probes for this long after it has closed its Redis port. A balancer
-/// then marks it down while it has no connection, and not after a quick restart has brought some.
+/// A node with a site keeps failing health probes for this long after closing its Redis port. A
+/// load balancer then marks it down while it has no connections, and not after a quick restart has
+/// brought new ones.
 const BALANCER_NOTICE: Duration = Duration::from_millis(600);
 
 /// The number of client timeouts for which a Redis client may send a pipeline before it reads a
@@ -99,9 +100,9 @@ pub enum ServeError {
 }
 
 /// Runs one node in the current `actix_rt::System` until `stop` resolves, then shuts it down
-/// gracefully. `memory` is the number of bytes that the process may use, if that is known.
-/// After a stop's wait for scripts and writes, which takes up to 30 s, `finishing_scripts` gets the
-/// time that its other steps have taken so far.
+/// gracefully. `memory` is the number of bytes that the process may use, if that is known. A
+/// shutdown waits up to 30 s for Redis scripts and writes. After that wait, `finishing_scripts`
+/// receives the time that the shutdown has spent on its other steps so far.
 ///
 /// A stop before the data directory is loaded returns at once. The caller must then end the
 /// process, which interrupts the loading as safely as a crash would.

@@ -1,5 +1,5 @@
-//! Wires the `Site` actor. The Redis port needs its address before the node's other actors exist,
-//! and the actor needs the port's budget, so it starts last.
+//! Wires the `Site` actor. Its address is created first, because the Redis port needs it before the
+//! node's other actors exist. The actor starts last, because it needs the port's response budget.
 
 use std::sync::Arc;
 
@@ -66,7 +66,7 @@ impl PendingSite {
         self.handle.clone()
     }
 
-    /// Starts the actor between `node` and the `port` that has its handle.
+    /// Starts the actor, and connects it to the other actors of `node` and to the Redis `port`.
     pub(super) fn start(self, node: &Node, port: &Arc<Port>, router: Router) {
         let Some((inputs, port)) = node.site_inputs.take().zip(port.join_site(router)) else {
             return;
@@ -98,7 +98,7 @@ fn member(settings: &Settings) -> Option<SiteMember> {
     let host = address.rsplit_once(':')?.0.trim_matches(['[', ']']);
     let own_endpoint = (host.to_owned(), settings.redis_port?);
     let endpoint = settings.redis_announce.clone().unwrap_or(own_endpoint);
-    // Where NAT changes one port, the other is unknown.
+    // If NAT maps the Redis port to another number, the Sentinel port's public number is unknown.
     let keeps_ports = Some(endpoint.1) == settings.redis_port;
     Some(SiteMember {
         site: settings.redis_site.clone()?,

@@ -1,4 +1,5 @@
-//! Runs the actors, records the CPU time of their turns, and warns of slow ones.
+//! Runs the actors, records the CPU time of their turns, and warns of slow ones. A turn lasts from
+//! when an actor gets the thread until it gives it back.
 
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -81,7 +82,7 @@ impl TurnTimer {
         }
     }
 
-    /// Returns the time of the turn.
+    /// Returns the CPU time of the turn that started at `began`, to within `PRECISION`.
     fn end(&self, began: Instant, now: Instant, cpu_time: impl FnOnce() -> Duration) -> Duration {
         let elapsed = now.saturating_duration_since(began);
         if elapsed <= PRECISION {

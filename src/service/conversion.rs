@@ -1,4 +1,5 @@
-//! Converts strings and writes long answers without holding up the actors (ADR 46).
+//! Converts Redis strings between their raw and JSON forms, and builds long answers to queries,
+//! without holding up the actors (ADR 46).
 //!
 //! Connections may share the actors' thread, so large values are converted on another. Only a few
 //! conversions run at a time, which bounds the memory of results that no budget counts yet.

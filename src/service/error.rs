@@ -20,7 +20,7 @@ pub enum ServiceError {
     /// The owner of the key, or this node, has refused the request.
     #[error(transparent)]
     Refused(#[from] ClientRefusal),
-    /// A batch read has used up its rounds.
+    /// A batch read found no consistent snapshot within its maximum number of rounds.
     #[error("the keys change too quickly for a snapshot")]
     NoSnapshot,
     /// These owners run a release that lacks the operation, and no other owner can execute it.
@@ -67,7 +67,7 @@ pub enum ServiceError {
     /// A concurrent reshard to a different number of shards took effect instead of this one.
     #[error("another reshard superseded this one")]
     ReshardSuperseded,
-    /// This node's site may not stand in for another. Nothing was changed.
+    /// This node's site may not take over the queues of another site. Nothing was changed.
     #[error(transparent)]
     TakeoverRefused(#[from] TakeoverRefusal),
 }

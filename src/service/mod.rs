@@ -20,8 +20,9 @@
 //! | `writes` | batches across shards; a shared wait for the disk |
 //! | `operator` | view changes, resharding, the status and exports |
 //! | `router` | [`Router`]: the entry point for clients' requests |
-//! | `node_session` | one causal client for all callers of the Redis port |
+//! | `node_session` | one causal session for all clients of the Redis port |
 //! | [`site`] | the Redis port's access to the `Site` actor |
+//! | `succession` | a planned stop's wait until another owner has this node's writes |
 //! | [`peer`] | inbound calls from other nodes |
 
 pub(crate) mod conversion;

@@ -1,4 +1,4 @@
-//! Any thread's access to the `Site` actor.
+//! Lets any thread read the `Site` actor's view and send it messages.
 
 use std::time::Duration;
 
@@ -22,8 +22,8 @@ use crate::time::Uptime;
 /// A take-over waits this long for the other nodes of its site to confirm it.
 const SHARING_TIME: Duration = Duration::from_secs(3);
 
-/// Reads the actor's view, and sends its messages. Each connection has at most one of those under
-/// way, which bounds the mailbox.
+/// A handle that reads the `Site` actor's view and sends messages to it. Each connection has at
+/// most one message in flight, which bounds the mailbox.
 #[derive(Debug, Clone)]
 pub struct SiteHandle {
     pub(crate) view: SharedValue<SiteView>,
@@ -36,7 +36,8 @@ pub struct SiteHandle {
 
 impl SiteHandle {
     pub(crate) fn read<T>(&self, query: impl FnOnce(&SiteView, Millis) -> T) -> T {
-        // With the time read first, a thread that was held up takes no old view for a pause.
+        // The time is read before the view. Otherwise a thread that was delayed between the two
+        // reads would mistake its old view for a pause of the process.
         let now = self.uptime.now();
         query(&self.view.get(), now)
     }
@@ -48,14 +49,14 @@ impl SiteHandle {
             .await;
     }
 
-    /// See [`AvoidHome`].
+    /// Stops sending plain commands to `home` for a while; see [`AvoidHome`].
     pub(crate) async fn avoid(&self, scope: Scope, home: Address) {
         let (reply, done) = oneshot::channel();
         self.avoid_home.tell(AvoidHome { scope, home, reply });
         let _ = done.await;
     }
 
-    /// See [`LeaveSite`].
+    /// Makes this node stop being a home, and waits for the handover; see [`LeaveSite`].
     pub(crate) async fn leave(&self) {
         let (reply, done) = oneshot::channel();
         self.leave_site.tell(LeaveSite { reply });
@@ -63,8 +64,9 @@ impl SiteHandle {
     }
 }
 
-/// Lets the node's site stand in for the queues of `lost`, and returns that site's name. The other
-/// nodes of the site then know of it, so it survives a restart of this one.
+/// Lets this node's site take over the queues of the site `lost`, and returns the name of this
+/// node's site. Waits up to `SHARING_TIME` for the site's other nodes to learn of the take-over,
+/// which then survives a restart of this node.
 pub(crate) async fn take_over(
     site: Option<&SiteHandle>,
     lost: &Zone,
@@ -77,7 +79,7 @@ pub(crate) async fn take_over(
     let is_shared = handle.until(|view, _| view.homes.are_takeovers_shared());
     let _ = timeout(SHARING_TIME, is_shared).await;
     handle.read(|view, _| {
-        // Another node of the site ends it if that one has a link.
+        // Another node of this site ends the take-over if it still has a link to the lost site.
         if view.homes.taken_over().all(|it| it != lost) {
             return Err(TakeoverRefusal::WithinReach(lost.clone()).into());
         }

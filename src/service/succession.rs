@@ -15,28 +15,29 @@ use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::Member;
 use crate::messages::causality::ClusterCondition;
 
-/// An owner that gets the latest writes within this time and a round trip is not far behind.
-/// Commands then wait for its last writes without an error.
+/// An owner counts as nearly up to date if it gets this node's latest writes within this time plus
+/// a round trip. After the stop, commands can then wait for the remaining writes without failing.
 const LAG_MAX: Duration = Duration::from_secs(1);
 
-/// After a heal, the links come up within this time.
+/// After a partition has healed, the links come up within this time.
 const REDIAL_TIME: Duration = Duration::from_secs(3);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The passing on of a stopping node's writes.
+/// The part of a planned stop that waits for another owner to get this node's writes.
 #[derive(Debug)]
 pub struct Succession {
     node: NodeHandle,
     site: SiteHandle,
-    /// The end of the wait for a link to another owner. It is `None` once there has been one, so a
-    /// short break of that link ends no wait.
+    /// When the stop gives up waiting for a link to another owner. `None` once such a link has been
+    /// seen, so that a short break of the link does not end the wait.
     redial_deadline: Cell<Option<Instant>>,
     deadline: Instant,
 }
 
 impl Succession {
-    /// Beyond the `deadline`, the stop counts as a crash.
+    /// Prepares the waits, which all end at `deadline`. If no other owner has the writes by then,
+    /// the stop counts as a crash.
     pub(crate) fn new(node: NodeHandle, site: SiteHandle, deadline: Instant) -> Self {
         Self {
             node,
@@ -69,7 +70,8 @@ impl Succession {
         }
     }
 
-    /// Returns false if the writes up to `time` cannot be passed on, or need not be.
+    /// Waits until another owner has this node's writes up to `time`. Returns false if they cannot
+    /// be passed on, or need not be because all linked peers are stopping too.
     async fn await_writes(&self, time: Timestamp) -> bool {
         let passed_on = self
             .node

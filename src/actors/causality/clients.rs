@@ -48,7 +48,7 @@ impl Causality {
             .set(as_gauge(self.gate.waiting_patches()));
     }
 
-    /// Returns the number of messages that both `Store` and `Broadcaster` still take.
+    /// Returns the number of further messages for which both `Store` and `Broadcaster` have room.
     pub(super) fn mailbox_room(&self) -> usize {
         let edges = &self.parts.edges;
         edges.apply_local_write.room().min(edges.push_write.room())

@@ -1,8 +1,9 @@
 //! The only ways in which events reach the replica.
 //!
-//! An open span holds most events back until it ends. Code that ran directly after passing an event
-//! could therefore find the replica unchanged. No handler can make that mistake, because none can
-//! pass an event: it returns a [`ReplicaInput`], and states any later work in that.
+//! While a span is open, most events are held back until it ends. Code that ran directly after
+//! passing an event could therefore find the replica unchanged. To rule out that mistake, a handler
+//! cannot pass an event itself. It returns a [`ReplicaInput`], which holds the event and any work
+//! that must follow it.
 
 use std::fmt;
 use std::time::Duration;
@@ -21,7 +22,8 @@ pub(super) trait ReplicaMessage: Send + 'static {
     fn into_input(self, causality: &mut Causality) -> ReplicaInput;
 }
 
-/// An event for the replica, and the work that relies on it. The default has neither.
+/// An event for the replica, and the work to run once the replica has processed it. The default
+/// value has neither.
 #[derive(Default)]
 #[must_use]
 pub(super) struct ReplicaInput {
@@ -37,7 +39,7 @@ impl ReplicaInput {
         }
     }
 
-    /// Makes the event only once the replica has processed all earlier ones.
+    /// Calls `make` to create the event only once the replica has processed all earlier events.
     pub(super) fn deferred(make: impl FnOnce(&mut Causality) -> Event + 'static) -> Self {
         Self {
             event: None,
@@ -60,7 +62,8 @@ impl ReplicaInput {
 
 type Work = dyn FnOnce(&mut Causality) -> Option<Event>;
 
-/// Work that waits until the replica has processed all earlier events. It may return another.
+/// Work that runs once the replica has processed all earlier events. It may return a further event
+/// for the replica.
 pub(super) struct Sequel(Box<Work>);
 
 impl fmt::Debug for Sequel {
@@ -69,7 +72,8 @@ impl fmt::Debug for Sequel {
     }
 }
 
-/// The events that no span holds back. The replica has processed one when its sender goes on.
+/// The events that an open span never holds back. The replica has processed such an event by the
+/// time `notify_replica` returns.
 pub(super) enum ImmediateEvent {
     GateNotified(Continuation<ReplyChannels>),
     LevelRaised,
@@ -156,7 +160,8 @@ impl Causality {
         }
     }
 
-    /// Has the replica process an event, and performs all effects. An open span defers that.
+    /// Has the replica process an event, and performs all effects. An open span may hold the event
+    /// back until the span ends.
     fn pass_to_replica(&mut self, event: Event, ctx: &mut Context<Self>) {
         let Some(event) = self.spans.hold_event(event) else {
             return;

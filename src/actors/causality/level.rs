@@ -1,4 +1,5 @@
-//! Handles an operator's request for a level, and reports the level.
+//! Handles an operator's request to raise the cluster's level (the set of write kinds in use), and
+//! reports the level in the log and the metrics.
 
 use super::Causality;
 use super::inputs::{ReplicaInput, ReplicaMessage};

@@ -28,7 +28,7 @@ impl Causality {
         self.update_buffer_gauges();
     }
 
-    /// Logs each new loss of data, and updates the age of all.
+    /// Logs each new loss of data, and updates the gauge that shows the age of each shard's loss.
     fn report_data_losses(&mut self, losses: BTreeMap<ShardId, ShardLoss>) {
         let gauge = &self.parts.metrics.data_loss_age;
         let known = &self.reported.data_losses;
@@ -107,8 +107,8 @@ impl Causality {
         );
     }
 
-    /// Updates the gauges that show how far this node is with its copy, and logs each silent member
-    /// for which the copy or a pending shard map begins to wait.
+    /// Updates the gauges that show how many of its assigned slots this node has yet to copy. Logs
+    /// each unresponsive member for which that copy, or a pending shard map, has begun to wait.
     pub(super) fn update_copy_gauges(&mut self) {
         let metrics = &self.parts.metrics;
         let replica = &self.replica;

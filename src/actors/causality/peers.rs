@@ -11,7 +11,8 @@ use crate::messages::causality::{DeliverBatch, PeerReported};
 use crate::messages::peers::{LinkChanged, PushesDelayed};
 use crate::metrics::as_gauge;
 
-/// The facts that the log or the metrics already have.
+/// The facts that the actor has already logged or exported as metrics. It compares the current
+/// state with them to report only changes.
 #[derive(Debug, Default)]
 pub(super) struct Reported {
     /// The peers that have applied the same writes as this node but hold different values.
@@ -54,7 +55,8 @@ impl ReplicaMessage for DeliverBatch {
 impl ReplicaMessage for LinkChanged {
     fn into_input(self, causality: &mut Causality) -> ReplicaInput {
         let peer = Member::new(self.peer);
-        // A peer's series are dropped when its link stops.
+        // A peer's time series are dropped when its link stops, so the recorded maximum must be
+        // reset too.
         causality.reported.clock_ahead_ms.remove(&peer);
         ReplicaInput::of(ReplicaEvent::LinkChanged(peer, self.status))
     }

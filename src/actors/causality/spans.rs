@@ -1,4 +1,6 @@
-//! Opens groups, and releases the work that their span has kept back.
+//! Opens groups (Redis transactions, scripts and commands of several writes), and manages the span
+//! in which they write atomically (protocol §29). An open span holds back pushes and the replica's
+//! events; this module releases them when the span ends.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -69,7 +71,8 @@ impl Causality {
         self.publish_long_spans();
     }
 
-    /// Returns a request unless it must wait for the end of the open span.
+    /// Returns the request if it may run now. If it must wait for the end of the open span, queues
+    /// or refuses it, and returns `None`.
     pub(super) fn hold_for_span(
         &mut self,
         request: ClientRequest,
@@ -149,7 +152,8 @@ impl Causality {
         let _ = group.reply.send(opened);
     }
 
-    /// Returns `None` if the node owns no shard.
+    /// Adds a group to the open span, and begins a span if none is open. Returns `None` if the node
+    /// owns no shard.
     fn join_span(&mut self, size: SpanSize, now_us: u64) -> Option<SpanPlace> {
         let range = self.replica.writer()?.range;
         if !self.spans.is_open() {
@@ -166,7 +170,8 @@ impl Causality {
         Some(SpanPlace(handle.clone()))
     }
 
-    /// One timer serves all spans that begin before it fires.
+    /// Keeps a timer running while a span is open. One timer serves all spans that begin before it
+    /// fires.
     fn keep_span_timer(&mut self, ctx: &mut Context<Self>) {
         if self.spans.is_open() && !std::mem::replace(&mut self.has_span_timer, true) {
             ctx.run_later(Duration::from_micros(TICK_US), |causality, ctx| {

@@ -1,4 +1,5 @@
-//! The calls that a link makes beside its connection: for repair pages, and for large writes.
+//! The HTTP calls that a link makes outside its persistent connection, to fetch repair pages and
+//! large writes.
 
 use std::time::Duration;
 
@@ -28,6 +29,7 @@ pub(super) struct PendingRepair {
     state: CallState,
 }
 
+/// The progress of the HTTP call for one repair.
 #[derive(Debug)]
 enum CallState {
     Running(SpawnHandle),
@@ -100,7 +102,8 @@ impl PeerLink {
         if !self.link.may_repair(sent_at) {
             return self.report_repair(request_id, Ok(None));
         }
-        // The verdict comes before the decoding, whose pause a slow node would take for an outage.
+        // The response is decoded only after the link has been checked for outages. Decoding blocks
+        // the thread, and a slow node would mistake that pause for an outage.
         let call = self.call(Call::Join, &fetch.request, |bytes| Ok(bytes.clone()));
         let call = call.into_actor(self);
         let call = ctx.spawn(call.map(move |response, actor, ctx| {
@@ -128,8 +131,8 @@ impl PeerLink {
         self.pending_repairs.insert(request_id, repair);
     }
 
-    /// Reports the repairs that have ended. That includes those which an outage has made unusable,
-    /// so that `Causality` can ask another peer without waiting for their timeouts.
+    /// Reports the repairs that have ended. A repair that an outage has made unusable counts as
+    /// ended, so that `Causality` can ask another peer without waiting for the timeout.
     pub(super) fn review_repairs(&mut self, ctx: &mut Context<Self>) {
         let now = self.now();
         for (request_id, repair) in std::mem::take(&mut self.pending_repairs) {
@@ -181,8 +184,8 @@ impl PeerLink {
         });
     }
 
-    /// Counts the bytes of responses as signs of life. On a slow path they can fill a queue, in
-    /// which the peer's heartbeats then wait.
+    /// Counts the arrival of response bytes as a sign that the peer is alive. On a slow network
+    /// path, a response can fill a queue and so delay the peer's heartbeats.
     pub(super) fn count_call_progress(&mut self) {
         if let Some(at) = self.parts.transport.last_response_bytes(self.peer) {
             self.link.record_call_bytes(self.parts.uptime.at(at));

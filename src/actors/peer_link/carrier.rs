@@ -1,9 +1,10 @@
 //! Carries the bytes of one session, and moves them to a new connection without losing any.
 //!
-//! A session moves when the dialling node's first secret changes. Each end then writes only to the
-//! new connection, and begins it with the number of bytes that it wrote to the old one. Each end
-//! reads the old connection up to the other's number, and continues with the new one. The session
-//! does not notice the move, so no push is lost and the link stays steady.
+//! A session moves when the first entry in the dialling node's list of cluster secrets changes.
+//! Each end then writes only to the new connection, and begins it with the number of bytes that it
+//! wrote to the old one. Each end reads the old connection up to the other's number, and continues
+//! with the new one. The session does not notice the move, so no push is lost and the link stays
+//! steady.
 
 use std::io;
 use std::pin::Pin;
@@ -22,7 +23,7 @@ pub(super) struct Carrier {
     has_dialled: bool,
 }
 
-/// A connection, with the numbers of the session's bytes that it has carried.
+/// A connection, with counts of the session's bytes that were read from it and written to it.
 #[derive(Debug)]
 struct CountedStream {
     stream: Box<dyn LinkStream>,
@@ -31,7 +32,7 @@ struct CountedStream {
     is_flushed: bool,
 }
 
-/// A move in progress.
+/// The state of a session's move from an old connection to a new one.
 #[derive(Debug)]
 struct Handover {
     old: CountedStream,
@@ -39,7 +40,7 @@ struct Handover {
     unsent: Vec<u8>,
     /// The number of bytes that the peer wrote to the old connection, big-endian.
     peer_total: [u8; 8],
-    /// The part of `peer_total` that has arrived.
+    /// The number of bytes of `peer_total` that have arrived.
     peer_total_length: usize,
 }
 
@@ -47,7 +48,8 @@ impl Carrier {
     /// Begins with the connection of a new session. `has_dialled` is true if this node opened it.
     pub(super) fn new(stream: Box<dyn LinkStream>, has_dialled: bool) -> Self {
         let mut current = CountedStream::new(stream);
-        // The dialling node's session writes the confirmation, but the handshake has read it.
+        // The dialling node counts the confirmation byte as written by its session. The other node
+        // has read that byte during the handshake, so its count starts at 1.
         current.read = u64::from(!has_dialled);
         Self {
             current,
@@ -61,7 +63,8 @@ impl Carrier {
         self.can_move(true) && self.current.stream.is_outdated()
     }
 
-    /// True if the session can move to a connection that this node has, or has not, dialled.
+    /// True if the session can move to a new connection; `has_dialled` says whether this node
+    /// opened it. The same node must have opened both connections, and no move may be in progress.
     pub(super) fn can_move(&self, has_dialled: bool) -> bool {
         self.has_dialled == has_dialled && self.handover.is_none()
     }
@@ -79,7 +82,8 @@ impl Carrier {
         }));
     }
 
-    /// Reads the next bytes of the session into the empty `buffer`. No bytes mean the end.
+    /// Reads the next bytes of the session into the empty `buffer`. If it stays empty, the stream
+    /// has ended.
     pub(super) fn poll_read(
         &mut self,
         context: &mut Context<'_>,
@@ -187,7 +191,7 @@ impl Handover {
         self.peer_total() == Some(self.old.read)
     }
 
-    /// Reads as much of the peer's number as has arrived on the `new` connection.
+    /// Reads as much of `peer_total` as has arrived on the `new` connection.
     fn read_peer_total(
         &mut self,
         new: &mut Box<dyn LinkStream>,
@@ -216,7 +220,8 @@ impl Handover {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let result = ready!(self.old.poll_read(context, buffer));
-        // The end of the old connection can overtake the number that shows it to be complete.
+        // The old connection can end before `peer_total` has arrived on the new one. Only that
+        // count shows whether bytes are missing, so the read waits for it.
         if buffer.filled().is_empty() && self.peer_total().is_none() {
             return Poll::Pending;
         }

@@ -56,12 +56,12 @@ pub(super) struct LinkConnection {
     pub(super) session: LinkSession,
     pub(super) carrier: Carrier,
     pub(super) forwards: PendingForwards,
-    /// `None` at a node without a site.
+    /// The channels for relayed Redis commands. `None` at a node without a site.
     pub(super) relay: Option<RelayChannels>,
     /// The responses to the peer's pushes that are still awaited, oldest first.
     responses: VecDeque<(Writer, oneshot::Receiver<PushResponse>)>,
     fetches: FuturesUnordered<LocalBoxFuture<'static, (WriteId, Option<Write>)>>,
-    /// Runs while the outbox holds writes back.
+    /// The timer that releases the writes which the outbox holds back. `None` while it holds none.
     hold: Option<Pin<Box<Sleep>>>,
 }
 

@@ -1,4 +1,5 @@
-//! Gets a link its connection: dials the peer, answers the peer's dial, and settles their race.
+//! Establishes a link's connection: dials the peer, answers the peer's dial, and picks one
+//! connection if both nodes dial at once.
 //!
 //! Both ends reach the same connection by three rules:
 //! 1. A completed handshake cancels all others, and replaces the current connection.
@@ -34,7 +35,8 @@ use crate::transport::{LinkStream, PeerTransport};
 /// The shortest time between two dials. It is just below the default heartbeat interval.
 const DIAL_GAP_MS: Millis = 200;
 
-/// The pause after a refusal of the secret. It doubles with each further one, up to the maximum.
+/// The pause in dialling after the peer has refused the cluster secret. It doubles with each
+/// further refusal, up to `PAUSE_MAX_MS`.
 const PAUSE_MIN_MS: Millis = 1_000;
 const PAUSE_MAX_MS: Millis = 4_000;
 
@@ -46,7 +48,7 @@ type Handshake = LocalBoxFuture<'static, Result<Established, ConnectFailure>>;
 pub(super) enum ConnectFailure {
     #[error("it runs an older release, with another protocol version")]
     OlderRelease,
-    /// The peer is known to be a causet node.
+    /// The peer is a causet node, but does not share this node's cluster secret.
     #[error(transparent)]
     OtherSecret(SecretMismatch),
     #[error(transparent)]
@@ -66,8 +68,8 @@ impl ConnectFailure {
         }
     }
 
-    /// Explains `error`. Some answers could also come from an unrelated server, so `is_node` may
-    /// have to ask it.
+    /// Classifies a failed handshake. An unrelated server could cause some of the same errors, so
+    /// in those cases `is_node` asks the peer whether it is a causet node.
     async fn diagnose(error: HandshakeError, is_node: impl AsyncFn() -> bool) -> Self {
         match error {
             HandshakeError::Secret(it) if it.identifies_node() || is_node().await => {

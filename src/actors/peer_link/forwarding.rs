@@ -91,7 +91,8 @@ impl Handler<Mail<ForwardOnLink>> for PeerLink {
             connection.forwards.replies.insert(id, reply);
             self.parts.metrics.link_forwards.inc();
         } else {
-            // A call could reach a peer that has said goodbye just as it closes its port.
+            // A peer that has said goodbye counts as not serving. An HTTP call could reach it just
+            // as it closes its port, which would leave the outcome unknown.
             let has_left = self.link.status(self.now()).contact == Contact::Left;
             let _ = reply.send(has_left.then_some(ForwardResponse::NotServing));
         }

@@ -9,7 +9,8 @@ use crate::core::link::session::LinkSession;
 use crate::core::wire::relay::RelayFrame;
 use crate::messages::peers::RelayOpened;
 
-/// The most unsent frames. Beyond them, the port's commands wait.
+/// The maximum number of frames that wait to be sent. While the queue is full, the Redis port's
+/// commands wait.
 const QUEUED_FRAMES_MAX: usize = 64;
 
 /// The link's ends of the channels in a [`RelayOpened`].
@@ -20,7 +21,8 @@ pub(super) struct RelayChannels {
 }
 
 impl RelayChannels {
-    /// Returns `None` if nothing receives from `port`.
+    /// Creates the channels for a new connection, and sends their other ends to `port`. Returns
+    /// `None` if `port` is closed, as at a node without a site.
     pub(super) fn open(peer: Address, port: &mpsc::UnboundedSender<RelayOpened>) -> Option<Self> {
         let (sender, outgoing) = mpsc::channel(QUEUED_FRAMES_MAX);
         let (incoming, receiver) = mpsc::unbounded_channel();
@@ -34,7 +36,7 @@ impl RelayChannels {
     }
 
     pub(super) fn deliver(&self, frame: RelayFrame) {
-        // The port ends before the links do.
+        // The send can fail, because the Redis port stops before the links do.
         let _ = self.incoming.send(frame);
     }
 

@@ -1,7 +1,8 @@
 //! Reports the state of one link: to the other actors, in the metrics, and in the log.
 //!
-//! A guest has no time series and its failures are not errors. Each probe of a forgotten node
-//! starts a guest link, which would otherwise raise an alarm about a node that is not a member.
+//! The link to a guest (a node that is not a member) has no time series, and its failures are not
+//! errors. Each probe of a forgotten node starts a guest link, which would otherwise raise an alarm
+//! about a node that is not a member.
 
 use prometheus::{Gauge, IntCounter, IntGauge};
 

@@ -22,7 +22,8 @@ impl PeerLink {
         if self.connection.is_none() {
             return Ok(());
         }
-        // A process that was paused must not take the bytes that have piled up for signs of life.
+        // Silence is checked before reading. After a pause of this process, the bytes that have
+        // piled up in the socket do not show that the peer is still alive.
         if self.link.state(self.now()) == LinkState::Broken {
             self.count_call_progress();
             if self.link.state(self.now()) == LinkState::Broken {
@@ -82,7 +83,7 @@ impl PeerLink {
             LinkEffect::Heartbeat(heartbeat) => {
                 self.reporter
                     .set_round_trip(self.link.round_trip().median_us());
-                // The next heartbeat replaces one that finds the mailbox full.
+                // If the mailbox is full, this heartbeat is dropped; the next one replaces it.
                 let _ = edges
                     .receive_heartbeat
                     .offer(ReceiveHeartbeat { heartbeat });

@@ -9,13 +9,15 @@ use crate::budget::{Charge, ResponseBudget};
 use crate::core::wire::relay::{Chunk, RelayId};
 use crate::messages::relay_channel::RelayMessage;
 
-/// A message without a further chunk for this long was given up by its sender.
+/// If no further chunk of a message arrives for this long, its sender is assumed to have given up,
+/// and the chunks are dropped.
 const STALL_TIME: Duration = Duration::from_secs(30);
 
 /// The budget had no room for a message, whose chunks were dropped.
 #[derive(Debug)]
 pub(super) struct Discarded;
 
+/// A message whose last chunk has not arrived yet.
 #[derive(Debug)]
 struct PartialMessage {
     bytes: Vec<u8>,
@@ -43,7 +45,8 @@ impl Assembly {
         }
     }
 
-    /// Returns a result for the last chunk of each message.
+    /// Adds a chunk to its message. After the last chunk, returns the whole message or
+    /// [`Discarded`]; before that, `None`.
     pub(super) fn add(&mut self, chunk: Chunk) -> Option<Result<RelayMessage, Discarded>> {
         let partial = match (chunk.offset, chunk.rest) {
             (0, 0) => {

@@ -18,6 +18,7 @@ use crate::messages::shared_value::SharedValue;
 use crate::messages::site::{RelayedCommands, SiteEvent, SitePort, SiteView};
 use crate::time::Uptime;
 
+/// An event on one connection that the `Site` actor must handle.
 #[derive(Debug)]
 pub(super) enum ConnectionEvent {
     Reported(Box<SiteReport>),
@@ -26,6 +27,7 @@ pub(super) enum ConnectionEvent {
     Ended,
 }
 
+/// The task that reads one connection's frames, reassembles its messages, and passes them on.
 pub(super) struct Connection {
     channel: Arc<RelayChannel>,
     actor: mpsc::UnboundedSender<(Arc<RelayChannel>, ConnectionEvent)>,
@@ -52,7 +54,8 @@ impl Connection {
     ) -> mpsc::UnboundedReceiver<(Arc<RelayChannel>, ConnectionEvent)> {
         let (actor, events) = mpsc::unbounded_channel();
         let port = &parts.port;
-        // A peer sends one script and one published message at a time, so each is assured its room.
+        // A peer sends one script and one published message at a time, so each is accepted even
+        // beyond the budget.
         let assured = |bytes| Assembly::new(&port.budget, bytes, bytes);
         let connection = Self {
             channel,
@@ -78,7 +81,8 @@ impl Connection {
     }
 
     async fn run(mut self, mut incoming: mpsc::UnboundedReceiver<RelayFrame>) {
-        // With a task of their own, the reports do not check the view at each frame.
+        // Reports are sent by a separate task, so that this loop need not check the view after each
+        // frame.
         let reports = actix_rt::spawn(send_reports(self.channel.clone(), self.view.clone()));
         let mut frames = Vec::new();
         while incoming.recv_many(&mut frames, usize::MAX).await > 0 {
@@ -176,7 +180,7 @@ impl Connection {
     }
 
     fn tell_actor(&self, event: ConnectionEvent) {
-        // The actor stops only with the node.
+        // The send fails only if the node is stopping.
         let _ = self.actor.send((self.channel.clone(), event));
     }
 }

@@ -1,9 +1,9 @@
-//! Connects this node's port to a peer's through a third node, while their own link is broken
-//! (ADR 54). A detour then takes the place of the link's connection, and carries the same frames.
+//! Connects this node's Redis port to a peer's through a third node, while their own link is broken
+//! (ADR 54). Such a *detour* takes the place of the link's connection, and carries the same frames.
 //!
-//! Invariant: one connection to a peer takes new commands. A link replaces a detour, and so does
-//! another detour if the third node stops. The former stays open for the responses and messages
-//! that are under way.
+//! Invariant: only one connection to a peer takes new commands. A restored link replaces a detour,
+//! and so does another detour if the third node stops. The replaced detour stays open for the
+//! responses and messages that are under way.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -23,14 +23,16 @@ use crate::messages::peers::RelayOpened;
 use crate::messages::relay_channel::RelayChannel;
 use crate::messages::shared_value::SharedValue;
 
-/// The most unsent frames. Beyond them, the port's commands wait.
+/// The maximum number of frames that wait to be sent on a detour. While the queue is full, the
+/// Redis port's commands wait.
 const QUEUED_FRAMES_MAX: usize = 16;
 
-/// A replaced detour stays open for this long, within which a home answers.
+/// A replaced detour stays open for this long, which is enough for a home to answer the commands
+/// that are under way.
 const DRAIN_MS: Millis = 15_000;
 
-/// The same once its replacement has ended. The peer may not have seen that one, and then declines
-/// another detour until this one closes.
+/// How long a replaced detour stays open once its replacement has ended too. The peer may not have
+/// seen the replacement, and then declines another detour until the old one closes.
 const SHORT_DRAIN_MS: Millis = 1_000;
 
 /// This node's end of a detour. Dropping it ends the connection at both ends.
@@ -39,11 +41,13 @@ struct DetourEnd {
     peer: Address,
     via: Arc<RelayChannel>,
     incoming: mpsc::UnboundedSender<RelayFrame>,
-    /// `None` until another connection has replaced it.
+    /// When the detour closes. `None` until another connection has replaced it.
     closes_at: Option<Millis>,
     _open: oneshot::Sender<Infallible>,
 }
 
+/// All detours of this node: those that end here, the search for new ones, and those that it
+/// carries for other nodes.
 #[derive(Debug)]
 pub(super) struct Detours {
     topology: SharedValue<Topology>,
@@ -81,7 +85,8 @@ impl Detours {
         }
     }
 
-    /// Ends the detours that have lost a link, and asks for those that are due.
+    /// Ends the detours whose link to the third node has ended, and requests new detours to the
+    /// peers that have no connection.
     pub(super) fn review(&mut self, homes: &mut Homes, now: Millis) {
         self.links
             .retain(|peer, (link, _)| !link.has_ended() || homes.report_of(*peer).is_some());
@@ -226,7 +231,8 @@ impl Detours {
         self.links.contains_key(&peer) || self.ends.values().any(|it| it.peer == peer && lasts(it))
     }
 
-    /// Returns `None` unless the link to `peer` can carry a detour.
+    /// Returns `peer` as a candidate for the third node of a detour, or `None` if its link cannot
+    /// carry one.
     fn carrier(&self, peer: Address, homes: &Homes, now: Millis) -> Option<DetourPeer> {
         let (_, began_at) = self.links.get(&peer)?;
         let topology = self.topology.get();

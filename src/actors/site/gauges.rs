@@ -8,14 +8,16 @@ use crate::core::redis::home::Homes;
 use crate::core::wire::relay::Condition;
 use crate::metrics::Metrics;
 
+/// The state of the homes that the metrics and the log last showed.
 #[derive(Debug)]
 pub(super) struct HomeGauges {
     metrics: Metrics,
     shown: [Option<Address>; 2],
-    /// Unlike `shown`, these outlast the search for a home.
+    /// The last known home of each scope. Unlike `shown`, it keeps its value while the scope has no
+    /// home.
     latest: [Option<Address>; 2],
     detours: Vec<Address>,
-    /// The state of each site whose queues lack their own home.
+    /// For each other site whose queues are "out of reach" or "taken over", that state.
     lost_queues: BTreeMap<Zone, &'static str>,
 }
 

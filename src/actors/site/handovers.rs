@@ -1,4 +1,5 @@
-//! The permits of a home, and the requests that wait for a change of the home.
+//! Hands the role of the home over to another node: tracks the permits of running commands, and the
+//! requests that wait for a change of the home.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -15,10 +16,12 @@ use crate::messages::mailbox::Reply;
 use crate::messages::relay_channel::RelayChannel;
 use crate::messages::site::{HomePermit, SiteEvent, SitePort};
 
+/// The permits that this node has issued as a home, and the handovers that wait for them.
 #[derive(Debug, Default)]
 pub(super) struct Handovers {
     permits: [Option<HomePermit>; Scope::ALL.len()],
-    /// For each scope, the permits that have not returned, including the present one.
+    /// For each scope, the number of permits that have not been dropped yet, including the current
+    /// one.
     issued: [usize; Scope::ALL.len()],
     requests: Vec<HandoverRequest>,
     departure: Option<Departure>,
@@ -26,7 +29,7 @@ pub(super) struct Handovers {
     pub(super) is_in_long_span: bool,
 }
 
-/// A successor's request for this node's history.
+/// A new home's request for this node's causal history.
 #[derive(Debug)]
 struct HandoverRequest {
     channel: Arc<RelayChannel>,
@@ -35,7 +38,7 @@ struct HandoverRequest {
     deadline: Millis,
 }
 
-/// A planned stop.
+/// A planned stop of this node, which waits until the new homes are ready.
 #[derive(Debug)]
 struct Departure {
     former_roles: [HomeRole; 2],
@@ -44,8 +47,9 @@ struct Departure {
 }
 
 impl Handovers {
-    /// Issues or withdraws the permit for the node's `role`. For a new one, returns a channel that
-    /// closes when it [returns](Self::permit_returned).
+    /// Issues or withdraws the permit for `scope`, as the node's `role` requires. For a new permit,
+    /// returns a channel that closes once all its clones are dropped. The caller must then call
+    /// [`permit_returned`](Self::permit_returned).
     pub(super) fn update_permit(
         &mut self,
         scope: Scope,
@@ -127,8 +131,8 @@ impl Handovers {
     }
 }
 
-/// Asks a peer for its handover. Returns true once the port has adopted its history, or false when
-/// the next attempt may follow.
+/// Asks a peer to hand `scope` over. Returns true once the Redis port has adopted the peer's causal
+/// history. After a failure, waits for one tick and returns false, so that the caller can retry.
 pub(super) async fn fetch_history(
     channel: Arc<RelayChannel>,
     scope: Scope,

@@ -1,6 +1,6 @@
-//! Passes on the detours of other nodes.
+//! Carries the detours of other nodes: passes frames between two peers whose own link is broken.
 //!
-//! Invariant: a detour loses no step without ending, and both of its ends learn of that.
+//! Invariant: if a step of a detour is lost, the detour ends, and both of its ends learn that.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,7 +15,8 @@ use crate::messages::relay_channel::RelayChannel;
 /// The memory of a queued step beyond its frame.
 const STEP_BYTES: usize = 64;
 
-/// The steps on their way to one end. Dropping it closes the detour there, after those steps.
+/// The queue of steps for one end of a detour. Dropping it closes the detour at that end, after the
+/// queued steps.
 #[derive(Debug)]
 struct Leg {
     link: Arc<RelayChannel>,
@@ -39,11 +40,12 @@ impl Leg {
     }
 }
 
+/// The detours in which this node is the third node.
 #[derive(Debug)]
 pub(super) struct Transits {
     /// At most one detour for each opener and target.
     legs: BTreeMap<DetourId, [Leg; 2]>,
-    /// A detour ends if its queues exceed this.
+    /// The memory budget for queued steps. A detour ends if one of its steps does not fit.
     budget: ResponseBudget,
 }
 

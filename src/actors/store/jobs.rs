@@ -1,7 +1,8 @@
 //! Runs the store's background jobs between its messages (protocol §24).
 //!
-//! The rules are in [`Jobs`](crate::core::store::Jobs). This module holds the timer and the waiting
-//! counts. Before each further step, the thread serves its sockets and the other actors.
+//! The rules are in [`Jobs`](crate::core::store::Jobs). This module holds the timer, and the
+//! requests that wait for a count of the keys. Before each further step, the thread serves its
+//! sockets and the other actors.
 
 use actix::{ActorFutureExt, AsyncContext, Context, Handler, WrapFuture};
 
@@ -29,8 +30,8 @@ pub(super) struct PendingCount {
 }
 
 impl Store {
-    /// Gives up the thread if the messages have used their share. Call it at the end of each
-    /// handler that works on keys.
+    /// Yields the thread if messages have used up their share of work since the last step of the
+    /// jobs. Call it at the end of each handler that works on keys.
     pub(super) fn end_message(&mut self, ctx: &mut Context<Self>) {
         if self.jobs.is_step_overdue(self.versions.meter()) {
             let others_served = turn::pause(0).into_actor(self);
@@ -57,7 +58,7 @@ impl Store {
         self.schedule_step(ctx);
     }
 
-    /// Gives the budgeted calls of the store that follow a new budget.
+    /// Resets the work budget, which limits the store's operations until the next step.
     pub(super) fn begin_step(&self) {
         self.jobs.begin_step(self.versions.meter());
     }
@@ -127,7 +128,7 @@ impl Store {
         }
     }
 
-    /// Updates the gauges that only a tick needs to.
+    /// Updates the gauges for which one update per tick is enough.
     fn report_at_tick(&mut self) {
         let metrics = &self.parts.metrics;
         let stats = self.versions.merge_stats();

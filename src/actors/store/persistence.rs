@@ -18,8 +18,8 @@ use crate::messages::store::{AcknowledgePush, Persist, RestoreDropped};
 #[derive(Debug, Default)]
 pub(super) struct AwaitingPersist {
     client_responses: Vec<(ClientReply, ClientOutcome)>,
-    /// The signals for the writes of batches, whose responses were sent at once, and for
-    /// dismissals.
+    /// The channels to signal once the changes are on disk: for client writes that were answered
+    /// before being persisted, and for dismissals of loss reports.
     batch_signals: Vec<Reply<()>>,
     push_acknowledgements: Vec<AcknowledgePush>,
     /// One guard for each message whose changes are not yet on disk. A guard makes its message

@@ -1,4 +1,4 @@
-//! Reads the pages of peers' repairs, and applies those of this node's.
+//! Reads the repair pages that peers request, and applies the pages that this node has fetched.
 
 use actix::{Context, Handler};
 

@@ -1,7 +1,7 @@
 //! Tells the feeds of watches and blocked pops about changes, and answers the readers' polls.
 //!
-//! The rules are in [`Feeds`]. This module holds the polls that wait, and runs the pulse. While no
-//! watch is open, the store tracks no changes and runs no timer.
+//! The rules are in [`Feeds`]. This module holds the polls that wait, and runs the *pulse*, the
+//! feeds' periodic timer. While no watch is open, the store tracks no changes and runs no timer.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -26,7 +26,8 @@ use crate::metrics::as_gauge;
 pub(super) struct Watching {
     pub(super) feeds: Feeds,
     polls: BTreeMap<ReaderId, Reply<PollResponse>>,
-    /// The receiver of the awaited keys; `None` before the first request.
+    /// The channel on which changes of awaited keys are reported; `None` before the first
+    /// `AwaitChanges`.
     changes: Option<mpsc::UnboundedSender<Key>>,
     /// True while the pulse runs and the store tracks its changes.
     is_active: bool,

@@ -15,7 +15,7 @@ pub type ClientReply = ReplyTo<ClientChannel>;
 #[derive(Debug)]
 pub struct ClientChannel {
     response: Reply<ClientResponse>,
-    /// If set, a write's response does not wait for the disk, and this channel does.
+    /// If set, a write is answered before it is on disk, and this channel is signalled once it is.
     persisted: Option<Reply<()>>,
 }
 
@@ -43,7 +43,7 @@ impl ClientReply {
         })
     }
 
-    /// Removes the channel that waits for the disk in place of the response, if there is one.
+    /// Takes the `persisted` channel, if the reply was created by `before_persisting`.
     pub fn take_persisted(&mut self) -> Option<Reply<()>> {
         self.channel.persisted.take()
     }

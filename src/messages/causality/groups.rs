@@ -1,4 +1,6 @@
-//! The messages with which a group enters and leaves a [span](crate::core::redis::span).
+//! The messages with which a group (a Redis transaction, script or command of several writes)
+//! enters and leaves a [span](crate::core::redis::span). A span is all that a node writes while any
+//! group is open, and is stored and applied atomically.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,12 +14,13 @@ use crate::core::replica::TimePin;
 use crate::core::request::ClientRefusal;
 use crate::messages::mailbox::{Edge, Reply};
 
-/// Service → `Causality`: opens a group. One that wants a span may have to wait for the next.
+/// Service → `Causality`: opens a group, such as a Redis transaction. A group that wants to run in
+/// a span may have to wait until the next span begins.
 #[derive(Debug)]
 pub struct OpenGroup {
     /// The group's dependencies and needs.
     pub request: GroupRequest,
-    /// The writes that the group expects to make.
+    /// The expected size of the group's writes.
     pub size: SpanSize,
     /// Receives the result.
     pub reply: Reply<Result<OpenedGroup, ClientRefusal>>,
@@ -26,17 +29,18 @@ pub struct OpenGroup {
 /// The reply to [`OpenGroup`].
 #[derive(Debug)]
 pub struct OpenedGroup {
-    /// The time of the group.
+    /// The pinned time, as of which the group's requests judge expiry.
     pub pin: TimePin,
-    /// The room of this node's store.
+    /// The free space in this node's store.
     pub room: GroupRoom,
     /// True if all members are up, and the node has the writes that they have reported.
     pub has_all_writes: bool,
-    /// `None` if the group runs in steps.
+    /// The group's place in the span. `None` if the group runs in steps, that is, its writes are
+    /// not applied atomically.
     pub place: Option<SpanPlace>,
 }
 
-/// [`SpanPlace`] → `Causality`: news of a group in this span.
+/// [`SpanPlace`] → `Causality`: a group in the span with this number has left, or is blocked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum GroupChanged {
     /// The group has left.
@@ -45,7 +49,7 @@ pub enum GroupChanged {
     Blocked(SpanNumber),
 }
 
-/// The view of a span that its groups share.
+/// A handle to one span, which all groups in that span share.
 #[derive(Debug)]
 pub struct SpanHandle {
     number: SpanNumber,
@@ -81,7 +85,7 @@ impl SpanHandle {
         self.has_long_groups.load(Ordering::Relaxed)
     }
 
-    /// True once the span's pushes have left.
+    /// True once the span has ended and its writes have been released for sending to the peers.
     pub fn has_ended(&self) -> bool {
         self.end.is_closed()
     }

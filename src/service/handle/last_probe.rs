@@ -8,11 +8,13 @@ use tokio::time::Instant;
 use crate::core::id::ShardId;
 use crate::metrics::Metrics;
 
-/// How long a success counts. An open console makes a healthy node probe this often.
+/// How long a successful probe makes further probes unnecessary. While a console is open, a healthy
+/// node probes this often.
 const SUCCESS_LIFETIME: Duration = Duration::from_secs(5);
 /// How long the gauge shows a failure if no probe follows. `causet status` may read it this late.
 const FAILURE_LIFETIME: Duration = Duration::from_secs(15);
 
+/// The result of this node's latest test of forwarding to the other shards. Clones share it.
 #[derive(Debug, Clone, Default)]
 pub(in crate::service) struct LastProbe(Arc<Mutex<Option<ProbeResult>>>);
 

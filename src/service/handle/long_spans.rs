@@ -1,4 +1,5 @@
-//! Any thread's view of the node's long spans, and the waits that do not count them.
+//! Lets any thread see whether a long span is open, and offers timeouts that do not count the time
+//! spent in one. A span is long once a Redis transaction or script has kept it open for 100 ms.
 
 use std::pin::pin;
 use std::time::Duration;
@@ -27,7 +28,8 @@ impl NodeHandle {
             .await;
     }
 
-    /// Returns the rest of the time in which no group opens that is known to be long.
+    /// Returns the remaining cooldown after a long span. During the cooldown, no group opens whose
+    /// script or connection was long in its last run.
     pub(crate) fn cooldown(&self) -> Duration {
         let spans = self.long_spans().get();
         Duration::from_micros(spans.cooldown_us(self.parts.uptime.now_us()))
@@ -39,7 +41,8 @@ impl NodeHandle {
         Duration::from_micros(spans.time_outside_us(self.parts.uptime.now_us()))
     }
 
-    /// Returns `None` if `work` takes longer than `limit`, by the clock outside spans.
+    /// Runs `work`. Returns `None` if it takes longer than `limit`, not counting the time in long
+    /// spans.
     pub(crate) async fn timeout_outside_spans<T>(
         &self,
         limit: Duration,

@@ -275,9 +275,9 @@ impl NodeHandle {
         *confirmed.borrow()
     }
 
-    /// Returns a snapshot of the keys that this node owns, and the writes that all its slots have.
-    /// Fails with [`ClientRefusal::Starting`] while the node is not serving or is in the middle of
-    /// a repair.
+    /// Returns a snapshot of the keys that this node owns, and the set of writes that it has
+    /// applied in all its slots. Fails with [`ClientRefusal::Starting`] while the node is not
+    /// serving or is in the middle of a repair.
     pub async fn export(&self) -> Result<(StoreSnapshot, Dependencies), ServiceError> {
         let message = |reply| ExportSnapshot { reply };
         match self.ask(&self.parts.edges.export_snapshot, message).await {
@@ -298,8 +298,8 @@ impl NodeHandle {
         response.await.map_err(|_| ServiceError::ActorStopped)
     }
 
-    /// See [`AwaitChanges`]. A full mailbox does not refuse the request, because the Redis port
-    /// sends one only for each few reads.
+    /// Sends [`AwaitChanges`], even if the mailbox is full. The mailbox stays bounded, because the
+    /// Redis port sends only one such request for every few reads.
     pub(crate) fn await_changes(
         &self,
         keys: Vec<Key>,
@@ -313,14 +313,16 @@ impl NodeHandle {
         });
     }
 
-    /// See [`FindKeys`]. A full mailbox does not refuse it, because it follows a read.
+    /// Asks the store which of `keys` may exist; see [`FindKeys`]. The request is sent even if the
+    /// mailbox is full, because it follows a read that was admitted.
     pub(crate) async fn find_keys(&self, keys: Vec<Key>) -> Result<Vec<bool>, ServiceError> {
         let (reply, found) = oneshot::channel();
         self.parts.edges.find_keys.tell(FindKeys { keys, reply });
         found.await.or(Err(ClientRefusal::Stopping.into()))
     }
 
-    /// See [`ReadContributors`]. Likewise, no full mailbox refuses it.
+    /// Returns the members that have written counts or list elements of `key`; see
+    /// [`ReadContributors`]. The request is sent even if the mailbox is full.
     pub(crate) async fn contributors(&self, key: Key) -> BTreeSet<Member> {
         let (reply, members) = oneshot::channel();
         let edge = &self.parts.edges.read_contributors;
@@ -328,7 +330,8 @@ impl NodeHandle {
         members.await.unwrap_or_default()
     }
 
-    /// See [`ReadWatchStamp`]. Likewise, no full mailbox refuses it.
+    /// Returns the stamp that shows whether `key` has changed since a Redis WATCH; see
+    /// [`ReadWatchStamp`]. The request is sent even if the mailbox is full.
     pub(crate) async fn watch_stamp(
         &self,
         key: Key,
@@ -353,7 +356,8 @@ impl NodeHandle {
     }
 
     /// Sends a request on the link to `peer`, and waits until the peer responds or the connection
-    /// ends. Returns `None` if the request has had no effect and must travel as a call.
+    /// ends. Returns `None` if the request has had no effect and must be sent as an HTTP call
+    /// instead.
     pub(in crate::service) async fn forward_on_link(
         &self,
         peer: Address,

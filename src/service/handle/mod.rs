@@ -54,7 +54,8 @@ use crate::transport::{Call, LinkStream, PeerTransport};
 /// memory meanwhile. Further exports are cut off like any client that does not read.
 const PAUSABLE_EXPORTS_MAX: usize = 4;
 
-/// The store limit in the units in which exports reserve it.
+/// The number of equal shares into which the store limit is divided. Each export reserves enough
+/// shares for its snapshot.
 const EXPORT_SHARES: u32 = 64;
 
 /// The channels that a [`NodeHandle`] uses to reach the actors, one for each message type.
@@ -175,7 +176,8 @@ impl NodeHandle {
     /// Returns the time for which all writers of `missing` have been down, or `None` if one is not.
     pub(crate) fn downtime_ms(&self, missing: &Dependencies) -> Option<u64> {
         let writers = missing.clock.iter().map(|(writer, _)| writer.member);
-        // A base may stem from any member.
+        // The `base` timestamp stands for writes that are not listed, so any member may have made
+        // them.
         let has_base = missing.base > Timestamp::ZERO;
         (self.topology()).downtime_ms(writers, has_base, self.uptime_ms())
     }
@@ -214,7 +216,8 @@ impl NodeHandle {
         self.is_stopping.set(true);
     }
 
-    /// Waits for the forwarded writes that have begun, which a goodbye would leave in doubt.
+    /// Waits until the writes that peers have forwarded to this node have finished. Saying goodbye
+    /// earlier would leave their outcome unknown to the senders.
     pub(crate) async fn finish_forwarded_writes(&self) {
         drop(self.forwarded_writes.write().await);
     }

@@ -8,9 +8,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use crate::core::accounting::memory::MemoryUse;
 
-/// The rest of an export; `None` once the node has ended it.
+/// The chunks that an export has yet to send; `None` once the node has ended the export.
 type Remaining = Mutex<Option<Box<dyn Iterator<Item = String> + Send>>>;
 
+/// The running exports, and the latest measurement of the process's resident memory.
 #[derive(Default)]
 struct Registry {
     resident: u64,
@@ -29,7 +30,8 @@ impl fmt::Debug for RunningExports {
 }
 
 impl RunningExports {
-    /// Returns `chunks`, or errors from the moment when the node ends their export.
+    /// Registers an export, and returns an iterator over its `chunks`. Once the node has ended the
+    /// export, the iterator yields errors.
     pub(crate) fn add<I: Iterator<Item = String> + Send + 'static>(
         &self,
         chunks: I,

@@ -22,7 +22,8 @@ use crate::core::wire::forward::{
 use crate::core::write::Version;
 use crate::core::write::patch::WHOLE_BYTES_MAX;
 
-/// A tally responds after this many steps of the store, long before its caller would time out.
+/// A request for usage statistics responds with a partial tally after this many steps of the store,
+/// long before its caller would time out.
 const USAGE_STEPS_MAX: usize = 100;
 
 /// Executes a request for one key: [`submit`], then [`complete`].
@@ -142,7 +143,8 @@ pub(super) async fn complete(
 /// happen. The error tells the client that the effect of the request is unknown.
 const UNEXPECTED_REPLY: ServiceError = ServiceError::ActorStopped;
 
-/// True if the response has the key's value. Only an increment shows that of a patched key.
+/// True if the response includes the key's value. Among patches, only an increment returns the
+/// value.
 fn shows_value(
     operation: &KvsOperation,
     outcome: KeyOutcome,
@@ -214,7 +216,7 @@ async fn examine(handle: &NodeHandle, request: ExamineRequest) -> Result<Examine
     Ok(Examined::Usage(tally, slots.start))
 }
 
-/// Lists one page for a node without snapshots.
+/// Lists one page of keys, for a peer whose older release has no snapshot reads.
 async fn list(handle: &NodeHandle, request: ListRequest) -> Result<ListPage, ServiceError> {
     let wait = request.wait;
     let mut read = compat::read_for(request);

@@ -1,4 +1,4 @@
-//! Executes the writes of a batch that belong to this node's shard (protocol §21).
+//! Executes a *run*: the writes of a batch that belong to this node's shard (protocol §21).
 //!
 //! Each write is an ordinary request to `Causality`, but its response does not wait for the disk.
 //! The run waits once, at its end, for the disk and for other replicas.
@@ -16,10 +16,12 @@ use crate::core::wire::forward::{LossReport, RunResponse, WriteReceipt, WriteRun
 use crate::service::error::ServiceError;
 use crate::service::handle::NodeHandle;
 
-/// Executes the run up to the first wave in which a write is refused.
+/// Executes the run in waves (sets of writes that can run concurrently). Stops after the first wave
+/// in which a write is refused.
 ///
 /// # Errors
-/// The first refusal, if no write was executed. After [`ServiceError::ActorStopped`], any may be.
+/// The first refusal, if no write was executed. After [`ServiceError::ActorStopped`], any of the
+/// writes may have been executed.
 pub(super) async fn execute(
     handle: &NodeHandle,
     run: WriteRun,
@@ -52,6 +54,7 @@ pub(in crate::service) async fn apply<'a>(
     Ok(execution)
 }
 
+/// A run in progress: its results so far, and the writes that are not yet known to be on disk.
 pub(in crate::service) struct RunExecution<'a> {
     handle: &'a NodeHandle,
     run: &'a WriteRun,

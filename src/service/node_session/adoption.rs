@@ -1,5 +1,6 @@
-//! Makes a node session depend on foreign writes, once its nearest owners have them. Until then,
-//! only the caller that has brought them waits.
+//! Adopts writes that the node session learns of from elsewhere, such as a peer or a client's
+//! token. To adopt a write is to add it to the session's dependencies. That happens only once the
+//! nearest owners have the write, so until then only the caller that brought it waits.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +21,8 @@ use crate::service::local;
 use crate::service::routing::forward::{Deadline, into_error};
 use crate::service::routing::scatter;
 
-/// A link settles and makes a short repair within this time.
+/// How long a caller waits for the writes that it wants to adopt. Within this time, a restored link
+/// becomes steady and a short repair completes.
 const ADOPTION_TIME: Duration = Duration::from_millis(3_500);
 
 const PAUSE: Duration = Duration::from_millis(5);
@@ -46,8 +48,9 @@ impl NodeSession {
         self.await_and_adopt(news).await;
     }
 
-    /// Waits likewise for the writes of `peer` itself among `theirs`, if its link withholds them.
-    /// Other callers skip those writes, but the peer's clients must read their own.
+    /// Waits for and adopts the writes in `theirs` that `peer` itself has made, if the link to
+    /// `peer` withholds them. Other callers skip those writes, but the peer's clients must read
+    /// their own.
     pub(crate) async fn await_withheld(&self, peer: Address, theirs: &Metadata) {
         if self.refresh_backlog().await.is_err() || !self.shared.lock().is_withholding(peer) {
             return;
@@ -62,7 +65,7 @@ impl NodeSession {
     }
 
     /// Adopts `news`, apart from the writes that are lost or that only members which are down have.
-    /// Fails if the others take too long.
+    /// Fails if the remaining writes do not arrive within `ADOPTION_TIME`.
     pub(crate) async fn require(&self, news: Metadata) -> Result<(), ServiceError> {
         let deadline = self.handle().time_outside_spans() + ADOPTION_TIME;
         loop {
@@ -121,8 +124,8 @@ impl NodeSession {
         }
     }
 
-    /// True if a caller has just waited in vain for a writer that `error` names, and the writes of
-    /// that time have still not arrived.
+    /// True if an earlier caller has recently timed out waiting for a writer that `error` names,
+    /// and the writes that it waited for have still not arrived.
     async fn still_lacks_unadopted(&self, error: &ServiceError) -> bool {
         let ServiceError::Refused(ClientRefusal::UnmetDependencies { missing, .. }) = error else {
             return false;
@@ -149,7 +152,8 @@ impl NodeSession {
     }
 
     /// Like [`Self::adopt`], for a caller whose commands run at `home`, which must have the writes
-    /// too. During a merge, it would not wait for those of a member that it had forgotten.
+    /// too. During a merge, the home would not by itself wait for the writes of a member that it
+    /// had forgotten.
     pub(crate) async fn adopt_for(
         &self,
         home: Option<Address>,
@@ -174,8 +178,9 @@ impl NodeSession {
         Ok(is_whole)
     }
 
-    /// Returns false if `home` takes some of the writes for lost. A home that does not answer will
-    /// not run the caller's commands either.
+    /// Waits until `home` has the writes of `token`. Returns false if it reports some of them as
+    /// lost. Returns true if it does not answer, because it will then not run the caller's commands
+    /// either.
     async fn await_at_home(
         &self,
         home: Address,
@@ -205,8 +210,10 @@ impl NodeSession {
         }
     }
 
-    /// No other owner stands in for this node, or the token would send all callers there. Nor does
-    /// another site's owner count, because callers read at the nearest one even while it is behind.
+    /// Waits until a nearest owner of `shard_range` has the writes of `token`. If this node is an
+    /// owner, only it counts; otherwise adopting the token would send all callers to the other
+    /// owner. An owner in another site does not count either, because callers read at the nearest
+    /// owner even while it is behind.
     async fn await_at_shard(
         &self,
         shard_range: ShardRange,

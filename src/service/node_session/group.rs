@@ -1,4 +1,6 @@
-//! The state of a running transaction, script or command of several writes (protocol §29).
+//! The state of a running *group*: a Redis transaction, script or command of several writes
+//! (protocol §29). A group normally writes in one span, which is applied atomically. Otherwise it
+//! runs *in steps*, as separate writes.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -18,11 +20,11 @@ use crate::service::reads::snapshot::RequestContext;
 /// The reason why the writes of a group do not share a span.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum StepCause {
-    /// It takes too long, or writes too much.
+    /// The group takes too long, or writes too much.
     Bounds,
-    /// Its keys are in several shards.
+    /// The group's keys are in several shards.
     Shards,
-    /// No owner of its shard could run it.
+    /// No owner of the group's shard could run it.
     Owner,
 }
 
@@ -38,8 +40,8 @@ impl StepCause {
     }
 }
 
-/// True while a caller's group has written, or may have. Its work must then not be dropped. Clones
-/// share the value.
+/// A shared flag that is true once a caller's group has written, or may have. The caller's work
+/// must then not be cancelled.
 pub(crate) type MustFinish = Rc<Cell<bool>>;
 
 /// The facts about a group that are known before it runs.
@@ -49,39 +51,45 @@ pub(crate) struct GroupPlan {
     pub(crate) may_write: bool,
     pub(crate) writes_cache: bool,
     pub(crate) followers: usize,
-    /// True if its script or its client has last made a span long.
+    /// True if the last run of the group's script, or the last group of its client, made a span
+    /// long.
     pub(crate) was_long: bool,
     /// The uptime at which the group was admitted.
     pub(crate) began_at: Millis,
-    /// `None` if the group runs in a span.
+    /// The reason why the group runs in steps. `None` if it runs in a span.
     pub(crate) steps: Option<StepCause>,
 }
 
+/// A running Redis transaction, script or command of several writes.
 #[derive(Debug, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub(crate) struct Group {
     pub(crate) plan: GroupPlan,
-    /// The room at the latest opening.
+    /// The store's free space when the group was last opened.
     pub(crate) room: GroupRoom,
-    /// True once the room is judged, so that even the first write may use the reserve.
+    /// True if the space that the group needs is checked before it runs. Even its first write may
+    /// then use the store's reserve.
     pub(crate) is_admitted: bool,
     /// True once the group has tried to add data.
     pub(crate) has_added: bool,
-    /// True once a reply or a message of the group has left.
+    /// True once the group has sent a reply or published a message.
     pub(crate) has_sent: bool,
     /// True if the running command's reply may be wrong, because a write was repeated.
     pub(crate) has_doubt: bool,
-    /// While this is set, writes are only judged.
+    /// Set during a trial run, in which the owners check the group's writes but do not make them.
     pub(crate) trial: Option<Trial>,
     pub(super) place: Option<SpanPlace>,
     /// True if the group has joined a span that other groups had made long.
     pub(super) has_joined_late: bool,
-    /// True if the node had all members' reported writes at the latest opening.
+    /// True if, when the group was last opened, the node had all writes that the members had
+    /// reported.
     pub(crate) has_all_writes: bool,
-    /// The context of the latest opening, with the group's responses since.
+    /// The request context from when the group was last opened, updated with the group's responses
+    /// since.
     pub(super) context: RefCell<RequestContext>,
     writes: usize,
-    /// Set once a write may have missed the span of the first.
+    /// The reason why the group is not atomic. Set once a write may be outside the span of the
+    /// group's first write.
     stepwise: Option<StepCause>,
 }
 
@@ -108,12 +116,12 @@ impl Group {
         place.is_some_and(|it| it.span().has_long_groups())
     }
 
-    /// True if the group cannot start again.
+    /// True if the group has written or sent something, so that it cannot be restarted.
     pub(crate) fn has_had_effect(&self) -> bool {
         self.has_written() || self.has_sent
     }
 
-    /// Returns the reason why the writes so far do not share a span, unless they do.
+    /// Returns the reason why the group's writes so far are not in one span, or `None` if they are.
     pub(crate) fn stepwise(&self) -> Option<StepCause> {
         self.stepwise
     }
@@ -123,8 +131,9 @@ impl Group {
         self.place = None;
     }
 
-    /// Returns the context for a request in the span. With the dependencies that other clients have
-    /// gained since the opening, the request would wait, and let incoming writes pass.
+    /// Returns the context for a request in the span, or `None` outside a span. It omits the
+    /// dependencies that other callers have added since the group was opened. With those, the
+    /// request could have to wait, and the span would have to let incoming writes through.
     pub(super) fn span_context(&self) -> Option<RequestContext> {
         let mut context = self.span().map(|_| self.context.borrow().clone())?;
         context.metadata.is_in_span = true;
@@ -147,7 +156,8 @@ impl Group {
         }
     }
 
-    /// Continues in steps if one of `keys` is outside the span's shard.
+    /// Leaves the span if one of `keys` is outside the span's shard. The group then continues in
+    /// steps.
     pub(crate) fn follow_keys<'k>(&mut self, keys: impl IntoIterator<Item = &'k Key>) {
         let range = self
             .span()
@@ -177,8 +187,8 @@ impl Group {
         }
     }
 
-    /// Records that a write was sent again. The first attempt may have applied, and would then
-    /// have had the `count` that the second lacks.
+    /// Records that a write was sent again. If the second attempt reports a `count` of 0, the first
+    /// attempt may have made the change, so the command's reply is in doubt.
     pub(super) fn note_repeat(&mut self, write: &ClientWrite, count: u32) {
         self.has_doubt |= count == 0 && matches!(write.change, Change::Delete | Change::Edit(_));
     }
@@ -192,12 +202,13 @@ impl Group {
     }
 }
 
-/// Adds up the writes of a group, each of which is judged in the state before the group.
+/// A dry run of a group, which adds up the space that its writes need. Each write is checked
+/// against the state from before the group.
 #[derive(Debug)]
 pub(crate) struct Trial {
     evictable: KeyPrefixes,
     has_removed: bool,
-    /// The number of judged writes that add data.
+    /// The number of checked writes that add data.
     pub(crate) additions: usize,
     /// The bytes that the writes would add to this node's keys, apart from evictable ones.
     pub(crate) bytes: u64,
@@ -213,8 +224,9 @@ impl Trial {
         }
     }
 
-    /// Adds a judged write. After a removal, the earlier state may understate its needs, so it
-    /// requires half of the reserve.
+    /// Adds a checked write to the totals. After the group has removed data, a check against the
+    /// earlier state may understate the space that a write needs. Such a write is refused unless
+    /// half of the store's reserve is left.
     pub(super) fn add(
         &mut self,
         write: &ClientWrite,
@@ -240,8 +252,8 @@ impl Trial {
         Ok(())
     }
 
-    /// Adds a command that writes only once the group has changed one of its `keys`. Like a refill,
-    /// it requires half of the reserve.
+    /// Adds an estimate of `bytes` for a command that writes only after the group has changed one
+    /// of its `keys`. The command is refused unless half of the store's reserve is left.
     pub(crate) fn assume(
         &mut self,
         keys: &[Key],

@@ -1,7 +1,7 @@
 //! Opens a [`Group`], and makes its reads and writes.
 //!
 //! Invariant: in a span, a request runs at this node, and awaits neither the disk nor a peer. The
-//! span holds both back.
+//! span holds back checkpoints and pushes until it ends.
 
 use std::slice;
 
@@ -25,13 +25,14 @@ use crate::service::routing::scatter;
 use crate::service::writes::batch::Batch;
 
 /// Groups wait this long for this node to get the writes that another owner has. A short repair
-/// takes less. Afterwards they run in steps, for which that owner stands in.
+/// takes less. After this time, groups run in steps, so that the other owner can serve their
+/// requests.
 const LAG_MAX_MS: Millis = 1_000;
 
 /// Another shard's store counts as full for this long after a refusal.
 const FULL_MS: Millis = 600_000;
 
-/// Opening.
+/// Methods that open a group.
 impl NodeSession {
     /// Opens the caller's group, or opens it again, and pins its time unless it has one.
     pub(crate) async fn open_group(&self, caller: &mut Caller) -> Result<(), ServiceError> {
@@ -102,7 +103,8 @@ impl NodeSession {
         Ok(opened.pin)
     }
 
-    /// Waits for `metadata` as a read in this node's shard would.
+    /// Waits until some owner of this node's shard has the dependencies in `metadata`, as a read
+    /// would.
     async fn await_at_any_owner(&self, metadata: Metadata) -> Result<(), ServiceError> {
         let topology = self.handle().topology();
         let Some(range) = scatter::ranges(&topology.map).find(|it| topology.owns(it.shard()))
@@ -122,7 +124,7 @@ impl NodeSession {
     }
 }
 
-/// Requests.
+/// Methods that make a group's reads and writes.
 impl NodeSession {
     /// Like [`NodeSession::kvs`], for a caller with a group.
     pub(super) async fn kvs_in_group(
@@ -203,7 +205,8 @@ impl NodeSession {
         Ok(results)
     }
 
-    /// Returns the role with which a write may go to another node. No trial goes to an older one.
+    /// Returns the group role to send with a write to another node: `Alone` if a peer's release
+    /// does not know groups. A trial keeps its role, because no trial is sent to such a peer.
     pub(super) fn forwarded_role(&self, role: GroupRole) -> GroupRole {
         if role.may_use_reserve() && !compat::all_know_groups(&self.handle().topology()) {
             GroupRole::Alone
@@ -242,7 +245,8 @@ impl NodeSession {
         })
     }
 
-    /// Records the result of a write. A trial gets an outcome after which its command goes on.
+    /// Records the result of a write in the caller's group. In a trial, returns a placeholder
+    /// outcome that lets the command continue.
     fn finish_write(
         &self,
         write: &ClientWrite,
@@ -310,7 +314,8 @@ impl NodeSession {
     }
 }
 
-/// True if `writes` must go to another owner, because the loss of one would end a group halfway.
+/// True if `writes` must be sent again, to another owner. That is the case for a group's idempotent
+/// writes that got no response, because losing one would leave the group half done.
 pub(super) fn must_repeat(
     error: Option<&ServiceError>,
     writes: &[ClientWrite],
@@ -321,7 +326,8 @@ pub(super) fn must_repeat(
         && writes.iter().all(ClientWrite::is_idempotent)
 }
 
-/// A group that has not written waits out a refusal outside its span.
+/// Makes the caller's group leave its span after a refusal, unless it has written. The group then
+/// waits for its retry outside the span.
 fn step_aside(caller: &mut Caller) {
     if let Some(group) = caller.group.as_mut().filter(|it| !it.has_written()) {
         group.leave_span();

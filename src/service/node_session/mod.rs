@@ -1,6 +1,7 @@
-//! One causal client for all callers of a node that carry no metadata of their own (ADR 42).
+//! The node session: one causal session, shared by all of a node's Redis clients (the *callers*),
+//! which carry no metadata of their own (ADR 42).
 //!
-//! A dependency that one caller adds binds all others, so this client prefers availability:
+//! A dependency that one caller adds binds all others, so the session prefers availability:
 //!
 //! - Every request skips the writes that only members which are down have, even if it has a
 //!   condition.
@@ -68,13 +69,15 @@ type BatchResults = Vec<Result<KeyOutcome, ServiceError>>;
 /// The state of one of a [`NodeSession`]'s callers.
 #[derive(Debug, Default)]
 pub(crate) struct Caller {
-    /// While this is set, no key expires for the caller, and its times to live count from then.
+    /// The pinned time of a transaction. While it is set, no key expires for the caller, and the
+    /// caller's TTLs count from that time.
     pub(crate) pin: Option<TimePin>,
     /// The caller's last write at each writer.
     pub(crate) written: Clock,
-    /// The scope of the running command, if that is a decision at its home.
+    /// The scope of the running command, if the command is a decision (one that can grant a lock)
+    /// and this node is its home.
     pub(crate) decides: Option<Scope>,
-    /// `None` outside a group.
+    /// The caller's running transaction, script or command of several writes, if any.
     pub(crate) group: Option<Box<Group>>,
     pub(crate) must_finish: MustFinish,
     /// True while the running command could start again. Its first write resets this.
@@ -103,14 +106,16 @@ impl Caller {
         Some(context)
     }
 
-    /// Adds a response to the dependencies of the caller's group, if `sent` were those.
+    /// Adds a response to the dependencies of the caller's group, if the request was `sent` in the
+    /// group's span.
     fn observe_in_span(&self, sent: &Metadata, response: &Metadata) {
         if let Some(group) = self.group.as_ref().filter(|_| sent.is_in_span) {
             group.observe(response);
         }
     }
 
-    /// True if a request fails with [`ClientRefusal::LongSpan`], and does not wait for that span.
+    /// True if the caller's request should fail with [`ClientRefusal::LongSpan`] instead of waiting
+    /// for a long span. That requires a command that can still start again.
     fn yields_to_spans(&self) -> bool {
         self.may_start_again && self.group.as_ref().is_none_or(|it| !it.has_had_effect())
     }
@@ -121,10 +126,10 @@ impl Caller {
 pub(crate) struct NodeSession {
     router: Router,
     shared: SharedMetadata,
-    /// `None` without a site.
+    /// The handle to the `Site` actor. `None` if the node has no site.
     site: Option<Rc<SiteHandle>>,
     pause_refusals: Rc<Cell<u64>>,
-    /// True once the node was seen at level 4, from which it never falls.
+    /// The highest level that this node has been seen to have. A node's level never falls.
     known_level: Rc<Cell<Level>>,
 }
 
@@ -142,7 +147,7 @@ impl NodeSession {
         }
     }
 
-    /// Returns a client like this one, for callers with another history.
+    /// Returns a session like this one, for callers with another causal history.
     pub(crate) fn with_history(&self, shared: SharedMetadata) -> Self {
         Self {
             shared,
@@ -160,8 +165,8 @@ impl NodeSession {
         self.router.forwarder.policy = self.router.forwarder.policy.in_site();
     }
 
-    /// Counts the writes that were refused after a pause of their owner's process. They are
-    /// retried, so a caller whose own client has given up meanwhile must drop its request.
+    /// Returns the number of writes that were refused after a pause of their owner's process. They
+    /// are retried, so a caller whose own client has given up meanwhile must drop its request.
     pub(crate) fn pause_refusals(&self) -> u64 {
         self.pause_refusals.get()
     }
@@ -189,12 +194,13 @@ impl NodeSession {
         Ok(metadata)
     }
 
-    /// Fails unless the node serves clients, or soon does.
+    /// Succeeds once the node serves clients. Waits for a limited time if it is starting.
     pub(crate) async fn check_ready(&self) -> Result<(), ServiceError> {
         until_served(async |_| admin::check_ready(self.handle()).await).await
     }
 
-    /// True if the cluster takes saves, raw strings, queries and edits.
+    /// True if the cluster's level supports Redis strings and collections: saves, raw strings,
+    /// queries and edits.
     pub(crate) async fn has_strings(&self) -> Result<bool, ServiceError> {
         self.has_level(Level::Strings).await
     }
@@ -208,7 +214,8 @@ impl NodeSession {
         Ok(self.known_level.get() >= level)
     }
 
-    /// Like [`NodeSession::has_strings`], as of its latest call.
+    /// Like [`NodeSession::has_strings`], but uses the last known level and does not ask the
+    /// actors.
     pub(crate) fn is_known_to_have_strings(&self) -> bool {
         self.known_level.get() >= Level::Strings
     }
@@ -268,7 +275,8 @@ impl NodeSession {
         };
         sent.as_of = caller.as_of();
         let mut wait_ms = ATTEMPT_WAIT_MS;
-        // Most requests need neither a waiver nor another node, nor the large future for those.
+        // Fast path: most requests skip no dependency and run on this node, so they avoid the large
+        // future of the general case.
         if self.is_local_without_waiver(operation, &sent) {
             let mut request = self.request(operation, &sent);
             if has_backlog {
@@ -346,7 +354,8 @@ impl NodeSession {
         Ok(response)
     }
 
-    /// Tries this node first, where a write does not wait for the disk within its turn.
+    /// Executes a request at an owner of its key. A write tries this node first, because here it
+    /// need not wait for the disk while it holds the key's lock.
     async fn route(
         &self,
         mut request: KvsRequest,
@@ -386,7 +395,7 @@ impl NodeSession {
         caller.unconfirmed.confirm(self.handle(), concern).await
     }
 
-    /// Returns a count of the owners that have the caller's writes.
+    /// Returns a counter that can ask the owners how many of them have the caller's writes.
     pub(crate) fn replicas_of(&self, caller: &Caller) -> ReplicaCount<'_> {
         ReplicaCount::new(&self.router, caller.written.clone())
     }
@@ -508,7 +517,8 @@ impl NodeSession {
         repeated.or(result)
     }
 
-    /// Leaves those writes in `batch` that are not known to have been made.
+    /// Makes the writes in `batch`, with retries. Afterwards `batch` holds only the writes that are
+    /// not known to have been made.
     async fn write_rest(
         &self,
         batch: &mut Batch,
@@ -638,7 +648,8 @@ impl NodeSession {
         }
     }
 
-    /// True if `error` lasts as long as another group's span, which keeps back incoming writes too.
+    /// True if `error` will last until another group's long span ends. That includes missing
+    /// dependencies, because a span also holds back incoming writes.
     fn is_held_by_span(&self, error: &ServiceError, caller: &Caller) -> bool {
         match error {
             ServiceError::Refused(ClientRefusal::LongSpan) => true,
@@ -683,7 +694,8 @@ impl NodeSession {
                 ..self.metadata()
             },
         };
-        // Only a refusal shows that the metadata's base needs a waiver.
+        // The first attempt checks only the listed writers. Only a refusal can show that the
+        // metadata's `base` must be waived too.
         let mut waiver = if retries.is_first() && are_writers_up(&metadata, &topology) {
             Waiver::default()
         } else {
@@ -705,7 +717,8 @@ impl NodeSession {
         })
     }
 
-    /// Returns true if the next attempt skips a further writer of `missing`.
+    /// Adds the writers of `missing` to `given_up` if they are overdue, or if the request's time is
+    /// up. Returns true if that adds a writer, whose writes the next attempt then skips.
     fn give_up(
         &self,
         missing: &Dependencies,

@@ -34,7 +34,8 @@ pub(crate) struct ReplicaCount<'a> {
 }
 
 impl<'a> ReplicaCount<'a> {
-    /// Without any writes, it counts the serving owners of all shards.
+    /// Starts a count of the owners that have `writes`. If `writes` is empty, counts the serving
+    /// owners of all shards.
     pub(super) fn new(router: &'a Router, writes: Clock) -> Self {
         let deps = Dependencies {
             base: Timestamp::ZERO,
@@ -57,7 +58,7 @@ impl<'a> ReplicaCount<'a> {
         self.replicas
     }
 
-    /// True if no owner has some of the writes any more.
+    /// True if some of the writes are lost: no owner has them any more.
     pub(crate) fn has_lost_writes(&self) -> bool {
         self.has_lost_writes
     }
@@ -113,7 +114,8 @@ impl<'a> ReplicaCount<'a> {
         self.replicas = replicas;
     }
 
-    /// The key of a write from before a reshard may be in any shard.
+    /// True if one of the writes may belong to `range`, or if there are none. The key of a write
+    /// from before a reshard may be in any shard.
     fn concerns(&self, range: ShardRange) -> bool {
         let writes = &self.metadata.deps.clock;
         let mut ranges = writes.iter().map(|(writer, _)| writer.range);

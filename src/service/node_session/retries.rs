@@ -21,8 +21,8 @@ pub(super) const ATTEMPT_WAIT_MS: u64 = 250;
 /// The time from the first refusal to the last attempt. With three attempts, a request waits 3 s.
 const RETRY_TIME: Duration = Duration::from_millis(3_000 - 3 * ATTEMPT_WAIT_MS);
 
-/// The same for a lack of room. Evicting tiny entries frees it only once their tombstones are
-/// collected.
+/// The time from the first refusal to the last attempt, if the node is overloaded or is evicting
+/// keys. Evicting tiny entries frees space only once their tombstones are collected.
 const ROOM_TIME: Duration = Duration::from_secs(9);
 
 const PAUSE_MIN: Duration = Duration::from_millis(1);
@@ -33,13 +33,15 @@ const PAUSE_MAX: Duration = Duration::from_millis(25);
 pub(super) enum AttemptFailure {
     /// Retried if the error [is transient](is_transient).
     Error(ServiceError),
-    /// No owner serves yet, although all are up. Retried like this node's own start.
+    /// No owner serves yet, although all are up. Retried for as long as if this node were starting.
     OwnersStarting,
-    /// The next attempt skips writes that this one lacked, so it follows at once, however late.
+    /// The request has stopped waiting for some missing writes. The next attempt skips them, so it
+    /// follows at once, even if the time for retries is up.
     WritesGivenUp,
-    /// A span holds the request back, which uses up none of its time.
+    /// A long span holds the request back. The wait does not count towards the time for retries.
     LongSpan {
-        /// True if the caller waits for that span by itself.
+        /// True if the request fails at once, because the caller waits for the span and then starts
+        /// again.
         is_final: bool,
     },
 }
@@ -80,7 +82,7 @@ pub(super) async fn until_served<T, E: Into<AttemptFailure>>(
 /// The attempts of one request.
 #[derive(Debug, Default)]
 pub(super) struct Retries {
-    /// `None` until the first refusal.
+    /// The time of the first refusal, if there has been one.
     refused_at: Option<Instant>,
     is_last: bool,
 }

@@ -1,5 +1,5 @@
-//! The state that the threads of a node's node session have in common, and its exchange with the
-//! other nodes of a site.
+//! The state that the threads of a node session have in common, and its exchange with the other
+//! nodes of a site.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -11,7 +11,8 @@ use crate::core::redis::history::ClientHistory;
 use crate::core::wire::relay::RelayedHistory;
 use crate::service::routing::policy::{LatestOwners, SlowOwners};
 
-/// Clones refer to the same state.
+/// The causal history of a node session, and its hints for choosing owners. Clones refer to the
+/// same state.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct SharedMetadata {
     history: Arc<Mutex<ClientHistory>>,
@@ -31,7 +32,8 @@ impl SharedMetadata {
         self.history.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns the history for a home, with the earlier decisions if it `decides` in a scope.
+    /// Returns the causal history to send to a home. If the command is a decision in the scope
+    /// `decides`, the history includes the writes of that scope's earlier decisions.
     pub(crate) fn export(&self, decides: Option<Scope>) -> RelayedHistory {
         let history = self.lock();
         RelayedHistory {
@@ -45,7 +47,7 @@ impl SharedMetadata {
         let history = self.lock();
         let mut written = Metadata::default();
         for (writer, timestamp) in history.written.iter() {
-            // An entry that has left the metadata is stable or lost.
+            // A write that the metadata does not list any more is stable or lost, so it is omitted.
             let timestamp = timestamp.min(history.metadata.deps.clock.get(&writer));
             if timestamp > Timestamp::ZERO {
                 written.timestamp = written.timestamp.max(timestamp);
@@ -57,7 +59,8 @@ impl SharedMetadata {
         written
     }
 
-    /// Makes this node's callers depend on all that those of a peer do.
+    /// Merges a peer's history, so that this node's callers depend on all writes that the peer's
+    /// callers depend on.
     pub(crate) fn import(&self, scope: Scope, theirs: &RelayedHistory) {
         let mut history = self.lock();
         if history.metadata != theirs.metadata {
@@ -66,7 +69,8 @@ impl SharedMetadata {
         history.add_decided(scope, theirs.decided.iter());
     }
 
-    /// Makes these callers depend on all that those of `other` do.
+    /// Merges the history of `other`, so that this session depends on all writes that `other`
+    /// depends on.
     pub(crate) fn follow(&self, other: &Self) {
         self.import(Scope::Site, &other.export(None));
     }
@@ -96,7 +100,8 @@ impl SharedMetadata {
         }
     }
 
-    /// Counts relayed writes as this node's own, which no backlog may hide.
+    /// Records the writes of relayed commands as this session's own. The session does not skip its
+    /// own writes when a shard is far behind.
     pub(crate) fn add_written(&self, written: &Clock) {
         if !written.is_empty() {
             self.lock().written.merge(written);

@@ -1,5 +1,6 @@
 //! Asks the members for their sizes, and refuses a reshard that would fill a store or a machine.
-//! Before shards are united, it has their caches shrink, because only a key's owner can evict it.
+//! Before a reshard unites shards, their owners are asked to shrink their caches, because only a
+//! key's owner can evict it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -24,17 +25,18 @@ use crate::status::poll::{MEMBER_TIMEOUT, ReportSource};
 const SHRINK_POLL: Duration = Duration::from_millis(100);
 
 /// The reshard begins anyway if the caches have not shrunk by a hundredth of their excess in this
-/// time. It suffices for the collection of tombstones.
+/// time. The time is long enough for tombstones to be collected.
 const SHRINK_PATIENCE: Duration = Duration::from_secs(10);
 
-/// Succeeds once the data fits. A reshard that keeps or raises the shard count fills no store.
+/// Checks that the data will fit after a reshard to `shards` shards, and shrinks the caches if
+/// necessary. Only a reshard that lowers the shard count can fill a store.
 pub(in crate::service) async fn prepare(
     source: &PeerSource<'_>,
     shards: usize,
 ) -> Result<(), ServiceError> {
     let topology = source.handle.topology();
     let is_lower = shards < topology.map.shard_count() as usize;
-    // The `View` actor gives the reason if it can make no map.
+    // If no new map is possible, the check passes, and the `View` actor reports the reason.
     let Some(planned) = plan(&topology, shards).filter(|_| !topology.is_removed()) else {
         return Ok(());
     };

@@ -22,16 +22,17 @@ const DISMISS_VERSION: u8 = 11;
 /// On a fast network, a member that has not confirmed after this time counts as not reached.
 const CONFIRM_TIMEOUT_MS: u64 = 5_000;
 
-/// The members by their outcome. Each list is sorted.
+/// The result of a dismissal: the members, grouped by their outcome. Each list is sorted.
 #[derive(Debug, Default, Serialize)]
 pub(crate) struct Dismissal {
     dismissed: Vec<Address>,
-    /// These did not confirm, and may still have their reports.
+    /// The members that did not confirm, and may still have their reports.
     unreached: Vec<Address>,
-    /// These run a release that keeps its reports until it restarts.
+    /// The members whose older release keeps its reports until it restarts.
     outdated: Vec<Address>,
 }
 
+/// The result of asking one member to dismiss its reports.
 #[derive(Debug, PartialEq, Eq)]
 pub(in crate::service) enum MemberOutcome {
     Dismissed,

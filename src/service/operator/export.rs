@@ -23,15 +23,16 @@ const SURVEYED_AT_ONCE: u64 = 10_000;
 /// The keys that this node owns, at one moment.
 #[derive(Debug)]
 pub struct ShardExport {
-    /// Names writes that the keys include.
+    /// The node's report from just before the snapshot. The snapshot includes all writes that it
+    /// names.
     pub report: NodeReport,
     /// The keys and their values.
     pub snapshot: StoreSnapshot,
     /// The number of those keys.
     pub keys: u64,
-    /// False if a key has a cause in this shard that the node lacks.
+    /// False if a key depends on a write in this shard that the node has not applied.
     pub is_consistent: bool,
-    /// Counts the snapshot's memory, so it must live as long.
+    /// Reserves the snapshot's memory. It must be kept for as long as the snapshot.
     pub permit: OwnedSemaphorePermit,
 }
 
@@ -94,8 +95,8 @@ pub(in crate::service) async fn report(handle: &NodeHandle) -> Result<NodeReport
     })
 }
 
-/// Asks every member for its report. The calls also go to members that seem to be down, because
-/// they all do to a node that has just woken or reconnected.
+/// Asks every member for its report. The calls also go to members that seem to be down, because all
+/// members seem down to a node that has just resumed or reconnected.
 pub(in crate::service) async fn survey(
     handle: &NodeHandle,
     transport: &dyn PeerTransport,

@@ -1,7 +1,8 @@
 //! Tests whether this node can forward to the other shards, for the cluster status.
 //!
-//! A working link does not prove it. Either node may have dialled the link, long ago, whereas
-//! lists, large values and requests that wait need a connection from this node.
+//! A working link does not prove that forwarding works. Either node may have dialled the link, long
+//! ago, whereas lists, large values and requests that wait need a separate connection that this
+//! node opens.
 
 use std::time::Duration;
 

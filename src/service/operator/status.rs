@@ -32,6 +32,7 @@ const UNREACHABLE_TIMEOUT_MS: u64 = 500;
 #[derive(Debug, Clone, Default)]
 pub struct SharedPoll(Arc<Mutex<Option<FinishedPoll>>>);
 
+/// The members' responses to the latest poll, and the time at which that poll began.
 #[derive(Debug)]
 struct FinishedPoll {
     began: Instant,

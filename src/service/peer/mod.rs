@@ -202,7 +202,8 @@ async fn find_refusal(handle: &NodeHandle, request: &ForwardRequest) -> Option<F
     if !shard.is_some_and(|shard| topology.owns(shard)) {
         return Some(ForwardResponse::NotOwner);
     }
-    // `Causality` refuses a client's request itself unless the node serves, but not a key count.
+    // `Causality` refuses clients' requests while the node is not serving, but it does not refuse
+    // key counts, so those are checked here.
     let is_count = matches!(operation, ForwardedOperation::KeyCount(_));
     let is_refused = is_count && handle.status().await != Ok(ServingStatus::Serving);
     is_refused.then_some(ForwardResponse::NotServing)

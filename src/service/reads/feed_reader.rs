@@ -34,6 +34,7 @@ pub(super) struct FeedReader {
     changed: Notify,
 }
 
+/// The state that a reader's polling task shares with the watches.
 #[derive(Debug, Default)]
 struct State {
     /// The feeds that were wanted or closed since the last poll.

@@ -35,9 +35,10 @@ pub struct RequestContext {
     pub metadata: Metadata,
     /// The wait that the client has stated, in milliseconds.
     pub wait_ms: Option<u64>,
-    /// The waiver for `metadata`, if the client prefers availability.
+    /// The dependencies in `metadata` that the request may skip, if the client prefers
+    /// availability.
     pub waiver: Option<Waiver>,
-    /// The writers that any further waiver covers although they are up.
+    /// The writers whose missing writes later rounds skip too, although these writers are up.
     pub skipped: WriterCaps,
 }
 
@@ -93,7 +94,8 @@ impl<'a> Reader<'a> {
         Ok(served)
     }
 
-    /// Like [`Reader::keys`], for keys or queries.
+    /// Reads a selection of keys, or the answers to queries. Fails unless the results form a
+    /// snapshot.
     pub(in crate::service) async fn selected(
         &self,
         selection: &Selection,
@@ -105,8 +107,8 @@ impl<'a> Reader<'a> {
         .await
     }
 
-    /// Reads a page. If it cannot become a snapshot without waiting for more than the writes that
-    /// are on their way, returns the first round.
+    /// Reads one page of a key list. If a consistent snapshot would need a wait for writes that are
+    /// not already on their way, returns the result of the first round instead.
     pub(in crate::service) async fn page(
         &self,
         query: &ListQuery,
@@ -131,7 +133,8 @@ impl<'a> Reader<'a> {
         Ok(served)
     }
 
-    /// Counts the keys with the query's prefix, one page after another. The sum is no snapshot.
+    /// Counts the keys with the query's prefix, one page after another. The pages do not form a
+    /// snapshot.
     pub(in crate::service) async fn count(
         &self,
         query: &ListQuery,
@@ -274,7 +277,8 @@ impl<'a> Reader<'a> {
         .await
     }
 
-    /// Returns the short wait, within the time that is left of the request's own.
+    /// Returns the short wait (a brief wait for writes that are already on their way), capped at
+    /// the time that the request has left.
     fn short_wait(&self) -> Wait {
         Wait::Short(self.deadline.remaining().limit_ms().min(SHORT_WAIT_MAX_MS))
     }

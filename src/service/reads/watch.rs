@@ -124,7 +124,7 @@ impl Watch {
             Err(reason) => {
                 source.count_reset(reason);
                 request.cursor = Cursor::default();
-                // No owner rejects the start.
+                // The default cursor means the start, which no owner rejects.
                 let feeds = source.open_feeds(&request, deadline).await?;
                 feeds.map_err(|_| ServiceError::NoOwnerAvailable)?
             }

@@ -1,7 +1,8 @@
 //! Runs requests for one key with `Prefer: available` (protocol §7).
 //!
-//! The node that receives the request lowers its metadata, and restores that of the response. The
-//! owners see an ordinary request, so they may run an earlier release.
+//! The node that receives the request removes the waived dependencies from its metadata, and adds
+//! them back to the response's metadata. The owners see an ordinary request, so they may run an
+//! earlier release.
 
 use super::Router;
 use crate::core::metadata::waiver::Waiver;

@@ -19,7 +19,7 @@ use crate::service::routing::forward::{Deadline, into_error};
 use crate::service::routing::scatter;
 use crate::service::routing::waiver::waiver;
 
-/// Tallies the keys with `prefix` in these slots. The result is no snapshot.
+/// Tallies the keys with `prefix` in these slots. The result is not a consistent snapshot.
 ///
 /// # Errors
 /// The error of the first shard that fails.
@@ -50,8 +50,8 @@ pub async fn usage(
     Ok(all)
 }
 
-/// Returns the forms of the patched keys of `snapshot`, in that state or a newer one. `context` is
-/// that of the snapshot's request.
+/// Returns how each patched key of `snapshot` is stored (its `PatchedForm`), as of the snapshot or
+/// later. `context` is the context of the request that read the snapshot.
 ///
 /// # Errors
 /// The error of the first shard that fails.
@@ -84,7 +84,7 @@ pub async fn forms(
     Ok(shards.into_iter().flatten().collect())
 }
 
-/// Returns the sizes of the Redis databases in all shards. The result is no snapshot.
+/// Returns the sizes of the Redis databases in all shards. The result is not a consistent snapshot.
 pub(in crate::service) async fn databases(
     router: &Router,
     mut context: RequestContext,

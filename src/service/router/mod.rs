@@ -71,7 +71,9 @@ impl Router {
         }
     }
 
-    /// Makes plain deletes of those that ask for room, unless the cluster can check that.
+    /// A `Change::Copy` in an HTTP batch is a delete that also checks whether the key's replacement
+    /// will fit. Turns such writes into plain deletes if the cluster's level or a peer's release
+    /// does not support the check.
     pub(crate) async fn adapt_room_checks(
         &self,
         writes: &mut [ClientWrite],

@@ -117,7 +117,7 @@ pub(in crate::service) struct Forwarder {
     handle: NodeHandle,
     transport: Rc<dyn PeerTransport>,
     pub(in crate::service) policy: RoutingPolicy,
-    /// The owners that are tried last.
+    /// The owners that are tried last, because they have a slow disk or have just returned.
     pub(in crate::service) slow_owners: Option<SlowOwners>,
     pub(in crate::service) latest_owners: Option<LatestOwners>,
 }
@@ -147,8 +147,9 @@ impl Forwarder {
             .await
     }
 
-    /// Like [`Forwarder::to_any_owner`], among the nearest owners and those that may stand in. The
-    /// others count only if none of those serves, as in the moment of a planned stop.
+    /// Like [`Forwarder::to_any_owner`], but tries only the nearest owners and those within the
+    /// policy's distance for stand-ins. Farther owners are tried only if none of these serves, as
+    /// during a planned stop.
     pub(in crate::service) async fn to_near_owner(
         &self,
         operation: &ForwardedOperation,
@@ -166,14 +167,16 @@ impl Forwarder {
         }
     }
 
-    /// Forwards an operation to the owner that any request tries first, and returns its refusal.
+    /// Forwards an operation to the owner that every request tries first. If that owner refuses,
+    /// returns the refusal and tries no other owner.
     pub(in crate::service) async fn to_preferred_owner(
         &self,
         operation: &ForwardedOperation,
         deadline: Deadline,
     ) -> Result<ForwardResponse, ServiceError> {
         let mut round = Round::new(OwnerChoice::Nearest);
-        // Only the refusal of an owner that was allowed to wait ends a round.
+        // The wait is at least 1 ms, because a refusal ends the round only if the owner was allowed
+        // to wait.
         let wait = || Wait::Stated(deadline.remaining().limit_ms().max(1));
         self.run_round(operation, &mut round, wait).await
     }
@@ -386,7 +389,8 @@ impl Forwarder {
         }
     }
 
-    /// Returns `None` if the operation has had no effect and must travel as a call.
+    /// Sends the operation on the link to `owner`. Returns `None` if the operation has had no
+    /// effect and must be sent as an HTTP call instead.
     async fn on_link(
         &self,
         owner: Address,

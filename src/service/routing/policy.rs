@@ -1,4 +1,4 @@
-//! The points in which the routing of HTTP's requests and of the Redis port differ.
+//! The differences between the routing of HTTP requests and that of Redis commands.
 //!
 //! A site's home routes a relayed command like one of its own clients.
 
@@ -14,20 +14,23 @@ use crate::core::wire::forward::ForwardedOperation;
 pub(in crate::service) struct RoutingPolicy {
     /// The owner that checks a forwarded condition.
     conditions_at: OwnerChoice,
-    /// Owners up to this distance stand in while this node owns the key, but lacks a dependency.
+    /// If this node owns the key but lacks a dependency, another owner within this distance may
+    /// serve the request. `None` if no other owner may.
     pub(super) stand_ins_within: Option<Distance>,
     /// True if small batches travel on the link, like requests for one key.
     sends_batches_on_links: bool,
     /// True if a request is retried while no owner serves it, although all are up, as in a new
-    /// cluster. A home's refusal would split its site.
+    /// cluster. If a home refused instead, the other nodes of its site would run their commands
+    /// themselves.
     pub(in crate::service) awaits_starting_owners: bool,
     /// True if a request waits for an owner's long span. The other owners lack its latest writes.
     pub(super) awaits_long_spans: bool,
 }
 
 impl RoutingPolicy {
-    /// For clients with their own metadata. Their conditions compete across nodes, so all go to one
-    /// owner. Each client chooses between a wait and a refusal.
+    /// The policy for HTTP clients, which carry their own metadata. Their conditional writes
+    /// compete across nodes, so all go to one owner. Each client chooses between a wait and a
+    /// refusal.
     pub(super) const OWN_METADATA: Self = Self {
         conditions_at: OwnerChoice::First,
         stand_ins_within: None,
@@ -36,8 +39,9 @@ impl RoutingPolicy {
         awaits_starting_owners: false,
     };
 
-    /// For callers that share their metadata. They take turns at a key, so any owner that has their
-    /// dependencies can check a condition. A wait would hold up all of them.
+    /// The policy for the node session, whose callers share their metadata. They lock a key while
+    /// they use it, so any owner that has their dependencies can check a condition. A wait would
+    /// hold up all callers.
     pub(in crate::service) const SHARED_METADATA: Self = Self {
         conditions_at: OwnerChoice::Nearest,
         stand_ins_within: Some(Distance::ANY),
@@ -46,7 +50,8 @@ impl RoutingPolicy {
         awaits_starting_owners: false,
     };
 
-    /// A site must keep together. During a long repair, it would miss its writes at a far stand-in.
+    /// Adapts the policy to a node with a site. Only nearby owners may stand in, because during a
+    /// long repair the site would not see the writes that it had made at a distant owner.
     pub(in crate::service) fn in_site(self) -> Self {
         Self {
             stand_ins_within: Some(Distance::LOCAL),

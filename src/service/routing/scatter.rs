@@ -68,7 +68,8 @@ pub(in crate::service) async fn at_one_owner(
         if is_owner {
             let mut wait = deadline.remaining();
             if forwarder.policy.stand_ins_within.is_some() {
-                // Another owner may already have the writes that are not on their way.
+                // This node waits only for writes that are on their way. Another owner may already
+                // have the rest.
                 wait = Wait::Short(wait.limit_ms());
             }
             match local::respond(handle, operation.with_wait(wait)).await {
@@ -93,7 +94,8 @@ pub(in crate::service) async fn at_one_owner(
                 (OwnerChoice::First, true) => {
                     (forwarder.to_first_owner(operation, || deadline.remaining())).await
                 }
-                // Competing conditional writes may go to the outdated owner.
+                // Competing conditional writes may go to the outdated owner, so no other owner may
+                // check this one.
                 (OwnerChoice::First, false) => Err(ServiceError::NoOwnerAvailable),
             };
             match result {

@@ -1,4 +1,5 @@
-//! Sends the runs of a batch write to their shards, and gathers the results (protocol §21).
+//! Splits a batch write into *runs* of writes for one shard, sends each run to its shard, and
+//! gathers the results (protocol §21).
 //!
 //! A run that an owner has executed only in part goes on as a new run. A run whose outcome is
 //! unknown is never repeated.
@@ -66,7 +67,8 @@ impl<'a> BatchWriter<'a> {
         context: RequestContext,
     ) -> Self {
         let mut waiver = context.waiver.unwrap_or_default();
-        // A run names only the waived entries, so its owner could not restore a base.
+        // A run carries only the waived clock entries, so its owner could not restore a waived
+        // `base` for a write that needs all its dependencies.
         let may_need_all = |it: &ClientWrite| {
             !it.may_waive() || !it.options.force && it.is_waiver_voided_by(KeyOutcome::Absent)
         };

@@ -16,9 +16,11 @@ use crate::service::local::write_run;
 /// The writes that this node has applied for a caller, and that it must not acknowledge yet.
 #[derive(Debug, Default)]
 pub(in crate::service) struct Unconfirmed {
-    /// The signal of the latest write. The log is written in order.
+    /// Signalled once the latest write is on disk. The log is written in order, so this covers the
+    /// earlier writes too.
     persisted: Option<oneshot::Receiver<()>>,
-    /// Empty unless writes wait for other replicas.
+    /// The writes that must still reach other replicas. Empty unless the write concern asks for
+    /// that.
     uncopied: Vec<(Key, WriteId)>,
 }
 
@@ -34,7 +36,8 @@ impl Unconfirmed {
         let Some(write) = request.operation.as_write().filter(|_| must_wait) else {
             return local::execute(handle, request).await;
         };
-        // A span holds the pushes back, and has bounds of its own.
+        // A long list is confirmed early, but not in a span: the span holds the pushes back, and
+        // has its own size limit.
         if self.uncopied.len() >= BATCH_MAX && request.metadata.role != GroupRole::InSpan {
             self.await_copies(handle, concern).await;
         }
