@@ -41,7 +41,7 @@ pub fn all_shrink_caches(topology: &Topology) -> bool {
     topology.versions.values().all(|it| *it >= CACHE_VERSION)
 }
 
-/// True if all peers can check the room for the replacement of a key that they delete.
+/// True if all peers can check, when they delete a key, that its replacement will fit in the store.
 pub fn all_check_room(topology: &Topology) -> bool {
     topology.versions.values().all(|it| *it >= DETOUR_VERSION)
 }
@@ -56,7 +56,8 @@ pub fn all_take_edits_with_expiry(topology: &Topology) -> bool {
     topology.versions.values().all(|it| *it >= QUEUE_VERSION)
 }
 
-/// True if `peer` sends relayed commands again, without a deadline, that a long span has delayed.
+/// True if `peer` repeats, without a deadline, the relayed commands that were refused because they
+/// had waited for a long span.
 pub fn awaits_long_spans(peer: Address, topology: &Topology) -> bool {
     topology.version_for(peer) >= Some(LONG_SPAN_VERSION)
 }
@@ -89,7 +90,8 @@ pub fn push_in(version: u8, frame: Frame) -> Frame {
 
 /// True if the link to `owner` has a version that lacks the operation.
 pub fn is_outdated(owner: Address, operation: &ForwardedOperation, topology: &Topology) -> bool {
-    // An earlier release would make the write, so even an unknown version is too old.
+    // An earlier release would make a trial write instead of only checking it, so even an unknown
+    // version counts as too old.
     if is_trial(operation) {
         return topology.version_for(owner) < Some(SPAN_VERSION);
     }
@@ -202,8 +204,8 @@ pub fn outdated_owners(operation: &ForwardedOperation, topology: &Topology) -> V
         .collect()
 }
 
-/// Returns the list request that replaces the first round of a page after that has failed. An
-/// outdated owner may be the only one that can serve the list.
+/// Returns a list request to use after the first round of a snapshot page has failed, if the shard
+/// has an owner too old for snapshots. That owner may be the only one that can serve the list.
 pub fn substitute(
     operation: &ForwardedOperation,
     topology: &Topology,
@@ -225,8 +227,8 @@ pub fn substitute(
     })
 }
 
-/// Converts the page of an outdated owner for `read`, which can then become no snapshot. The page's
-/// coverage is unknown, and therefore empty.
+/// Converts the page of an owner without snapshots into a part of `read`, which then cannot produce
+/// a consistent snapshot. The page's coverage is unknown, and therefore empty.
 pub fn part_of(page: ListPage, read: &mut SnapshotRead) -> Part {
     read.forgo_later_rounds();
     let mut values = page.values.into_iter();
@@ -252,8 +254,8 @@ pub fn read_for(request: ListRequest) -> SnapshotRead {
     SnapshotRead::new(&selection, ranges, request.metadata)
 }
 
-/// Returns the response after that round. The node expects a snapshot of this shard, so there is no
-/// page if the read lacks a cause in it.
+/// Returns the response to an outdated node's list request, after the one round of [`read_for`].
+/// That node expects a snapshot of this shard, so the result is `None` if the read is incomplete.
 pub fn page_of(read: SnapshotRead) -> Option<ListPage> {
     read.is_complete().then(|| read.finish().into())
 }

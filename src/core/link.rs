@@ -1,18 +1,29 @@
-//! Decides whether the link to a peer is stable enough to carry data (protocol §5, ADR 9).
+//! The *link* to one peer: a persistent connection that carries heartbeats and new writes, and
+//! whose silence is the first sign that the peer has failed (protocol §5, ADR 9 and ADR 18).
 //!
-//! A link is *broken* while it has no connection, or once no byte has arrived for
-//! [`Link::silence_ms`]. When the peer is heard again, the link is *settling* for a time that
-//! depends on the length of the outage. After that it is *steady* and carries writes again. The
-//! wait keeps a link that fails often from starting many repairs.
+//! [`Link`] is a heartbeat failure detector whose timeout follows the round trip. A link is
+//! *broken* while it has no connection, or once no byte has arrived for [`Link::silence_ms`]: by
+//! default 500 ms plus about eight round trips. When the peer is heard again, the link is
+//! *settling* for a time that depends on the length of the outage. After that it is *steady* and
+//! carries writes again. This flap damping keeps a link that fails often from starting many
+//! repairs.
 //!
-//! Each end applies the rule independently. The state is computed from the time of the last byte,
+//! A broken link alone does not take the peer down. The link's actor (`actors::peer_link`) passes
+//! [`Link::status`] to [`membership`](crate::core::membership), which keeps the peer up for as
+//! long as other nodes report that they hear it.
+//!
+//! Each end judges the link independently. The state is computed from the time of the last byte,
 //! and no timer changes it, so a paused process finds its links broken when it resumes.
 //!
-//! [`patience`] decides whether the slow response to a repair request is still usable.
+//! Start with [`Link::state`], and then read [`session`], the protocol on one connection.
 //!
-//! The deadlines follow the [`round_trip`]. A [`session`] is the protocol on one connection, with
-//! an [`outbox`] and an [`inbox`] of pushes, and the [`forwards`] in progress. [`cadence`] spaces
-//! its heartbeats. The peer's [`role`] decides whether its pushes are taken.
+//! - [`outbox`], [`inbox`]: a session's queues of pushes (batches of new writes), sent and
+//!   received.
+//! - [`forwards`]: the client requests that a session has forwarded or received.
+//! - [`cadence`]: how often each peer gets a heartbeat.
+//! - [`round_trip`]: the estimate that the timeouts follow.
+//! - [`role`]: whether the peer is a member, whose pushes are accepted.
+//! - [`patience`]: whether the slow response to a repair request is still usable after an outage.
 
 pub mod cadence;
 pub mod forwards;
@@ -32,8 +43,9 @@ use crate::core::membership::liveness::{Contact, LinkStatus};
 /// that the peer is simply absent.
 const TRANSITION_MAX_MS: Millis = 3_000;
 
-/// Responses to calls stand in for the link's own bytes for at most this long. A path with a longer
-/// queue could not complete a handshake, so the link's connection is taken for dead.
+/// Responses to calls (HTTP requests to the peer) count as signs of life for at most this long
+/// after the link's own last byte. A path with a longer queue could not complete a handshake, so
+/// the link's connection is then considered dead.
 const CALLS_ONLY_MAX_MS: Millis = 5_000;
 
 /// The size from which the response to a call is a sign of life. Smaller responses cannot delay the
@@ -198,7 +210,8 @@ impl Link {
         }
     }
 
-    /// Records the generation and the stride in a heartbeat, and the round trip that it measured.
+    /// Records the peer's generation and `stride` (the intervals between its heartbeats) from a
+    /// heartbeat, and the round trip that the heartbeat measured.
     pub fn record_heartbeat(&mut self, generation: Generation, stride: u8, sample_us: Option<u64>) {
         self.peer_generation = generation;
         self.stride = u64::from(stride);

@@ -1,15 +1,28 @@
 //! Tracks which nodes belong to the cluster, and which of them are up (protocol §8 and §11).
 //!
+//! A failed node is noticed in three steps. The times are the defaults.
+//!
+//! 1. Every pair of nodes exchanges heartbeats on a [`link`](crate::core::link). The link breaks
+//!    when its connection ends, or after 500 ms plus about eight round trips without a byte. This
+//!    node then does not *hear* the peer.
+//! 2. Each node reports to its peers which members it hears. A member stays up while this node or
+//!    any peer that it hears still hears the member, so one failed link removes no node.
+//! 3. Without such evidence the member is *suspected*, and 1 s later it is down and leaves the
+//!    view. A member that announces its shutdown is down at once. See `view/links.rs` and
+//!    `view/peer.rs`.
+//!
+//! Unlike in SWIM (Das et al., 2002), heartbeats go between all pairs, and reports hold only
+//! first-hand knowledge. No rumour can therefore keep a dead node up.
+//!
+//! A member that is down is still a member, because it may hold the only copy of a write. The other
+//! nodes keep waiting for its writes until they *forget* it. There is no consensus protocol: any
+//! node may change the membership, and concurrent changes merge (ADR 3).
+//!
+//! - [`view`] is the place to start: the state machine that decides which members are up, and
+//!   handles requests to add, remove or forget a member and to change the shard map.
+//! - [`liveness`] is the evidence that a member is up: the status of links, and peers' reports.
 //! - [`cluster`] is the replicated state: members, their generations, operators' decisions and the
 //!   shard maps. It travels with heartbeats and converges by merging.
-//! - [`liveness`] is the evidence that a member is up: the status of links, and peers' reports.
-//! - [`view`] combines the two into this node's view, and handles requests to add, remove or forget
-//!   a member and to change the shard map.
-//!
-//! A member that is down is still a member. It leaves the view within seconds, but it may hold the
-//! only copy of a write. The other nodes therefore keep waiting for its writes until they *forget*
-//! it. There is no consensus protocol: any node may change the membership, and concurrent changes
-//! merge (ADR 3).
 
 pub mod cluster;
 pub mod liveness;

@@ -1,7 +1,9 @@
 //! The *roles* of keys: whether a key is evictable, and where its Redis commands run.
 //!
 //! The prefix flags and `--redis-db` are two notations for these roles. The gate and the Redis port
-//! ask [`KeyRoles`], and so know neither notation.
+//! ask [`KeyRoles`], and so know neither notation. [`Assignments`] holds the prefixes that belong
+//! to one site, and [`KeyHome`] says which *home*, the node that runs a site's commands, serves a
+//! key.
 
 mod assignments;
 mod key_home;
@@ -16,18 +18,20 @@ use crate::core::store::is_cache_entry;
 /// The roles that a node's settings give to keys. The default gives none. Cheap to clone.
 #[derive(Debug, Clone, Default)]
 pub struct KeyRoles {
-    /// The keys that a node may delete for room.
+    /// The keys that a node may evict when its store is nearly full.
     pub evictable: KeyPrefixes,
-    /// The keys for which each replica may decide by its own copy, if the node has no site.
+    /// The keys for which each replica answers commands such as `SET NX` from its own copy, if the
+    /// node has no site.
     pub local: KeyPrefixes,
-    /// The keys that have one home for all sites.
+    /// The keys whose commands run at one node for all sites.
     pub global: KeyPrefixes,
-    /// The keys that have the home of one site. None of them is global.
+    /// The keys whose commands run in one given site, wherever the client is. None of them is
+    /// global.
     pub assignments: Assignments,
 }
 
 impl KeyRoles {
-    /// True if a node may delete `key` for room.
+    /// True if a node may evict `key` when its store is nearly full.
     pub fn is_evictable(&self, key: &Key) -> bool {
         self.evictable.contains(key)
     }

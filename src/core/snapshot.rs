@@ -1,13 +1,15 @@
-//! A snapshot read: many keys from many shards, with no effect shown without its causes (protocol
-//! §20).
+//! A snapshot read: many keys from many shards, with no effect shown without its causes
+//! (protocol §20).
 //!
-//! The entry node keeps the *cut*, metadata that starts as the client's. In each round, owners
-//! return *parts*, whose versions and dependencies join the cut. A shard is asked again while its
-//! part's *coverage* lacks something in the cut. This follows the two rounds of COPS-GT (Lloyd et
-//! al., SOSP 2011), with a journal in place of old versions.
+//! The entry node keeps the *cut*, the causal metadata that the result must reflect. It starts as
+//! the client's. In each round, one owner of each shard returns a *part*: its versions of the
+//! selected keys. These versions and their dependencies join the cut. A shard is asked again while
+//! its part's *coverage*, the writes that the owner had applied, lacks something in the cut. This
+//! follows the two rounds of COPS-GT (Lloyd et al., SOSP 2011), with a journal of recent writes in
+//! place of old versions.
 //!
-//! [`SnapshotRead`] only decides which shards to ask, and for what, and
-//! [`preferred_sources`] which of their owners. The caller sends the requests.
+//! [`SnapshotRead`] only decides which shards to ask, and for what, and [`preferred_sources`] which
+//! of their owners. The caller sends the requests. [`AdmittedQuery`] is the owner's side.
 
 mod owner;
 mod sources;
@@ -31,7 +33,7 @@ use crate::core::write::Value;
 /// A read that needs more rounds fails.
 pub const ROUNDS_MAX: u32 = 16;
 
-/// The keys of a selection that exist.
+/// The result of a snapshot read: the selected keys that exist, and the client's new metadata.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Snapshot {
     /// In the order of the selection.
@@ -42,7 +44,7 @@ pub struct Snapshot {
     pub now: Timestamp,
     /// The client's new metadata.
     pub metadata: Metadata,
-    /// The writes in the cut that no replica has any more.
+    /// The writes that the read depends on but that no replica has any more.
     pub lost: LossReport,
     /// False if an entry may be shown without one of its causes.
     pub is_consistent: bool,
@@ -69,14 +71,14 @@ impl Snapshot {
     }
 }
 
-/// All that is known of one shard.
+/// The state of a snapshot read in one shard: its keys, and the entries received so far.
 #[derive(Debug, Clone)]
 struct ShardRead {
     range: ShardRange,
     selection: Selection,
     entries: Vec<PartEntry>,
     end: Option<Key>,
-    /// No entry is older than a write to its key that this set includes.
+    /// The writes that `entries` reflect: no entry is older than a write to its key in this set.
     coverage: Dependencies,
     position: Option<JournalPosition>,
 }
@@ -106,8 +108,8 @@ impl ShardRead {
         self.coverage.merge(cut);
     }
 
-    /// Returns the latest time up to `now` at which a part of an entry has expired since it was
-    /// read. Only the owner can tell the value without that part.
+    /// Returns the latest time up to `now` at which some cells of an entry have expired since it
+    /// was read. Only the owner can compute the value without those cells.
     fn outdated_at(&self, now: Timestamp) -> Option<Timestamp> {
         let changes = self.entries.iter().filter_map(|it| it.merged?.changes_at);
         changes.filter(|time| *time <= now).max()
@@ -117,11 +119,11 @@ impl ShardRead {
 /// The next step of a read that has had its first round.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ReadStep {
-    /// Every part covers the cut.
+    /// Every shard's entries reflect all writes in the cut, so they form a snapshot.
     Finish,
     /// Another round is needed.
     Round,
-    /// The parts will not become a snapshot.
+    /// No further round is possible, so the read cannot produce a snapshot.
     GiveUp,
 }
 
@@ -132,7 +134,7 @@ pub struct SnapshotRead {
     cut: Metadata,
     shards: Vec<ShardRead>,
     rounds: u32,
-    /// The latest time of any part.
+    /// The latest time at which any owner has read its part. Expiry is judged by it.
     now: Timestamp,
     lost: LossReport,
     waived: Waiver,
@@ -176,18 +178,19 @@ impl SnapshotRead {
         self.rounds
     }
 
-    /// Returns the cut.
+    /// Returns the cut: the client's metadata, and all that the rounds so far have observed.
     pub fn cut(&self) -> &Metadata {
         &self.cut
     }
 
-    /// Lowers the cut by a waiver. The result gets the waived entries back, and is no snapshot.
+    /// Removes the dependencies that `waiver` skips from the cut. The result's metadata gets them
+    /// back, but the result is not marked as consistent.
     pub fn waive(&mut self, waiver: &Waiver) {
         waiver.lower(&mut self.cut);
         self.waived.missing.merge(&waiver.missing);
     }
 
-    /// Returns the entries that the read has skipped.
+    /// Returns the dependencies that the read has skipped.
     pub fn waived(&self) -> &Dependencies {
         &self.waived.missing
     }
@@ -216,13 +219,14 @@ impl SnapshotRead {
             || shard.outdated_at(self.now).is_some()
     }
 
-    /// True once every part covers the cut.
+    /// True once every shard's entries reflect all writes in the cut.
     pub fn is_complete(&self) -> bool {
         !self.shards.iter().any(|shard| self.is_behind(shard))
     }
 
-    /// Returns the requests of the next round. A shard without a position is asked too: if it fell
-    /// behind only later, its current versions would bring new causes for the others.
+    /// Returns the requests of the next round. A shard without a position in its owner's journal is
+    /// asked even if it is not behind. If it fell behind later, it could only return its current
+    /// versions, whose dependencies could put the other shards behind again.
     pub fn requests(&self) -> Vec<PartRequest> {
         let is_asked = |shard: &&ShardRead| self.is_behind(shard) || shard.position.is_none();
         let request = |shard: &ShardRead| PartRequest {
@@ -264,7 +268,7 @@ impl SnapshotRead {
         }
     }
 
-    /// Combines the parts of the first round, for a list that is no snapshot.
+    /// Combines the parts of the first round, for a list that is returned without consistency.
     pub fn finish_early(self) -> Snapshot {
         Snapshot {
             is_consistent: false,
@@ -272,7 +276,8 @@ impl SnapshotRead {
         }
     }
 
-    /// Combines the parts. The page ends where the first part ends, or it could skip keys.
+    /// Combines the shards' parts into the result. A page ends at the earliest end of any part,
+    /// because it could otherwise skip keys of that shard.
     pub fn finish(self) -> Snapshot {
         let is_consistent = self.is_complete() && self.waived.missing.is_empty();
         let order = self.order;

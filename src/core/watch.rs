@@ -1,7 +1,8 @@
 //! Watches: streams of a prefix's changes that a client can resume at any node (protocol §19).
 //!
-//! A watch has one *feed* for each shard, at one of the shard's owners. A feed holds no events,
-//! only the keys that are *due*. It reads a key's current version when it sends the key, so a slow
+//! A watch is a change feed that sends states instead of a log of events (ADR 20). It has one
+//! *feed* for each shard, at one of the shard's owners. A feed holds only the keys that are *due*:
+//! changed, and not sent yet. It reads a key's current version when it sends the key, so a slow
 //! client skips intermediate states and costs little memory. The node that serves the client merges
 //! the feeds, and gives each event a [`Cursor`].
 //!
@@ -14,8 +15,10 @@
 //! - If a replica cannot prove that its history continues the cursor's, the watch is *reset*: the
 //!   client discards its copy and gets all keys again.
 //!
-//! The rules for a cursor that depend on vector clocks and membership are in
-//! `replication::replica::watching`.
+//! Start with `cursor`, the position of a watch. At an owner, `feed` is one feed and `feeds` holds
+//! all of them. At the client's node, `merge` combines their batches. `update` has the messages
+//! between the two nodes. The rules for a cursor that depend on vector clocks and membership are in
+//! `core::replica::admission::watching`.
 
 mod cursor;
 mod feed;

@@ -51,20 +51,23 @@ use self::version::VersionRange;
 /// The oldest version of the peer protocol that this release speaks.
 pub const PROTOCOL: u8 = 7;
 
-/// The first version with open pages, detached values and shared reads.
+/// The first protocol version with repair pages that split large keys (open pages), with
+/// [`detached`] values, and with the frame that tells peers which keys were read.
 pub const MEMORY_VERSION: u8 = 10;
 
 /// The first protocol version with detours, delegated commands, and TTL overrides and strings in
 /// fragments.
 pub const DETOUR_VERSION: u8 = 12;
 
-/// The first protocol version with the marks of spans, and with the roles and callbacks of groups.
+/// The first protocol version with the marks that keep a span's writes together in pushes, and with
+/// the roles and callbacks of groups (Redis transactions, scripts and commands of several writes).
 pub const SPAN_VERSION: u8 = 12;
 
 /// The first protocol version whose nodes wait for each other's long spans.
 pub const LONG_SPAN_VERSION: u8 = 13;
 
-/// The first protocol version with the role `queue`, and with listings of many keys.
+/// The first protocol version with the role `queue`, and with one message for many keys of a
+/// blocked command.
 pub const QUEUE_VERSION: u8 = 13;
 
 /// The reason why received bytes were rejected; nothing was applied.
@@ -152,7 +155,7 @@ pub struct Heartbeat {
     /// The latest time at which the sender found that old data had returned; zero if it never has.
     /// The receiver resets the watches that may have missed that data, and joins a pending merge.
     pub merge_mark: Timestamp,
-    /// The sender's level.
+    /// The sender's level: the set of write kinds that it uses.
     pub level: Level,
     /// True while the sender may belong to a new cluster (protocol §23). Protocol 8 lacks it.
     pub is_founding: bool,
@@ -210,7 +213,8 @@ pub struct WriteBatch {
     pub previous_timestamp: Timestamp,
     /// The writes in timestamp order; never empty.
     pub writes: Vec<Write>,
-    /// For each write, true if its span goes on; empty if none does. It travels as
+    /// For each write, true if the following write belongs to the same span and must be applied
+    /// together with it; empty if none does. It travels as
     /// [`Frame::SpanMarks`](link::Frame::SpanMarks).
     #[serde(skip)]
     pub continued: Vec<bool>,
@@ -349,14 +353,16 @@ pub enum RepairQuery {
         /// The number of entries that the requester has received so far.
         skip: usize,
     },
-    /// Like `Writes`, but the response may be an open page. Only from protocol 10 on.
+    /// Like `Writes`, but the response may be a [`RepairResponse::OpenPage`]. Only from protocol 10
+    /// on.
     PagedWrites {
         /// The slots to repair, with the requester's clock for each.
         ranges: Vec<RequestedRange>,
         /// True to request a full repair.
         full: bool,
     },
-    /// Asks for further cells of an open page. The request repeats the number of that page's.
+    /// Asks for further cells that an open page has left out. The request has the same `number` as
+    /// the request for that page.
     Fragment(FragmentQuery),
     /// Like `PagedWrites`, but the fragments may also have TTL overrides and strings. Only from
     /// protocol 12 on.
@@ -388,7 +394,8 @@ pub enum RepairResponse {
     Clock(Clock),
     /// The requester must try again later.
     Refused(RepairRefusal),
-    /// A page of one slot, which leaves out the cells of some keys.
+    /// A page of one slot, which leaves out the cells of large keys. The requester fetches those
+    /// cells in fragments.
     OpenPage(RepairPage, PageRest),
     /// The requested cells; `None` if their page has ended.
     Fragment(Option<Fragment>),

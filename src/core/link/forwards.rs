@@ -77,8 +77,9 @@ impl Forwards {
         Err(WireError::Inconsistent(violation))
     }
 
-    /// Returns the frame that answers the peer's request `id`, unless it has been answered. A read
-    /// is sent back as a call if its response is large, or if the link is `congested`.
+    /// Returns the frame that answers the peer's request `id`, unless it has been answered. If a
+    /// read's response is large or the link is `congested`, the frame instead tells the peer to
+    /// repeat the read as an HTTP call.
     pub fn respond(
         &mut self,
         id: RequestId,
@@ -92,13 +93,15 @@ impl Forwards {
         Some(ForwardFrame::Response(id, response))
     }
 
-    /// Returns the responses that must precede this node's goodbye.
+    /// Gives up the peer's unanswered requests, and returns an `Abandoned` response for each. These
+    /// responses must precede this node's goodbye.
     pub fn abandon_received(&mut self) -> impl Iterator<Item = ForwardFrame> + use<> {
         let ids = std::mem::take(&mut self.received).into_keys();
         ids.map(|id| ForwardFrame::Response(id, Some(Box::new(ForwardResponse::Abandoned))))
     }
 
-    /// Returns the responses that the peer's goodbye implies.
+    /// Returns a `NotServing` response for each of this node's unanswered requests. Call it at the
+    /// peer's goodbye, which implies that the peer has begun none of them.
     pub fn refuse_sent(&mut self) -> impl Iterator<Item = ForwardFrame> + use<> {
         let ids = std::mem::take(&mut self.sent).into_iter();
         ids.map(|id| ForwardFrame::Response(id, Some(Box::new(ForwardResponse::NotServing))))

@@ -28,11 +28,13 @@ pub enum Released {
     Refused(Writer, PushRefusal),
 }
 
+/// A push in the inbox. A large write passes from `Announced` through `Fetching` to `Complete`.
 #[derive(Debug)]
 enum InboxItem {
     /// The push, and its share of `Inbox::bytes`.
     Complete(Released, usize),
-    /// With true if the span of the write goes on.
+    /// A large write that has yet to be fetched. The flag is true if the following write belongs to
+    /// the same span.
     Announced(ArrivingWrites, bool),
     Fetching(ArrivingWrites, bool),
 }
@@ -46,10 +48,10 @@ pub struct Inbox {
     bytes_max: usize,
     /// The number of pushes that have arrived and whose acknowledgement has not been sent.
     unacknowledged: usize,
-    /// The number of these pushes for which the sender has asked for an acknowledgement.
+    /// The number of unacknowledged pushes for which the sender has asked for an acknowledgement.
     requested: usize,
     acknowledgements: VecDeque<Acknowledgement>,
-    /// The marks of the next push.
+    /// For each write of the next push, true if the following write belongs to the same span.
     marks: Vec<bool>,
 }
 
@@ -67,7 +69,8 @@ impl Inbox {
         }
     }
 
-    /// Records for each write of the next push whether its span goes on.
+    /// Records for each write of the next push whether the following write belongs to the same
+    /// span, and must be applied together with it.
     pub fn mark_spans(&mut self, marks: Vec<bool>) {
         self.marks = marks;
     }

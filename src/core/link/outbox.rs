@@ -31,7 +31,8 @@ const HELD_MAX_BYTES: usize = 32 << 10;
 /// The size limits of an [`Outbox`] and of its batches.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct OutboxLimits {
-    /// The maximum number of queued writes. A span counts as one.
+    /// The maximum number of queued writes. A span (writes that must be applied together) counts as
+    /// one.
     pub writes: usize,
     /// The maximum total [weight](crate::core::write::Write::weight) of queued writes.
     /// The writes in flight have a separate limit of the same size.
@@ -52,7 +53,7 @@ pub struct OutboxOverflow;
 pub struct AnnouncedWrite {
     /// The write.
     pub write: Write,
-    /// `None` if the peer gets it uncompressed.
+    /// The write's compressed form, which all links share; `None` if the peer gets it uncompressed.
     pub compression: Option<SharedCompression>,
 }
 
@@ -71,11 +72,13 @@ pub struct Outbox {
     limits: OutboxLimits,
     waiting: VecDeque<PushedWrite>,
     waiting_bytes: usize,
-    /// The number of waiting writes that end their spans.
+    /// The number of spans in `waiting`, counted by their last writes. A write outside any span
+    /// counts as one.
     waiting_spans: usize,
-    /// For each write of the latest push, true if its span goes on.
+    /// For each write of the latest push, true if the following write belongs to the same span.
     marks: Vec<bool>,
-    /// The waiting writes whose values travel detached, with or without compression.
+    /// The waiting writes whose large values are sent detached (beside the write), each with its
+    /// compression, if any.
     detached: BTreeMap<WriteId, Option<SharedCompression>>,
     in_flight: VecDeque<InFlight>,
     in_flight_writes: usize,
@@ -134,7 +137,7 @@ impl Outbox {
         Ok(())
     }
 
-    /// Has the large values of the write that was queued last travel detached.
+    /// Marks the last queued write, so that its large values are sent detached (beside the write).
     pub(super) fn detach_last(&mut self, compression: Option<SharedCompression>) {
         if let Some(last) = self.waiting.back() {
             self.detached.insert(last.write.id(), compression);
@@ -173,7 +176,8 @@ impl Outbox {
         is_due.then_some(Frame::AcknowledgementRequest)
     }
 
-    /// Returns the frame that must precede the latest one, if that has a part of a span.
+    /// Returns the [`Frame::SpanMarks`] that must precede the latest push, or `None` if no write of
+    /// that push is followed by another of the same span.
     pub fn span_marks(&self) -> Option<Frame> {
         self.marks
             .contains(&true)

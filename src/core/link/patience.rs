@@ -31,7 +31,7 @@ pub struct RepairPatience {
 }
 
 impl RepairPatience {
-    /// Returns the terms for a repair that starts at `now`.
+    /// Begins a repair attempt at `now`. After a recent failure, the attempt may outlast an outage.
     pub fn begin(&self, now: Millis) -> RepairAttempt {
         let is_recent = now - self.failed_at < MEMORY_MS;
         RepairAttempt {
@@ -67,7 +67,8 @@ pub enum RepairVerdict {
 }
 
 impl RepairAttempt {
-    /// Returns the terms for a repair from a peer that pages within keys.
+    /// Begins a repair attempt that any long outage ends. This suits a peer that splits large keys
+    /// into fragments, so that the repair itself cannot cause the outage.
     pub fn without_patience(now: Millis) -> Self {
         Self {
             sent_at: now,

@@ -2,7 +2,7 @@
 
 use crate::core::wire::PushRefusal;
 
-/// The standing of the node at the other end of a link.
+/// Whether the node at the other end of a link is a member, a removed member, or neither.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LinkRole {
     /// The view lists the node. The link dials it and carries writes.

@@ -67,7 +67,7 @@ pub struct Reception<'a> {
 pub enum LinkEffect {
     /// Pass the peer's heartbeat on.
     Heartbeat(Heartbeat),
-    /// Pass the peer's report on.
+    /// Pass the peer's liveness report on to the membership.
     Liveness(Arc<LivenessReport>),
     /// Deliver or refuse a push, and give the response to the [inbox](LinkSession::inbox).
     Push(Released),
@@ -77,12 +77,12 @@ pub enum LinkEffect {
     AcknowledgementRequested,
     /// The peer has responded to pushes of this node.
     Acknowledged(Acknowledgement),
-    /// The peer's writes that are delayed have changed.
+    /// The first of the peer's delayed writes has changed; `None` if no write is delayed.
     Delayed(Option<ArrivingWrites>),
     /// Execute a request and [send its response](LinkSession::send_response), or pass a response
     /// on.
     Forward(ForwardFrame),
-    /// Tell the store of the keys that the peer has read.
+    /// Tell the store which evictable keys were read at the peer. The numbers are key hashes.
     Reads(Arc<[u32]>),
     /// Pass the frame to the Redis port.
     Relay(RelayFrame),
@@ -105,10 +105,10 @@ pub struct LinkSession {
     /// The length of the output up to which frames of the Redis port are added.
     relay_limit: usize,
     effects: VecDeque<LinkEffect>,
-    /// The cluster state and the report that the peer has been sent last.
+    /// The cluster state and the liveness report that were last sent to the peer.
     announced: Option<(ClusterTable, Arc<LivenessReport>)>,
     peer_table: Option<ClusterTable>,
-    /// The peer's latest report, with its site.
+    /// The peer's latest liveness report, completed with the site that its Redis port has reported.
     peer_liveness: Arc<LivenessReport>,
     /// The peer's uptime in its latest heartbeat, and this node's uptime at its arrival.
     unechoed_us: Option<(u64, u64)>,
@@ -172,7 +172,8 @@ impl LinkSession {
         }
     }
 
-    /// Queues a write. One with large values comes with their `compression`.
+    /// Queues a write for the peer. `compression` is given for a write with large values, which are
+    /// compressed only if the peer is in another zone.
     ///
     /// # Errors
     /// As for [`Outbox::push`].
@@ -195,16 +196,17 @@ impl LinkSession {
         Ok(())
     }
 
-    /// Tells the peer of recent reads, if it understands them and the link has room.
+    /// Sends the hashes of recently read evictable keys, if the peer's protocol version has that
+    /// frame and the output has room.
     pub fn send_reads(&mut self, hashes: Arc<[u32]>) {
         if self.version >= MEMORY_VERSION && self.output.len() < FRAME_MAX_BYTES / 2 {
             self.send(&Frame::Reads(hashes));
         }
     }
 
-    /// True if the output has room for a frame of the Redis port. These come after the pushes, on
-    /// which they often depend, and have room beyond theirs, so that neither kind starves the
-    /// other.
+    /// True if the output has room for a frame of the Redis port. Such frames follow the pushes, on
+    /// which they often depend. They may exceed the pushes' limit on the output, so that neither
+    /// kind starves the other.
     pub fn takes_relay(&self) -> bool {
         self.output.len() < self.relay_limit
     }
@@ -381,7 +383,8 @@ impl LinkSession {
     }
 
     fn receive_relay(&mut self, frame: RelayFrame) {
-        // A reshard needs the sites, also at a node that has none.
+        // A reshard spreads each shard over the sites, so even a node without a site must learn the
+        // sites of its peers.
         if let RelayFrame::Report(report) = &frame
             && self.peer_liveness.site.is_none()
         {

@@ -230,7 +230,7 @@ impl ClusterState {
         }
     }
 
-    /// Makes `map` the one that routes requests, unless that map has the same or a larger ID.
+    /// Makes `map` the one that routes requests, unless the active map has the same or a larger ID.
     pub fn merge_active_map(&mut self, map: &ShardMap) {
         if map.id() > self.active_map.id() {
             self.merge_map(map);

@@ -80,7 +80,7 @@ pub enum RemoveOutcome {
 pub struct MembershipConfig {
     /// This node's zone, if it has one.
     pub zone: Option<Zone>,
-    /// The site of its Redis port, if it has one.
+    /// The site of this node's Redis port, if it has one.
     pub site: Option<Zone>,
     /// How long a member stays up after the last evidence that it is, in milliseconds.
     pub suspicion_ms: u64,
@@ -109,14 +109,15 @@ pub struct Membership {
     /// True once the replica has copied its initial data. Until then, this node does not forget
     /// members automatically.
     bootstrapped: bool,
-    /// True while this node has closed its links, so that the silence of its peers means nothing.
+    /// True while this node's disk hangs. The node has then closed its links, so the silence of its
+    /// peers does not show that they are down.
     is_disk_hung: bool,
     /// Events that have not been returned as effects yet.
     events: Vec<MembershipEvent>,
     /// The start of the delay before this node may automatically forget another member. The delay
     /// restarts whenever this node forgets a member or finds that it is not allowed to.
     forget_delay_start: Millis,
-    /// The last time at which this node found that it is not on the larger side.
+    /// The last time at which this node found itself on the smaller side of a partition.
     outnumbered_at: Millis,
     /// This node probes the forgotten members in turn. This is the member that had the last turn,
     /// or `None` if the next turn goes to the first member.
@@ -304,7 +305,8 @@ impl Membership {
         self.left = true;
     }
 
-    /// Returns the record of the node at `address`, unless that node is a stranger.
+    /// Returns the record of the node at `address`, unless that node is a stranger: it has a link,
+    /// but is neither a member nor added by an operator.
     fn peer(&self, address: Address) -> Option<&PeerRecord> {
         self.peers.get(&address).filter(|peer| !peer.is_stranger())
     }

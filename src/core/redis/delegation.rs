@@ -12,13 +12,13 @@ use crate::core::sharding::routing::{Distance, OwnerChoice, Topology};
 use crate::core::wire::DETOUR_VERSION;
 use crate::core::wire::relay::Condition;
 
-/// The other owners of one shard, as a home knows them.
+/// The other owners of one shard, among which a home chooses one to run commands for it.
 #[derive(Debug)]
 pub(crate) struct ShardOwners {
     shard: ShardId,
     /// The owners that have reported and are not stopping, the nearest first.
     serving: Vec<Address>,
-    /// The owners with a direct link that report no defect.
+    /// The owners that have a direct link and report that they are healthy.
     fit: Vec<Address>,
     /// The peers that report a slow disk or have just returned.
     pub(crate) slow: Vec<Address>,
@@ -45,7 +45,8 @@ impl ShardOwners {
     }
 
     /// Returns the owner that should run a transaction or a script: the one that has the site's
-    /// dependencies, unless another is quicker, or is fit and nearer.
+    /// dependencies. The nearest owner replaces it if only that one is not slow, or if that one is
+    /// healthy and clearly nearer.
     pub(crate) fn for_group(
         &self,
         topology: &Topology,
@@ -62,15 +63,17 @@ impl ShardOwners {
             .or(Some(nearest))
     }
 
-    /// Returns the owner that should run single commands which queue at one key. Only a distant
-    /// owner is worth it, because each command would otherwise hold the key for a round trip.
+    /// Returns the owner that should run the single commands that wait for the lock of one key.
+    /// Delegating them pays only if the owners are distant, because each command would otherwise
+    /// hold the lock for a round trip.
     pub(crate) fn for_queued_commands(
         &self,
         topology: &Topology,
         history: &ClientHistory,
     ) -> Option<Address> {
         let range = ShardRange::new(self.shard, topology.map.shard_count())?;
-        // Only the owner of the site's latest write will do, so fitness must not affect the choice.
+        // Only the owner that took the site's latest write will do, so no owner is preferred for
+        // being healthy.
         let owner = history.best_writer(range, &[])?.member.address();
         let is_distant = |it: &Address| topology.distance_to(*it) > Distance::LOCAL;
         let is_suitable = self.fit.contains(&owner)
@@ -90,7 +93,8 @@ impl ShardOwners {
         let writer = writer.map(|it| it.member.address());
         let mut in_site = topology.candidates(self.shard, OwnerChoice::Nearest);
         in_site.retain(|it| !topology.is_outside_site(*it));
-        // Only that owner is known to have the writes which the site has made elsewhere.
+        // If the site's writes went to an owner outside the site, only that owner is known to have
+        // them.
         if writer.is_some_and(|it| !in_site.contains(&it)) {
             return writer;
         }

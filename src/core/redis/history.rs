@@ -1,4 +1,8 @@
-//! Decides which of its dependencies a node's node session waits for (ADR 44).
+//! Decides which of its dependencies the node session waits for (ADR 44).
+//!
+//! The node session is the one causal client that all Redis connections of a node share. It skips
+//! the writes that will not arrive soon. A writer's *cap* is the last of its writes that a request
+//! still waits for.
 
 use super::overdue::{OverdueWriters, UnadoptedWrites};
 use crate::core::Millis;
@@ -10,24 +14,27 @@ use crate::core::metadata::Metadata;
 use crate::core::metadata::waiver::{Backlog, Waiver, WriterCaps};
 use crate::core::write::Dependencies;
 
-/// The replica's report on its backlog is used for this long.
+/// The replica's report on the writes that it does not expect soon is cached for this long.
 const BACKLOG_VALID_MS: Millis = 100;
 
-/// The writes that the client has seen and made, and those for which it does not wait.
+/// The causal history of the node session: the writes that it has seen and made, and those for
+/// which it does not wait.
 #[derive(Debug, Default)]
 pub(crate) struct ClientHistory {
     pub(crate) metadata: Metadata,
-    /// The client's own writes, apart from those that it has given up.
+    /// The session's own writes, except those for which it has stopped waiting.
     pub(crate) written: Clock,
     pub(crate) overdue: OverdueWriters,
     pub(crate) unadopted: UnadoptedWrites,
-    /// True if the client waits for a link that withholds writes, as that of the global keys does.
+    /// True if the session waits even for writes that a link is withholding. The session of the
+    /// global keys does.
     pub(crate) awaits_withheld: bool,
-    /// Since when this node has lacked dependencies of the client that another owner has.
+    /// Since when this node has lacked dependencies of the session that another owner has.
     pub(crate) lagging_since: Option<Millis>,
     /// The time of the latest write that an owner has refused for lack of room.
     pub(crate) store_full_at: Option<Millis>,
-    /// The writes of the decisions in each scope, apart from most stable ones.
+    /// For each scope, the writes of its decisions (commands that can grant a lock). Most stable
+    /// writes are left out.
     decided: [Clock; Scope::ALL.len()],
     backlog: Backlog,
     backlog_valid_until: Millis,
@@ -37,18 +44,19 @@ pub(crate) struct ClientHistory {
 #[derive(Debug)]
 pub(crate) struct SessionAttempt<'a> {
     pub(crate) deps: &'a Dependencies,
-    /// The scope of the command, if it is a decision.
+    /// The scope of the command if it is a decision, a command that can grant a lock.
     pub(crate) decides: Option<Scope>,
     /// The writers for which earlier attempts have waited in vain.
     pub(crate) given_up: &'a WriterCaps,
     pub(crate) is_last: bool,
-    /// True if the request belongs to a group that has already written.
+    /// True if the request belongs to a group, such as a transaction, that has already written.
     pub(crate) continues_group: bool,
 }
 
 impl ClientHistory {
-    /// Adds to `waiver`, which has the writes of members that are down, all others that `attempt`
-    /// does not wait for. Returns the caps of their writers.
+    /// Adds to `waiver` all further writes that `attempt` does not wait for. On entry, `waiver` has
+    /// the writes of members that are down. Returns for each skipped writer the last write that is
+    /// still awaited.
     pub(crate) fn extend_waiver(
         &mut self,
         waiver: &mut Waiver,
@@ -65,8 +73,9 @@ impl ClientHistory {
         let mut skipped = self.sparing_decisions(decides, self.caps());
         skipped.extend(given_up);
         waiver.skip(&skipped, deps);
-        // A span holds back the ticks that advance the watermark, so a group may never reach a base
-        // that one of its own responses has brought. A refusal would leave half of the group.
+        // An open span holds back the ticks that advance the watermark. The watermark may therefore
+        // never reach a `base` that one of the group's own responses has added to its dependencies.
+        // A refusal would leave the group half done, so the last attempt skips the base.
         if attempt.is_last && attempt.continues_group {
             waiver.skip_base(deps);
         }
@@ -82,7 +91,7 @@ impl ClientHistory {
         }
     }
 
-    /// Records writes of decisions. The metadata must already include them.
+    /// Records `writes` as made by decisions in `scope`. The metadata must already include them.
     pub(crate) fn add_decided(
         &mut self,
         scope: Scope,
@@ -95,8 +104,8 @@ impl ClientHistory {
         decided.retain(|writer, _| self.metadata.deps.clock.get(writer) > Timestamp::ZERO);
     }
 
-    /// Records that a site's decision skips `missing`, whose writers are down. Later ones then do
-    /// not wait for those writes either, when their writers return.
+    /// Records that a decision of the site skips `missing`, whose writers are down. Later decisions
+    /// then do not wait for those writes either, even when their writers return.
     fn forgo_decisions(&mut self, missing: &Dependencies) {
         self.decided[Scope::Site as usize]
             .retain(|writer, _| missing.clock.get(writer) == Timestamp::ZERO);
@@ -106,7 +115,8 @@ impl ClientHistory {
         &self.decided[scope as usize]
     }
 
-    /// Raises `caps`, so that a decision in `scope` waits for the earlier ones.
+    /// Raises `caps` to the writes of earlier decisions in `scope`, so that a new decision skips
+    /// none of them.
     fn sparing_decisions(&self, scope: Option<Scope>, mut caps: WriterCaps) -> WriterCaps {
         if let Some(scope) = scope {
             for (writer, cap) in &mut caps {
@@ -116,7 +126,8 @@ impl ClientHistory {
         caps
     }
 
-    /// True if the latest report named a shard that is far behind, or a link that withholds writes.
+    /// True if the replica's latest backlog names a shard that is far behind, or a link that
+    /// withholds writes.
     pub(crate) fn has_backlog(&self) -> bool {
         !(self.backlog.caps.is_empty() && self.backlog.withholding.is_empty())
     }
@@ -141,9 +152,10 @@ impl ClientHistory {
         self.backlog_valid_until = now + BACKLOG_VALID_MS;
     }
 
-    /// Returns the writer that is most likely to have all the client's writes in `shard`: one that
-    /// [stands in](Self::is_stand_in), else a `fit` one, and of those the latest. An owner in a
-    /// repair can take a write in one slot while it lacks the earlier ones in another.
+    /// Returns the writer that is most likely to have all the session's writes in `shard`. It
+    /// prefers a [stand-in](Self::is_stand_in), then a writer in `fit`, and then the latest write.
+    /// The latest write alone is not enough: an owner in a repair can take a write in one slot
+    /// while it lacks the earlier ones in another.
     pub(crate) fn best_writer(&self, shard: ShardRange, fit: &[Address]) -> Option<Writer> {
         let in_shard = self
             .written
@@ -154,9 +166,9 @@ impl ClientHistory {
         best.map(|it| it.writer)
     }
 
-    /// Returns the one of `owners` that has made the latest write in `shard` on which the client
-    /// depends. It had the earlier ones then, even if another history, such as the global one,
-    /// wrote.
+    /// Returns the node among `owners` that has made the session's latest dependency in `shard`.
+    /// That node had the earlier dependencies at the time, even if the write came from another
+    /// session, such as that of the global keys.
     pub(crate) fn latest_author(&self, shard: ShardRange, owners: &[Address]) -> Option<Address> {
         let writes = self.metadata.deps.clock.write_ids();
         let author = |write: WriteId| write.writer.member.address();
@@ -165,16 +177,18 @@ impl ClientHistory {
         in_shard.max().map(author)
     }
 
-    /// True if `writer` has taken a write of the client that the nearest owners lack in some slots.
+    /// True if `writer` stands in for the nearest owners: it has taken a write of the session that
+    /// they lack in some slots.
     fn is_stand_in(&self, writer: &Writer) -> bool {
         let cap = self.backlog.caps.get(writer);
         cap.is_some_and(|cap| self.written.get(writer) > *cap)
     }
 
-    /// Returns the caps of the backlog, none of which hides one of the client's own writes.
+    /// Returns for each lagging writer the last write to wait for. No cap hides one of the
+    /// session's own writes.
     ///
-    /// A [stand-in](Self::is_stand_in) goes on serving the client, and may lack the writes of the
-    /// nearest owners. Of the other writers in its shard, the client therefore awaits only its own
+    /// A [stand-in](Self::is_stand_in) goes on serving the session, and may lack the writes of the
+    /// nearest owners. Of the other writers in its shard, the session therefore awaits only its own
     /// writes. The same holds for a writer whose link withholds writes.
     fn caps(&self) -> WriterCaps {
         let mut caps = self.backlog.caps.clone();

@@ -1,14 +1,20 @@
-//! Chooses the node that runs the Redis commands of a site or of the global keys (protocol §27).
+//! Chooses the *home*, the node that runs the Redis commands of a site or of the global keys
+//! (protocol §27).
 //!
-//! Each node takes the most senior of itself and its linked peers for the *home*. Nodes that hear
-//! the same reports agree, so there is no election. A node that recovers becomes the most junior,
-//! so there is no failback. A peer also counts as linked by a *detour* through a third node.
+//! Each node chooses the most *senior* of itself and its linked peers: the one in the best
+//! condition, and of those the one that has had it longest. Nodes that hear the same reports agree,
+//! so there is no election. A node that recovers becomes the most junior, so there is no failback.
+//! A peer also counts as linked by a *detour* through a third node.
 //!
 //! A site's home also runs the commands for the keys that are assigned to its site, and *stands in*
 //! for a site that is out of reach. It takes those keys over from the nodes of the other sites.
 //!
-//! Invariant: a node runs decisions only after each linked peer has confirmed that it runs none, or
-//! has failed to do so for [`TAKEOVER_MS`]. Two linked nodes thus never decide at once.
+//! Invariant: a node runs *decisions*, the commands that can grant a lock, only after each linked
+//! peer has *handed over* by confirming that it runs none, or has failed to do so for
+//! [`TAKEOVER_MS`]. Two linked nodes thus never decide at once.
+//!
+//! Start with [`Homes::next_hop`]. `health` derives the node's own condition, `detour_search` opens
+//! detours, and `queues` has the rules for job queues.
 
 mod detour_search;
 mod health;
@@ -34,36 +40,41 @@ pub const TICK_MS: Millis = 100;
 /// A home waits this long for its running commands before it hands over, and for the end of a long
 /// span.
 pub const HANDOVER_MS: Millis = 4_000;
-/// Decisions wait this long for a linked peer's handover, and so do plain commands in a planned
-/// stop.
+/// At a new home, decisions (commands that can grant a lock) wait this long for a linked peer's
+/// handover. So do plain commands if that peer is stopping.
 pub const TAKEOVER_MS: Millis = HANDOVER_MS + SPAN_MAX_US / 1_000;
-/// Plain commands otherwise wait this long for a home that is not ready.
+/// Outside a planned stop, plain commands (those that grant no lock) wait this long for a home that
+/// is not ready.
 const PATIENCE_MS: Millis = 1_000;
 /// After a start or a pause, a node waits this long for its peers before it chooses itself.
 const SEEK_MS: Millis = 2_000;
-/// A started node that hears none of its peers makes no decision for this long. A new pod's network
-/// and name lookups can take seconds to work.
+/// A started node that hears none of its peers runs no command that can grant a lock for this long.
+/// A new pod's network and name lookups can take seconds to work.
 const FIRST_CONTACT_MS: Millis = 10_000;
 /// Plain commands avoid a home for this long after it has failed them.
 const AVOID_MS: Millis = 3_000;
-/// A home stays for this long without a connection, because a reset one is replaced at once.
+/// A peer stays the home for this long without a connection, because a connection that was reset is
+/// replaced at once.
 const RECONNECT_MS: Millis = 250;
 /// A peer that sends no report for this long after a handshake has no site.
 const REPORT_MS: Millis = 1_000;
 /// Clients may give up during a stall of this length, even if the links outlast it.
 const STALL_MS: Millis = 1_000;
-/// A node gives way after this time on a detour within its site, and a home after twice as long.
-/// The other end of the detour therefore does not succeed it.
+/// A node that has needed a detour within its site for this long gives up its seniority. A home
+/// waits twice as long, so that the node at the other end of the detour gives way first and does
+/// not succeed it.
 const DETOUR_MS: Millis = 400;
-/// A balancer leaves a node that has reached its home by a detour for this long.
+/// A node that has reached its home only by a detour for this long counts as cut off, so that a
+/// load balancer prefers other nodes.
 const LONG_DETOUR_MS: Millis = 2_000;
 /// The links of a returning node settle within this time.
 const RETURN_MS: Millis = 6_000;
-/// A home dates its isolation back by this much. If its only peer was isolated with it, the home
-/// then stays after the heal, and its clients need not wait for their writes to reach the other.
+/// A home that loses all links dates that change back by this much, which keeps it senior to a peer
+/// that was isolated at the same moment. It then stays the home after the partition, and its
+/// clients need not wait for their writes to reach the other node.
 const HOME_LEAD_MS: Millis = 500;
 
-/// The way that a command must take now.
+/// Where a Redis command must run, or why it cannot run yet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum NextHop {
     /// This node is the home.
@@ -74,22 +85,24 @@ pub enum NextHop {
     To(Address),
     /// No home is ready. The command waits.
     Unknown,
-    /// The command runs here, although this node is not the home. No decision does.
+    /// The command runs here, although this node is not the home. A command that can grant a lock
+    /// never does.
     Fallback,
     /// The command needs the home of a queue whose site is out of reach.
     OutOfReach,
 }
 
-/// Numbers the periods in which a node keeps one choice of a home.
+/// The sequence number of a period in which a node keeps one choice of a home.
 pub type Tenure = u64;
 
+/// What this node knows about one peer's Redis port, and about the connection to it.
 #[derive(Debug, Clone, Default)]
 struct SitePeer {
     /// `None` for a node without a site.
     report: Option<SiteReport>,
     /// True if the report stems from the present connection.
     is_linked: bool,
-    /// The report outlasts its connection up to this time.
+    /// After its connection has ended, the report stays valid up to this time.
     expected_until: Millis,
     /// `None` without a connection.
     connected_at: Option<Millis>,
@@ -99,6 +112,7 @@ struct SitePeer {
     handed_over: [Tenure; Scope::ALL.len()],
 }
 
+/// This node's choice of a home in one scope.
 #[derive(Debug, Clone, Default)]
 struct HomeChoice {
     /// `None` while the node seeks a home.
@@ -107,16 +121,16 @@ struct HomeChoice {
     began_at: Millis,
     /// The last time at which the home was chosen or ready.
     trusted_at: Millis,
-    /// A home that plain commands avoid, and the end of that.
+    /// A home that plain commands avoid, and the time until which they do.
     avoided: Option<(Address, Millis)>,
 }
 
-/// One node's view of the homes.
+/// One node's state machine for choosing the home of each [`Scope`], from its peers' reports.
 #[derive(Debug, Clone)]
 pub struct Homes {
     own: Address,
     report: SiteReport,
-    /// The role in [`Scope::Assigned`], which no report has.
+    /// This node's role in [`Scope::Assigned`], which is not part of its report.
     assigned_role: HomeRole,
     health: HealthTracker,
     /// The other members of the cluster, also those that are down.
@@ -125,18 +139,20 @@ pub struct Homes {
     choices: [HomeChoice; Scope::ALL.len()],
     /// The time of the first [observation](Self::observe), before which there is no home.
     started_at: Option<Millis>,
-    /// Until the node has the other sites' writes from before its start or its latest pause, the
-    /// last time at which it has heard one of them, or else that event.
+    /// `Some` while the node may lack writes that other sites made before its start or its latest
+    /// pause. Holds the last time at which it heard another site, or else the time of that start or
+    /// pause.
     awaits_sites_since: Option<Millis>,
     /// True from the loss of all links, or from a pause, until the node has caught up again.
     was_alone: bool,
     /// The node's latest write, as of the last observation.
     last_written: Timestamp,
-    /// While the node is alone, its seniority includes its service up to this time.
+    /// While the node is alone, the time in which it takes writes adds to its seniority. This is
+    /// the end of the time that has been counted.
     credited_until: Millis,
-    /// The end of the latest pause.
+    /// The end of the latest pause of the process.
     woke_at: Option<Millis>,
-    /// The same, or the end of a later stall that was too short to break a link.
+    /// The end of the latest pause, or of a later stall that was too short to break a link.
     resumed_at: Option<Millis>,
     ticked_at: Millis,
     /// A longer gap between two ticks is a pause.
@@ -216,14 +232,14 @@ impl Homes {
         self.review(now);
     }
 
-    /// Passes on the time.
+    /// Records that the process runs at `now`, and reviews the homes. Call it every [`TICK_MS`].
     pub fn tick(&mut self, now: Millis) {
         self.ticked_at = now;
         self.review(now);
     }
 
-    /// Returns true once if the process has been paused. It must precede each other event, because
-    /// one can come before the first tick.
+    /// Returns true once after each pause of the process. Call it before every other event, because
+    /// an event can arrive before the first tick after the pause.
     pub fn detect_pause(&mut self, now: Millis) -> bool {
         let was_paused = self.is_outdated(now);
         if self.has_stalled(now) {
@@ -235,7 +251,8 @@ impl Homes {
             self.was_alone |= self.has_site_peers();
             if self.hears_other_site() {
                 self.awaits_sites_since = Some(now);
-                // The site may keep its home, but another one may have stood in for that.
+                // The site may keep its home, but another site may have served its assigned keys
+                // during the pause.
                 self.change_home(Scope::Assigned, None, now);
             }
             self.health.fall_behind(now);
@@ -245,7 +262,7 @@ impl Homes {
         was_paused
     }
 
-    /// Gives the node's homes up for good, unless no other node can take them.
+    /// Marks the node as stopping, so that it stays a home only if no other node can take over.
     pub fn stop(&mut self, now: Millis) {
         self.enter(Condition::Stopping, now);
         self.review(now);
@@ -257,7 +274,8 @@ impl Homes {
         self.peers.entry(peer).or_default().connected_at = Some(now);
     }
 
-    /// Like [`Homes::connect`], for a detour. One that replaces another keeps its age.
+    /// Like [`Homes::connect`], for a connection through a third node. A detour that replaces
+    /// another keeps the age of the earlier one.
     pub fn connect_by_detour(&mut self, peer: Address, now: Millis) {
         let earlier = self
             .peers
@@ -270,7 +288,8 @@ impl Homes {
         entry.is_detour = true;
     }
 
-    /// Keeps a peer that has just lost its link for as long as a detour with this round trip needs.
+    /// Keeps the report of a peer that has just lost its link valid for as long as it takes to open
+    /// a detour with this round trip.
     pub fn await_detour(&mut self, peer: Address, round_trip_ms: Millis, now: Millis) {
         if let Some(entry) = self.peers.get_mut(&peer)
             && entry
@@ -312,12 +331,13 @@ impl Homes {
         self.review(now);
     }
 
-    /// Keeps plain commands from `home` for a while.
+    /// Makes plain commands run at this node instead of at `home` for a while.
     pub fn avoid(&mut self, scope: Scope, home: Address, now: Millis) {
         self.choices[scope as usize].avoided = Some((home, now + AVOID_MS));
     }
 
-    /// Makes the node the most junior one in `condition`, whatever the clocks of the others say.
+    /// Sets the node's condition, and dates it after those of all peers, whatever their clocks say.
+    /// The node is then the most junior one in `condition`.
     fn enter(&mut self, condition: Condition, now: Millis) {
         let reports = self.peers.values().filter_map(|it| it.report.as_ref());
         let times = reports.map(|it| it.seniority.since_ms.saturating_add(1));
@@ -329,8 +349,9 @@ impl Homes {
         }
     }
 
-    /// Makes a lone node more senior for as long as it takes writes. A balancer may have sent all
-    /// clients to it, and after the heal they would wait for their writes to reach another home.
+    /// Makes a node without links more senior for as long as it takes writes. A load balancer may
+    /// have sent all clients to it. If another node became the home after the partition, they would
+    /// have to wait for their writes to reach that node.
     fn credit_service(&mut self, last_written: Timestamp, now: Millis) {
         let has_written = std::mem::replace(&mut self.last_written, last_written) != last_written;
         if !self.is_alone(now) || self.report.seniority.condition != Condition::Behind {
@@ -391,7 +412,8 @@ impl Homes {
     }
 
     fn change_home(&mut self, scope: Scope, home: Option<Address>, now: Millis) {
-        // After a pause, the fault is this node's own.
+        // Plain commands avoid a former home that has lost its link, unless this node's own pause
+        // is the cause.
         if let Some(former) = self.home(scope)
             && self.peers.get(&former).is_some_and(|it| !it.is_linked)
             && !self.is_waking(now)
@@ -413,7 +435,7 @@ impl Homes {
 
 /// Queries.
 impl Homes {
-    /// Returns the way of a decision or of a plain command.
+    /// Returns where a command of `scope` must run. `is_decision` is true if it can grant a lock.
     pub fn next_hop(&self, scope: Scope, is_decision: bool, now: Millis) -> NextHop {
         match self.role(scope) {
             HomeRole::Successor if is_decision || self.holds_plain(scope, now) => NextHop::HereSoon,
@@ -422,8 +444,9 @@ impl Homes {
         }
     }
 
-    /// Returns the way of a command for keys that are assigned to `site`, once it has passed this
-    /// site's home. A decision gets [`NextHop::Fallback`] if this node has ceased to be that home.
+    /// Returns the next hop of a command for keys that are assigned to `site`, once it has passed
+    /// this site's home. A decision gets [`NextHop::Fallback`] if this node has ceased to be that
+    /// home.
     pub fn hop_for_assigned(&self, site: &Zone, is_decision: bool, now: Millis) -> NextHop {
         if self.nodes_of(site, now).next().is_none() {
             return match self.assigned_role {
@@ -442,7 +465,7 @@ impl Homes {
         }
     }
 
-    /// Returns the linked node that takes itself for the home of another site.
+    /// Returns the linked node that considers itself the home of another site.
     pub fn home_of_other(&self, site: &Zone, now: Millis) -> Option<Address> {
         let nodes = self.nodes_of(site, now);
         let homes = nodes.filter(|(address, it)| {
@@ -475,7 +498,7 @@ impl Homes {
         }
     }
 
-    /// Returns the node that this one takes for the home.
+    /// Returns the node that this node has chosen as the home; `None` while it seeks one.
     pub fn home(&self, scope: Scope) -> Option<Address> {
         self.choices[scope as usize].home
     }
@@ -526,16 +549,17 @@ impl Homes {
         self.choices[scope as usize].tenure
     }
 
-    /// True if `peer` has no link, and no cut from its whole `site` explains that: another node of
-    /// the site is within reach, or the peer is no longer a member.
+    /// True if `peer` has no link, and a partition from its whole `site` does not explain that:
+    /// another node of the site is within reach, or the peer is not a member any more.
     pub fn is_gone(&self, peer: Address, site: &Zone) -> bool {
         let mut within_reach = self.linked().map(|it| it.1).chain([&self.report]);
         self.report_of(peer).is_none()
             && (within_reach.any(|it| it.member.site == *site) || !self.members.contains(&peer))
     }
 
-    /// True if the node has no link at all while another of its site may run, or none to its home.
-    /// After a pause or a time without any link, it must also have caught up.
+    /// True if a load balancer should prefer other nodes: this node has no link at all while
+    /// another node of its site may be running, or it has none to its home. After a pause or a time
+    /// without any link, this stays true until the node has caught up.
     pub fn is_cut_off(&self, now: Millis) -> bool {
         let choice = &self.choices[Scope::Site as usize];
         let home = choice.home.and_then(|it| self.peers.get(&it));
@@ -579,8 +603,9 @@ impl Homes {
         })
     }
 
-    /// True if decisions here wait for those that a peer reports. A site's established home has
-    /// decided without them so far, and their writes are on a link that has yet to settle.
+    /// True if this node's decisions must wait for the writes of the decisions that a peer reports.
+    /// A site's established home does not wait: it has decided without those writes so far, and
+    /// they are on a link that has yet to settle.
     pub fn adopts_decisions(&self, scope: Scope) -> bool {
         scope == Scope::Global || self.role(scope) != HomeRole::Home
     }
@@ -590,7 +615,7 @@ impl Homes {
         Some(self.report_of(peer)?.seniority.condition)
     }
 
-    /// True if `peer` has a link of its own, and reports no defect.
+    /// True if `peer` has a direct link, not a detour, and reports that it is healthy.
     pub fn is_fit(&self, peer: Address) -> bool {
         self.condition_of(peer) == Some(Condition::Healthy) && !self.peers[&peer].is_detour
     }
@@ -620,8 +645,9 @@ impl Homes {
             .filter(move |(_, report)| self.shares(scope, report))
     }
 
-    /// Returns the peers of any site that report a slow disk, or have just returned. A write at
-    /// those would not reach the owner that has stood in, so neither could serve the next command.
+    /// Returns the peers of any site that report a slow disk, or have just returned. A write made
+    /// at such a peer would not reach the owner that has served in its place, so neither of the two
+    /// could serve the next command.
     pub fn slow_peers(&self, now: Millis) -> Vec<Address> {
         let is_healthy = self.report.seniority.condition == Condition::Healthy;
         let is_slow =
@@ -631,7 +657,7 @@ impl Homes {
                 Some(Condition::Behind | Condition::Starting) => {
                     is_healthy && peer.connected_at.is_some_and(|it| now < it + RETURN_MS)
                 }
-                // Its link may return before the caller asks again.
+                // The peer has lost its link, but may return before the caller asks again.
                 None => is_healthy && peer.report.is_some(),
             };
         let slow = self.peers.iter().filter(|(_, it)| is_slow(it));
@@ -663,7 +689,7 @@ impl Homes {
         self.started_at.is_some() && now > self.ticked_at + self.pause_ms
     }
 
-    /// Like [`Homes::is_outdated`], also for a stall that is too short to break a link.
+    /// Like [`Homes::is_outdated`], but also true after a stall that is too short to break a link.
     pub fn has_stalled(&self, now: Millis) -> bool {
         self.started_at.is_some() && now > self.ticked_at + self.pause_ms.min(STALL_MS)
     }
@@ -689,7 +715,8 @@ impl Homes {
         }
     }
 
-    /// True while a detour may yet bring a started node the first report of a member.
+    /// True shortly after this node's start, while a detour may still bring the first report of a
+    /// member that it has not heard.
     fn expects_detours(&self, now: Millis) -> bool {
         let is_unheard = |member| {
             let peer = self.peers.get(member);
@@ -706,7 +733,8 @@ impl Homes {
             now < self.woke_at.or(self.started_at)? + SEEK_MS || self.expects_detours(now);
         let own = self.shares(scope, &self.report).then_some(self.own)?;
         let is_home = self.home(scope) == Some(own);
-        // A home that falls behind with the loss of its last link must not wait for that peer.
+        // A home that has fallen behind by losing its last link must not choose the peer that it
+        // has just lost, and then wait for it.
         let needs_link = is_home && self.report.seniority.condition == Condition::Behind;
         let peers = self.peers_in(scope, now);
         let (_, home) = peers
@@ -754,13 +782,14 @@ impl Homes {
     }
 
     /// True unless the node may lack what another site wrote during its latest pause. A connection
-    /// from before the pause shows nothing until it has outlasted the waking.
+    /// from before the pause may be dead, so it counts only once [`Homes::is_waking`] is false.
     fn has_recovered_from_pause(&self, now: Millis) -> bool {
         self.woke_at.is_none()
             || !self.is_waking(now) && !self.health.is_behind() && self.hears_other_site()
     }
 
-    /// True if the node lacks a link within its site, and has one to a healthy node of it.
+    /// True if the node should give up its seniority: it has needed a detour within its site for a
+    /// while, and has a direct link to a healthy node of that site.
     fn should_give_way(&self, is_home: bool, now: Millis) -> bool {
         let patience_ms = if is_home { 2 * DETOUR_MS } else { DETOUR_MS };
         let site = || {
@@ -773,7 +802,7 @@ impl Homes {
             })
     }
 
-    /// True while plain commands wait for the handover too.
+    /// True while plain commands must wait for the handover too, and not only decisions.
     fn holds_plain(&self, scope: Scope, now: Millis) -> bool {
         let is_recent = now < self.choices[scope as usize].began_at + PATIENCE_MS;
         self.awaits_other_sites(scope)

@@ -1,7 +1,7 @@
 //! The writers for which a node session has stopped waiting (ADR 42).
 //!
-//! After a heal, no owner has the writes of both sides until the repair ends. A client that depends
-//! on both would make each of its callers wait in vain.
+//! After a partition heals, no owner has the writes of both sides until the repair ends. A session
+//! that depends on both would make each of its callers wait in vain.
 
 use std::collections::BTreeMap;
 
@@ -33,7 +33,8 @@ impl OverdueWriters {
     }
 }
 
-/// The writes of another history that a client has last waited for in vain.
+/// The writes of another history, such as that of the global keys, that the node session last
+/// failed to adopt as dependencies because they did not arrive in time.
 #[derive(Debug, Default)]
 pub(crate) struct UnadoptedWrites {
     writes: Metadata,
@@ -41,13 +42,14 @@ pub(crate) struct UnadoptedWrites {
 }
 
 impl UnadoptedWrites {
-    /// Records that `missing` has kept the client from adopting `writes`.
+    /// Records that the session could not adopt `writes`, because the owners lacked `missing`.
     pub(crate) fn record(&mut self, writes: Metadata, missing: &Dependencies, now: Millis) {
         self.writes = writes;
         self.writers.record(missing, now);
     }
 
-    /// Returns those writes, if a writer of `missing` has recently held them up.
+    /// Returns the writes that could not be adopted, if a writer of `missing` has recently been a
+    /// cause of that failure.
     pub(crate) fn preceding(&self, missing: &Dependencies, now: Millis) -> Option<Metadata> {
         let mut writers = missing.clock.iter().map(|(writer, _)| writer);
         writers

@@ -1,4 +1,4 @@
-//! Tells from their numbers whether a node has missed published messages (protocol §28).
+//! Detects from their sequence numbers whether a node has missed pub/sub messages (protocol §28).
 
 use std::collections::BTreeMap;
 
@@ -6,10 +6,11 @@ use crate::core::Millis;
 use crate::core::id::{Address, Zone};
 use crate::core::wire::relay::Publication;
 
-/// A publisher counts as lost after this time. The links to a site do not all return at once.
+/// A publisher counts as lost once it has been gone for this long. The delay is needed because the
+/// links to a site do not all return at once.
 const LOSS_MS: Millis = 3_000;
 
-/// A peer's latest message.
+/// The run and the sequence number of a peer's latest published message.
 #[derive(Debug)]
 struct LastPublication {
     site: Zone,
@@ -18,11 +19,13 @@ struct LastPublication {
     presence: Presence,
 }
 
+/// Whether a peer that has published messages is still within reach.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Presence {
     Expected,
     GoneSince(Millis),
-    /// The end of its run has been reported as a gap.
+    /// The peer has been gone for too long, and its possibly missed messages have been reported as
+    /// a gap.
     Lost,
 }
 
@@ -31,7 +34,7 @@ enum Presence {
 pub struct PublicationCounts(BTreeMap<Address, LastPublication>);
 
 impl PublicationCounts {
-    /// Records a head from `peer`. Returns true if earlier messages may be missing.
+    /// Records the head of a message from `peer`. Returns true if earlier messages may be missing.
     pub fn follows_gap(&mut self, peer: Address, head: &Publication) -> bool {
         let earlier = head.number.saturating_sub(head.channel.is_some().into());
         let position = LastPublication {

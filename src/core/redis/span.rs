@@ -1,14 +1,18 @@
-//! Lets nothing leave or enter a node in the middle of a group (protocol §29, ADR 56).
+//! Makes Redis transactions and scripts atomic: no write leaves or enters a node in the middle of
+//! one (protocol §29, ADR 56).
 //!
 //! A *group* is a transaction, a script, or a command of several writes. It runs in place, and has
 //! no rollback. A *span* is all that the node writes while any group is open. Meanwhile [`Spans`]
 //! keeps back the node's pushes and the replica's events, and so its checkpoints, repair pages and
-//! exports, and the writes of its peers. Only the gate runs.
+//! exports, and the writes of its peers. Only the gate, which executes client requests, runs.
 //!
 //! A span is *long* once it is [`LONG_SPAN_US`] old. The writes of other clients then wait for its
 //! end, because the node could neither replicate nor persist them.
 //!
-//! Invariant: no checkpoint, page or export has a clock that stands inside a span.
+//! Invariant: no checkpoint, page or export has a vector clock that covers only a part of a span.
+//!
+//! [`LongSpans`] records the time spent in long spans, and [`HeartbeatRepeater`] keeps the links
+//! alive during a span.
 
 mod heartbeats;
 mod long_spans;
@@ -34,16 +38,19 @@ pub const LONG_SPAN_US: u64 = 100_000;
 /// The interval of [`Spans::tick`].
 pub const TICK_US: u64 = 20_000;
 
-/// A write is refused after this wait, before its HTTP client tries another node.
+/// A write that waits for a long span is refused after this time, before its HTTP client gives up
+/// and tries another node.
 const WRITE_WAIT_MAX_US: u64 = 1_000_000;
 
 /// A longer gap between two ticks counts as this much, so a pause of the process ends no span.
 const GAP_MAX_US: u64 = 35_000;
 
-/// Later groups wait for the next span. Under load, a span would otherwise never end.
+/// Groups may join a span for this long after it opens, and later ones wait for the next span.
+/// Under load, a span would otherwise never end.
 const JOIN_US: u64 = 1_000;
 
-/// A span may have this weight however small the queues are. Peers then get it by a repair.
+/// The lowest limit on a span's weight, however small the outbox and the causal buffer are. Peers
+/// get a span that exceeds those queues by a repair.
 const WEIGHT_MIN: usize = 12 << 20;
 
 /// The bounds of the memory that a span holds.
@@ -107,24 +114,26 @@ impl Sum for SpanSize {
     }
 }
 
-/// Counts the spans of one process.
+/// The sequence number of a span within one process.
 pub type SpanNumber = u64;
 
 /// The work that a span has kept back. The pushes must leave before the events run.
 #[derive(Debug)]
 pub struct EndedSpan<R: Replies> {
-    /// All but the last are [continued](PushedWrite::is_continued).
+    /// The span's writes. All but the last are [continued](PushedWrite::is_continued).
     pub pushes: Vec<PushedWrite>,
-    /// In the order of their arrival, except that a tick comes last.
+    /// The replica's events, in the order of their arrival, except that ticks come last.
     pub events: Vec<ReplicaEvent<R>>,
 }
 
+/// The span in progress: its groups, its age and size, and the pushes and events that it keeps
+/// back.
 #[derive(Debug)]
 struct OpenSpan<R: Replies> {
     groups: usize,
     began_us: u64,
     ticked_us: u64,
-    /// The time up to the latest tick, without pauses.
+    /// The span's age at the latest tick, not counting pauses of the process.
     age_us: u64,
     /// The number of waiting groups that may join late.
     late_places: usize,
@@ -136,7 +145,8 @@ struct OpenSpan<R: Replies> {
     /// The weight of the pushed writes among `events`, or `None` once incoming writes pass.
     input_weight: Option<usize>,
     pushes: Vec<PushedWrite>,
-    /// The keys of the first `indexed` pushes. Most spans never need them.
+    /// The keys of the first `indexed` pushes. They are collected on demand, because most spans
+    /// never need them.
     keys: BTreeSet<Key>,
     indexed: usize,
     events: Vec<ReplicaEvent<R>>,
@@ -175,11 +185,12 @@ impl<R: Replies> OpenSpan<R> {
 pub struct Spans<R: Replies, G, W> {
     limits: SpanLimits,
     open: Option<OpenSpan<R>>,
-    /// That of the open span, or else of the next.
+    /// The number of the open span, or of the next one if none is open.
     number: SpanNumber,
-    /// Each connection and each relayed message has at most one group.
+    /// The groups that wait to join a span. Each connection and each relayed message has at most
+    /// one.
     waiting: VecDeque<(SpanSize, G)>,
-    /// Each write has the time at which it is refused.
+    /// The writes that wait for the span's end, each with the time at which it is refused.
     waiting_writes: VecDeque<(u64, W)>,
     long: LongSpans,
 }
@@ -218,15 +229,16 @@ impl<R: Replies, G, W> Spans<R, G, W> {
         self.number
     }
 
-    /// Gives the open span the least size, because a peer applies spans in one step. A larger one
-    /// could keep that peer silent until its links break.
+    /// Limits the open span to the lowest weight limit. Call it if a peer runs an older release,
+    /// which applies a span in one step. A larger span could keep that peer silent until its links
+    /// break.
     pub fn keep_small(&mut self) {
         if let Some(span) = &mut self.open {
             span.is_small = true;
         }
     }
 
-    /// Removes a group from its span, unless that has ended.
+    /// Removes a group from the span `number`, unless that span has ended.
     pub fn leave(&mut self, number: SpanNumber) {
         if let Some(span) = self.open.as_mut().filter(|_| number == self.number) {
             span.groups -= 1;
@@ -245,7 +257,7 @@ impl<R: Replies, G, W> Spans<R, G, W> {
         }
     }
 
-    /// Passes on the time.
+    /// Advances the age of the open span. Call it every [`TICK_US`].
     pub fn tick(&mut self, now_us: u64) {
         if let Some(span) = &mut self.open {
             span.age_us += GAP_MAX_US.min(now_us - span.ticked_us);
@@ -274,10 +286,12 @@ impl<R: Replies, G, W> Spans<R, G, W> {
         if let Some(last) = span.pushes.last_mut() {
             last.is_continued = false;
         }
-        // The tick judges the peers by their latest reports, which may have come after it.
+        // Ticks go last, because a tick judges the peers by their latest reports, and some of those
+        // may have arrived after it.
         span.events
             .sort_by_key(|it| matches!(it, ReplicaEvent::Tick));
-        // A checkpoint takes several events, each of which could wait for another long span.
+        // A checkpoint that is due starts at once. It takes several events, each of which could
+        // otherwise wait for another long span.
         if span.age_us >= TICK_US / 4 {
             span.events.push(ReplicaEvent::SyncTick);
         }
@@ -292,7 +306,7 @@ impl<R: Replies, G, W> Spans<R, G, W> {
         self.open.is_some()
     }
 
-    /// True if the open span is long. A pause of the process counts towards that.
+    /// True if the open span is at least [`LONG_SPAN_US`] old, including pauses of the process.
     pub fn is_long(&self, now_us: u64) -> bool {
         let span = self.open.as_ref();
         span.is_some_and(|it| now_us - it.began_us >= LONG_SPAN_US)
@@ -305,8 +319,8 @@ impl<R: Replies, G, W> Spans<R, G, W> {
         span.is_some_and(|it| it.age_us >= LONG_SPAN_US)
     }
 
-    /// True while a group that is known to be long must not open. It may join a long span, whose
-    /// groups could be waiting for it.
+    /// True during the cooldown after a long span, in which a group that is known to be long must
+    /// not open. It may still join an open long span, whose groups could be waiting for it.
     pub fn is_cooling(&self, now_us: u64) -> bool {
         self.long.cooldown_us(now_us) > 0 && !self.is_long(now_us)
     }
@@ -328,7 +342,8 @@ impl<R: Replies, G, W> Spans<R, G, W> {
         match operation {
             Operation::Write(_) => self.is_long(now_us),
             Operation::Get { key } | Operation::Query(key, _) => {
-                // The next read of a group in steps may be for a key that the span has written.
+                // A group that runs in steps, outside any span, may next read a key that this span
+                // has written.
                 let is_in_group = metadata.as_of.is_some();
                 metadata.is_forwarded
                     && (is_in_group && self.is_long(now_us) || self.has_written(key))
@@ -393,7 +408,7 @@ impl<R: Replies, G, W> Spans<R, G, W> {
 
 /// The work that a span keeps back.
 impl<R: Replies, G, W> Spans<R, G, W> {
-    /// Returns a write of this node if it may leave now.
+    /// Keeps back a write of this node while a span is open. Otherwise returns it, to be pushed.
     pub fn hold_push(&mut self, mut pushed: PushedWrite) -> Option<PushedWrite> {
         let Some(span) = &mut self.open else {
             return Some(pushed);
@@ -404,7 +419,8 @@ impl<R: Replies, G, W> Spans<R, G, W> {
         None
     }
 
-    /// Returns an event if the replica may have it now.
+    /// Keeps back an event that must wait for the end of the open span. Otherwise returns it, for
+    /// the replica to process.
     pub fn hold_event(&mut self, mut event: ReplicaEvent<R>) -> Option<ReplicaEvent<R>> {
         let Some(span) = &mut self.open else {
             return Some(event);

@@ -1,11 +1,12 @@
-//! The blocked Redis commands that are listed at an owner of their keys (protocol §30).
+//! The blocked Redis commands, such as BLPOP, that wait at an owner of their keys (protocol §30).
 //!
-//! A wake-up is only a hint: the command then tries again at its home. The owner reads a key when
-//! the key changes, and when a waiter comes or goes, unless it knows the key to be absent. Workers
-//! that keep waiting for the same empty queues therefore cause no read.
+//! A *listing* registers a command at this owner for some keys. A wake-up is only a hint: the
+//! command then tries again at its home. The owner reads a key when the key changes, and when a
+//! waiter comes or goes, unless it knows the key to be absent. Workers that keep waiting for the
+//! same empty queues therefore cause no read. `key_waiters` chooses whom to wake.
 //!
-//! Invariant: a listing gets a place at its keys only within the room's memory. Any other command
-//! is woken after a second instead, and so is one that is listed without keys.
+//! Invariant: a listing joins the queues of its keys only within the memory limit. Any other
+//! command is *polled*: it is woken after a second instead. So is one that is listed without keys.
 //!
 //! Times are microseconds on any monotonic clock.
 
@@ -26,30 +27,32 @@ const KEY_BYTES: usize = 256;
 
 const POLL_US: i64 = 1_000_000;
 
-/// One tick wakes at most this many of the commands without a place.
+/// One tick wakes at most this many polled commands, which are in no key's queue.
 const POLLS_MAX: usize = 200;
 
-/// A blocked command, and its client's node.
+/// Identifies a blocked command: the address of its client's node, and its number there.
 pub type WaiterId = (Address, TicketId);
 
-/// A waiter, and the number of one of its listings.
+/// Identifies one registration of a blocked command for some keys: the command, and a number that
+/// it chooses.
 pub type ListingId = (WaiterId, u64);
 
-/// The room's knowledge of a key.
+/// What this owner knows about a key for which commands wait.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 enum KnownKeyState {
-    /// Any change of the waiters needs a read.
+    /// The key's state is unknown, so any change of its waiters needs a read.
     #[default]
     Unsettled,
-    /// The key waits for its read.
+    /// The key is queued for a read.
     Due,
     Reading,
-    /// The read under way may miss a change.
+    /// The key has changed during the read in progress, so it must be read again.
     Outdated,
     /// The latest read has found no key, and no change has followed.
     Absent,
 }
 
+/// A key for which commands wait: their queue, and the state of the key's reads.
 #[derive(Debug, Default)]
 struct AwaitedKey {
     waiters: KeyWaiters,
@@ -59,14 +62,15 @@ struct AwaitedKey {
     review_at: Option<i64>,
 }
 
+/// One listing of a blocked command: its position in the order of wake-ups, and its keys.
 #[derive(Debug)]
 struct WaiterEntry {
     place: QueuePosition,
-    /// Empty for a command without a place.
+    /// Empty for a polled command, which is in no key's queue.
     keys: Vec<Key>,
 }
 
-/// The listings at one owner.
+/// The blocked commands that are registered at one owner, and the keys for which they wait.
 #[derive(Debug, Default)]
 pub struct BlockedClients {
     listings: BTreeMap<ListingId, WaiterEntry>,
@@ -77,7 +81,8 @@ pub struct BlockedClients {
     reviews: BTreeSet<(i64, Key)>,
     /// Keys whose last listing has gone since the previous tick.
     idle: BTreeSet<Key>,
-    /// The commands without a place. Their places begin at the time of their wake-ups.
+    /// The commands that are in no key's queue, and are woken by time. Each position holds the time
+    /// of the wake-up.
     polled: BTreeSet<QueuePosition>,
     latest_number: u64,
     bytes: usize,
@@ -89,12 +94,12 @@ pub struct BlockedClients {
 pub struct TickEffects {
     /// The commands to wake.
     pub woken: Vec<WaiterId>,
-    /// The keys whose changes are of no further interest.
+    /// The keys for which no command waits any more, so that their changes need not be reported.
     pub dropped: Vec<Key>,
 }
 
 impl BlockedClients {
-    /// Returns an empty room whose listings may take `bytes_max`.
+    /// Returns an empty set whose listings may take `bytes_max` bytes of memory.
     pub fn new(bytes_max: usize) -> Self {
         Self {
             bytes_max,
@@ -102,7 +107,8 @@ impl BlockedClients {
         }
     }
 
-    /// Lists a command that has waited `since` this time, in place of its listing with that ID.
+    /// Registers a command that has waited for `keys` from the time `since` on. Replaces any
+    /// listing with the same `id`.
     pub fn list(
         &mut self,
         id: ListingId,
@@ -144,7 +150,7 @@ impl BlockedClients {
             });
             self.bytes + LISTING_BYTES + weights.sum::<usize>() <= self.bytes_max
         };
-        // The first bound needs no lookups.
+        // The first check counts every key as new, and so needs no lookups.
         fits(&|_| true) || fits(&|key| !self.keys.contains_key(key))
     }
 
@@ -171,7 +177,7 @@ impl BlockedClients {
         }
     }
 
-    /// Removes the listings of the nodes that fail `stays`.
+    /// Removes the listings from the nodes for which `stays` is false.
     pub fn retain_nodes(&mut self, stays: impl Fn(Address) -> bool) {
         let mut next = self.listings.keys().next().map(|it| it.0.0);
         while let Some(node) = next {
@@ -199,7 +205,8 @@ impl BlockedClients {
         }
     }
 
-    /// Returns the next key to read. The caller must first ask for the key's next change.
+    /// Returns the next key to read. Before the read, the caller must ask to be told of the key's
+    /// next change.
     pub fn begin_read(&mut self) -> Option<Key> {
         let key = self.due.pop_front()?;
         self.keys.get_mut(&key)?.knowledge = KnownKeyState::Reading;
@@ -242,7 +249,8 @@ impl BlockedClients {
         self.reviews.first().map(|it| it.0)
     }
 
-    /// Makes the keys due whose woken pops have taken too long.
+    /// Queues another read of each key whose review time has come, because the pops that were woken
+    /// for it have taken too long.
     pub fn advance(&mut self, now: i64) {
         while self.next_review().is_some_and(|it| it <= now)
             && let Some((_, key)) = self.reviews.pop_first()
@@ -251,7 +259,8 @@ impl BlockedClients {
         }
     }
 
-    /// Wakes some commands without a place, and drops the keys that have no listing any more.
+    /// Wakes the polled commands whose time has come, and drops the keys that have no listing any
+    /// more.
     pub fn tick(&mut self, now: i64) -> TickEffects {
         let mut effects = TickEffects::default();
         while effects.woken.len() < POLLS_MAX
@@ -276,14 +285,14 @@ impl BlockedClients {
         effects
     }
 
-    /// Returns the memory of the listings and their keys. It is zero only for an empty room.
+    /// Returns the memory of the listings and their keys. It is zero only if there are none.
     pub fn bytes(&self) -> usize {
         self.bytes
     }
 }
 
 impl AwaitedKey {
-    /// Makes the key due if a read could wake a waiter.
+    /// Queues the key for a read if that could wake a waiter.
     fn review_soon(&mut self, key: &Key, due: &mut VecDeque<Key>) {
         if self.knowledge == KnownKeyState::Unsettled && self.waiters.has_sleepers() {
             self.knowledge = KnownKeyState::Due;

@@ -6,20 +6,23 @@ use std::sync::Arc;
 use crate::core::accounting::prefixes::KeyPrefixes;
 use crate::core::id::{Key, Zone};
 
+/// The key prefixes whose Redis commands run in one site.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Assignment {
     site: Zone,
     prefixes: KeyPrefixes,
-    /// True for the role `queue`, under which no other site stands in by itself.
+    /// True for the role `queue`, under which another site serves the keys during an outage only
+    /// after an operator's take-over.
     is_queue: bool,
 }
 
-/// Sites with their prefixes. The queues come first. The default has none. Cheap to clone.
+/// The key prefixes that are assigned to each site. The queues come first. The default has none.
+/// Cheap to clone.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Assignments(Arc<[Assignment]>);
 
 impl Assignments {
-    /// No key may be under the prefixes of two sites.
+    /// Assigns each prefix to its site. No key may be under the prefixes of two sites.
     pub fn new(pairs: impl IntoIterator<Item = (Zone, String)>) -> Self {
         Self(by_site(pairs, false).collect())
     }
@@ -50,7 +53,7 @@ impl Assignments {
         &self.0[index].site
     }
 
-    /// True if the assignment with such an index has the role `queue`.
+    /// True if the assignment with this index from [`Assignments::index_of`] has the role `queue`.
     pub fn is_queue(&self, index: usize) -> bool {
         self.0[index].is_queue
     }

@@ -1,22 +1,23 @@
-//! The home that the keys of a command have.
+//! Tells from a command's keys which home must run it.
 
 use crate::core::id::Scope;
 
-/// The home of some keys. Keys with the caller's own home go along with any others.
+/// The home (the node that runs Redis commands) that some keys require. A command may combine keys
+/// of the caller's own site with those of any other home, and then runs at that other home.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum KeyHome {
-    /// That of the caller's site.
+    /// The home of the caller's site.
     Site,
-    /// That of all sites.
+    /// The one home that all sites share.
     Global,
-    /// That of the site with this index in the node's assignments.
+    /// The home of the site with this index in the node's assignments.
     Assigned(usize),
     /// The keys have different homes, so no node may run their command.
     Several,
 }
 
 impl KeyHome {
-    /// Returns the home of the keys of both.
+    /// Returns the home of a command that has both the keys of `self` and those of `other`.
     #[must_use]
     pub fn join(self, other: Self) -> Self {
         match (self, other) {

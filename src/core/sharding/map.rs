@@ -122,7 +122,8 @@ pub struct TooFewNodes {
 #[error("invalid shard map")]
 pub struct InvalidShardMap;
 
-/// The place of a node. The nodes without a site count as one more site, and likewise for zones.
+/// The site and the zone of a node. The nodes without a site count as one more site, and those
+/// without a zone as one more zone.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Location<'a> {
     /// The site of its Redis port.
@@ -204,9 +205,9 @@ impl ShardMap {
         )
     }
 
-    /// Returns a successor map that divides `nodes` evenly among `shards` shards, spreads each
-    /// shard over the sites and then over their zones, and moves no node that these goals do not
-    /// move. The assignment is deterministic.
+    /// Returns a successor map that divides `nodes` evenly among `shards` shards, and spreads each
+    /// shard over the sites and then over their zones. It moves as few nodes as these goals allow.
+    /// The assignment is deterministic.
     ///
     /// # Errors
     /// [`TooFewNodes`] as for [`initial`](Self::initial).

@@ -26,7 +26,7 @@ pub struct Topology {
     pub versions: BTreeMap<Address, u8>,
     /// The last known zone of each member, also of those that are down or away.
     pub zones: BTreeMap<Address, Zone>,
-    /// The same for the sites of their Redis ports.
+    /// The last known Redis site of each member, also of those that are down or away.
     pub sites: BTreeMap<Address, Zone>,
     /// For each member that is down or away, this node's uptime when it went down, or 0 if this
     /// node has no record of that. A member whose dials have failed since the start counts as down,
@@ -52,7 +52,7 @@ impl Distance {
         round_trip_ms: Self::NOISE_MS,
     };
 
-    /// No distance is longer.
+    /// The longest possible distance.
     pub const ANY: Self = Self {
         round_trip_ms: u64::MAX,
     };
@@ -101,8 +101,8 @@ impl OwnerChoice {
 }
 
 impl Topology {
-    /// Returns the time for which all `writers` have been down, or `None` if one is not.
-    /// With `or_any`, each member that is down counts as one of them.
+    /// Returns the time for which all `writers` have been down, or `None` if one is not down. With
+    /// `or_any`, all members that are down count as writers too, and there must be at least one.
     pub fn downtime_ms(
         &self,
         writers: impl Iterator<Item = Member>,
@@ -127,7 +127,7 @@ impl Topology {
         self.map.has_shard(shard).then(|| members.collect())
     }
 
-    /// Returns the nodes that a reshard assigns, each with its place.
+    /// Returns the nodes that a reshard assigns, each with its site and zone.
     pub fn located_view(&self) -> impl Iterator<Item = (Member, Location<'_>)> {
         self.view.iter().map(|node| {
             let location = Location {
@@ -177,8 +177,8 @@ impl Topology {
     }
 
     /// Returns the owners of `shard` that are farther than both its nearest owner and `radius`, and
-    /// the unreachable nodes, which may turn out to be as far when they return. Those of other
-    /// sites count as far too, unless requests go to another site first.
+    /// the unreachable nodes, which may turn out to be as far when they return. Owners in other
+    /// sites count as far too, unless the first owner to try is itself in another site.
     pub fn possibly_far(&self, shard: ShardId, radius: Option<Distance>) -> BTreeSet<Address> {
         let owners = self.candidates(shard, OwnerChoice::Nearest);
         let nearest = owners.iter().map(|it| self.distance_to(*it)).min();
@@ -190,10 +190,11 @@ impl Topology {
         far.chain(&self.unreachable).copied().collect()
     }
 
-    /// True if `node` may serve this node's shard while this node lacks a dependency.
+    /// True if `node` may serve requests for this node's shard while this node lacks one of their
+    /// dependencies. It must be within `radius`.
     ///
-    /// No node outside its site may, however near it is. This node would lack the writes made there
-    /// until the end of its repair, or of a cut.
+    /// No node outside this node's site may, however near it is. This node would lack the writes
+    /// made there until the end of its repair, or of a partition.
     pub fn may_stand_in(&self, node: Address, radius: Option<Distance>) -> bool {
         Some(self.distance_to(node)) <= radius && !self.is_outside_site(node)
     }

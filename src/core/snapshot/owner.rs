@@ -11,23 +11,24 @@ use crate::core::store::{PartEntry, PartReader, ReadError, Resume, Store};
 use crate::core::wire::forward::{PartKind, PartQuery};
 use crate::core::write::Dependencies;
 
-/// A query whose cut the replica has admitted, with the replica's state at that moment.
+/// A query whose dependencies the replica has accepted, with the replica's state at that moment.
 #[derive(Debug, Clone)]
 pub struct AdmittedQuery {
     /// The keys to read.
     pub query: PartQuery,
-    /// The request's dependencies, which select the changes.
+    /// The request's dependencies. Of the journal's writes, only those that they cover are
+    /// returned.
     pub cut: Arc<Dependencies>,
     /// The replica's writer, which identifies its journal.
     pub writer: Writer,
-    /// The writes that all owned slots have.
+    /// The writes that the replica has applied in all slots that it owns.
     pub coverage: Dependencies,
 }
 
 /// The store's result for an [`AdmittedQuery`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PartContents {
-    /// The meaning of the entries.
+    /// Whether `entries` are current versions, or changes to an earlier part.
     pub kind: PartKind,
     /// At most one for each key.
     pub entries: Vec<PartEntry>,

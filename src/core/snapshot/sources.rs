@@ -4,10 +4,10 @@ use crate::core::id::Address;
 use crate::core::sharding::routing::Topology;
 use crate::core::wire::forward::PartQuery;
 
-/// An attempt to get a part without using up the request's wait.
+/// An owner to ask for a shard's part before the request spends its full wait for dependencies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PartSource {
-    /// This owner, which may be this node, with the short wait.
+    /// This owner, which may be this node. It waits only briefly, for writes that are on their way.
     Owner(Address),
     /// Any other owner that can answer without waiting.
     OtherOwner,
@@ -15,8 +15,9 @@ pub enum PartSource {
 
 /// Returns the attempts to make, in order, before the request waits at whichever owner takes it.
 ///
-/// The owner whose journal has the earlier part comes first, because another one could only send
-/// current versions. A node that owns the shard would wait at itself, so it first tries the others.
+/// The owner that sent the earlier part comes first, because only its journal has the changes since
+/// then. A node that owns the shard would do the full wait itself, so it tries the other owners
+/// before that.
 pub fn preferred_sources(
     query: &PartQuery,
     topology: &Topology,

@@ -38,8 +38,9 @@ impl From<Generation> for RunId {
     }
 }
 
-/// Two runs that owned a shard at a cursor's `since`. A replica that has seen one of them run until
-/// `since` shares that shard's history with the cursor. With two, one restart causes no reset.
+/// Two generations (runs) of nodes that owned a shard at a cursor's `since`. A replica that has
+/// seen one of them run until `since` shares that shard's history with the cursor. There are two,
+/// so that one restart causes no reset.
 pub type Witnesses = [RunId; 2];
 
 /// The writes that a client has been told about. Unlike client metadata, it leaves out their
@@ -60,7 +61,8 @@ impl SentWrites {
         if let Content::Merged(merged) = &version.content {
             self.writes.merge(&merged.writes);
         }
-        // The time of a delete is its write's timestamp, which says nothing about the present.
+        // Only an expiry advances this time. A delete's timestamp does not show that the wall clock
+        // has reached it.
         self.expired_upto = self.expired_upto.max(version.expired_upto(now));
     }
 
@@ -78,7 +80,7 @@ pub struct Cursor {
     pub since: Timestamp,
     /// The writes above `since` that have been sent.
     pub sent: SentWrites,
-    /// The witnesses of each shard.
+    /// For each shard, two generations of its owners that were running at `since`.
     pub witnesses: Vec<Witnesses>,
 }
 

@@ -37,19 +37,23 @@ pub struct FeedProgress {
     /// The replica's writer, which changes with its shard range and its generation. `None` if the
     /// replica serves no shard.
     pub writer: Option<Writer>,
-    /// Values expire at this time. Zero while the node is checking its clock.
+    /// The time by which expiry is judged. Zero while the node is checking its clock.
     pub now: Timestamp,
     /// A later time than this must come from a wrong clock.
     pub time_limit: Timestamp,
     /// The stable watermark, which shortens the metadata of events.
     pub stable: Arc<Watermark>,
-    /// The part of `stable` that holds for the members that are away too.
+    /// The part of `stable` that also holds for the members that are away (automatically
+    /// forgotten).
     pub shared: Arc<Watermark>,
-    /// The latest merge mark of any member; zero if old data has never returned.
+    /// The latest time at which any member found that old data had returned, as with a forgotten
+    /// node (protocol §8); zero if that has never happened.
     pub merge_mark: Timestamp,
-    /// The GC horizon; zero while a merge is pending, because that can still change old keys.
+    /// The GC horizon; zero while returned old data is being merged, which can still change old
+    /// keys.
     pub horizon: Timestamp,
-    /// Two current runs of the shard's owners.
+    /// Two current generations of the shard's owners, by which another replica can tell whether it
+    /// shares this history.
     pub witnesses: Witnesses,
     /// The number of the shard's other owners from which the replica gets no writes.
     pub unreachable: usize,
@@ -80,6 +84,7 @@ impl DueKeys {
     }
 }
 
+/// The stage of a feed: it first scans the store, and then only follows changes.
 #[derive(Debug)]
 enum Phase {
     /// The scan continues after this key; `None` before the first key.
@@ -89,6 +94,7 @@ enum Phase {
     Reset(ResetReason),
 }
 
+/// One watch's feed for one shard: the keys that it has yet to send, and the state of its scan.
 #[derive(Debug)]
 pub(super) struct Feed {
     query: WatchQuery,
@@ -130,7 +136,7 @@ impl Feed {
         self.due.order.len()
     }
 
-    /// Returns the time by which the feed judges expiry, if that of its replica is `now`.
+    /// Returns the time by which the feed judges expiry, given the replica's time `now`.
     pub(super) fn time_at(&self, now: Timestamp) -> Timestamp {
         now.max(self.expired_upto)
     }
@@ -221,12 +227,13 @@ impl Feed {
         }
         self.phase = Phase::Following;
         self.add_collected_deletes(store);
-        // The search reads the whole record, so a response takes only a few resumed feeds.
+        // The search for collected deletes reads the store's whole record of them. Its cost keeps
+        // one response from including many resumed feeds.
         batch.cost +=
             usize::from(self.since > Timestamp::ZERO) * store.recent_deletes().bytes() / 32;
     }
 
-    /// Makes the keys due whose tombstones above `since` have been collected. This comes after the
+    /// Queues the keys whose tombstones above `since` have been collected. This comes after the
     /// scan, because the store may collect a tombstone before the scan has reached it.
     fn add_collected_deletes(&mut self, store: &Store) {
         if self.since == Timestamp::ZERO {
@@ -243,6 +250,7 @@ impl Feed {
     }
 }
 
+/// A [`FeedBatch`] under construction, with its cost so far and the settings for reading keys.
 struct BatchBuilder<'a> {
     batch: FeedBatch,
     cost: usize,
@@ -254,7 +262,8 @@ struct BatchBuilder<'a> {
 }
 
 impl BatchBuilder<'_> {
-    /// Adds a key that the scan has found, if the client may not know its state.
+    /// Adds a key that the scan has found, if the client may not know its state. With a `since` of
+    /// zero the scan is a *listing* of all keys, which leaves out the absent ones.
     fn add_scanned(&mut self, key: &Key, store: &Store, since: Timestamp) {
         let Some(version) = store.read(key, self.now, Detail::Outline) else {
             return;
@@ -269,7 +278,8 @@ impl BatchBuilder<'_> {
         }
     }
 
-    /// Adds the current state of a key. `version` is `None` if the store has no tombstone for it.
+    /// Adds the current state of a key. `version` is `None` if the store has neither a value nor a
+    /// tombstone for it.
     fn add(&mut self, key: &Key, version: Option<&Version>) {
         let value = version.and_then(|version| version.value_at(self.now));
         let mut metadata = Metadata::default();

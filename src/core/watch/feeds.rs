@@ -36,7 +36,8 @@ pub struct FeedLimits {
     pub feeds: usize,
     /// The most due keys of one feed. A feed with more resets its watch.
     pub due_keys: usize,
-    /// The most due keys of all feeds together. Beyond it, those with the most reset their watches.
+    /// The most due (unsent) keys of all feeds together. Beyond it, the feeds with the most due
+    /// keys reset their watches.
     pub due_keys_in_all: usize,
 }
 
@@ -51,6 +52,7 @@ pub enum OpenError {
     Full,
 }
 
+/// An open feed, and the reader that polls it.
 #[derive(Debug)]
 struct Subscription {
     feed: Feed,
@@ -61,6 +63,7 @@ struct Subscription {
     is_wanted: bool,
 }
 
+/// The state of one reader, which polls this replica for all watches of one HTTP worker.
 #[derive(Debug, Default)]
 struct Reader {
     /// The wanted feeds that have an update, or have ended.
@@ -136,8 +139,8 @@ impl Feeds {
         backlogs.max().unwrap_or_default()
     }
 
-    /// Adopts the replica's progress, and begins to make the keys due that have expired since the
-    /// last call.
+    /// Adopts the replica's progress, and begins to queue in the feeds the keys that have expired
+    /// since the last call.
     pub fn advance(&mut self, mut progress: FeedProgress, store: &Store) {
         self.note_merge(progress.merge_mark);
         if let Some(previous) = self.progress.take() {
@@ -159,7 +162,8 @@ impl Feeds {
         self.note_expiries(store);
     }
 
-    /// Makes the keys due that have changed or expired, as far as the step's budget allows.
+    /// Queues the changed and the expired keys in their feeds, as far as the store's work budget
+    /// for this step allows.
     pub fn catch_up(&mut self, store: &mut Store) {
         if store.changed_keys().count() > CHANGES_MAX {
             store.changed_keys_mut().clear();
@@ -189,8 +193,8 @@ impl Feeds {
         self.progress.as_ref().map_or(Timestamp::ZERO, |it| it.now)
     }
 
-    /// Returns the time up to which the store may remove expired values. The feeds would not find
-    /// them afterwards.
+    /// Returns the time up to which the store may remove expired values. The feeds have yet to find
+    /// the later expiries, and would miss a value that is removed first.
     pub fn removable_upto(&self) -> Timestamp {
         if self.subscriptions.is_empty() {
             Timestamp::MAX
@@ -386,7 +390,8 @@ impl Feeds {
         }
     }
 
-    /// Removes feeds. A reader learns of the end when it wants the feed.
+    /// Removes the feeds that meet `condition`. A reader learns that a feed has ended when it asks
+    /// for the feed's next update.
     fn close_where(&mut self, condition: impl Fn(&Subscription) -> bool) {
         let matching = self.subscriptions.iter().filter(|it| condition(it.1));
         for id in matching.map(|(id, _)| *id).collect::<Vec<_>>() {

@@ -8,7 +8,8 @@ use super::update::{FeedBatch, FeedCheckpoint, KeyChange};
 pub enum WatchEvent {
     /// The client must discard its copy. All keys follow.
     Reset,
-    /// The current states of some keys. Without any, the watch is alive but still scanning.
+    /// The current states of some keys. An empty list shows that the watch is alive but still
+    /// scanning.
     Changes(Vec<KeyChange>),
     /// Every feed has sent all that its replica had.
     Synced {
@@ -81,8 +82,9 @@ impl WatchMerge {
         Some(self.update(WatchEvent::Synced { unreachable }))
     }
 
-    /// Drops the writes that `since` implies. One feed's watermark is not enough for this: it can
-    /// pass a write that another feed has sent and that was lost afterwards.
+    /// Drops the cursor's sent writes at or below `since`, which covers them. One feed's watermark
+    /// is not enough for this: it can pass a write that another feed has sent and that was lost
+    /// afterwards.
     fn prune(&mut self) {
         let since = self.cursor.since;
         let clock = &mut self.cursor.sent.writes.clock;

@@ -50,7 +50,7 @@ pub enum PollResponse {
 /// The next output of one feed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum FeedUpdate {
-    /// The feed goes on.
+    /// The feed's next changes. The feed stays open.
     Batch(FeedBatch),
     /// The feed has ended, and the client must discard its copy.
     Reset(ResetReason),
@@ -96,7 +96,7 @@ pub enum KeyState {
 pub struct FeedCheckpoint {
     /// Every change to the shard at or below this timestamp has been sent, and every owner has it.
     pub horizon: Timestamp,
-    /// Two current runs of the shard's owners.
+    /// Two current generations of the shard's owners, for the cursor.
     pub witnesses: Witnesses,
     /// The number of the shard's other owners from which the replica gets no writes.
     pub unreachable: usize,

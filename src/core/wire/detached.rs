@@ -1,8 +1,10 @@
 //! Large values that travel beside their writes, from protocol 10 on (ADR 40).
 //!
-//! A checksum shows that a text is the one which its first node has validated, so the receiver does
-//! not parse it again. Between zones the text is compressed. Each value is compressed alone, so its
-//! size reveals nothing about another one. A raw string was compressed where it entered, if at all.
+//! The node that first received a value has validated its text. A checksum shows that the text is
+//! unchanged, so the receiver does not parse it again. Between zones the text is compressed. Each
+//! value is compressed alone, so its size reveals nothing about another one. A raw string (the
+//! value of a Redis SET) is not compressed here: the node at which it entered has done so, if at
+//! all.
 
 use std::sync::{Arc, OnceLock};
 
@@ -18,11 +20,13 @@ use crate::core::write::cell::{CellChange, CellContent};
 use crate::core::write::value::compression;
 use crate::core::write::{Content, Value, Write};
 
-/// A smaller value stays in its write.
+/// The size from which a value is detached. A smaller value stays in its write.
 const DETACHED_BYTES_MIN: usize = 2 << 10;
-/// The most text of one message that is compressed. More would exceed a step.
+/// The most text of one message that is compressed. More would take too long for one step of an
+/// actor.
 const INFLATED_BYTES_MAX: usize = 1 << 20;
-/// The sender pads a text that compresses better, so that a few received bytes cause little work.
+/// The largest compression ratio. The sender pads a text that compresses better, so that a few
+/// received bytes cannot cause much work.
 const EXPANSION_MAX: usize = 32;
 
 /// The text of one value. `B` owns or borrows the bytes.
@@ -32,8 +36,9 @@ pub struct DetachedValue<B> {
     pub index: usize,
     /// The XXH3 hash of the text.
     pub checksum: u64,
-    /// The length of the text if `bytes` are compressed, and otherwise `None`. They are in DEFLATE
-    /// format (RFC 1951), or from protocol 11 on a Zstandard frame, which its first bytes tell.
+    /// The length of the text if `bytes` are compressed, and otherwise `None`. Compressed bytes are
+    /// in DEFLATE format (RFC 1951), or from protocol 11 on may be a Zstandard frame, which the
+    /// receiver recognizes by its first bytes.
     pub inflated_length: Option<usize>,
     /// The text or its compressed form.
     pub bytes: B,
@@ -44,7 +49,7 @@ pub struct DetachedValue<B> {
 pub struct DetachedWrite<B = Bytes> {
     /// The write, with `0` in place of each of `values`.
     pub outline: Write,
-    /// In the order of their cells.
+    /// The detached values, in the order of their cells.
     pub values: Vec<DetachedValue<B>>,
 }
 
@@ -59,10 +64,11 @@ pub struct DetachedBatch {
     pub writes: Vec<DetachedWrite>,
 }
 
-/// The compressed form of one write. The first link that needs it makes it for all.
+/// A cache of one write's compressed form. The first link that needs the form computes it for all
+/// links.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct SharedCompression {
-    /// By DEFLATE, and by Zstandard.
+    /// The write compressed with DEFLATE, and with Zstandard.
     forms: Arc<[OnceLock<DetachedWrite>; 2]>,
     has_zstd: bool,
 }
@@ -121,7 +127,8 @@ impl DetachedWrite {
 }
 
 impl<B: AsRef<[u8]>> DetachedWrite<B> {
-    /// Restores the write. Its value may keep the buffer of `message`, if the bytes lie in that.
+    /// Puts the detached values back into the write. A value whose bytes lie in `message` may share
+    /// that buffer instead of copying them.
     pub(super) fn attach(mut self, message: &Bytes) -> Result<Write, WireError> {
         check_inflated_size(self.values.iter())?;
         for value in &self.values {
@@ -207,7 +214,7 @@ fn value_mut(write: &mut Write, index: usize) -> Option<&mut Value> {
 /// Returns the compressed form of a text, unless it would exceed the given size.
 type Method = fn(&[u8], usize) -> Option<Vec<u8>>;
 
-/// Returns `None` unless compression saves an eighth.
+/// Compresses `text`. Returns `None` unless that saves at least an eighth of its size.
 fn compress(text: &[u8], method: Method) -> Option<Vec<u8>> {
     let mut bytes = method(text, text.len() - text.len() / 8)?;
     bytes.resize(bytes.len().max(text.len().div_ceil(EXPANSION_MAX)), 0);

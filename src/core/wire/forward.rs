@@ -50,7 +50,8 @@ pub enum ForwardedOperation {
     Kvs(KvsRequest),
     /// Counts the keys of a shard.
     KeyCount(ShardId),
-    /// Lists one page of a shard's keys, if the sender or the owner has no snapshots.
+    /// Lists one page of a shard's keys. It is used if the sender or the owner is too old for
+    /// snapshot reads.
     List(ListRequest),
     /// Opens a feed of a shard's changes.
     OpenFeed(FeedRequest),
@@ -321,7 +322,7 @@ pub enum ForwardResponse {
     Run(RunResponse),
     /// The result of [`ForwardedOperation::Examine`].
     Examined(Examined),
-    /// The result of [`ForwardedOperation::ShrinkCache`]: the bytes that have yet to go.
+    /// The result of [`ForwardedOperation::ShrinkCache`]: the bytes that have yet to be evicted.
     Shrinking(u64),
 }
 
@@ -374,7 +375,8 @@ impl ForwardResponse {
         matches!(self, Self::Failed(error) if error.is_transient())
     }
 
-    /// Names the owner's long span as the reason for a missing dependency.
+    /// Turns a refusal for missing dependencies into [`OwnerError::LongSpan`], because the owner's
+    /// long span keeps those writes from being applied.
     #[must_use]
     pub fn during_long_span(self) -> Self {
         match self {
@@ -385,7 +387,8 @@ impl ForwardResponse {
         }
     }
 
-    /// Returns the response for a sender that tries another owner, and waits for no long span.
+    /// Replaces [`OwnerError::LongSpan`] with an ordinary refusal, for a sender that tries another
+    /// owner instead of waiting for the span to end.
     #[must_use]
     pub fn without_long_span(self) -> Self {
         match self {
@@ -409,7 +412,8 @@ impl ForwardResponse {
     }
 }
 
-/// The frozen shape of a [`ClientRefusal`] or an [`InvalidRequest`] in a response.
+/// An owner's reason for rejecting a request: the wire form of a [`ClientRefusal`] or an
+/// [`InvalidRequest`]. Released nodes read it, so existing variants must not change.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum OwnerError {
     /// The client's request is malformed.
@@ -434,12 +438,13 @@ pub enum OwnerError {
     Overloaded,
     /// The values of the requested keys exceed this number of bytes.
     ValuesTooLarge(usize),
-    /// The owner cannot raise the level, because it has no link in a new version to these members.
+    /// The write needs a higher level (set of write kinds). The owner cannot raise its level,
+    /// because it has no link in a new enough protocol version to these members.
     LevelBlocked(Vec<Address>),
     /// The owner's store is full, and evictions are about to make room.
     Evicting,
-    /// A long span at the owner holds back the request's write, or the writes that it lacks. Only
-    /// from protocol 13 on.
+    /// A long span (a slow Redis transaction or script) at the owner holds back the request's
+    /// write, or with `Some` the dependencies that the owner lacks. Only from protocol 13 on.
     LongSpan(Option<Dependencies>),
 }
 

@@ -1,6 +1,6 @@
 //! The response to a [`WriteRequest`](super::WriteRequest): an `Option<DetachedWrite>`, or before
-//! protocol 10 an `Option<Write>`. These functions copy its value neither into the message nor out
-//! of it.
+//! protocol 10 an `Option<Write>`. The message shares the buffer of the write's value, so that
+//! neither encoding nor decoding copies it.
 
 use std::io;
 use std::sync::Arc;
@@ -60,6 +60,7 @@ pub fn decode(message: &Bytes) -> Result<Option<Write>, WireError> {
     Ok(Some(Write { key, version }))
 }
 
+/// A [`Write`] whose value still lies in the received message.
 #[derive(Deserialize)]
 struct BorrowedWrite<'a> {
     key: Key,
@@ -67,7 +68,8 @@ struct BorrowedWrite<'a> {
     version: BorrowedVersion<'a>,
 }
 
-/// Collects written bytes, and shares the buffer of `value` when that is written.
+/// Collects the written bytes as a list of buffers. When the bytes of `value` are written, it adds
+/// the value's own buffer to the list instead of a copy.
 struct SharingWriter<'a> {
     value: Option<&'a Value>,
     finished: Vec<Bytes>,

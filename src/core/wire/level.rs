@@ -9,12 +9,13 @@ pub const PATCH_VERSION: u8 = 8;
 /// The first protocol version that has incarnations, and the
 /// [options](crate::core::request::WriteOptions) of a write.
 pub const INCARNATIONS_VERSION: u8 = 9;
-/// The first protocol version that has strings.
+/// The first protocol version that has the strings of the Redis port.
 pub const STRINGS_VERSION: u8 = 11;
-/// The first protocol version that has shares.
+/// The first protocol version that has the writes of [`Level::Shares`].
 const SHARES_VERSION: u8 = 12;
 
-/// The kinds of write in use. It only rises, and the highest level of any node wins.
+/// The set of write kinds that a cluster uses. It only rises, and the highest level of any node
+/// wins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
 pub enum Level {
     /// PUT and DELETE.
@@ -22,11 +23,13 @@ pub enum Level {
     Plain,
     /// Also PATCH.
     Mergeable,
-    /// Also touches and `if-exists`. Every new cell names its incarnation.
+    /// Also touches, which move a key's deadline, and `if-exists`. Every new cell names its
+    /// incarnation.
     Incarnations,
     /// Also the strings of the Redis port, and cells that are named after their incarnation.
     Strings,
-    /// Also shares, and the merges of tags and of evictable sessions.
+    /// Also shares (each writer's running total for a field, as in a PN-counter), and the merges of
+    /// tags and of evictable sessions.
     Shares,
 }
 

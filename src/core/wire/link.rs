@@ -32,7 +32,8 @@ use crate::core::membership::liveness::LivenessReport;
 /// The byte with which the dialling node accepts the other node's hello.
 pub const CONFIRMATION: u8 = 1;
 
-/// Replaces [`CONFIRMATION`] if the connection continues the session of the link's current one.
+/// Replaces [`CONFIRMATION`] if the link's running session moves to this new connection, as it does
+/// when the dialling node's cluster secret changes.
 pub const CONTINUATION: u8 = 2;
 
 /// The maximum length of a frame. It leaves room for the cluster state of thousands of members.
@@ -81,7 +82,8 @@ pub enum Frame {
     CompactPush(#[serde(with = "compact")] WriteBatch),
     /// A message between two Redis ports. A node without a site ignores it.
     Relay(RelayFrame),
-    /// For each write of the next push, true if its span goes on. Only from protocol 12 on.
+    /// For each write of the next push, true if the following write belongs to the same span and
+    /// must be applied together with it. Only from protocol 12 on.
     SpanMarks(Vec<bool>),
 }
 

@@ -24,10 +24,10 @@ pub const CHUNK_BYTES: usize = 16 << 10;
 /// The number of a request. Each end of a connection numbers its own requests.
 pub type RelayId = u64;
 
-/// A node's fitness to be a home, the best first.
+/// A node's fitness to be a home, the node that runs a site's Redis commands. The best comes first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Condition {
-    /// None of the others applies.
+    /// None of the other conditions applies.
     Healthy,
     /// The node has not caught up since a pause, or since a time in which it lacked links.
     Behind,
@@ -39,21 +39,22 @@ pub enum Condition {
     Stopping,
 }
 
-/// A node's place among the candidates for a home. The least comes first.
+/// A node's rank among the candidates for a home. The node with the smallest value becomes the
+/// home.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Seniority {
     /// The node's present condition.
     pub condition: Condition,
-    /// The wall time at which that began, raised above the times of all known peers.
+    /// The wall time at which the condition began, raised above the times of all known peers.
     pub since_ms: u64,
 }
 
-/// A node's part in one scope.
+/// Whether a node is the home of one [`Scope`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum HomeRole {
-    /// The node does not take itself for the home.
+    /// The node does not consider itself the home, and sends commands to the node that is.
     Sender,
-    /// The node takes itself for the home, and waits for the handover.
+    /// The node considers itself the home, and waits for its peers to hand over.
     Successor,
     /// The node runs the scope's commands.
     Home,
@@ -64,7 +65,7 @@ pub enum HomeRole {
 pub struct SiteMember {
     /// The name of the site.
     pub site: Zone,
-    /// True if the node has a global prefix.
+    /// True if the node has a `--redis-global` prefix, whose keys have one home for all sites.
     pub has_global_keys: bool,
     /// The host and the port at which Redis clients reach the node.
     pub endpoint: (String, u16),
@@ -76,12 +77,13 @@ pub struct SiteMember {
     pub assigns_keys: bool,
 }
 
-/// A node's state. It is sent on each connection, and again whenever it has changed.
+/// The state of a node's Redis port, from which its peers choose their home. It is sent on each
+/// connection, and again whenever it has changed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SiteReport {
     /// The node's settings.
     pub member: SiteMember,
-    /// Its place among the candidates.
+    /// The node's rank among the candidates for a home.
     pub seniority: Seniority,
     /// Its role in each [chosen](Scope::CHOSEN) scope.
     pub roles: [HomeRole; 2],
@@ -90,21 +92,24 @@ pub struct SiteReport {
     pub queues: QueueReport,
 }
 
-/// A node's part in the role `queue` (protocol §30). The default is that of a node without it.
+/// A node's databases with the role `queue`, and its take-overs (protocol §30). The default is the
+/// report of a node without queues.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct QueueReport {
-    /// The site and the prefix of each database with that role, sorted.
+    /// The site and the prefix of each database with the role `queue`, sorted.
     pub roles: Arc<[(Zone, String)]>,
-    /// The latest take-over of each other site by the node's own.
+    /// For each other site, the latest permission for this node's site to serve its queues.
     pub takeovers: BTreeMap<Zone, Takeover>,
 }
 
-/// An operator's permission to stand in for a site. Of two for one site, the greater holds.
+/// An operator's permission to serve the queues of a site that is out of reach. Of two for one
+/// site, the greater holds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Takeover {
     /// The wall time of the permission, raised above that of the previous one.
     pub began_ms: u64,
-    /// True once a node has had a link to that site again, or has seen an earlier take-over.
+    /// True once a node has had a link to the lost site again, or has seen a third site's earlier
+    /// take-over.
     pub has_ended: bool,
 }
 
@@ -118,14 +123,16 @@ impl SiteReport {
     }
 }
 
-/// One frame. Each request ends with a response, `Busy` or `Abandoned`, or with its connection.
+/// A message between two Redis ports. Each request ends with a response, `Busy` or `Abandoned`, or
+/// with its connection.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RelayFrame {
     /// The sender's state.
     Report(Box<SiteReport>),
     /// A part of a [`RelayRequest`] and its commands.
     Request(Chunk),
-    /// Asks for the receiver's [`RelayedHistory`], once it has ceased to act as this home.
+    /// Asks for the receiver's [`RelayedHistory`], once the receiver has ceased to act as the home
+    /// of this scope.
     Handover(RelayId, Scope),
     /// A part of a [`RelayResponse`] and its replies, or of the response to a handover.
     Response(Chunk),
@@ -140,21 +147,23 @@ pub enum RelayFrame {
     /// A part of a [`Publication`] and its payload. A node of the same site responds with the
     /// number of its subscriptions that match.
     Publication(Chunk),
-    /// A step of a detour, which the sender or the receiver passes on. Only from protocol 12 on,
-    /// like all later frames.
+    /// A message of a detour, a connection through a third node. Either the sender or the receiver
+    /// is that third node. Only from protocol 12 on, like all later frames.
     Detour(Box<DetourId>, DetourStep),
     /// Like `Request`, from a home to an owner of the commands' keys, which runs them itself.
     Delegation(Chunk),
-    /// The port at which the sender is only a sentinel. It precedes the first report.
+    /// The sender's `--redis-sentinel-port`, which serves only Sentinel commands. This frame
+    /// precedes the first report.
     SentinelPort(u16),
-    /// A part of a [`Callback`], from an owner that runs the receiver's delegation with this
-    /// number.
+    /// A part of a [`Callback`], from the owner that runs the receiver's `Delegation` request with
+    /// this number.
     Callback(RelayId, Chunk),
     /// The sender takes part in [`Scope::Assigned`]. This precedes its first report.
     AssignsKeys,
-    /// A step of a blocked command. It gets no response.
+    /// A message about a blocked command, such as BLPOP. It gets no response.
     Waiter(Box<WaiterMessage>),
-    /// The writes that the homes of the sender's site have made in place of another site's.
+    /// The writes that the homes of the sender's site have made to keys that are assigned to
+    /// another site, while that site was out of reach.
     StandIns(Box<Clock>),
     /// The sender's queues. This precedes each report in which they have changed. Only from
     /// protocol 13 on.
@@ -187,7 +196,7 @@ pub const CLOSED: &str = "CLOSED";
 /// The number of a blocked command at its client's node.
 pub type TicketId = u64;
 
-/// The parts for which a blocked command waits.
+/// The kind of data for which a blocked command waits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AwaitedParts {
     /// An element of a list.
@@ -209,7 +218,7 @@ pub enum WaiterMessage {
         key: Key,
         /// The parts that end the wait.
         wanted: AwaitedParts,
-        /// The time since the command has blocked, which gives it its place.
+        /// The time since the command has blocked. The longest waiter is woken first.
         waited_us: u64,
     },
     /// Ends the wait of the command for the key.
@@ -221,18 +230,19 @@ pub enum WaiterMessage {
         /// The remaining time, which replaces that of an earlier message.
         ms: u16,
     },
-    /// Like `Wait`, for many keys. Only from protocol 13 on, like the next one.
+    /// Like `Wait`, for many keys. Only from protocol 13 on, like `Unlist`.
     List {
         /// The command.
         ticket: TicketId,
-        /// Tells the command's listings apart. A listing replaces the one with the same number.
+        /// Distinguishes the `List` messages of one command. A message replaces the earlier one
+        /// with the same number.
         part: u64,
         /// The keys, each with the parts that end the wait.
         keys: Vec<(Key, AwaitedParts)>,
         /// The time since the command has blocked.
         waited_us: u64,
     },
-    /// Ends the listing with this number.
+    /// Ends the wait for the keys of the command's `List` message with this `part` number.
     Unlist(TicketId, u64),
 }
 
@@ -261,22 +271,23 @@ impl DetourId {
 /// One message of a detour.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DetourStep {
-    /// The opener's first.
+    /// The opener asks for the detour.
     Open,
-    /// The target's first, if it agrees.
+    /// The target agrees to the detour.
     Accept,
     /// The target runs, but still has another connection to the opener.
     Decline,
-    /// A [`RelayFrame`] in postcard format. Before protocol 13, a node ignores any bytes behind it,
-    /// so [a newer frame follows a `Busy`](DetourStep::carrying).
+    /// A [`RelayFrame`] in postcard format. Before protocol 13, a node ignores any bytes behind the
+    /// frame, so a newer frame is [hidden behind a `Busy`](DetourStep::carrying).
     Carry(Bytes),
     /// Any of the three nodes has refused or ended the detour.
     Close,
 }
 
 impl DetourStep {
-    /// Returns the step for `frame`. The ends of a detour do not know each other's version, and an
-    /// older one would close it at an unknown frame.
+    /// Wraps `frame` for a detour. The two ends do not know each other's version, and an older node
+    /// would close the detour at an unknown frame. A newer frame therefore follows a harmless
+    /// `Busy`, behind which an older node does not read.
     pub fn carrying(frame: &RelayFrame) -> Self {
         let bytes = if frame.oldest_version() > DETOUR_VERSION {
             // No request has the number 0.
@@ -296,7 +307,8 @@ pub fn carried_frame(bytes: &[u8]) -> Option<RelayFrame> {
     }
 }
 
-/// The way in which clients have used a script. Each has its share of a node's cache.
+/// The way in which clients have used a script. Each kind of use has its own share of a node's
+/// script cache.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum ScriptUse {
     /// Only by EVAL.
@@ -312,10 +324,11 @@ pub enum ScriptUse {
 pub struct Publication {
     /// The site of the node that has published it.
     pub site: Zone,
-    /// A random number for that node's present run.
+    /// A random number that identifies the publishing node's present run.
     pub run: u64,
-    /// The number of the messages of that run so far. Zero with a channel only asks for the count
-    /// of its subscriptions, from protocol 12 on.
+    /// The number of messages that the node has published in this run. From protocol 12 on, zero
+    /// with a channel publishes nothing, and only asks for the count of the channel's
+    /// subscriptions.
     pub number: u64,
     /// The writes that precede the message.
     #[serde(with = "MetadataFields")]
@@ -346,7 +359,7 @@ pub enum SubscriptionQuery {
 /// Consecutive bytes of a message. The chunks of different messages may alternate.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Chunk {
-    /// The request.
+    /// The number of the request to which the message belongs.
     pub id: RelayId,
     /// The number of the message's bytes in earlier chunks.
     pub offset: usize,
@@ -374,10 +387,11 @@ impl Chunk {
 /// The writes on which a node's Redis clients depend.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct RelayedHistory {
-    /// All that they have observed.
+    /// All writes that the clients have observed.
     #[serde(with = "MetadataFields")]
     pub metadata: Metadata,
-    /// The writes of the scope's decisions, which no later decision may skip.
+    /// The writes of the scope's decisions (commands that can grant a lock), which no later
+    /// decision may skip.
     pub decided: Clock,
 }
 
@@ -407,10 +421,11 @@ pub struct RelayedClient {
     pub grants: Option<Bytes>,
 }
 
-/// The head of commands that the receiver runs in order, for as long as it is their home.
+/// The head of a message with Redis commands. The receiver runs them in order, for as long as it is
+/// their home.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RelayRequest {
-    /// The scope for whose home the sender takes the receiver.
+    /// The scope of which the sender considers the receiver the home.
     pub scope: Scope,
     /// The client.
     pub client: RelayedClient,
@@ -420,7 +435,8 @@ pub struct RelayRequest {
     pub transaction: Option<Vec<WatchedKey>>,
 }
 
-/// The head of the replies to the first commands of a request. The others have had no effect.
+/// The head of a message with the replies to the first commands of a request. The remaining
+/// commands have had no effect.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RelayResponse {
     /// The number of replies. A transaction has one.
@@ -436,15 +452,16 @@ pub struct RelayResponse {
     pub watched: Vec<WatchedKey>,
     /// The connection's database, which a transaction can change.
     pub database: u8,
-    /// The connection's name, likewise.
+    /// The connection's name, which a transaction can change too.
     pub name: Vec<u8>,
 }
 
-/// The work that a delegated group leaves to its home (protocol §29).
+/// A request to the home from an owner that runs a transaction or a script for it (protocol §29).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Callback {
-    /// Claims undeclared keys. The response is the [`RelayedHistory`] that the script must see
-    /// there, or `None` if the group must start again.
+    /// Asks for exclusive use of keys that a script has not declared. The response is the
+    /// [`RelayedHistory`] that the script must see at these keys, or `None` if its transaction or
+    /// script must start again.
     Claim {
         /// The script's SHA-1 hash.
         script: [u8; 20],

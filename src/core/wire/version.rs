@@ -41,7 +41,8 @@ impl VersionRange {
         known.ok_or(WireError::Version(version))
     }
 
-    /// Returns the versions that a node at `level` still offers.
+    /// Returns the versions that a node at `level` offers: those that have all write kinds of the
+    /// level.
     #[must_use]
     pub fn at(self, level: Level) -> Self {
         Self {

@@ -93,8 +93,9 @@ impl ClusterState {
         decided.filter(|member| self.is_away(*member))
     }
 
-    /// Records that the data of `old` is back at the address `new`, so that `old` is not away. A
-    /// decision after the start of `new` may concern another node at the old address, and stays.
+    /// Records that the node at `old` has moved to the address `new` with its data, so that `old`
+    /// stops counting as [away](Self::is_away). If `old` was forgotten after `new` started, the
+    /// decision may concern another node at the old address, and is left unchanged.
     pub(super) fn end_absence(&mut self, old: Member, new: Member) {
         let moved_at = Timestamp::from_ms(self.generation(new).wall_ms() + CLOCK_MARGIN_MS);
         if self.is_away(old)

@@ -77,7 +77,8 @@ impl Membership {
         }
         let deadline_ms = after.saturating_add(self.forget_rank() * FORGET_STAGGER_MS);
         let mut overdue = self.down_for(deadline_ms, now);
-        // Only a lack of room justifies forgetting a member that may yet have to be set up.
+        // A member that was never seen may still have to be set up. Only too many tombstones
+        // justify forgetting it, and its downtime does not.
         overdue.retain(|address| self.generation_of(*address) != Generation::UNKNOWN);
         if overdue.is_empty() {
             return Vec::new();
@@ -143,8 +144,9 @@ impl Membership {
             && self.cluster.is_member(own)
     }
 
-    /// True if most members are up, or the half with the lowest address. Mere age is no reason for
-    /// two sides to forget each other, so it needs this too.
+    /// True if more than half of the members are up, or exactly half including the one with the
+    /// lowest address. Forgetting for a long downtime requires this, so that the two sides of a
+    /// partition do not both forget each other for that reason.
     fn is_on_larger_side(&self) -> bool {
         let lowest = self.cluster.members().next();
         match self.compare_with_half() {
@@ -202,9 +204,9 @@ impl Membership {
             .push(MembershipEvent::ForgottenLocally(address, reason));
     }
 
-    /// Makes a stranger of each node that is not a member, unless it is up or still has time to
-    /// respond. Drops the records of the strangers that have no link, except that a member that is
-    /// away keeps its zone.
+    /// Makes a stranger (a node without effect on the view) of each node that is not a member,
+    /// unless it is up or still has time to respond. Drops the records of the strangers that have
+    /// no link, except that a member that is away (automatically forgotten) keeps its zone.
     pub(super) fn prune_peers(&mut self) {
         self.peers.retain(|address, peer| {
             if peer.is_up_or_awaited() || self.cluster.is_member(Member::new(*address)) {

@@ -43,7 +43,8 @@ impl Membership {
         Vec::new()
     }
 
-    /// Returns the state of this node's link to `address`; `None` for a stranger.
+    /// Returns the state of this node's link to `address`; `None` if that node is neither a member
+    /// nor added by an operator.
     pub fn contact(&self, address: Address) -> Option<Contact> {
         self.peer(address).map(PeerRecord::contact)
     }

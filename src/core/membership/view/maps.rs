@@ -95,8 +95,8 @@ impl Membership {
     ) -> Result<ShardMap, MapOutcome> {
         let newest = self.cluster.newest_map();
         let member = Member::new(node);
-        // No node may exist at an address that was never seen. A map that listed it would make it a
-        // member, and all watermarks would wait for it.
+        // An address that was never seen may have no node behind it. A map that listed the address
+        // would make it a member, and all watermarks would wait for it.
         let was_seen = self.cluster.is_member(member)
             && self.cluster.generation(member) != Generation::UNKNOWN;
         if !newest.has_shard(shard) {

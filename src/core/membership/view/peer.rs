@@ -41,13 +41,14 @@ enum Liveness {
     },
     /// This node or one of its heard peers hears the peer.
     Up,
-    /// The evidence has ended. The peer still counts as up, to give its links time to reconnect.
+    /// Neither this node nor any of its heard peers hears the peer any more. It still counts as up,
+    /// to give its links time to reconnect.
     Suspected {
         until: Millis,
     },
 }
 
-/// The meaning of the other peers' reports for a peer that this node does not hear.
+/// What the reports of other peers say about a peer that this node does not hear itself.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 enum IndirectEvidence {
     #[default]
@@ -114,7 +115,8 @@ impl PeerRecord {
         }
     }
 
-    /// Discards everything about the peer, except what its link will not deliver again.
+    /// Discards everything about the peer, except its link status, report, zone and site, which its
+    /// link would not deliver again.
     pub(super) fn make_stranger(&mut self) {
         *self = Self {
             link: self.link,
@@ -181,8 +183,8 @@ impl PeerRecord {
 
     /// Records whether any valid report lists the peer as heard, and whether any lists it as down.
     ///
-    /// The latter ends only the grace period of the start-up. An operator adds an address in spite
-    /// of the reports that it is down, and a later outage would follow a time in which it was up.
+    /// A report that the peer is down ends only the grace period of the start-up. It does not end
+    /// that of an added address, which an operator adds in spite of such reports.
     pub(super) fn set_hearsay(&mut self, is_heard: bool, is_down: impl FnOnce() -> bool) {
         self.hearsay = match self.hearsay {
             IndirectEvidence::Outdated => IndirectEvidence::Outdated,
@@ -194,7 +196,7 @@ impl PeerRecord {
         }
     }
 
-    /// True if the last accepted heartbeat had this generation and this very allocation of `state`.
+    /// True if the last accepted heartbeat had this generation and the same `Arc` as `state`.
     pub(super) fn has_merged(&self, generation: Generation, state: &Arc<ClusterState>) -> bool {
         let merged = self.merged.as_ref();
         merged.is_some_and(|merged| merged.0 == generation && Arc::ptr_eq(&merged.1, state))

@@ -1,4 +1,5 @@
-//! Decides when a node asks for a detour to a peer, and through which third node (protocol §27).
+//! Decides when a node asks for a *detour* to a peer, a connection through a third node, and
+//! through which one (protocol §27).
 //!
 //! A failed attempt costs two small frames, and a successful one proves that the peer runs. The
 //! node therefore asks at once, and needs no evidence on which links work.
@@ -10,7 +11,8 @@ use crate::core::id::Address;
 use crate::core::wire::relay::DetourId;
 
 /// A link carries detours from this age on. The links of a starting or returning node come up one
-/// after another, and its peers would otherwise give way for needless detours.
+/// after another. Its peers would otherwise open needless detours, and give up their seniority
+/// because of them.
 pub const CARRIER_AGE_MS: Millis = 2_000;
 
 /// An attempt ends after this time and two of its round trips without an answer.
@@ -22,13 +24,13 @@ const RETRY_MS: Millis = 100;
 /// A peer whose link can carry a detour.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct DetourPeer {
-    /// The round trip of a detour through it, if the target is near this node.
+    /// The round trip of a detour through this peer, assuming that the target is near this node.
     pub round_trip_ms: Millis,
     /// The peer.
     pub address: Address,
 }
 
-/// The work for one attempt.
+/// An attempt to open a detour, which the caller must make.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DetourAttempt {
     /// The detour to ask for.
@@ -39,6 +41,7 @@ pub struct DetourAttempt {
     pub is_first: bool,
 }
 
+/// The attempts to open a detour to one peer.
 #[derive(Debug, Default)]
 struct TargetSearch {
     attempts: usize,
@@ -47,7 +50,7 @@ struct TargetSearch {
     next_at: Millis,
 }
 
-/// One node's attempts.
+/// One node's attempts to open detours to the peers to which it has no connection.
 #[derive(Debug)]
 pub struct DetourSearch {
     own: Address,
@@ -100,8 +103,8 @@ impl DetourSearch {
         due
     }
 
-    /// Records an answer. Returns false if its attempt has ended before. A carrier that
-    /// `has_reached` the target keeps its turn.
+    /// Records the answer to the attempt `id`. Returns false if that attempt had already ended. If
+    /// the third node `has_reached` the target, the next attempt uses it again.
     pub fn finish(&mut self, id: DetourId, has_reached: bool, now: Millis) -> bool {
         let Some(search) = self
             .targets
@@ -116,7 +119,8 @@ impl DetourSearch {
         true
     }
 
-    /// True if this node's own attempt wins against that of `opener`, which it has crossed.
+    /// True if this node and `opener` are asking for a detour to each other at once, and this
+    /// node's attempt wins. The lower address does.
     pub fn prevails_over(&self, opener: Address) -> bool {
         self.own < opener
             && self

@@ -7,19 +7,21 @@ use crate::core::wire::relay::Condition;
 /// A disk is slow once a checkpoint has taken this long.
 const SLOW_DISK_MS: Millis = 1_000;
 
-/// A disk counts as slow for this long afterwards. Checkpoints pass the first 2 s of a sync in the
-/// background, so a disk would otherwise seem to recover after each.
+/// A disk counts as slow for this long after the last slow checkpoint. Checkpoints do not wait for
+/// the first 2 s of a background sync, so the disk would otherwise seem to recover with each new
+/// sync.
 const SLOW_DISK_HOLD_MS: Millis = 3_000;
 
-/// A node that is no home recovers this much later. Of nodes that recover together, as after a
-/// start or a heal, the home then keeps its place.
+/// A node that is not the home reports its recovery this much later. If several nodes recover
+/// together, as after a start or a partition, the home then stays the most senior.
 const DEFERENCE_MS: Millis = 1_000;
 
+/// Derives a node's [`Condition`] from successive observations of its replica.
 #[derive(Debug, Clone, Default)]
 pub(super) struct HealthTracker {
     /// The last time at which the node may have missed writes; `None` once it has caught up.
     behind_at: Option<Millis>,
-    /// The last time at which the node had a defect.
+    /// The last time at which the node was not healthy.
     unfit_at: Millis,
     /// The disk counts as slow before this time.
     slow_until: Millis,

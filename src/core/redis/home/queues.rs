@@ -17,13 +17,13 @@ pub enum TakeoverRefusal {
     /// The node has no site.
     #[error("this node has no --redis-site, or no Redis port")]
     NoSite,
-    /// No database of the node is a queue of that site.
+    /// None of this node's databases is a queue of the named site.
     #[error("no database of this node has the role queue:{0}")]
     NoQueue(Zone),
-    /// The node belongs to that site.
+    /// This node itself belongs to the named site.
     #[error("this node belongs to {0}; select a node of the site that is to stand in")]
     OwnSite(Zone),
-    /// That site may be handing out its jobs itself.
+    /// The named site is within reach, and may be handing out its jobs itself.
     #[error("{0} is within reach, and serves its queues itself")]
     WithinReach(Zone),
     /// This third site already stands in.
@@ -35,7 +35,7 @@ pub enum TakeoverRefusal {
 }
 
 impl Homes {
-    /// Gives the node the queues among `assignments`.
+    /// Records which of `assignments` are queues, for this node's report to its peers.
     #[must_use]
     pub fn with_queues(mut self, assignments: &Assignments) -> Self {
         let queues = assignments.queues();
@@ -43,10 +43,11 @@ impl Homes {
         self
     }
 
-    /// Lets this node's site stand in for `site`, until that is within reach again.
+    /// Lets this node's site serve the queues of `site`, until `site` is within reach again.
     ///
     /// # Errors
-    /// If that could double jobs, or would have no effect.
+    /// [`TakeoverRefusal`] if two sites could then hand out the same job, or if the take-over would
+    /// have no effect.
     pub fn take_over(&mut self, site: &Zone, now: Millis) -> Result<(), TakeoverRefusal> {
         let roles = &self.report.queues.roles;
         if roles.iter().all(|it| it.0 != *site) {
@@ -126,8 +127,8 @@ impl Homes {
         sites.filter(move |it| self.hop_without_queue(it, now) == Some(NextHop::OutOfReach))
     }
 
-    /// Returns the way of a command that needs the home of a queue, if `site` is out of reach.
-    /// After a start or a pause, the command waits for the first links.
+    /// Returns the next hop of a command for a queue of `site`, or `None` unless that queue is out
+    /// of reach. After a start or a pause, the command waits for the first links.
     pub fn hop_without_queue(&self, site: &Zone, now: Millis) -> Option<NextHop> {
         let is_starting = self.started_at.is_none_or(|it| now < it + SEEK_MS);
         let hop = if is_starting || self.awaits_other_sites(Scope::Assigned) {

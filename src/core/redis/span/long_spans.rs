@@ -4,13 +4,13 @@ use super::LONG_SPAN_US;
 
 /// The long spans of one process. Times are in microseconds of its uptime.
 ///
-/// A *cooldown* follows each long span, and lasts as long. Meanwhile no group opens that is known
-/// to be long, so a client that repeats one leaves the other writes half of the time.
+/// A *cooldown* follows each long span, and lasts as long. Meanwhile no group that is known to be
+/// long may open. A client that repeats a slow script thus leaves half of the time to other writes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct LongSpans {
     /// The time at which the open span became long; `None` if there is no such span.
     open_since: Option<u64>,
-    /// The time for which the ended spans were long.
+    /// The total time that the node has spent in long spans that have ended.
     ended_us: u64,
     cooldown_until: u64,
 }

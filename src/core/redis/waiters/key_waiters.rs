@@ -9,22 +9,22 @@ use crate::core::request::RedisType;
 use crate::core::wire::relay::AwaitedParts;
 use crate::core::write::element::StreamId;
 
-/// Pops are woken one after the other for this long, and then one for each element. A distant node
-/// thus limits no rate.
+/// Pops are woken one after the other for this long, and then one for each element at once. The
+/// round trip to a distant waiter thus does not limit the rate of pops.
 const ORDER_US: i64 = 100_000;
 
-/// A woken pop keeps an element from the others for this long. Its node may have frozen.
+/// A woken pop reserves an element for at most this long, because its node may have frozen.
 const PATIENCE_US: i64 = 1_000_000;
 
 /// A waiter's place in the order of wake-ups: the start of its wait, and a unique number.
 pub(super) type QueuePosition = (i64, u64);
 
-/// The parts that a key has.
+/// What a key offers to blocked commands: its type, its length and its last stream ID.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Supply {
     /// The key's type.
     pub kind: RedisType,
-    /// The number of parts.
+    /// The number of elements, members or entries.
     pub len: usize,
     /// The ID of a stream's last entry; zero if there is none.
     pub last_id: StreamId,
@@ -52,7 +52,8 @@ pub(super) struct WakeUps {
 /// The waiters of one key.
 #[derive(Debug, Default)]
 pub(super) struct KeyWaiters {
-    /// Sorted. Waiters mostly come at the back, and go at the front.
+    /// The waiters that have not been woken, sorted by position. They mostly join at the back, and
+    /// leave at the front.
     sleeping: VecDeque<(QueuePosition, AwaitedParts)>,
     /// The woken pops, each with the time of its wake-up.
     woken: Vec<(QueuePosition, i64)>,

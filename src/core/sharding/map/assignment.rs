@@ -123,11 +123,12 @@ struct FlowModel {
     shards: Vec<Spread>,
     size_max: usize,
     zone_step: u128,
-    /// The cost of a share's unit beyond its even part.
+    /// The cost of giving a shard one node of a site beyond the even split of that site's nodes.
     surplus_cost: u128,
 }
 
-/// A vertex that prefers units from distinct origins.
+/// A pair of vertices that prefers units from distinct origins (zones or sites). One unit of each
+/// origin may enter at `distinct`, and further units enter at `all`.
 #[derive(Clone, Copy)]
 struct Spread {
     distinct: Vertex,
@@ -171,7 +172,8 @@ impl FlowModel {
         }
     }
 
-    /// Adds a site with this number of `nodes`, and returns its share of each shard.
+    /// Adds a site with this number of `nodes`. Returns for each shard the vertices through which
+    /// the site's nodes reach it.
     fn add_site(&mut self, nodes: usize) -> Vec<Spread> {
         let even = nodes / self.shards.len();
         let add_share = |shard: &Spread| {

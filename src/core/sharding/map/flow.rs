@@ -19,6 +19,7 @@ impl EdgeId {
     }
 }
 
+/// A directed edge of the residual network.
 #[derive(Debug)]
 struct FlowArc {
     to: Vertex,

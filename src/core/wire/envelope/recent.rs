@@ -60,6 +60,7 @@ impl RejectedPeer {
     }
 }
 
+/// The times at which one rejection last occurred and was last logged.
 #[derive(Debug, Clone, Copy)]
 struct RejectionRecord {
     seen: Millis,

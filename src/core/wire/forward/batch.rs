@@ -27,7 +27,8 @@ pub struct PartQuery {
     pub selection: Selection,
     /// True after the first round. Such a request starts the owner's journal.
     pub is_repeated: bool,
-    /// The earlier part, if the owner should send only the changes to it.
+    /// The position and the end of the part from an earlier round, if the owner should send only
+    /// the changes since then.
     pub resume: Option<Resume>,
 }
 
@@ -66,30 +67,32 @@ impl PartRequest {
 pub enum PartKind {
     /// The entries are the current versions.
     Current {
-        /// No entry is older than a write to its key that this set includes.
+        /// The writes that the entries reflect: no entry is older than a write to its key in this
+        /// set.
         coverage: Dependencies,
         /// The last key that the page covers. `None` if it covers all that follow.
         end: Option<Key>,
-        /// The moment of the read, if the owner's journal runs.
+        /// The position of this read in the owner's journal of applied writes; `None` unless the
+        /// journal is running.
         position: Option<JournalPosition>,
     },
-    /// The entries are the writes since the earlier part that the cut covers.
+    /// The entries are the writes since the earlier part that the request's metadata covers.
     Changes,
 }
 
 /// One shard's response in one round of a snapshot.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Part {
-    /// The meaning of the entries.
+    /// Whether `entries` are current versions, or changes to an earlier part.
     pub kind: PartKind,
     /// At most one for each key.
     pub entries: Vec<PartEntry>,
     /// The owner's time for the request.
     pub now: Timestamp,
-    /// The cut, with the versions that were read and their dependencies.
+    /// The request's metadata, merged with the versions that were read and their dependencies.
     #[serde(with = "MetadataFields")]
     pub metadata: Metadata,
-    /// The writes in the cut that no replica has any more.
+    /// The writes that the request depends on but that no replica has any more.
     pub lost: LossReport,
 }
 
@@ -98,14 +101,15 @@ pub struct Part {
 pub struct WriteRun {
     /// The shard of all keys.
     pub shard_range: ShardRange,
-    /// At least one.
+    /// The writes; never empty.
     pub writes: Arc<[ClientWrite]>,
     /// True if each write depends on the one before, and a conflict ends the run.
     pub is_ordered: bool,
     /// The dependencies of the first write.
     #[serde(with = "MetadataFields")]
     pub metadata: Metadata,
-    /// The entries that a waiver has lowered in `metadata`. Some writes need them all the same.
+    /// The original values of the clock entries that were lowered in `metadata` to skip unavailable
+    /// writes. Some writes, such as conditional ones, still wait for them.
     pub waived: Clock,
     /// The wait for missing dependencies. `None` selects the owner's default.
     pub wait: Option<Wait>,
@@ -189,7 +193,8 @@ impl WriteReceipt {
         receipt
     }
 
-    /// Returns the state of the key afterwards. A rejection does not tell it.
+    /// Returns the state of the key after the write; `None` if the outcome, such as a rejection,
+    /// does not tell it.
     pub fn version(self, key: &Key) -> Option<VersionTag> {
         match self.outcome {
             KeyOutcome::Created | KeyOutcome::Replaced => Some(VersionTag::of(key, self.id)),

@@ -28,8 +28,8 @@ use crate::core::write::Value;
 use crate::core::write::decimal::Decimal;
 use crate::core::write::patch::{Patch, PatchError};
 
-/// Encodes and decodes a type in the shape that `$freeze` returns. That function returns `None` for
-/// a value that lacks a fact which its outcome requires.
+/// Encodes and decodes a type in the shape that `$freeze` returns. That function returns `None` if
+/// the value lacks a field that its outcome requires, such as the write ID of `Created`.
 macro_rules! encode_as {
     ($live:ty, $frozen:ty, $freeze:path) => {
         impl Serialize for $live {
@@ -402,7 +402,8 @@ pub enum FrozenReceipt {
         ttl_ms: u64,
     },
     Edited(WriteId, u32),
-    /// The outcome of a trial, which has no write. Only from protocol 12 on.
+    /// The outcome of a trial, in which the write is checked but not made: the bytes that it would
+    /// add. Only from protocol 12 on.
     Judged(u32),
 }
 

@@ -145,8 +145,8 @@ impl KvsOperation {
     }
 }
 
-/// The method of a request that may travel although it is malformed. A malformed PATCH fails at
-/// once.
+/// The method of a malformed request that is still forwarded to an owner. PATCH is absent, because
+/// a malformed PATCH fails at once.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum KvsMethod {
     /// A read.

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// The longest total wait of a request that relies on the short wait, in milliseconds.
+/// The longest total wait of a request with [`Wait::Short`], in milliseconds.
 pub const SHORT_WAIT_MAX_MS: u64 = 1_000;
 
 /// A request's permission to wait for missing dependencies. Each variant holds the longest wait in

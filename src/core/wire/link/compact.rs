@@ -1,7 +1,7 @@
 //! The encoding of a push from protocol 11 on.
 //!
-//! All writes of a push have its writer, and all cells of a write have its ID. This shape repeats
-//! neither, because a write ID is longer than most members of a set.
+//! All writes of a push have the same writer, and all cells of a write have the same write ID. This
+//! encoding repeats neither, because a write ID is longer than most members of a set.
 
 use std::sync::Arc;
 
@@ -16,6 +16,8 @@ use crate::core::write::cell::{Cell, CellChange, CellContent, CellName};
 use crate::core::write::incarnation::IncarnationTag;
 use crate::core::write::{Content, Dependencies, Version, Write};
 
+/// The wire form of a [`Write`], without its writer. The type parameters let a sender borrow the
+/// fields that a receiver owns.
 #[derive(Serialize, Deserialize)]
 struct WriteShape<K, D, C> {
     key: K,
@@ -26,12 +28,14 @@ struct WriteShape<K, D, C> {
     content: C,
 }
 
+/// The wire form of a write's [`Content`]: the cells of a patch, or any other content unchanged.
 #[derive(Serialize, Deserialize)]
 enum ContentShape<W, C> {
     Whole(W),
     Cells(C),
 }
 
+/// The wire form of a [`CellChange`], without its write ID.
 #[derive(Serialize, Deserialize)]
 struct CellShape<N, C, T> {
     is_continued: bool,
@@ -54,6 +58,7 @@ impl<F: Fn() -> I, I: Iterator<Item: Serialize>> Serialize for SerializedIter<F>
     }
 }
 
+/// Encodes a [`CellChange`] as a [`CellShape`].
 struct SentCell<'a>(&'a CellChange);
 
 impl Serialize for SentCell<'_> {
@@ -71,7 +76,7 @@ impl Serialize for SentCell<'_> {
     }
 }
 
-/// The batch must be [valid](WriteBatch::validate).
+/// Encodes a batch, which must be [valid](WriteBatch::validate).
 pub(super) fn serialize<S: Serializer>(
     batch: &WriteBatch,
     serializer: S,

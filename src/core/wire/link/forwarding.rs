@@ -20,7 +20,8 @@ pub type RequestId = u64;
 pub struct LinkRequest {
     /// The shard map that the sender used to choose the receiver.
     pub map: MapId,
-    /// It [never waits](ForwardedOperation::never_waits). Before protocol 11, it concerns one key.
+    /// The operation, which [never waits](ForwardedOperation::never_waits). Before protocol 11, it
+    /// concerns one key.
     pub operation: ForwardedOperation,
 }
 

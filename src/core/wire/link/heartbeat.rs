@@ -5,8 +5,9 @@
 //! therefore sends the cluster state only when it has changed. A watermark that has the same
 //! timestamp for all members of that state, as it normally does, is sent as that one timestamp.
 //!
-//! A level above the lowest follows the other fields. No node of protocol 7 has a link at that
-//! level. In protocol 9, a founding node always sends its level, and then the flag.
+//! The sender's [`Level`] follows the other fields, unless it is the lowest. Protocol 7 lacks this
+//! field, but has no links at a higher level either. From protocol 9 on, a node whose `is_founding`
+//! is set always sends its level, and then that flag.
 
 use std::sync::Arc;
 
@@ -61,6 +62,7 @@ impl EncodedHeartbeat {
     }
 }
 
+/// The wire form of a [`Heartbeat`], without its cluster state, its level and its founding flag.
 #[derive(Serialize, Deserialize)]
 struct PackedHeartbeat {
     from: NodeIdentity,
@@ -75,6 +77,7 @@ struct PackedHeartbeat {
     merge_mark: Timestamp,
 }
 
+/// The wire form of a [`RangeState`].
 #[derive(Serialize, Deserialize)]
 struct PackedRangeState {
     slots: SlotSet,
@@ -85,6 +88,7 @@ struct PackedRangeState {
     history: HistoryBounds,
 }
 
+/// The wire form of a [`Watermark`], relative to the members of a [`ClusterTable`].
 #[derive(Serialize, Deserialize)]
 enum PackedWatermark {
     /// Every known member of the table has this timestamp, and there is no other entry.

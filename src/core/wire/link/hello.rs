@@ -37,7 +37,7 @@ pub enum HelloError {
     Malformed(#[from] WireError),
 }
 
-/// Describes the versions of this node that lack a common one with `other`.
+/// Returns the end of the error message for a peer whose versions `other` are incompatible.
 fn own_versions(other: VersionRange) -> String {
     if VersionRange::SUPPORTED.negotiate(other).is_some() {
         "the cluster's level needs a later one; upgrade it".to_owned()
