@@ -3,9 +3,10 @@
 //! A request passes these steps, and may be refused at each:
 //!
 //! 1. The node must be serving, have room, and know the time.
-//! 2. The replica must have the request's dependencies. Otherwise the request waits (`waiting`).
-//! 3. A read goes to the store. A write is checked by the store if it depends on its key's state,
-//!    reserves its `room`, and gets its ID (`pipeline`).
+//! 2. The replica must have the request's dependencies. Otherwise the request waits (`waiting`,
+//!    `parking`). This check gives clients their session guarantees (Terry et al., 1994).
+//! 3. A read goes to the store. A write is checked by the store if it depends on its key's state
+//!    (`checks`, `patch_queues`), reserves its `room`, and gets its ID (`pipeline`).
 //!
 //! Invariants:
 //! - The store gets a write before any request that depends on it, if the caller performs the
@@ -13,7 +14,8 @@
 //! - A request whose client has gone gets no write ID.
 //!
 //! The gate holds no values and sends nothing. The caller passes it a [`GateEvent`] with the
-//! [`NodeState`], and then takes each [`GateEffect`] from [`Gate::next_effect`].
+//! [`NodeState`], and then takes each [`GateEffect`] from [`Gate::next_effect`]. Start with
+//! [`Gate::handle`]; `request` and `effect` define its inputs and outputs.
 
 mod checks;
 mod effect;
@@ -58,14 +60,15 @@ pub struct GateConfig {
     pub parked_max: usize,
     /// The longest wait for dependencies.
     pub wait_max_ms: u64,
-    /// The wait of a request that states none. `None` selects the short wait.
+    /// The wait of a request that states none. `None` selects the short wait: a brief one, only for
+    /// writes that are already on their way (protocol §3).
     pub wait_default_ms: Option<u64>,
     /// How far a client's timestamp may be ahead of the wall time.
     pub max_drift_ms: u64,
     /// The usual time between two [`GateEvent::Tick`]s. A much longer gap is a pause of the
     /// process.
     pub tick_ms: u64,
-    /// The writes of evictable keys must leave room for those of all others.
+    /// Tells which keys are evictable. Their writes must leave room for those of all other keys.
     pub roles: KeyRoles,
 }
 
@@ -133,13 +136,14 @@ impl<C: ReplyChannel> Gate<C> {
         }
     }
 
-    /// Pins the time of a group, and returns its room beside others that expect to add
+    /// Opens a *group*, such as a Redis transaction or script: fixes the time that its requests
+    /// will use, and returns the room that it has. Other open groups expect to add
     /// `promised_bytes`.
     ///
     /// # Errors
-    /// The refusal that the group must wait out before it opens. A group for a span must find all
-    /// its dependencies met and no backlog, because the span holds back incoming writes and
-    /// checkpoints.
+    /// A refusal, after which the group must wait and try again. A group that wants an atomic span
+    /// must find all its dependencies met and no backlog, because the span holds back incoming
+    /// writes and checkpoints.
     pub fn open_group(
         &self,
         request: &GroupRequest,
@@ -282,15 +286,16 @@ impl<C: ReplyChannel> Gate<C> {
     ) -> Option<ClientRefusal> {
         let role = request.metadata.role;
         let is_write = matches!(request.operation, Operation::Write(_));
-        // A request that is forwarded or was parked always has a wait. Without one, the client's
-        // patience is unknown.
+        // A request that is forwarded or was parked always has a wait. For any other, the client's
+        // timeout is unknown, so a pause does not refuse it.
         let has_expired = |wait: Wait| self.pauses.was_paused(wait.limit_ms(), node.now);
         if let Some(refusal) = node.status_refusal() {
             Some(refusal)
         } else if is_write && node.replica.is_disk_hung() {
             Some(ClientRefusal::DiskHung)
         } else if request.metadata.is_in_span {
-            // The group has passed the backlog at its opening, and has the timestamps of that time.
+            // The request's group was checked for a backlog when it opened. Its timestamps date
+            // from that time, so a pause cannot make it overwrite newer writes.
             None
         } else if node.room == 0 || is_write && node.replica.is_disk_behind() {
             Some(ClientRefusal::Overloaded)

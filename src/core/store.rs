@@ -4,24 +4,30 @@
 //! order of write IDs extends happens-before. Applying versions is commutative, associative and
 //! idempotent, so replicas that have applied the same writes agree, regardless of order.
 //!
-//! A patched key also has cells, which merge in the same way; see the `cells` module.
+//! A patched key also has *cells*, such as fields or members, each with its own write ID. Their
+//! merge rules are in `core::crdt`.
 //!
 //! Keys are grouped by slot. A slot can therefore be released as a unit, and a repair skips the
 //! slots that have no recent writes. Slots are copied on write, which makes snapshots cheap.
 //!
-//! Work that grows with the store, such as expiry, stops at the budget of its [`WorkMeter`]. The
-//! caller begins a step on the meter, and calls again while the budget was spent.
+//! The store shares its thread with all other actors. Work that grows with the store, such as
+//! expiry, therefore runs in *steps*, each of which stops at the budget of the [`WorkMeter`]. The
+//! caller begins a step on the meter, and calls again if the step has spent its budget.
 //!
 //! The store does not check causal dependencies and performs no I/O. The replica decides which
 //! writes may be applied, and the caller writes the [`StoreChanges`] to disk.
 //!
-//! This file has all methods of [`Store`]. The modules below it have three roles:
+//! Start with this file, which has all methods of [`Store`]. Each of its modules imports only
+//! earlier ones from this list, and the types of this file:
 //!
-//! - `keyspace` alone changes keys, and updates the ledger, index, journal and change log.
-//! - `clients`, `page`, `expiry`, `tombstones`, `pruning` and `eviction` read the `contents`, and
-//!   decide which keys change. `jobs` decides when the background work runs.
-//! - Work with a state of its own has its own type: [`PartReader`], [`Resume`], [`KeyCensus`],
-//!   [`ServedPages`], [`StoreSnapshot`] and [`StoreReplay`].
+//! 1. `layout`: the data structures, and the lookups in them.
+//! 2. `reads`: snapshot reads, exports and the queries of the Redis port.
+//! 3. `log`: the changes for the write-ahead log, and their replay.
+//! 4. `keyspace`: the only code that changes keys. It also updates the counts, index and logs.
+//! 5. `cleanup`: expiry, tombstone collection, eviction and the limits on memory.
+//! 6. `repair`: the pages of anti-entropy.
+//! 7. `planning` checks a client's write, and `clients` answers a GET or applies that write. `jobs`
+//!    schedules the background work.
 
 mod cleanup;
 mod clients;
@@ -134,11 +140,11 @@ impl Store {
         clients::read_key(self.contents(), key, now)
     }
 
-    /// Like [`Store::read_key`], with the [answer](crate::core::request::Answer) in place of the
-    /// value.
+    /// Answers a query of the Redis port. The result has the [answer](crate::core::request::Answer)
+    /// in place of the key's value.
     ///
     /// # Errors
-    /// The rest of the work, if the answer exceeds a step.
+    /// A [`LongQuery`] for the caller to finish, if the answer exceeds the budget of one step.
     pub fn query_key(
         &self,
         key: &Key,
@@ -148,7 +154,8 @@ impl Store {
         queries::query_key(self.contents(), key, query, now)
     }
 
-    /// Unpacks the key of a patch once, for both its check and its write.
+    /// Expands the key of a patch from its compact stored form, so that the check and the write
+    /// need not each unpack it.
     pub fn prepare_for(&mut self, write: &ClientWrite) {
         let is_packed = |it: &PatchedKey| it.packed_len() > 0 && it.as_lone_string().is_none();
         if write.change.writes_cells() && self.contents().patched(&write.key).is_some_and(is_packed)
@@ -163,7 +170,8 @@ impl Store {
         self.keyspace.tick_busy_keys(free_bytes)
     }
 
-    /// Packs the keys that are due, as far as the step's budget allows.
+    /// Returns the keys that must leave the cache of unpacked keys to their compact form, as far as
+    /// the step's budget allows.
     pub fn pack_busy_keys(&mut self) {
         while !self.meter().is_spent() && self.keyspace.pack_oldest_key(0) {}
     }
@@ -195,8 +203,9 @@ impl Store {
         Ok(crdt::Planner::new(key, &cells, query).plan()?.0)
     }
 
-    /// Applies a write that a client has made at this replica. Unless its check has `decided` the
-    /// outcome, that depends on whether the key had a value at `now`.
+    /// Applies a write that a client has made at this replica. `decided` is the outcome, if the
+    /// write's check has fixed it. Otherwise the outcome depends on whether the key had a value at
+    /// `now`.
     pub fn apply_local(
         &mut self,
         write: Write,
@@ -220,7 +229,8 @@ impl Store {
         self.keyspace.apply_all(writes);
     }
 
-    /// Like [`Store::apply_all`], for the pushes of peers. Notes the cache entries in conflict.
+    /// Applies the writes that peers have pushed. If one conflicts with a concurrent version of a
+    /// Redis cache entry, queues that entry for eviction.
     pub fn apply_pushed(&mut self, writes: Vec<Write>) {
         if !writes
             .iter()
@@ -235,7 +245,7 @@ impl Store {
         }
     }
 
-    /// Like [`Store::apply_all`], for this node's evictions.
+    /// Applies this node's evictions, and removes their keys from the queue of conflicting entries.
     pub fn apply_evictions(&mut self, writes: Vec<Write>) {
         self.conflicts.record_evictions(&writes);
         self.apply_all(writes);
@@ -259,12 +269,13 @@ impl Store {
         .0
     }
 
-    /// Prepares the large keys of an open page. No reader sees that before [`Store::apply_page`].
+    /// Builds hidden copies of the large keys that a repair fetches in fragments. Readers see these
+    /// copies only after [`Store::apply_page`].
     pub fn stage(&mut self, step: StagingStep) {
         self.keyspace.stage(step);
     }
 
-    /// Returns the number of cells in the staged keys.
+    /// Returns the number of cells in the hidden copies that [`Store::stage`] has built.
     pub fn staged_cells(&self) -> usize {
         self.keyspace.staging().cell_count()
     }
@@ -281,7 +292,8 @@ impl Store {
     /// version and cell that the peer has applied and does not store. The caller must first
     /// [adapt](RepairPage::adapt) the page to this replica's clock.
     ///
-    /// Returns the evictable keys that have gone because a write was late for either replica.
+    /// Returns the evictable keys that were removed because one replica had missed a write below
+    /// its GC horizon. Such a write could otherwise bring back a deleted value.
     pub fn apply_page(&mut self, page: RepairPage) -> Vec<LateEviction> {
         self.conflicts.inspect_page(self.keyspace.contents(), &page);
         page::apply(&mut self.keyspace, page)
@@ -293,9 +305,9 @@ impl Store {
         self.keyspace.release(slots)
     }
 
-    /// Returns a hash of the values and cells in `slots`. Omits those whose deadline is before
-    /// `cutoff`. Takes time in proportion to their number, unless the store
-    /// has moved its summaries to that cutoff.
+    /// Returns a hash of the values and cells in `slots`, without those whose deadline is before
+    /// `cutoff`. The store maintains this hash for one cutoff. For any other, the call takes time
+    /// in proportion to the number of expiring values.
     pub fn digest(&self, slots: &SlotSet, cutoff: Timestamp) -> u64 {
         digest::of(self.contents(), slots, cutoff)
     }
@@ -320,7 +332,7 @@ impl Store {
         self.contents().writes()
     }
 
-    /// Returns the summary of the whole store.
+    /// Returns the counts, bytes and hashes of the whole store.
     pub fn summary(&self) -> StoreSummary {
         self.contents().ledger.summary
     }
@@ -360,7 +372,8 @@ impl Store {
 
 /// Memory and garbage.
 impl Store {
-    /// Declares the evictable keys that merge like sessions.
+    /// Declares the prefixes of `--redis-sessions`: evictable keys for which a SET continues the
+    /// live value, so that a concurrent DEL wins.
     pub fn declare_sessions(&mut self, prefixes: KeyPrefixes) {
         self.keyspace.declare_sessions(prefixes);
     }
@@ -378,8 +391,9 @@ impl Store {
         cache.fit_to(limits.bytes)
     }
 
-    /// Returns the large keys that versions have erased since the last call. Until the first call,
-    /// the store frees them itself.
+    /// Returns the cells of large keys that a PUT or DELETE has erased since the last call, so that
+    /// the caller can free them on another thread. Until the first call, the store frees them
+    /// itself.
     pub fn take_erased(&mut self) -> Option<ErasedCells> {
         self.keyspace.take_erased()
     }
@@ -497,7 +511,8 @@ impl Store {
 
 /// The records of recent changes, for watches and snapshot reads.
 impl Store {
-    /// False if `key` has no value and no part, not even an expired one. It unpacks nothing.
+    /// False if the store has neither a value nor a field, member or element for `key`. Expired
+    /// data counts until it is removed. The key is not unpacked.
     pub fn may_have(&self, key: &Key) -> bool {
         let contents = self.keyspace.contents();
         match contents.patched(key) {
@@ -506,15 +521,15 @@ impl Store {
         }
     }
 
-    /// Returns members that have written counts or list elements of `key`. For a large key, some
-    /// may be missing.
+    /// Returns the cluster members that have incremented `key` or added list elements to it. For a
+    /// large key, some may be missing.
     pub fn contributors(&self, key: &Key) -> BTreeSet<Member> {
         let contents = self.keyspace.contents();
         let cells = contents.patched(key).map(|it| contents.cells_of(it));
         cells.map(|it| it.contributors()).unwrap_or_default()
     }
 
-    /// Returns the changed keys that the feeds have not taken yet.
+    /// Returns the changed keys that have not been passed on to the watches yet.
     pub fn changed_keys(&self) -> &ChangedKeys {
         self.keyspace.changed_keys()
     }
@@ -529,7 +544,7 @@ impl Store {
         &self.contents().recent_deletes
     }
 
-    /// Like [`Store::recent_deletes`], for a caller that passes on the time.
+    /// Like [`Store::recent_deletes`], for the caller that drops old entries as time passes.
     pub fn recent_deletes_mut(&mut self) -> &mut RecentDeletes {
         self.keyspace.recent_deletes_mut()
     }

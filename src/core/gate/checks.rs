@@ -9,23 +9,25 @@ use super::key_map::KeyMap;
 use crate::core::id::Key;
 use crate::core::write::Write;
 
-/// The numbers of a key's changes at the start of a check.
+/// A key's counts of new versions and patches at the start of a check. If they differ at its end,
+/// the key has changed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct CheckStamp {
     versions: u64,
     patches: u64,
 }
 
-/// The largest change of a key during a check.
+/// How a key has changed during a check. A new version outranks a patch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Interference {
     None,
     /// The key has only been patched.
     Patch,
-    /// The key may have a new version, which also erases its totals.
+    /// The key may have a new version, which also erases a counter's running totals.
     Version,
 }
 
+/// The number of a key's open checks, and the counts of its changes while it has had any.
 #[derive(Debug, Default)]
 struct CheckedKey {
     open: usize,

@@ -31,7 +31,7 @@ pub enum GateEvent<C> {
     Delivered(Vec<Write>),
     /// The replica has applied a page of a repair, and then the buffered writes that waited for it.
     Repaired(RepairPage, Vec<Write>),
-    /// A part of an open page has arrived.
+    /// A repair has begun or continued to fetch a large key in fragments.
     Staged(Box<StagingStep>),
     /// The replica's periodic work may have raised its watermarks.
     Tick,
@@ -60,7 +60,7 @@ pub enum GateEffect<C> {
     QueryKey(Key, Arc<KeyQuery>, ReplyTo<C>),
     /// Has the store answer with a part of a snapshot.
     ReadPart(Box<AdmittedQuery>, ReplyTo<C>),
-    /// Has the store open a feed, and answer with its ID.
+    /// Has the store open a feed, which is one shard's part of a watch, and answer with its ID.
     OpenFeed(Box<FeedStart>, Box<FeedProgress>, ReplyTo<C>),
     /// Has the store check a write. Its verdict must come back as [`GateEvent::Checked`].
     Check(WriteCheck<C>),
@@ -73,18 +73,18 @@ pub enum GateEffect<C> {
     ApplyWrites(Vec<Write>),
     /// Has the store apply a page of a repair.
     ApplyPage(RepairPage),
-    /// Has the store stage a part of an open page.
+    /// Has the store add to its hidden copy of a large key that a repair fetches in fragments.
     Stage(Box<StagingStep>),
     /// Queues the replica's `CheckpointTick` behind the waiting requests, so that one checkpoint
     /// covers them all.
     RequestCheckpoint,
     /// Passes `LevelRaised` to the replica. No effect follows this one.
     PublishLevel,
-    /// Counts an occurrence in the metrics.
+    /// Increments a counter in the metrics.
     Count(GateMetric),
 }
 
-/// An occurrence that only the metrics show.
+/// An event that the gate reports only to the metrics.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum GateMetric {
     /// A request has begun to wait for a dependency.
@@ -132,7 +132,8 @@ pub struct Commit<C> {
     pub reply: ReplyTo<C>,
     /// The metadata of the request.
     pub sent: Metadata,
-    /// The patch of the request, if it had one. The cell of a total does not show it.
+    /// The patch of the request, if it had one. The write of an increment holds only the running
+    /// total, from which the amount cannot be told.
     pub patch: Option<Arc<Patch>>,
 }
 

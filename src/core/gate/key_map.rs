@@ -7,6 +7,7 @@ use hashbrown::HashTable;
 use crate::core::id::Key;
 use crate::core::sharding::placement::key_hash;
 
+/// A hash map from keys to `T`, with a deterministic order.
 #[derive(Debug)]
 pub(super) struct KeyMap<T>(HashTable<(Key, T)>);
 

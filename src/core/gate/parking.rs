@@ -21,6 +21,7 @@ pub struct ParkingLot<T> {
     limit: usize,
 }
 
+/// A waiting request, with its entries in the two indexes.
 #[derive(Debug)]
 struct Parked<T> {
     awaited: AwaitedWrite,

@@ -1,4 +1,5 @@
-//! Makes a node's patches of one key take turns (protocol §22).
+//! Serializes a node's patches of each key: a patch has the key's *turn* from its check until its
+//! write, and later patches wait in a queue (protocol §22).
 //!
 //! A patch first has the store check its key, and then builds on the result. Two increments that
 //! were checked together would both build on the same total, and one would be lost. Repeating the
@@ -33,8 +34,8 @@ impl<T> Default for PatchQueues<T> {
 }
 
 impl<T> PatchQueues<T> {
-    /// Returns the patch if its turn begins at once. Otherwise [`PatchQueues::pass`] returns it
-    /// later.
+    /// Returns the patch if no other patch of its key is in progress. Otherwise queues it, and
+    /// [`PatchQueues::pass`] returns it later.
     pub(super) fn join(&mut self, key: &Key, patch: T) -> Option<T> {
         if let Some(turn) = self.keys.get_mut(key) {
             turn.push_back(patch);

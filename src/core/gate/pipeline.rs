@@ -5,7 +5,7 @@
 //!
 //! Most other writes depend on their key's state, so the store checks them first and returns a plan
 //! (ADR 8). This is optimistic concurrency control: the check is repeated if the key has changed
-//! meanwhile, and that of a patch also if the node has another writer or level by then.
+//! meanwhile. A patch is also checked again if the node's writer or level has changed.
 //!
 //! Invariant: at the moment when the store applies a checked write, a new check would lead to the
 //! same write, apart from what other replicas' patches have added. This holds because all writes
@@ -33,7 +33,7 @@ use crate::core::store::{RepairPage, WritePlan};
 use crate::core::wire::Level;
 use crate::core::write::{Content, PushedWrite, Write};
 
-/// The most patches that wait for their turn. Further ones are refused.
+/// The most patches that may wait for an earlier patch of their key. Further ones are refused.
 const WAITING_MAX: usize = 16_384;
 
 /// The writes between their admission and their write ID.
@@ -45,7 +45,7 @@ pub(super) struct WritePipeline<C> {
     max_drift_ms: u64,
 }
 
-/// The surroundings of one event's work.
+/// The node's state, the queue of effects and the wall time, while the pipeline handles one event.
 pub(super) struct WriteContext<'a, 'n, C> {
     pub(super) node: &'a mut NodeState<'n>,
     pub(super) effects: &'a mut Effects<C>,
@@ -158,7 +158,8 @@ impl<C: ReplyChannel> WritePipeline<C> {
     }
 
     fn needs_check(&self, write: &ClientWrite, node: &NodeState<'_>) -> bool {
-        // The store can tell the outcome of such a DELETE as it applies it.
+        // A forced DELETE of a Redis key needs no check while there is room for tombstones. The
+        // store can tell the outcome as it applies the write.
         if write.is_forced_delete() && self.room.roles().is_deleted_in_bulk(&write.key) {
             return !node.replica.has_tombstone_room();
         }
@@ -169,7 +170,8 @@ impl<C: ReplyChannel> WritePipeline<C> {
             || self.room.roles().is_cache_entry(&write.key) && node.replica.level() >= Level::Strings
     }
 
-    /// Makes or answers a checked write, or repeats its check if that is outdated.
+    /// Handles the store's verdict on a write: makes the write, responds with its failure, or
+    /// repeats the check if the verdict is outdated.
     pub(super) fn finish_check(
         &mut self,
         check: WriteCheck<C>,
@@ -188,7 +190,7 @@ impl<C: ReplyChannel> WritePipeline<C> {
                 context.effects.refuse(pending.reply, refusal);
                 next
             }
-            // The result was true at the time of the check, and nothing builds on it.
+            // A failure needs no new check: it was true when checked, and no write builds on it.
             (Err(result), None) => {
                 let next = self.end_turn(&pending.write);
                 context
@@ -204,8 +206,8 @@ impl<C: ReplyChannel> WritePipeline<C> {
 
     /// Deletes those of `keys` that the node owns, by writes without dependencies.
     ///
-    /// Each tombstone is that of an expiry. The tombstones of clients' DELETEs, which stay for a
-    /// member that is away, therefore never have to make way for it.
+    /// Each eviction writes the tombstone of an expired value. It thus never displaces the
+    /// tombstones of clients' DELETEs, which are kept for a member that is away.
     pub(super) fn evict(&mut self, keys: Vec<Key>, context: &mut WriteContext<'_, '_, C>) {
         let replica = &mut *context.node.replica;
         let metadata = Metadata::default();
@@ -247,12 +249,13 @@ impl<C: ReplyChannel> WritePipeline<C> {
         &self.room
     }
 
-    /// Returns the number of patches whose turn has not begun.
+    /// Returns the number of patches that wait for an earlier patch of their key.
     pub(super) fn waiting(&self) -> usize {
         self.patch_queues.waiting()
     }
 
-    /// Has the store check `next`. Passes its turn on while the node has no writer.
+    /// Has the store check `next`. If the node has no writer because it owns no shard, refuses
+    /// `next` and the patches that wait behind it.
     fn check_next(
         &mut self,
         mut next: Option<Box<PendingWrite<C>>>,
@@ -275,13 +278,13 @@ impl<C: ReplyChannel> WritePipeline<C> {
         }
     }
 
-    /// Ends the turn of `write`, if it has one. Returns the patch whose turn begins.
+    /// If `write` is a patch, releases its key and returns the next patch in the key's queue.
     fn end_turn(&mut self, write: &ClientWrite) -> Option<Box<PendingWrite<C>>> {
         takes_turns(write).then(|| self.patch_queues.pass(&write.key))?
     }
 
-    /// Makes a checked write, and then as many of its `followers` as its plan serves. Returns the
-    /// patch whose turn is next.
+    /// Makes a checked write, and then up to `followers` queued patches of its key that can use the
+    /// same plan. Returns the next queued patch, which needs a check of its own.
     fn commit_with_followers(
         &mut self,
         mut pending: Box<PendingWrite<C>>,
@@ -372,7 +375,8 @@ fn is_still_valid<C>(
     let replica = &*context.node.replica;
     let has_same_key = match interference {
         Interference::None => true,
-        // A write with the turn has met only the patches of other replicas, and merges with them.
+        // This node's patches of a key are serialized, so such a write has met only the patches of
+        // other replicas. It merges with them, unless it is conditional or became a DELETE.
         Interference::Patch => {
             takes_turns(write)
                 && write.if_unchanged.is_none()
@@ -385,7 +389,8 @@ fn is_still_valid<C>(
         || replica
             .patch_context(context.node.now)
             .is_some_and(|it| it.continues(check.context));
-    // After a correction of the clock, the deadline would count from a time later than the write.
+    // If the clock was set back since the check, the planned deadline would count from a time later
+    // than the write.
     has_same_key
         && has_same_context
         && reply.admitted.now <= replica.time_for(metadata, context.wall)

@@ -34,21 +34,25 @@ pub struct GateRequest<C> {
     pub reply: ReplyTo<C>,
 }
 
-/// The request to open a [group](crate::core::redis::span).
+/// The request to open a [group](crate::core::redis::span): a Redis transaction, script or command
+/// of several writes.
 #[derive(Debug, Clone, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub struct GroupRequest {
     /// The writes that the group depends on.
     pub metadata: Metadata,
-    /// False for a group that runs in steps.
+    /// True if the group's writes should be stored and replicated atomically, as part of a span.
+    /// False if they are made one by one.
     pub wants_span: bool,
-    /// True if its script or its client has last made a span long.
+    /// True if the previous run of this script or client kept a span open for long. Such a group
+    /// waits during the cooldown after a long span (protocol §29).
     pub was_long: bool,
     /// False for a group that only reads.
     pub may_write: bool,
-    /// True if it may write evictable keys.
+    /// True if the group may write evictable keys.
     pub writes_cache: bool,
-    /// The commands that wait for its keys. They run one by one, but can share a checkpoint.
+    /// The number of commands that wait for the group's keys. They run one by one, but can share a
+    /// checkpoint.
     pub followers: usize,
 }
 
@@ -132,7 +136,8 @@ impl Operation {
 pub enum ClientOutcome {
     /// The outcome for one key, and the [state](KeyResult::state) on which the client now depends.
     Key(KeyOutcome, Option<Arc<Version>>),
-    /// The caller must finish this query, away from the actors.
+    /// The answer is too large for one step of the store. The caller must finish the query on
+    /// another thread.
     Unfinished(Box<LongQuery>),
     /// The store has read a part of a snapshot.
     Part(Box<PartContents>),

@@ -4,11 +4,13 @@
 //! admitted meanwhile would count on the same room.
 //!
 //! Invariant: a write is made only while the reservations are below the free bytes. The writes of
-//! this node's clients therefore take the store beyond its limit by one write at most. The write
-//! of an evictable key must fit as a whole if it would take more than half of the cache.
-//! A write that does not enlarge its key is made even without room, and a touch has a reserve.
-//! So has a group whose room was judged before its first write. Beyond that, a span can add
-//! in proportion to what it has removed.
+//! this node's clients therefore take the store beyond its limit by one write at most. The write of
+//! an evictable key must fit as a whole if it would take more than half of the cache.
+//!
+//! There are exceptions. A write that does not enlarge its key is made even without room. A touch
+//! may use a reserve beyond the limit. So may a *group*, such as a Redis transaction or script,
+//! whose room was checked before its first write. Beyond the reserve, the atomic span of such
+//! groups can add in proportion to what it has removed.
 
 use crate::core::id::Key;
 use crate::core::request::ClientRefusal;
@@ -24,10 +26,10 @@ pub struct RoomReport {
     pub released_bytes: u64,
 }
 
-/// The room that a group finds when it opens, in bytes.
+/// The room that a Redis transaction or script (a group) finds when it opens, in bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct GroupRoom {
-    /// No write of a group that adds less would be refused by itself.
+    /// If the group adds less than this, all its writes fit without the reserve.
     pub free: u64,
     /// The most that the group can add to keys that are not evictable.
     pub with_reserve: u64,
@@ -47,7 +49,7 @@ impl GroupRoom {
     };
 }
 
-/// The room of the store, as the gate knows it.
+/// The store's free bytes as last reported, and the bytes that writes in flight have reserved.
 #[derive(Debug)]
 pub(super) struct SpaceReservations {
     free_bytes: FreeBytes,
@@ -79,7 +81,8 @@ impl SpaceReservations {
         } else if free.evictable == 0 && free.can_evict {
             Some(ClientRefusal::Evicting)
         } else {
-            // An entry may be larger than the room above the threshold, and displaces others then.
+            // Any free byte suffices: an entry may be larger than the room above the eviction
+            // threshold, and then displaces other entries.
             self.refusal_within(free.evictable, 1)
         }
     }
@@ -113,8 +116,8 @@ impl SpaceReservations {
         self.reserved_bytes.saturating_add(bytes) <= free
     }
 
-    /// Returns the room for a group, beside others that expect to add `promised_bytes`. Refuses a
-    /// group that `writes_cache` while the evictions are far behind.
+    /// Returns the room for a new group, given that other open groups expect to add
+    /// `promised_bytes`. Refuses a group that `writes_cache` while the evictions are far behind.
     pub(super) fn for_group(
         &self,
         writes_cache: bool,
@@ -147,7 +150,7 @@ impl SpaceReservations {
         } else if needed > free {
             Some(ClientRefusal::StoreFull)
         } else {
-            // The writes in flight may take less than they have reserved.
+            // The writes in flight may take less than they have reserved, so a retry may succeed.
             Some(ClientRefusal::Overloaded)
         }
     }

@@ -14,6 +14,7 @@ use crate::core::request::ClientRefusal;
 use crate::core::wire::forward::Wait;
 use crate::core::write::Dependencies;
 
+/// A request that waits for a dependency, and the time at which its wait ends.
 #[derive(Debug)]
 struct ParkedRequest<C> {
     request: GateRequest<C>,

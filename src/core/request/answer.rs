@@ -15,7 +15,7 @@ use crate::core::write::Value;
 
 const LENGTH_BYTES: usize = 4;
 
-/// The facts that every answer has.
+/// The part that all answers have in common: the key's type, length and deadline.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AnswerHead {
     /// The type of the key. A query for another type has no meaningful parts.
@@ -32,10 +32,10 @@ pub struct AnswerHead {
     pub extent: Extent,
 }
 
-/// The reason why an answer has no further part.
+/// Tells whether an answer is complete, or why it ends early.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Extent {
-    /// There is none.
+    /// No part was left out.
     Complete,
     /// The page has reached the limit of its query.
     PageFull,
@@ -46,7 +46,7 @@ pub enum Extent {
 /// A field or a member in an answer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AnswerPart<'a> {
-    /// The stored label.
+    /// The name of the field, the member or the position of the element, as it is stored.
     pub label: &'a str,
     /// The JSON of a field's value or a score.
     #[serde(serialize_with = "as_bytes")]
@@ -65,7 +65,7 @@ fn as_bytes<S: Serializer>(bytes: &[u8], serializer: S) -> Result<S::Ok, S::Erro
 /// The answer to one query about a key that exists.
 #[derive(Debug, Clone)]
 pub struct Answer {
-    /// The facts about the key.
+    /// The key's type, length and deadline.
     pub head: AnswerHead,
     buffer: Value,
     parts: Range<usize>,
@@ -89,7 +89,8 @@ impl Answer {
         })
     }
 
-    /// Iterates over the parts. `None` stands for a named one that the key lacks.
+    /// Iterates over the parts. `None` stands for a field or member that the query names and the
+    /// key lacks.
     pub fn parts(&self) -> impl Iterator<Item = Option<AnswerPart<'_>>> {
         let mut rest = &self.buffer.as_ref()[self.parts.clone()];
         std::iter::from_fn(move || {
@@ -137,7 +138,7 @@ impl AnswerWriter {
     }
 
     pub(crate) fn finish(mut self) -> Value {
-        // A large value keeps a buffer that it nearly fills, and needs one byte for its trailer.
+        // A large `Value` adopts the buffer only if it is nearly full, and appends one byte to it.
         self.bytes.shrink_to((self.bytes.len() + 1).max(1 << 20));
         Value::of_buffer(self.bytes)
     }

@@ -15,8 +15,8 @@ pub const BATCH_MAX: usize = 1_000;
 /// The most writes of an ordered batch. Each may take a call of its own.
 pub const ORDERED_BATCH_MAX: usize = 100;
 
-/// The most cells that a batch has on their way to the store. There a cell takes five times the
-/// memory of its parsed form.
+/// The most cells that a batch sends to the store at once. In the store, a cell takes five times
+/// the memory of its parsed form.
 pub const GROUP_CELLS_MAX: usize = 2_000;
 
 /// Returns the runs that may start now, as indexes into `writes`. `pending` lists the writes that

@@ -1,8 +1,8 @@
 //! The writes by which RENAME or an import replaces a key with a large collection (ADR 47).
 //!
-//! A PUT writes the first parts, and the owner makes each further patch only over that version. A
-//! later PUT thus ends the copy, but merges with the patches that were made while it was on its
-//! way.
+//! A PUT writes the first parts of the collection, and patches add the rest. The owner makes each
+//! patch only while that PUT is the key's version. Another client's later PUT thus ends the copy,
+//! but merges with the patches that were made before it reached the owner.
 
 use std::sync::Arc;
 
@@ -19,11 +19,11 @@ pub enum CopyStep {
     Begin {
         /// A collection of the first parts.
         value: Value,
-        /// The memory of the source.
+        /// The bytes that the whole source collection takes in the store.
         total_bytes: u64,
     },
-    /// A patch of that PUT. Its outcome is `Absent` if a later version has replaced the copy, and a
-    /// conflict if the owner lacks the PUT.
+    /// A patch that adds to the PUT of `Begin`. Its outcome is `Absent` if a later version has
+    /// replaced the copy, and a conflict if the owner lacks the PUT.
     Continue {
         /// The timestamp of the PUT.
         version: Timestamp,

@@ -11,10 +11,12 @@ use crate::core::write::decimal::Decimal;
 use crate::core::write::element::{ElementKind, ListEnd};
 use crate::core::write::score::Score;
 
-/// The number of parts that fit into one step of the store. An edit removes no more of a range.
+/// The number of fields, members or elements that the store handles in one step. An edit removes at
+/// most this many from a range.
 pub const PARTS_PER_STEP: usize = 1_000;
 
-/// A change of a collection. Labels may repeat, and then take effect in order.
+/// A change of a Redis collection. A field or member may be named repeatedly, and the changes then
+/// take effect in order. The number that an edit *counts* is returned in its outcome.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Edit {
     /// Sets fields of a hash, and counts the new ones.
@@ -27,15 +29,18 @@ pub enum Edit {
     Remove(RedisType, Vec<Arc<str>>),
     /// Removes and counts the first [`PARTS_PER_STEP`] members of a range.
     RemoveRange(MemberRange),
-    /// Adds to a number by a share. It needs level 5, like all later ones.
+    /// Increments a number, by adding to this writer's running total (its share). This variant and
+    /// all later ones need level 5.
     Add(Addition),
-    /// Removes the members of a set or sorted set, and deletes any other key. It counts the key.
+    /// Removes the members of a set or sorted set, so that concurrent additions survive. Deletes
+    /// the key instead if it has another type or a version, or exceeds one patch. Counts 1 if the
+    /// key existed.
     Empty,
     /// Adds elements at one end of a list, and counts the whole list.
     Push(Push),
     /// Sets elements by their labels, and counts the new ones.
     SetElements(ElementKind, Vec<(Arc<str>, Value)>),
-    /// Like `RemoveRange`, for elements.
+    /// Removes and counts the first [`PARTS_PER_STEP`] elements in a range of a list or a stream.
     RemoveElements(ElementKind, MemberRange),
 }
 
@@ -46,9 +51,10 @@ pub struct Push {
     pub end: ListEnd,
     /// Their stored values.
     pub values: Vec<Value>,
-    /// A random number for their labels.
+    /// A random number that keeps the elements' labels distinct from those of concurrent pushes.
     pub nonce: u64,
-    /// True if the same command removes them elsewhere. A full store takes such a push.
+    /// True if the same command removes the elements elsewhere, as LMOVE does. A full store accepts
+    /// such a push.
     pub is_move: bool,
 }
 

@@ -26,7 +26,8 @@ pub enum KeyOutcome {
         /// True if the key did not exist before, and exists afterwards.
         is_created: bool,
     },
-    /// An edit was written. The value is the number of parts that it has counted.
+    /// An edit was written. The value is the count for the Redis reply, such as the number of new
+    /// fields.
     Edited(u32),
     /// An [addition](super::Addition) was written, and has led to this number.
     Added(Decimal),

@@ -14,17 +14,17 @@ use crate::core::write::score::Score;
 /// The types of Redis that the port has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RedisType {
-    /// Any value that is no collection.
+    /// Any value that is not a collection.
     String,
-    /// Any object that is no box and no sorted set.
+    /// A JSON object, unless it represents a Redis string (a box) or a sorted set.
     Hash,
-    /// An array.
+    /// A JSON array.
     Set,
     /// An object that has scores, and no other field.
     SortedSet,
-    /// It needs level 5, like the next one.
+    /// A list. Lists and streams need level 5.
     List,
-    /// It exists even without an entry.
+    /// A stream, which exists even without an entry.
     Stream,
 }
 
@@ -63,15 +63,16 @@ impl RedisType {
 /// A question about one key. Every answer has the key's type, length and deadline.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum KeyQuery {
-    /// Nothing more.
+    /// Asks only for the type, the length and the deadline.
     Outline,
     /// The memory of the key, as the answer's number.
     Memory,
     /// The stored bytes of a string, as the content of the only part.
     String,
-    /// One part or gap for each label. The parts have no labels.
+    /// Asks for these fields or members. The answer has one part for each, in order and without its
+    /// label, or `None` if the key lacks it.
     Named {
-        /// They may repeat.
+        /// The fields or members to look up. A label may occur more than once.
         labels: Vec<Arc<str>>,
         /// False leaves the contents empty.
         has_contents: bool,
@@ -80,7 +81,7 @@ pub enum KeyQuery {
     Page {
         /// `None` starts at the first part.
         after: Option<Arc<str>>,
-        /// The most parts. A small collection comes whole all the same, as in Redis.
+        /// The most parts to return. A small collection is returned whole regardless, as in Redis.
         limit: usize,
         /// False leaves the contents empty.
         has_contents: bool,
@@ -100,7 +101,8 @@ pub enum KeyQuery {
     Count(MemberRange),
     /// The members or elements in a range.
     Range {
-        /// Its ranks count from the lowest score, even if the answer is reversed.
+        /// The range to read. Its ranks count from the lowest score, even if the answer is
+        /// reversed.
         range: MemberRange,
         /// True if the highest score comes first.
         is_reversed: bool,
@@ -118,17 +120,18 @@ pub enum KeyQuery {
         /// True if a part may be chosen again.
         may_repeat: bool,
     },
-    /// The elements of a list that have one value. The content of each is its index, in digits. It
-    /// needs level 5, like the next one.
+    /// The elements of a list that equal a given value. The content of each is its index, in
+    /// digits. This query and `GreatestId` need level 5.
     Find(ElementSearch),
-    /// The entry or mark with the greatest ID that a stream has had, without its content.
+    /// The greatest ID that a stream has had: its last entry without the content, or the mark that
+    /// the removal of that entry has left.
     GreatestId,
 }
 
 /// A search in a list.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ElementSearch {
-    /// The stored value.
+    /// The value to find, in its stored form.
     pub value: Value,
     /// True if the search begins at the tail.
     pub is_reversed: bool,
@@ -161,7 +164,8 @@ impl KeyQuery {
     }
 }
 
-/// Consecutive members of a sorted set, or elements. All elements have the same score.
+/// A range of a sorted set, a list or a stream. The elements of a list or a stream all count as
+/// having the same score.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MemberRange {
     /// The first and the last rank. -1 is that of the highest score.
@@ -203,9 +207,9 @@ impl MemberRange {
 pub enum RangeBound<T> {
     /// Before all members.
     Start,
-    /// Before those with this score or label.
+    /// Before the members with this score or label.
     Before(T),
-    /// After those with this score or label.
+    /// After the members with this score or label.
     After(T),
     /// After all members.
     End,

@@ -43,7 +43,7 @@ pub enum ClientRefusal {
     /// writes that add data.
     #[error("the store is full")]
     StoreFull,
-    /// Like `StoreFull`, while evictions are about to make room.
+    /// The store is full, but evictions are about to make room. The write may be retried.
     #[error("the store is full, and its evictions are behind")]
     Evicting,
     /// The node's disk does not complete its work. This refusal applies only to writes.
@@ -59,7 +59,8 @@ pub enum ClientRefusal {
     /// The values of the requested keys exceed this number of bytes.
     #[error("the values exceed {0} bytes")]
     ValuesTooLarge(usize),
-    /// A patch needs a higher level, and these members have no link in a version that has it.
+    /// A patch needs a higher level (set of write kinds), and these members block it: they are not
+    /// connected with a version that supports that level.
     #[error("some members must be up and upgraded")]
     LevelBlocked(Vec<Address>),
 }

@@ -23,7 +23,7 @@ pub struct ClientWrite {
     /// Makes the write conditional: the key must still have this
     /// [read token](crate::core::metadata::read_token). `None` writes unconditionally.
     pub if_unchanged: Option<u64>,
-    /// The options that protocol 8 lacks.
+    /// The rarer options, which version 8 of the peer protocol cannot carry.
     pub options: WriteOptions,
 }
 
@@ -73,12 +73,12 @@ pub enum Change {
     Patch(Arc<Patch>),
     /// Moves the deadline of the key, if it exists, and leaves its value.
     Touch,
-    /// Stores a Redis string, by the write that the key's owner chooses. Without
+    /// Stores a Redis string, as SET does. The key's owner chooses the actual write. Without
     /// [`WriteOptions::expire`], the key keeps its deadline. Only a node at level 4 may send it.
     Save(Value),
-    /// Changes a Redis collection, by the write that the key's owner chooses. It needs level 4 too.
+    /// Changes a Redis collection. The key's owner chooses the actual write. It needs level 4.
     Edit(Arc<Edit>),
-    /// Continues or begins the copy of a collection that exceeds one write. It needs level 4 too.
+    /// Begins or continues the copy of a collection that exceeds one write. It needs level 4.
     Copy(Arc<CopyStep>),
 }
 
@@ -149,7 +149,7 @@ impl ClientWrite {
         }
     }
 
-    /// Like [`ClientWrite::needs_strings`], for level 5.
+    /// True if the write stems from a node at level 5, and needs that level.
     pub fn needs_shares(&self) -> bool {
         matches!(&self.change, Change::Edit(edit) if edit.needs_shares())
     }
@@ -188,8 +188,9 @@ impl ClientWrite {
         }
     }
 
-    /// True if the write must run again with its waived dependencies after this outcome. The 404 of
-    /// a DELETE would hide that the key may return.
+    /// True if a write that has skipped dependencies under `Prefer: available` must run again with
+    /// them after this outcome. A DELETE that found nothing must, because a skipped write may still
+    /// bring the key.
     pub fn is_waiver_voided_by(&self, outcome: KeyOutcome) -> bool {
         self.change == Change::Delete && outcome == KeyOutcome::Absent
     }
@@ -232,7 +233,7 @@ impl Change {
             .is_some_and(|it| matches!(**it, Patch::Elements(..)))
     }
 
-    /// True for the only change whose response has the key's new value.
+    /// True for an increment, which is the only change whose response has the key's new value.
     pub fn is_increment(&self) -> bool {
         self.as_patch().is_some_and(|patch| patch.is_increment())
     }

@@ -1,4 +1,22 @@
-//! Garbage collection, expiry and eviction.
+//! Keeps the store within its memory: expiry, garbage collection and eviction.
+//!
+//! A replica cannot drop data by its own judgement: without its tombstone, a delayed write would
+//! bring a deleted value back. Collection therefore rests on causal stability. A tombstone goes
+//! once it is below the GC horizon, and some stay longer for a member that is away. Eviction is
+//! CLOCK (Corbató, 1968), except that it also spares keys that other owners read, and deletes its
+//! victims by replicated writes.
+//!
+//! Invariant: keys change only through `Keyspace`. Long passes stop at the budget of the store's
+//! meter, and the store's `jobs` module continues them.
+//!
+//! Start with `expiry` and `tombstones`.
+//!
+//! - `expiry` turns expired values into tombstones. `presumed_expiry` does so without a majority.
+//! - `tombstones` collects them, except for the `retained_tombstones` that an absent member needs.
+//! - `pruning` drops the dependencies that have become stable.
+//! - `limits` computes the free room, and `footprint` reacts to the process's resident memory.
+//! - `eviction` chooses the victims. `late_writes` evicts keys whose delete a repair might undo.
+//! - `examination` reports how keys are stored, and how much memory they take.
 
 pub(super) mod eviction;
 pub(super) mod examination;

@@ -30,8 +30,8 @@ pub(super) fn read_key(
     Ok(KeyResult { outcome, state })
 }
 
-/// Applies a write that a client has made at this replica. Unless its check has `decided` the
-/// outcome, that depends on whether the key had a value at `now`.
+/// Applies a write that a client has made at this replica. `decided` is the outcome, if the write's
+/// check has fixed it. Otherwise the outcome depends on whether the key had a value at `now`.
 pub(super) fn apply_local(
     keyspace: &mut Keyspace,
     write: Write,

@@ -25,7 +25,7 @@ use crate::core::id::writer::Writer;
 use crate::core::id::{Address, Key};
 use crate::core::sharding::slots::SlotSet;
 
-/// A write later needs up to this many times its own work from the jobs.
+/// A write causes up to this many times its own work in later jobs.
 const JOB_WORK_PER_WRITE: u64 = 4;
 
 /// A request to shrink the cache holds for this many ticks, in case its reshard never begins.
@@ -74,7 +74,8 @@ pub struct GarbageBounds {
     pub latest: Timestamp,
     /// Values whose deadline is at most this time can be removed.
     pub expire_upto: Timestamp,
-    /// The later values that can be removed too; `None` unless the checked time lags.
+    /// Values beyond `expire_upto` that can be removed too; `None` unless that bound lags because
+    /// no majority has confirmed the time.
     pub presumed_expiry: Option<PresumedExpiry>,
     /// The writers whose latest collected tombstone the store must remember.
     pub recent_writers: BTreeSet<Writer>,
@@ -94,14 +95,17 @@ pub struct GarbageBounds {
     pub stable_watermark: Arc<Watermark>,
     /// The slots that the store must keep until their new owners have them.
     pub handoff_copies: SlotSet,
-    /// The repair requests in flight. The staged cells of all others are obsolete.
+    /// The numbers of the repair requests in flight. The store drops the large keys that it has
+    /// staged for any other request.
     pub repair_numbers: Vec<u64>,
     /// The other owners, whose evictions must spare the keys that are read here.
     pub co_owners: Arc<BTreeSet<Address>>,
-    /// The longest round trip to those owners. Closer SETs of a cache entry are no conflict. `None`
-    /// below level 4, where a SET does not tell which version it replaces.
+    /// The longest round trip to the `co_owners`. Concurrent SETs of a cache entry that are closer
+    /// in time do not count as a conflict. `None` below level 4, where a SET does not tell which
+    /// version it replaces.
     pub race_ms: Option<Millis>,
-    /// `None` unless a pending shard map has fewer shards.
+    /// The fraction of its limit down to which the store must evict. `None` unless a pending shard
+    /// map has fewer shards.
     pub cache_share: Option<CacheShare>,
 }
 
@@ -132,7 +136,8 @@ pub(crate) struct Jobs {
     digest_cutoff: Timestamp,
     presumed_pass: PresumedPass,
     eviction: Eviction,
-    /// The share that a coming reshard has asked for, and the ticks for which that still holds.
+    /// The fraction of the limit to which a coming reshard has asked the cache to shrink, and the
+    /// ticks for which that request still holds.
     requested_share: Option<(CacheShare, u32)>,
     footprint: Footprint,
     /// True from a [`JobEffect::Evict`] until its response.
@@ -165,7 +170,8 @@ impl Jobs {
         }
     }
 
-    /// Adopts the replica's bounds, and starts the periodic jobs. Returns the reads to share.
+    /// Adopts the replica's bounds, and starts the periodic jobs. Returns the hashes of the keys
+    /// that the other owners should spare from eviction.
     pub(crate) fn tick(&mut self, store: &mut Store, bounds: GarbageBounds) -> Vec<u32> {
         store.keyspace.retain_staged(&bounds.repair_numbers);
         self.footprint.tick();
@@ -216,7 +222,7 @@ impl Jobs {
         excess.min(usage.reclaimable_bytes())
     }
 
-    /// Returns the limits under the share of any reshard.
+    /// Returns the store's limits, reduced if a reshard to fewer shards is requested or pending.
     fn shared_limits(&self) -> StoreLimits {
         let pending = self.garbage.as_ref().and_then(|it| it.cache_share);
         let share = pending.or(self.requested_share.map(|(share, _)| share));
@@ -234,8 +240,8 @@ impl Jobs {
         })
     }
 
-    /// Keeps all DELETEs until the next tick if `page` has writes below the GC horizon. They may be
-    /// those of a returning member, which the present retention does not allow for.
+    /// Keeps the tombstones of all DELETEs until the next tick if `page` has writes below the GC
+    /// horizon. Those writes may come from a member that has returned since the last tick.
     pub(crate) fn note_page(&mut self, page: &RepairPage) {
         let times = page.writes.iter().map(|write| write.id().timestamp);
         let mut times = times.chain(page.staged.map(|it| it.oldest));
@@ -270,8 +276,8 @@ impl Jobs {
         }
     }
 
-    /// Returns the digest of `slots`, unless the move to `cutoff` takes more than one step. A job
-    /// then completes the move.
+    /// Returns the digest of `slots`. Returns `None` if updating the slots' hashes for `cutoff`
+    /// takes more than one step; a job then completes the update.
     pub(crate) fn request_digest(
         &mut self,
         store: &mut Store,
@@ -294,7 +300,8 @@ impl Jobs {
         self.pending.len()
     }
 
-    /// True if the messages have used their share, so that the next one must wait for a step.
+    /// True if messages have used a quarter of a budget since the last step. The jobs must then get
+    /// a step before the next message.
     pub(crate) fn is_step_overdue(&self, meter: &WorkMeter) -> bool {
         meter.total() - self.work_at_step > self.pace.budget / JOB_WORK_PER_WRITE
     }
@@ -330,8 +337,8 @@ impl Jobs {
         self.running
     }
 
-    /// Runs one turn of `job`. Values that expire after `removable_upto` stay, because the feeds
-    /// have yet to find them.
+    /// Runs one turn of `job`. Values that expire after `removable_upto` stay, because the watches
+    /// have yet to find and report their expiry.
     pub(crate) fn run(
         &mut self,
         job: Job,
@@ -352,7 +359,7 @@ impl Jobs {
                 store.prune_dependencies(bounds.gc_horizon, &bounds.stable_watermark);
             }
             Job::PackKeys => store.pack_busy_keys(),
-            // The earlier victims are still on their way.
+            // The gate has not answered the previous eviction yet.
             Job::Evict | Job::EvictConflicts if self.awaits_evictions => {}
             Job::Evict => {
                 let victims = self

@@ -1,9 +1,9 @@
 //! The one place at which keys change.
 //!
-//! [`Keyspace`] owns the slots and everything that must follow them. Its fields are private, and no
-//! method returns a mutable reference to a slot, the ledger or the index. The compiler therefore
-//! rejects a change of a key in any other module. This module must not get child modules, because
-//! they would see the fields.
+//! [`Keyspace`] owns the slots and all records that must change with them. Its fields are private,
+//! and no method returns a mutable reference to a slot, the ledger or the index. The compiler
+//! therefore rejects a change of a key from outside this module. A child module could see the
+//! fields: the only one, `staging`, does not use them.
 //!
 //! Every change updates the ledger, and the index if a key appears or goes. The other records are:
 //!
@@ -16,10 +16,10 @@
 //! | staged cells           | whole slot | invalidated | yes          | recorded |
 //! | the release of a slot  | yes        |             |              |          |
 //!
-//! Invariant: the record of a key with cells has the value and the deadline that the version has
-//! under its TTL override, or those of the leading string. Counts, digests and lists therefore
-//! treat it like any other record. The cells keep the version's own content, for repairs and the
-//! log.
+//! Invariant: if a key has both a version and cells, the version's record holds the value and the
+//! deadline that are in effect: those under its TTL override, or those of the winning string cell.
+//! Counts, digests and lists therefore treat it like any other record. The cells keep the version's
+//! own content, for repairs and the log.
 
 pub(super) mod staging;
 
@@ -58,15 +58,16 @@ use crate::core::sharding::slots::SlotSet;
 use crate::core::write::cell::{CellChange, CellName};
 use crate::core::write::{Content, Write};
 
-/// The most cells that a late write removes at a time, because their names take more memory than
-/// they do.
+/// The most cells that [`Keyspace::evict_upto`] removes at a time, because the list of their names
+/// takes more memory than the cells do.
 const REMOVED_AT_ONCE: usize = 1_000;
-/// Freeing a key with more cells would exceed a step.
+/// Freeing more erased cells than this would exceed a step's budget, so the caller frees them.
 const FREED_AT_ONCE: usize = 10_000;
 
-/// The work of updating the summaries within a long key, in keys of the meter.
+/// The meter's charge, in keys, for updating the sums within a large key after cells were removed.
 const SUMMARY_WORK: usize = 2;
 
+/// The store's contents, with the logs and caches that every change of a key must update.
 #[derive(Debug, Default)]
 pub(super) struct Keyspace {
     contents: Contents,
@@ -76,7 +77,8 @@ pub(super) struct Keyspace {
     change_log: Option<ChangeLog>,
     busy_keys: BusyKeys,
     staging: Staging,
-    /// `None` unless a caller takes these.
+    /// The erased cells of large keys, which the caller frees on another thread. `None` until the
+    /// caller first asks for them.
     erased: Option<ErasedCells>,
 }
 
@@ -111,13 +113,14 @@ impl Keyspace {
         self.journal.invalidate();
     }
 
-    /// Replaces the cells of an open page's large keys with their staged copies.
+    /// Replaces the cells of large keys with the copies that the repair request `number` has
+    /// staged.
     pub(super) fn install_staged(&mut self, number: u64) {
         let mut changed_slot = None;
         let copies = self.staging.take(number).into_iter();
         for mut staged in copies.filter(|it| it.has_additions || it.has_removals) {
             let key = staged.key;
-            // The copy follows new versions, but not the removal of one.
+            // The staged copy has received the key's new versions, but not a version's removal.
             if staged.cells.version_id() != self.contents.version_id(&key) {
                 let hash = KeyHash::of(&key);
                 let row = self.contents.slot(hash.slot()).versions.find(hash, &key);
@@ -146,7 +149,7 @@ impl Keyspace {
     pub(super) fn expire(&mut self, key: &Key, upto: Timestamp) {
         self.contents.meter.count_keys(1);
         if let Some(cells) = self.contents.patched(key) {
-            // The expiry of a large key changes only its groups.
+            // The charge is capped, because a large key expires by buckets and not cell by cell.
             self.contents
                 .meter
                 .count_keys(cells.len().min(PARTS_PER_STEP));
@@ -219,8 +222,8 @@ impl Keyspace {
         self.change_cells(key, KeyCells::refresh_collection_times);
     }
 
-    /// Removes cells of a key, or else its version, which a peer has deleted by `deleted_at`.
-    /// Watches learn of the removal.
+    /// Removes `cells` of a key, or its version if `cells` is `None`, because a peer has deleted
+    /// them by `deleted_at`. Watches learn of the removal.
     pub(super) fn remove_deleted(
         &mut self,
         key: Key,
@@ -235,8 +238,8 @@ impl Keyspace {
         self.contents.recent_deletes.record(key, deleted_at);
     }
 
-    /// Removes the parts of a key that began at or before `horizon`, like an eviction at that time
-    /// whose tombstone is collected.
+    /// Removes the version and the cells of a key whose first write is at or before `horizon`. The
+    /// result is that of an eviction at that time whose tombstone was collected.
     pub(super) fn evict_upto(&mut self, key: &Key, horizon: Timestamp) {
         let mut after = None;
         while let Some(patched) = self.contents.patched(key) {
@@ -404,7 +407,7 @@ impl Keyspace {
         let mut freed = old.map_or(0, PatchedKey::len);
         if let Some(erased) = self.erased.as_mut().filter(|_| freed > FREED_AT_ONCE) {
             erased.0.extend(old.map(|it| it.cells().into_owned()));
-            // This much work makes the next step overdue, which frees them.
+            // Charging this much work makes a step of the jobs overdue, which frees the cells.
             freed = PARTS_PER_STEP;
         }
         let recounted = self.change_cells(key, |cells| cells.set_version(version.as_ref()));
@@ -427,7 +430,7 @@ impl Keyspace {
         let place = found.ok_or_else(|| self.contents.cells_over_version(key));
         let data = Arc::make_mut(&mut self.contents.slots[usize::from(slot)]);
         let index = place.unwrap_or_else(|cells| {
-            // A long key then has one allocation for its version and its cells.
+            // The version and the cells then share one allocation of a long key's name.
             let shared = data.versions.find(hash, key).map_or(key, |row| row.key());
             data.cells.insert(PatchedKey::new(shared.clone(), cells))
         });
@@ -438,9 +441,10 @@ impl Keyspace {
         data.newest = data.newest.max(patched.newest().unwrap_or_default());
         data.has_unpruned_cells |= patched.has_unpruned();
         let is_gone = patched.len() == 0;
-        // The times include that of the version, which the record takes over if no cell is left.
+        // Schedule the slot even if no cell is left: these times include the version's cleanup.
         self.contents.ledger.schedule(slot, *patched.due());
-        // A change in place concerns a key without a version.
+        // Bring the version's record up to date. Only the working form needs this, because a key
+        // that was changed while packed has no version.
         let outdated = patched
             .as_working()
             .and_then(KeyCells::record_content)
@@ -493,14 +497,16 @@ impl Keyspace {
         }
     }
 
-    /// Packs up to two keys for a new one. A job packs any further excess.
+    /// Packs up to two of the oldest unpacked keys, to make room in their cache. A job packs any
+    /// further excess.
     fn make_room_for_busy_key(&mut self) {
         if self.pack_oldest_key(busy_keys::ENTRIES_MIN) {
             self.pack_oldest_key(busy_keys::ENTRIES_MIN);
         }
     }
 
-    /// Packs the oldest busy key, if it is due and not among the `spared` latest ones.
+    /// Packs the oldest key in the cache of unpacked keys, if it is due and not among the `spared`
+    /// latest ones. Returns false if no key was due.
     pub(super) fn pack_oldest_key(&mut self, spared: usize) -> bool {
         let Some((slot, key)) = self.busy_keys.pop_due(spared) else {
             return false;
@@ -629,7 +635,7 @@ impl Keyspace {
                 .iter_mut()
                 .map(PatchedKey::reallocate);
             let copied = data.versions.reallocate() + strings.sum::<usize>();
-            // Copying is far quicker than parsing.
+            // The meter's rate for bytes is that of parsing, and copying is far quicker.
             self.contents.meter.count_bytes(copied / 8);
         }
     }
@@ -690,8 +696,8 @@ impl Keyspace {
         self.contents.assigned = prefixes;
     }
 
-    /// Moves the summaries to `cutoff`, as far as the step's budget allows. Returns true once all
-    /// have it.
+    /// Updates the slots' digest hashes for a new `cutoff`, as far as the step's budget allows.
+    /// Returns true once all slots are done.
     pub(super) fn move_digest_cutoff(&mut self, cutoff: Timestamp) -> bool {
         let contents = &mut self.contents;
         while !contents.ledger.cutoff.is_at(cutoff) && !contents.meter.is_spent() {

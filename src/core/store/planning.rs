@@ -23,10 +23,10 @@ use crate::core::write::plan::PatchPlan;
 /// The facts about a key on which a checked write builds.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct WritePlan {
-    /// The incarnation, the deadline and the total that a patch continues.
+    /// What a patch builds on: the key's incarnation and deadline, and a counter's running total.
     pub patch: PatchPlan,
-    /// The outcome of a patch or a DELETE. The check decides it, as it decides whether the
-    /// `ttl` applies: another replica's patch may arrive before the write.
+    /// The outcome of a patch or a DELETE. The check decides the outcome and whether the `ttl`
+    /// applies together, because another replica's patch may arrive before the write is applied.
     pub outcome: Option<KeyOutcome>,
     /// The most bytes that a patch or a DELETE adds to the store. Zero if it only removes what
     /// exists.
@@ -35,10 +35,11 @@ pub struct WritePlan {
     pub fits_in_place: bool,
     /// True if no value grows, as in a touch. A full store takes such a write from its reserve.
     pub may_use_reserve: bool,
-    /// At the start of a copy, the bytes by which the following writes enlarge the key.
+    /// For the first write of a large RENAME or import, the bytes by which the following writes
+    /// will enlarge the key.
     pub room_afterwards: Option<u64>,
-    /// The change that an edit or a copy becomes, or the PUT that a save becomes. A PUT has the
-    /// deadline of `patch`.
+    /// The change to make in place of a Redis edit, copy or save, if the check has chosen one. A
+    /// chosen PUT has the deadline of `patch`.
     pub chosen: Option<Change>,
 }
 
@@ -103,7 +104,8 @@ fn failure(contents: &Contents, key: &Key, now: Timestamp, outcome: KeyOutcome) 
 fn plan_put(contents: &Contents, key: &Key, value: &Value, context: PatchContext) -> WritePlan {
     let old = contents.row(key);
     let mut patch = PatchPlan::default();
-    // The other owners can then tell whether the entry was written concurrently with theirs.
+    // The PUT of a cache entry depends on the version that it replaces. The other owners can then
+    // tell whether it was written concurrently with their own version.
     if context.has_strings && is_cache_entry(key, &contents.ledger.evictable) {
         match old.map(Row::id) {
             Some(id) if id.writer == context.writer => {}

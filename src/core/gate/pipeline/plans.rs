@@ -28,8 +28,8 @@ pub(super) fn level_of_sender(write: &ClientWrite) -> Option<Level> {
     }
 }
 
-/// Replaces the requested change by the one that the plan has chosen, if it has. Returns the
-/// deadline that a PUT gives its value.
+/// Replaces the requested change if the plan has chosen another one. Returns the deadline that a
+/// PUT gives its value.
 pub(super) fn adopt<C>(
     pending: &mut PendingWrite<C>,
     plan: &mut WritePlan,
@@ -63,7 +63,8 @@ pub(super) fn content(
     }
 }
 
-/// Returns `metadata` with the writes and the time that a patch must follow, if it lacks any.
+/// Returns `metadata`, extended by the dependencies and the timestamp that `plan` requires. Returns
+/// `None` if the plan adds nothing.
 pub(super) fn with_causes_of(plan: &PatchPlan, metadata: &Metadata) -> Option<Metadata> {
     if plan.causes.is_empty() && plan.after <= metadata.timestamp && plan.base <= metadata.deps.base
     {

@@ -1,7 +1,8 @@
 //! Decides whether the store has room for a write.
 //!
 //! A PUT needs room for its value. The other rules let a full store go on serving: it takes writes
-//! that do not enlarge their key, touches, and the rest of a Redis group that has begun.
+//! that do not enlarge their key, changes of a deadline (touches), and the rest of a Redis
+//! transaction or script that has begun.
 
 use crate::core::accounting::weights::put_weight_max;
 use crate::core::gate::effect::{Commit, PendingWrite};
@@ -36,8 +37,8 @@ pub(super) fn claim<C>(
     refusal.map_or(Ok(bytes), Err)
 }
 
-/// Lets the open span add as much as its removals have freed, so that it can move data in a full
-/// store.
+/// Credits the open span (the atomic writes of Redis transactions and scripts) for a patch that
+/// only removes. The span can then move data even in a full store.
 pub(super) fn credit_span<C>(commit: &Commit<C>, replica: &mut Replica) {
     if commit.sent.is_in_span && commit.patch.is_some() && commit.reserved_bytes == 0 {
         replica.credit_span(commit.pushed.write.weight());
@@ -82,7 +83,8 @@ fn store_refusal(
     }
 }
 
-/// Claims room on the disk for the value that a touch logs. Returns the refusal if there is none.
+/// Claims room on the disk for the copy of the value that a TTL override carries. Returns the
+/// refusal if there is no room.
 fn claim_disk_for_copy(
     plan: &PatchPlan,
     role: GroupRole,

@@ -1,9 +1,10 @@
 //! Decides when a store evicts, and chooses the keys (protocol §25).
 //!
 //! The choice is CLOCK (Corbató, 1968). A hand moves through the evictable keys in the order of the
-//! key index. It spares a key that is hot or was used since its last visit, and takes any other.
-//! It takes a [cache lock](crate::core::store::layout::activity::cache_locks) only when the hot
-//! keys have cooled down and gone.
+//! key index. It spares a key that was used since its last visit, or is *hot* because some owner
+//! has read it lately, and takes any other. It takes a
+//! [cache lock](crate::core::store::layout::activity::cache_locks) only when the hot keys have
+//! cooled down and gone.
 //!
 //! All replicas of a shard reach the threshold with the same write, but only the one whose client
 //! made that write evicts at once. The others wait a moment for its evictions.
@@ -23,12 +24,13 @@ use crate::core::store::layout::table::KeyHash;
 const PATIENT_TICKS: u32 = 4;
 /// The most keys that one call names. Each costs a write ID and a push.
 const VICTIMS_MAX: usize = 256;
-/// The hot keys cool down after this many ticks.
+/// The read counts of the hot keys are halved once in this many ticks.
 const COOLING_TICKS: u32 = 20;
 /// After this many revolutions without a victim, the hand rests until the next tick. Only hot keys
 /// are left then, and the collection of tombstones will make room.
 const IDLE_REVOLUTIONS_MAX: u32 = 8;
-/// Claims outlast this many coolings without a victim, which is one more than the hottest key does.
+/// The hand takes cache locks only after this many coolings without a victim. That is one more than
+/// the hottest key survives.
 const CACHE_LOCK_COOLINGS: u32 = 5;
 
 /// The event after which a store checks whether it must evict.
@@ -42,7 +44,8 @@ pub enum EvictionTrigger {
     Tick,
 }
 
-/// The state of the eviction.
+/// The state of the CLOCK eviction: the position of its hand, and the progress of the current
+/// round.
 #[derive(Debug, Default)]
 pub(crate) struct Eviction {
     /// The key that the hand has visited last; `None` at the start of a revolution.
@@ -57,19 +60,20 @@ pub(crate) struct Eviction {
     ticks_since_cooling: u32,
     /// The size of the hot keys that the hand has spared in this revolution.
     hot_bytes: u64,
-    /// The part of those that are sessions, which another site may be using.
+    /// The part of `hot_bytes` that was spared as sessions, which another site may be using.
     session_bytes: u64,
     /// The revolutions that have ended since the last victim or tick.
     idle_revolutions: u32,
     /// The revolutions since the last victim that have cooled the hot keys.
     idle_coolings: u32,
-    /// The part of the store that a reshard keeps free. Tombstones may use it meanwhile.
+    /// The bytes of the store's limit that evictions keep free for a reshard to fewer shards.
+    /// Tombstones may use them meanwhile.
     pub(crate) spare_bytes: u64,
 }
 
 impl Eviction {
-    /// Passes on the time. Returns cache locks and the reads since the last tick, for the other
-    /// owners.
+    /// Ages the hot keys by one tick. Returns the key hashes that the other owners should spare:
+    /// some cache locks, and the reads since the last tick.
     pub(crate) fn tick(&mut self, store: &Store) -> Vec<u32> {
         let Some(recent_use) = &store.contents().recent_use else {
             return Vec::new();
@@ -111,7 +115,8 @@ impl Eviction {
             .usage()
             .bytes_after_collection(limits, self.spare_bytes);
         let threshold = limits.eviction_threshold();
-        // Every key of a filling store has its bit, so the first victims would be arbitrary.
+        // While a store fills, each write sets its key's bit. Unless the bits are cleared once, the
+        // first victims would be arbitrary.
         if !self.is_near_threshold && bytes > threshold / 4 * 3 {
             recent_use.clear_bits();
             self.is_near_threshold = true;
@@ -207,7 +212,8 @@ impl Eviction {
     }
 }
 
-/// True for a session that a member may be using since it went down. It cannot share its reads.
+/// True for a session that an unreachable member may be using: it dates from before the outage, and
+/// has a TTL override. That member cannot report its reads, so the key does not become hot.
 fn is_saved_session(contents: &Contents, key: &Key, outage_began: Timestamp) -> bool {
     contents.sessions.contains(key)
         && contents
@@ -218,7 +224,7 @@ fn is_saved_session(contents: &Contents, key: &Key, outage_began: Timestamp) -> 
             .is_some_and(|it| it.cells().has_ttl_override())
 }
 
-/// True if the key is small, and the removal of expired values has left it.
+/// True if this node owns the key, and it still has a value that is small enough for a lock.
 fn may_be_lock(contents: &Contents, hash: KeyHash, key: &Key) -> bool {
     owned_size(contents, hash, key).is_some_and(|it| it <= CACHE_LOCK_BYTES_MAX)
 }

@@ -21,22 +21,23 @@ use crate::core::store::layout::table::KeyHash;
 /// A question to the store of one shard.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Examination {
-    /// The usage under this prefix, in the first of these slots.
+    /// Asks for the memory use of the keys with this prefix, in as many of these slots as one step
+    /// can scan.
     Usage(Arc<str>, Range<Slot>),
-    /// The forms of these keys.
+    /// Asks how the values of these keys depend on patches.
     Forms(Vec<Key>),
-    /// The sizes of the Redis databases, in the first slots from this one on.
+    /// Asks for the sizes of the Redis databases, from this slot on, as far as one step gets.
     Databases(Slot),
 }
 
 /// The answer to an [`Examination`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Examined {
-    /// The tally of the requested slots that are below this one.
+    /// The usage in the slots that were examined, and the slot at which to continue.
     Usage(Box<UsageTally>, Slot),
-    /// Those of the keys whose values depend on patches.
+    /// The requested keys whose values depend on patches, each with its form.
     Forms(Vec<(Key, PatchedForm)>),
-    /// The sizes in the requested slots that are below this one.
+    /// The sizes in the slots that were examined, and the slot at which to continue.
     Databases(DatabaseSizes, Slot),
 }
 
@@ -70,7 +71,8 @@ impl Examination {
     }
 }
 
-/// Reads only the slots in which keys have expired and are not removed yet.
+/// Returns the sizes of the Redis databases from the ledger's counts. Scans only the slots with
+/// keys that have expired and are not removed yet, to subtract those keys.
 fn count_databases(
     contents: &Contents,
     range: ShardRange,

@@ -59,7 +59,8 @@ fn keys_expiring_in(
     keys.cloned().collect()
 }
 
-/// A summary in which hidden values count as tombstones, while a job is making it.
+/// A count of keys that runs over several steps. Expired values that are not removed yet count as
+/// tombstones.
 ///
 /// The hashes are those of the moment at which the count began. Each slot's keys are counted at one
 /// moment, so concurrent changes leave the result between the counts before and after them.
@@ -109,7 +110,7 @@ impl KeyCensus {
     }
 }
 
-/// A search, slot by slot, for the keys that have expired since the feeds last looked.
+/// A search, slot by slot, for the newly expired keys, which watches must report.
 #[derive(Debug, Default)]
 pub(crate) struct ExpiryScan {
     /// All keys with a deadline up to this time were found.

@@ -8,6 +8,8 @@ use crate::core::accounting::memory::{MemoryPressure, MemoryUse};
 use crate::core::sharding::placement::{SLOTS, Slot};
 use crate::core::store::keyspace::Keyspace;
 
+/// The store's response to memory pressure: a lower threshold for evictions, and a pass that
+/// defragments the values.
 #[derive(Debug, Default)]
 pub(crate) struct Footprint {
     /// The store's bytes, with the copies of a reshard, above which it evicts for lack of memory.
@@ -15,7 +17,7 @@ pub(crate) struct Footprint {
     is_short: bool,
     /// The next slot to copy; `None` between passes.
     next_slot: Option<Slot>,
-    /// The least resident memory beyond the store's account since the last pass.
+    /// The smallest excess of resident memory over the store's own byte count since the last pass.
     least_overhead: u64,
 }
 
@@ -37,7 +39,7 @@ impl Footprint {
         self.next_slot.is_some()
     }
 
-    /// Lowers the bound a little, because the pressure has lasted.
+    /// Lowers `bytes_max` a little for each tick for which the memory pressure lasts.
     pub(crate) fn tick(&mut self) {
         let divisor = if self.is_short { 16 } else { 64 };
         self.bytes_max = self.bytes_max.map(|bytes| bytes - bytes / divisor);

@@ -2,7 +2,8 @@
 //!
 //! A version or cell is *late* for a replica whose GC horizon has passed its first write ID, and
 //! whose clock does not cover it. That replica may have collected a later tombstone of the key, so
-//! the write could bring back a deleted value. An evictable key may go at any time, and so it does.
+//! the write could bring back a deleted value. Dropping an evictable key is always allowed, so the
+//! store drops it.
 
 use crate::core::clock::range_state::RangeState;
 use crate::core::id::Key;
@@ -13,7 +14,7 @@ use crate::core::store::keyspace::Keyspace;
 use crate::core::store::layout::contents::Contents;
 use crate::core::store::layout::table::Row;
 
-/// A key that has lost all its parts up to `horizon`.
+/// A report that a late write has made the store drop a key's version and cells up to `horizon`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LateEviction {
     /// The evictable key.

@@ -7,8 +7,8 @@
 //! collect tombstones, before they leave no room for values.
 //!
 //! Evictable keys yield to all others: their bytes do not count when another key needs room. Their
-//! tombstones count only while they cannot be collected. A heal, which unites two full caches,
-//! therefore refuses no other write.
+//! tombstones count only while they cannot be collected. When a partition heals and unites two full
+//! caches, the writes of other keys are therefore not refused.
 
 use serde::{Deserialize, Serialize};
 
@@ -16,21 +16,22 @@ use super::retained_tombstones::TombstoneSizes;
 use crate::core::accounting::summary::StoreSummary;
 use crate::core::store::layout::ledger::Ledger;
 
-/// A round ends a 256th of the limit below the threshold, so that not every write starts one. The
-/// bound keeps the writes of one round from filling a peer's outbox.
+/// A round of evictions ends a 256th of the limit below the threshold, so that not every write
+/// starts one. This cap on that margin keeps the writes of one round from filling a peer's outbox.
 const SLACK_MAX_BYTES: u64 = 256 << 10;
 
 /// An entry is *tiny* if it takes less room than this number of its tombstones.
 const TINY_TOMBSTONES: u64 = 3;
 
-/// The part of its limit to which a store evicts, because a reshard unites it with others.
+/// The fraction of its limit down to which a store evicts before a reshard to fewer shards, so that
+/// the united caches will fit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct CacheShare {
     thousandths: u32,
 }
 
 impl CacheShare {
-    /// Returns the share for a change of the shard count, or `None` unless that falls.
+    /// Returns the fraction `after / before` of two shard counts, or `None` unless the count falls.
     pub fn of_reshard(before: u32, after: u32) -> Option<Self> {
         (after < before).then(|| Self {
             thousandths: after.saturating_mul(1_000) / before,
@@ -48,7 +49,7 @@ impl CacheShare {
 pub struct StoreLimits {
     /// The store is full when its owned slots hold this many bytes.
     pub bytes: u64,
-    /// The largest possible budget, as a number of tombstones.
+    /// The most tombstones that the budget for tombstones allows, however small they are.
     pub tombstones: u64,
 }
 
@@ -59,19 +60,20 @@ pub struct FreeBytes {
     pub lasting: u64,
     /// The room for evictable keys; unlimited if the store has no such prefixes.
     pub evictable: u64,
-    /// The bytes that touches may add once the store is full. Without its deadline, a key would
-    /// keep the store full.
+    /// The bytes that touches (changes of a deadline) may add once the store is full. If they were
+    /// refused, a key that should expire would keep the store full.
     pub reserve: u64,
-    /// The room for the writes of a group that has begun: `lasting`, and the rest of the reserve.
+    /// The room for the writes of a Redis transaction or script that has begun: `lasting`, and the
+    /// rest of the reserve.
     pub lasting_in_group: u64,
-    /// The same for evictable keys.
+    /// The room for evictable keys in such a transaction or script, including the reserve.
     pub evictable_in_group: u64,
     /// True if evictions will restore the room for evictable keys whenever it is used up.
     pub can_evict: bool,
 }
 
 impl FreeBytes {
-    /// Returns this room for a store without evictable prefixes or a reserve.
+    /// Returns `lasting` bytes of room, for a store without evictable prefixes or a reserve.
     pub const fn of(lasting: u64) -> Self {
         Self {
             lasting,
@@ -101,12 +103,14 @@ impl StoreLimits {
         self.eviction_threshold() - (self.bytes / 256).min(SLACK_MAX_BYTES)
     }
 
-    /// While lasting values exceed this size, the oldest of the kept expired keys go.
+    /// While the values that are not evictable exceed this size, the store drops the oldest of the
+    /// expired keys that it keeps for a member that is away.
     pub(super) fn keeping_threshold(self) -> u64 {
         self.bytes - self.bytes / 4
     }
 
-    /// Groups, new deadlines and the tombstones of tiny entries may exceed the limit by this much.
+    /// Redis transactions and scripts, new deadlines and the tombstones of tiny entries may exceed
+    /// the limit by this much.
     fn reserve(self) -> u64 {
         self.bytes / 10
     }
@@ -144,7 +148,8 @@ impl StoreUsage<'_> {
         self.ledger.summary.tombstone_bytes
     }
 
-    /// Returns the part of the [owned bytes](Self::owned_bytes) that yields to other keys.
+    /// Returns the part of the [owned bytes](Self::owned_bytes) that the store can free for other
+    /// keys: evictable values, and their tombstones unless collection is held back.
     pub fn reclaimable_bytes(&self) -> u64 {
         if self.is_collection_held_back {
             return self.evictable_value_bytes();
@@ -205,7 +210,8 @@ impl StoreUsage<'_> {
         }
         if self.is_memory_short {
             free.evictable = 0;
-            // Groups that have begun finish, and no further one may count on the reserve.
+            // Transactions and scripts that have begun can finish with this much. It is too little
+            // for a new one to count on the reserve.
             free.evictable_in_group = free.evictable_in_group.min(free.reserve / 4);
             // The cache gives way before any other key is refused.
             if reclaimable < limits.bytes / 16 {
@@ -218,8 +224,9 @@ impl StoreUsage<'_> {
     }
 
     fn evictable_ceiling(&self, limits: StoreLimits) -> u64 {
-        // Each further evictable key would become a tombstone that takes the room of other keys.
-        // The margin above the budget covers the seconds that the cluster takes to forget.
+        // While a member that is down holds back collection, each further evictable key would
+        // become a tombstone that takes the room of other keys. The margin above the budget covers
+        // the seconds until the cluster stops waiting for that member.
         let is_clogged = self.is_collection_held_back
             && self.budgeted().bytes >= self.tombstone_bytes_max(limits) / 2 * 3;
         if is_clogged {
@@ -265,15 +272,16 @@ impl StoreUsage<'_> {
         }
     }
 
-    /// Returns a third of the bytes that lasting values leave free, but at least a sixteenth of the
-    /// limit. A heal unites the tombstones of two sides, and must still leave room for writes.
+    /// Returns the budget for tombstones in bytes: a third of the room that the values which are
+    /// not evictable leave free, but at least a sixteenth of the limit. A healed partition unites
+    /// the tombstones of two sides, and must still leave room for writes.
     fn tombstone_bytes_max(&self, limits: StoreLimits) -> u64 {
         let values = self.lasting_bytes();
         (limits.bytes.saturating_sub(values) / 3).max(limits.bytes.div_ceil(16))
     }
 }
 
-/// The limits that the store was last reported to have reached. Only changes are reported.
+/// Remembers which limits the store has reached, so that only changes are reported.
 #[derive(Debug, Default)]
 pub struct LimitReporter {
     is_full: bool,

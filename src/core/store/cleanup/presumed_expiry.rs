@@ -13,22 +13,23 @@ use crate::core::store::keyspace::Keyspace;
 use crate::core::store::layout::contents::Contents;
 use crate::core::store::layout::table::Row;
 
-/// The passes spend no more than this on their search in an average tick, in keys of the meter.
+/// The average work for each tick that the search for expired values may take, counted in keys.
 const SEARCH_PER_TICK: u64 = 10_000;
 
-/// The values that may be removed beyond the checked time.
+/// Selects the values that are safe to remove although no majority has confirmed their deadline.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PresumedExpiry {
-    /// Their deadline is at most this time.
+    /// The deadline of such a value is at most this time.
     pub upto: Timestamp,
-    /// The longest time to live with which they got that deadline.
+    /// Its whole time to live is at most this many milliseconds.
     pub ttl_max_ms: u64,
 }
 
+/// A pass over the slots that removes the values which a [`PresumedExpiry`] selects.
 #[derive(Debug, Default)]
 pub(crate) struct PresumedPass {
     remaining: Vec<Slot>,
-    /// The work for which the pass has yet to rest.
+    /// The work of past searches, which each tick reduces. The next pass waits until it is zero.
     searched: u64,
 }
 

@@ -1,7 +1,8 @@
 //! The tombstones that stay below the GC horizon for a member that is away (protocol §8).
 //!
-//! They leave the ledger's queues, or their slots would be due in every step. Each scan of a slot
-//! counts them again, so a key that is overwritten stays counted until the next one.
+//! These tombstones have queues of their own. In the ledger's queues, their slots would be due in
+//! every step. Only a scan of a slot counts them again, so a key that is overwritten stays counted
+//! until the next scan.
 
 use std::collections::BTreeMap;
 
@@ -35,8 +36,8 @@ impl KeepRule {
         }
     }
 
-    /// True for the tombstone of a version or incarnation that `began` then. Other tombstones have
-    /// no such time.
+    /// True if the rule keeps a tombstone. `began` is the time at which its version or incarnation
+    /// began, and `None` for other tombstones.
     pub(super) fn keeps(self, began: Option<Timestamp>) -> bool {
         match self {
             Self::Nothing => false,
@@ -53,11 +54,12 @@ pub(crate) struct TombstoneSizes {
     pub(crate) bytes: u64,
 }
 
+/// An index of the slots whose tombstones are kept for a member that is away.
 #[derive(Debug, Default)]
 pub(crate) struct RetainedTombstones {
     /// The slots, each by its oldest kept tombstone.
     queues: ByCleanup<SlotQueue>,
-    /// The same for the DELETEs and removals in assigned keys alone.
+    /// The slots, each by its oldest kept DELETE or removal in a key that is assigned to a site.
     assigned: SlotQueue,
     expired_by_slot: BTreeMap<Slot, TombstoneSizes>,
     /// The sum of `expired_by_slot`.

@@ -1,14 +1,18 @@
 //! The collection of tombstones (protocol §6 and §8).
 //!
-//! No member has a write that a tombstone below the GC horizon must meet, but a node that is away
-//! may have one. Two kinds therefore outlast the horizon while such a write can still arrive:
+//! A tombstone below the GC horizon can normally go, because every older write has arrived. A
+//! member that is away may still hold such writes. Two kinds of tombstone therefore outlast the
+//! horizon until those writes can no longer arrive:
 //!
-//! - DELETEs and removed parts must suppress its older writes. They get half of the budget. Those
-//!   in assigned keys go first, or finished jobs would displace every logout.
-//! - Expired keys from before the cut must meet its touches. They count as values.
+//! - Those of DELETEs and removed parts must suppress the member's older writes. They get half of
+//!   the budget. Those in keys that are assigned to a site, such as job queues, go first, or
+//!   finished jobs would displace every logout.
+//! - Expired keys that began before the member left (the *cut*) stay, because the member may have
+//!   extended their deadlines. They count as values.
 //!
-//! Other expired keys are the bulk that made the cluster forget the node, and go as usual. So do
-//! the tombstones of elements, and those of evictable keys, which `late_writes` protects instead.
+//! Other expired keys go as usual: their number is the reason why the cluster stopped waiting for
+//! the member. So do the tombstones of list and stream elements, and those of evictable keys, which
+//! `late_writes` protects instead.
 
 use super::limits::{StoreLimits, StoreUsage};
 use super::retained_tombstones::{KeepRule, RetainedTombstones};
@@ -30,8 +34,9 @@ pub enum DeleteRetention {
     Unneeded,
     /// A member is away.
     MemberAway,
-    /// A member may have just returned, and its writes may still be spreading. All DELETEs stay, or
-    /// those that the member brings would displace the ones that its writes must meet.
+    /// A member may have just returned, and its writes may still be spreading. All DELETEs stay
+    /// regardless of the budget. Otherwise the member's own tombstones would displace those that
+    /// must suppress its old writes.
     AwaitingWatermark,
 }
 
@@ -40,9 +45,10 @@ pub enum DeleteRetention {
 pub struct CollectionResult {
     /// The number of collected tombstones.
     pub tombstones: usize,
-    /// True if any of them was that of a DELETE which a member that is away can now undo.
+    /// True if the tombstone of a DELETE was dropped, so a member that is away can undo that
+    /// DELETE.
     pub has_dropped_deletes: bool,
-    /// True if any of them was that of an expired key which such a member may have touched.
+    /// True if an expired key was dropped whose deadline a member that is away may have extended.
     pub has_dropped_expired: bool,
 }
 
@@ -95,8 +101,8 @@ impl Collector<'_> {
         }
     }
 
-    /// Collects the kept tombstones that `rule` does not keep, oldest first, while `excess` allows
-    /// any.
+    /// Drops retained tombstones that `rule` does not keep, oldest first, until `excess` returns
+    /// zero. `excess` gives the number that may still be dropped.
     fn drop_oldest(
         &mut self,
         cleanup: Cleanup,
@@ -126,8 +132,8 @@ impl Collector<'_> {
         }
     }
 
-    /// Returns a slot that may have tombstones to collect. The kept ones are due once their rule
-    /// has ended.
+    /// Returns a slot that may have tombstones to collect. Retained tombstones become due once no
+    /// member needs them.
     fn first_due(&self, cleanup: Cleanup) -> Option<Slot> {
         let has_ended = matches!(self.rule(cleanup), KeepRule::Nothing);
         let kept = self
@@ -185,7 +191,8 @@ fn collect_in(
         .total()
         .saturating_add(allowance as u64);
     for (due_at, key, garbage) in oldest {
-        // Other garbage of the key must wait, because a key has one position for its sweep.
+        // A large key is swept in steps, and remembers only one position. Its other garbage must
+        // therefore wait until this sweep ends.
         while let Some(swept) = keyspace.sweep(&key, &garbage, due_at) {
             count += swept;
             if count >= count_max || keyspace.contents().meter.total() >= work_max {

@@ -1,8 +1,9 @@
-//! The requester's side of a repair within a key (protocol §4, ADR 38).
+//! The requester's side of repairing a key that is too large for one page (protocol §4, ADR 38).
 //!
-//! The fragments of an open page go into a copy of the key, which no reader sees. That copy also
-//! follows the key's own changes, and takes the key's place together with the page. It shares the
-//! unchanged cells with the key. Expiry and pruning catch up with it afterwards.
+//! Such a page is *open*: the key's cells follow in *fragments*. They go into a *staged* copy of
+//! the key, which no reader sees. The copy also receives the key's own changes, and replaces the
+//! key when the page is applied. It shares the unchanged cells with the key. Expiry and pruning
+//! catch up with it afterwards.
 //!
 //! Invariant: up to the name that the fragments have reached, the copy has the cells that the key
 //! would have if the whole page were applied now.
@@ -26,11 +27,11 @@ pub struct Fragment {
     pub upto: Option<CellName>,
 }
 
-/// Work for the store on behalf of the open page of the request `number`. All writes must be
-/// adapted to the replica's clock.
+/// A step in staging the large keys of the repair request `number`. The caller must first adapt all
+/// writes to the replica's clock, as for a repair page.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum StagingStep {
-    /// Makes the copies.
+    /// Makes a hidden copy of each large key.
     Begin {
         /// The number of the request.
         number: u64,
@@ -47,7 +48,7 @@ pub enum StagingStep {
     Continue(u64, Fragment),
 }
 
-/// The staged cells of a complete page.
+/// Identifies the staged copies of a page whose fragments have all arrived.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct StagedPage {
     /// The number of the request.
@@ -56,6 +57,7 @@ pub struct StagedPage {
     pub oldest: Timestamp,
 }
 
+/// How far the fragments of one key have arrived.
 #[derive(Debug, PartialEq, Eq)]
 enum StagingProgress {
     /// The end of the latest fragment, if there was one.
@@ -63,6 +65,7 @@ enum StagingProgress {
     Complete,
 }
 
+/// The hidden copy of a large key, to which the fragments of the repair request `number` apply.
 #[derive(Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(crate) struct StagedKey {
@@ -72,8 +75,8 @@ pub(crate) struct StagedKey {
     pub(crate) peer: RangeState,
     full: bool,
     progress: StagingProgress,
-    /// True once a fragment has had a TTL override or a string. The fragments then list all of
-    /// those.
+    /// True once a fragment has contained a TTL override or a string cell. The fragments then list
+    /// all cells of these two kinds.
     has_incarnations: bool,
     /// True if a fragment has brought a cell.
     pub(super) has_additions: bool,
@@ -143,8 +146,9 @@ impl StagedKey {
         }
     }
 
-    /// True if a fragment has already shown the outcome of a delayed change at the peer. The peer
-    /// may have removed that cell, and collected the tombstone.
+    /// True if a full repair must skip this delayed change, because the peer had applied it and a
+    /// fragment has already covered its cell. The peer may have removed that cell since, and
+    /// collected the tombstone.
     fn is_settled(&self, change: &CellChange) -> bool {
         self.full
             && change.cell().is_some_and(|cell| {
@@ -155,7 +159,7 @@ impl StagedKey {
     }
 }
 
-/// The copies of all open pages, each page's in the order of its keys.
+/// The staged copies of all repairs in progress. Those of one page are in the order of its keys.
 #[derive(Debug, Default)]
 pub(crate) struct Staging(Vec<StagedKey>);
 
@@ -181,7 +185,8 @@ impl Staging {
                         has_additions: false,
                         has_removals: false,
                     };
-                    // After the fragments, a new version would make the copy count all cells again.
+                    // The page's writes go first. Applied after the fragments, a new version would
+                    // make the copy count all its cells again.
                     for write in writes.iter().filter(|it| it.key == key) {
                         staged.follow(write);
                     }

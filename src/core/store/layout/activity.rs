@@ -1,4 +1,9 @@
-//! The records of recent reads and writes.
+//! Records of recent reads and writes. None of them is persisted.
+//!
+//! - `recent_use` and `cache_locks` tell the eviction which keys to spare.
+//! - `changed_keys` and `recent_deletes` tell watches and blocked commands what has changed.
+//! - `watch_stamps` detects changes for the WATCH command of Redis.
+//! - `busy_keys` keeps recently changed keys unpacked.
 
 pub(crate) mod busy_keys;
 pub(crate) mod cache_locks;

@@ -3,7 +3,8 @@
 //! The `keyspace` module owns the [`Contents`], and lends them only by shared reference. A reader
 //! can therefore change only the meter, the use bits and the cache of merged values.
 //!
-//! Cells lie beside a slot's versions, so a plain key pays one test for an empty vector.
+//! A slot stores its cells apart from its versions. For a key without cells, they usually cost only
+//! a test for an empty vector.
 
 use std::borrow::Cow;
 use std::cell::{Cell, RefCell};
@@ -39,6 +40,7 @@ pub(crate) const PRELOAD_COUNT: usize = 32;
 /// than the cache would.
 const CACHED_BYTES_MIN: usize = 512;
 
+/// The slots with their keys, and the totals, index and caches that readers consult.
 #[derive(Debug)]
 pub(crate) struct Contents {
     pub(crate) slots: Vec<Arc<SlotData>>,
@@ -53,7 +55,8 @@ pub(crate) struct Contents {
     pub(crate) recent_deletes: RecentDeletes,
     /// `None` if no key is evictable.
     pub(crate) recent_use: Option<RecentUse>,
-    /// The evictable keys that merge like sessions.
+    /// The prefixes of `--redis-sessions`: evictable keys for which a SET continues the live value,
+    /// so that a concurrent DEL wins.
     pub(crate) sessions: KeyPrefixes,
     /// The keys that are assigned to a site. Their tombstones are the first to go in an outage.
     pub(crate) assigned: KeyPrefixes,
@@ -143,7 +146,8 @@ impl Contents {
         }
     }
 
-    /// Returns the state of a key at `now`, given these cells. It includes the write `id`.
+    /// Merges the key's version with `cells`, and returns its state at `now`. The state includes
+    /// the write `id`.
     pub(crate) fn merged(
         &self,
         key: &Key,
@@ -158,7 +162,8 @@ impl Contents {
         self.after_collections(cells.read(key, version.as_ref(), id, now, detail, merge))
     }
 
-    /// Makes a key's state depend on the removals whose tombstones are gone.
+    /// Raises the `base` of a state's dependencies to the latest collected tombstone. The reader
+    /// thus depends on the removals of cells whose tombstones are gone.
     fn after_collections(&self, mut state: Version) -> Version {
         let deps = Arc::make_mut(&mut state.deps);
         deps.base = deps.base.max(self.recent_deletes.collected_upto());
@@ -183,7 +188,8 @@ impl Contents {
         self.merge_cache.borrow_mut().get(key, fingerprint, merge)
     }
 
-    /// True if `state`, which was just read, has a summary in place of its value.
+    /// True if `state`, which was just read, lacks its real value because the key is a Redis
+    /// collection that is too large to return whole.
     pub(crate) fn is_summary(&self, key: &Key, state: &Version, now: Timestamp) -> bool {
         matches!(&state.content, Content::Merged(it) if it.value.as_ref().is_some_and(|it| !it.is_raw()))
             && is_redis_key(key)
@@ -203,7 +209,8 @@ impl Contents {
         KeyView::of_cells(cells, now, |value| self.part_spans(key, id, value))
     }
 
-    /// Returns the places of the parts in `value`, which the version `id` has written.
+    /// Returns the byte ranges of the fields or members in `value`, which the version `id` has
+    /// written.
     pub(crate) fn part_spans(
         &self,
         key: &Key,

@@ -1,7 +1,8 @@
 //! The digest: a hash of the values, without those that expire before a cutoff (protocol §4).
 //!
-//! The summaries maintain the hash for one cutoff, so a digest costs nothing while its cutoff stays
-//! the same. A new cutoff comes once a minute, and a job then moves the slots to it one by one.
+//! The slots' summaries maintain the hash for one cutoff, so a digest costs nothing while its
+//! cutoff stays the same. A new cutoff comes once a minute, and a job then updates the slots one by
+//! one.
 
 use std::ops::Range;
 
@@ -12,7 +13,8 @@ use crate::core::sharding::placement::Slot;
 use crate::core::sharding::slots::SlotSet;
 use crate::core::write::fingerprint;
 
-/// Returns the digest of `slots`, and corrects the slots that have another cutoff.
+/// Returns the digest of `slots` for `cutoff`. Scans the slots whose hash is maintained for another
+/// cutoff.
 pub(crate) fn of(contents: &Contents, slots: &SlotSet, cutoff: Timestamp) -> u64 {
     let summary = contents.summary_of(slots);
     let maintained = summary.hash.wrapping_add(summary.expiring_hash);
@@ -23,7 +25,7 @@ pub(crate) fn of(contents: &Contents, slots: &SlotSet, cutoff: Timestamp) -> u64
     corrections.fold(maintained, u64::wrapping_add)
 }
 
-/// Returns the number to add to a slot's `expiring_hash`, so that it has this cutoff.
+/// Returns the number to add to a slot's `expiring_hash`, so that the hash is valid for `cutoff`.
 pub(crate) fn correction(contents: &Contents, slot: Slot, cutoff: Timestamp) -> u64 {
     let present = contents.ledger.cutoff.of(slot);
     if cutoff < present {

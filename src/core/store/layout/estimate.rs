@@ -1,4 +1,5 @@
-//! Predicts the weight of a key that has not been written yet.
+//! Predicts the *weight* of a key that has not been written yet: the bytes that it will count
+//! against the store's limit.
 
 use crate::core::accounting::weights::{
     BUCKET, CELL, CELL_ENTRY, KEY_CELLS, LONE_STRING, MARK, PACKED_CELL, PACKED_INCARNATIONS,

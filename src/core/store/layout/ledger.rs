@@ -49,8 +49,8 @@ impl DigestCutoff {
         self.next_slot == SLOTS && self.new == cutoff
     }
 
-    /// Returns the next slot to move, and its new cutoff. A pass towards an earlier target ends
-    /// before the pass towards `target` begins.
+    /// Returns the next slot whose hash must be updated, and its new cutoff. A pass towards an
+    /// earlier target ends before the pass towards `target` begins.
     pub(crate) fn next_move(&mut self, target: Timestamp) -> (Slot, Timestamp) {
         if self.next_slot == SLOTS {
             *self = Self {
@@ -67,7 +67,7 @@ impl DigestCutoff {
     }
 }
 
-/// The summary and the queues of the whole store.
+/// The store's bookkeeping: its totals, and for each kind of cleanup a queue of slots by due time.
 #[derive(Debug, Default)]
 pub(crate) struct Ledger {
     pub(crate) summary: StoreSummary,
@@ -202,7 +202,7 @@ impl Ledger {
         self.classified(patched.key(), patched.summary(self.cutoff.of(slot)))
     }
 
-    /// Completes the sizes of a key's version or cells with the counts of evictable keys.
+    /// Returns `sizes`, which also count as evictable if `key` has an evictable prefix.
     pub(crate) fn classified(&self, key: &Key, mut sizes: StoreSummary) -> StoreSummary {
         if self.evictable.contains(key) {
             sizes = sizes.as_evictable();
@@ -210,7 +210,7 @@ impl Ledger {
         sizes
     }
 
-    /// Returns the part of the summaries that one key of `data` has, with its version and cells.
+    /// Returns the counts and bytes of one key of `data`, including its version and its cells.
     pub(crate) fn summary_of_key(&self, hash: KeyHash, data: &SlotData, key: &Key) -> StoreSummary {
         let mut sizes = StoreSummary::default();
         if let Some(row) = data.versions.find(hash, key) {
@@ -222,7 +222,7 @@ impl Ledger {
         sizes
     }
 
-    /// Adopts the first evictable prefixes, and counts their keys in `slots`.
+    /// Sets the evictable prefixes, and counts their keys in `slots`. No prefixes may be set yet.
     pub(crate) fn count_evictable(&mut self, prefixes: KeyPrefixes, slots: &mut [Arc<SlotData>]) {
         for (slot, data) in (0..).zip(slots).filter(|(_, data)| !data.is_empty()) {
             let mut sizes = StoreSummary::default();
@@ -239,7 +239,7 @@ impl Ledger {
         self.evictable = prefixes;
     }
 
-    /// Makes `slot` due at these times, unless it is due earlier.
+    /// Queues `slot` for each kind of cleanup at the given time, unless it is due earlier.
     pub(crate) fn schedule(&mut self, slot: Slot, times: ByCleanup<Timestamp>) {
         for cleanup in Cleanup::ALL {
             self.queues[cleanup].lower(slot, times[cleanup]);

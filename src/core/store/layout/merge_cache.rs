@@ -1,5 +1,6 @@
-//! Keeps the merged values of large objects and sets, so that their readers share one merge. It
-//! also keeps the places of the parts in large versions, for the queries of the Redis port.
+//! Keeps the merged values of large objects and sets, so that their readers share one merge. For
+//! the queries of the Redis port, it also keeps the byte ranges of the fields or members in large
+//! versions.
 //!
 //! An entry carries the fingerprint of the writes that make up its value. Any change of the value
 //! changes that fingerprint, so no entry needs to be invalidated.
@@ -26,7 +27,7 @@ pub struct MergeStats {
     pub cached_bytes: usize,
 }
 
-/// The results for one key, each with its fingerprint.
+/// The cached results for one key, each with the fingerprint of the writes that it was made from.
 #[derive(Debug, Default)]
 struct CachedValue {
     merged: Option<(u64, Value)>,
@@ -78,7 +79,8 @@ impl MergeCache {
         self.with_entry(key, |it| refresh(&mut it.merged, fingerprint, merge))
     }
 
-    /// Like [`MergeCache::get`], for the places of the parts in the key's version.
+    /// Returns the byte ranges of the fields or members in the key's version. Calls `parse` unless
+    /// the cache has them with this fingerprint.
     pub(crate) fn spans(
         &mut self,
         key: &Key,

@@ -17,14 +17,17 @@ use crate::core::id::timestamp::Timestamp;
 use crate::core::write::cell::CellChange;
 use crate::core::write::{Content, Dependencies, Write};
 
+/// The representation of a key's cells: editable, packed to save memory, or a single Redis string.
 #[derive(Debug, Clone)]
 enum Form {
-    /// The form of a key that is large or busy, or has only been touched.
+    /// The editable form, for a key that is large, was changed recently, or has only had its
+    /// deadline moved.
     Working(Box<KeyCells>),
     Packed(Box<PackedCells>),
     String(LoneString),
 }
 
+/// A key with its cells, and the times of their next cleanups.
 #[derive(Debug, Clone)]
 pub(crate) struct PatchedKey {
     key: Key,
@@ -55,7 +58,8 @@ impl PatchedKey {
         result
     }
 
-    /// See [`KeyCells::apply`]. A session's save or touch needs no unpacking.
+    /// See [`KeyCells::apply`]. A key with only a Redis string, such as a session, usually takes a
+    /// new value or deadline without being unpacked.
     pub(crate) fn apply(
         &mut self,
         changes: &[CellChange],
@@ -89,7 +93,8 @@ impl PatchedKey {
         }
     }
 
-    /// Packs a key that has only a string. That form takes the next save, so it needs no cache.
+    /// Packs a key that has only a Redis string. The next SET can change that packed form in place,
+    /// so the key need not stay in the cache of unpacked keys.
     pub(crate) fn pack_if_string(&mut self, shared: &mut SharedParts) {
         if self.as_working().is_some_and(KeyCells::is_lone_string) {
             self.pack(shared);
@@ -106,8 +111,8 @@ impl PatchedKey {
         0
     }
 
-    /// Replaces the stable entries up to `gc_horizon` with a `base`. Returns the part of the
-    /// summary that has gone.
+    /// Replaces the stable dependencies up to `gc_horizon` with a `base`. Returns the bytes that
+    /// this frees, as a summary.
     pub(crate) fn prune(&mut self, gc_horizon: Timestamp, stable: &Watermark) -> StoreSummary {
         let bytes = match &mut self.form {
             Form::Working(cells) => cells.prune(gc_horizon, stable),
@@ -143,7 +148,7 @@ impl PatchedKey {
         }
     }
 
-    /// Returns the string of a key that is at rest, and has nothing else.
+    /// Returns the key's Redis string, if the key is packed and has nothing else.
     pub(crate) fn as_lone_string(&self) -> Option<&LoneString> {
         match &self.form {
             Form::String(string) => Some(string),
@@ -200,8 +205,8 @@ impl PatchedKey {
         }
     }
 
-    /// Returns the content of the version as its PUT has written it, if a TTL override may override
-    /// that.
+    /// Returns the version's content as its PUT wrote it, if a TTL override or a string cell
+    /// overrides that content.
     pub(crate) fn original_content(&self) -> Option<Content> {
         match &self.form {
             Form::Working(cells) => cells.original_content(),

@@ -14,6 +14,7 @@ use crate::core::id::timestamp::Timestamp;
 /// The number of tags that are compared without a branch.
 const TAGS_AT_ONCE: usize = 16;
 
+/// A slot's keys with cells, sorted by key.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct PatchedKeys {
     entries: Vec<PatchedKey>,

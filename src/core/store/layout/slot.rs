@@ -43,7 +43,8 @@ impl SlotData {
         self.cells.is_empty() || self.cells.get(key).is_none()
     }
 
-    /// Returns the time of the first `cleanup`. A key's cells decide that of its version too.
+    /// Returns the earliest time at which `cleanup` is due. For a key with cells, the cells' times
+    /// include that of its version.
     pub(crate) fn next_due(&self, cleanup: Cleanup) -> Timestamp {
         let plain = self.versions.next_due(cleanup, |key| self.is_plain(key));
         plain.min(self.cells.next_due(cleanup))

@@ -18,7 +18,8 @@ use crate::core::id::Key;
 
 /// A run is split once it has this many hashes.
 const RUN_LENGTH_MAX: usize = 64;
-/// A run with fewer hashes joins the previous one, because its bound takes more memory than they.
+/// A run with fewer hashes joins the previous run, because the key that bounds it takes more memory
+/// than those hashes.
 const RUN_LENGTH_MIN: usize = 8;
 /// A full run grows by room for this many hashes.
 const RUN_GROWTH: usize = 8;

@@ -56,7 +56,7 @@ impl KeyHash {
         self.0 as u32
     }
 
-    /// Like [`KeyHash::short`], with fewer bits.
+    /// Returns the lowest 16 bits.
     pub(crate) fn tag(self) -> u16 {
         (self.0 & 0xFFFF) as u16
     }
@@ -216,7 +216,8 @@ pub(crate) type RecordIndex = u32;
 #[derive(Debug, Clone, Default)]
 pub(crate) struct VersionTable {
     records: ChunkedVec<Record>,
-    /// The marks of the first records. All further records are values without a deadline.
+    /// The cleanup marks, by the index of their record. Records beyond the end of this vector are
+    /// values without a deadline.
     marks: Vec<CleanupMark>,
     positions: HashTable<RecordIndex>,
     unpruned: HashTable<UnprunedDeps>,
@@ -383,7 +384,8 @@ impl VersionTable {
         position
     }
 
-    /// Gives the record of a PUT this value and deadline. Without a value it is an expired one.
+    /// Sets the value and the deadline in the record of a PUT. Without a value, the record becomes
+    /// the tombstone of an expired value.
     pub(crate) fn set_content(
         &mut self,
         position: RecordIndex,
@@ -507,7 +509,7 @@ impl VersionTable {
                 tombstone_bytes: if is_tombstone { bytes } else { 0 },
                 ..StoreSummary::default()
             };
-            // Without prefixes, the loop reads no record.
+            // Testing for evictable prefixes first avoids loading the record if there are none.
             if !evictable.is_empty() && evictable.contains(&self.records[position].key) {
                 freed.add(sizes.as_evictable());
             } else {

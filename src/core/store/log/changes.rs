@@ -51,7 +51,8 @@ pub(super) const CLEAR_TAG: u32 = 2;
 /// The size of the little-endian length that precedes each change.
 pub(super) const LENGTH_BYTES: usize = 4;
 
-/// The disk's thread encodes a rewritten key with more cells than this.
+/// When compaction rewrites a key with more cells than this, the thread that writes to disk encodes
+/// it from a snapshot.
 const ENCODED_CELLS_MAX: usize = 1_000;
 
 /// The snapshot of a key whose cells belong at `offset` in the encoded changes.
@@ -133,7 +134,8 @@ fn encoded_size(write: &Write) -> usize {
     LENGTH_BYTES + size.unwrap_or_default()
 }
 
-/// Identifies the total or share that `write` continues, if it changes nothing else.
+/// If `write` only updates one writer's running total in a counter or field, returns the name and
+/// the first write ID of that cell.
 fn continued_total(write: &Write) -> Option<(&CellName, WriteId)> {
     match &write.version.content.cell_changes()?[..] {
         [change @ CellChange::Continue(cell)]
@@ -158,8 +160,8 @@ fn supersedes(later: &Write, earlier: &Write) -> bool {
 #[derive(Debug)]
 pub(crate) struct ChangeLog {
     changes: StoreChanges,
-    /// The latest change, if it continues a total. It is not encoded yet, because the next
-    /// increment of a hot counter supersedes it.
+    /// The latest change, if it only updates a counter's running total. It is not encoded yet,
+    /// because the next increment of a hot counter supersedes it.
     increment: Option<Write>,
     compaction: Compaction,
 }
@@ -190,8 +192,8 @@ impl ChangeLog {
         changes
     }
 
-    /// Adds full copies of slots to the next batch, as far as the step's budget allows, if
-    /// compaction has earned more than [`ChangeLog::take`] would rewrite.
+    /// Adds full copies of slots to the next batch while compaction is further behind the writes
+    /// than [`ChangeLog::take`] would make up. Stops at the step's budget.
     pub(crate) fn compact(&mut self, contents: &Contents) {
         while !contents.meter.is_spent()
             && let Some(slots) = self

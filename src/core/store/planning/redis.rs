@@ -19,7 +19,8 @@ use crate::core::store::repair::conflicts::is_cache_entry;
 use crate::core::write::Value;
 use crate::core::write::patch::PatchError;
 
-/// Records a write whose condition holds, if it takes or releases a lock in the cache.
+/// Records that a conditional write creates a cache entry which may be a lock, or that a DELETE
+/// releases one. The write's condition must hold.
 pub(super) fn update_cache_locks(contents: &Contents, write: &ClientWrite, now: Timestamp) {
     let Some(recent_use) = &contents.recent_use else {
         return;
@@ -50,7 +51,8 @@ pub(super) fn plan_edit(
             .map_err(|it| fail(KeyOutcome::Rejected(it)))?,
         _ => plan_collection_edit(contents, key, edit, query)?,
     };
-    // The edit may end one of several incarnations, which a touch behind it would not extend.
+    // With several incarnations, the edit may end one of them, which a separate touch after the
+    // edit would not extend. The two are therefore not combined into one write.
     if plan.patch.ttl_overrides.len() > 1 && query.options.expire.is_some() {
         return Err(fail(KeyOutcome::Conflict));
     }
@@ -76,7 +78,8 @@ fn plan_collection_edit(
     let plan = check_write(contents, &chosen, query.context, now)?;
     Ok(WritePlan {
         outcome: Some(KeyOutcome::Edited(resolved.count)),
-        // A move frees as much as it adds, and a stream's mark is smaller than an entry.
+        // Moving an element frees as much as it adds. Removing a stream's last entry leaves a mark
+        // of its ID, which is smaller than the entry.
         fits_in_place: plan.fits_in_place
             || edit.needs_no_room() && chosen.change.patches_elements(),
         chosen: Some(chosen.change),
@@ -93,7 +96,8 @@ fn plan_addition(
     let cells = contents.cells_or_none(key);
     let view = contents.view_of(key, Cow::Borrowed(&cells), query.now);
     let checked = CheckedAddition::of(addition, view.as_ref(), &cells, query.now)?;
-    // A hash may be a session, of which no part must outlast a concurrent logout.
+    // A hash may be a session. With `if_exists`, the increment cannot outlast a concurrent DEL,
+    // such as a logout.
     query.options.if_exists = view.is_some() && addition.kind == RedisType::Hash;
     contents.meter.count_keys(1);
     let planner = Planner::new(key, &cells, query);
@@ -119,7 +123,8 @@ pub(super) fn plan_save(
             && contents.sessions.contains(key)
             && query.now < cells.live_until()
     };
-    // In a cache, a SET of the old bytes must not lose against a concurrent change.
+    // A SET of unchanged bytes normally only moves the deadline, and so loses against a concurrent
+    // change. In a cache it must not, so it becomes a PUT.
     let kind = if contents.ledger.evictable.contains(key) && !is_live_session() {
         SaveKind::Put
     } else {
@@ -154,7 +159,8 @@ pub(super) fn plan_copy(
             plan.patch.deadline = Planner::new(key, &KeyCells::default(), query).deadline();
             plan.chosen = Some(Change::Put(value.clone()));
             plan.fits_in_place = false;
-            // A cache counts as free room, but must keep the source beside its copy.
+            // Evictable bytes count as free room, so the source's bytes are requested too: the
+            // cache must hold the source beside its copy.
             plan.room_afterwards = Some(if contents.ledger.evictable.contains(key) {
                 total_bytes.saturating_mul(2)
             } else {

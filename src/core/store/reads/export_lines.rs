@@ -78,7 +78,8 @@ impl LongLine {
         true
     }
 
-    /// The type stands beside the value, which any HTTP client could have written too.
+    /// Prints the elements of a list or a stream. The line also names the Redis type, because an
+    /// HTTP client could have written the same JSON value.
     fn advance_elements(&mut self, kind: ElementKind, lines: &mut String, bytes: usize) -> bool {
         let after = self.after.take();
         if after.is_none() {
@@ -135,7 +136,8 @@ fn push_lines(lines: &mut String, data: &SlotData, now: Timestamp) -> Vec<LongLi
     long_lines
 }
 
-/// `ids` are the increments with an `id` that the value includes.
+/// Prints the line of one key. `ids` are the increments with a client's `id` that the value
+/// includes.
 fn push_line(lines: &mut String, key: &Key, value: &Value, until: Timestamp, ids: &[(&str, i128)]) {
     /// Room for the deadline, so that it does not double the buffer of a large value.
     const END_BYTES: usize = 32;

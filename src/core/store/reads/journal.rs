@@ -4,10 +4,11 @@
 //! versions, with newer causes in other shards, and might never end. With the journal, it gets only
 //! the writes that it depends on (protocol §20).
 //!
-//! For a key with cells, it gets the value without the patches that it does not depend on. The
-//! journal therefore keeps the cells that each patch has replaced.
-//! A snapshot that depends on the first write of a span gets all of that span.
+//! For a key with cells, the snapshot gets the value without the patches that it does not depend
+//! on. The journal therefore keeps the cells that each patch has replaced.
 //!
+//! The writes of Redis transactions and scripts form atomic *spans* (protocol §29). A snapshot that
+//! depends on the first write of a span gets all of that span.
 //!
 //! The journal runs only while snapshots need further rounds, and holds no state of any one read.
 
@@ -38,12 +39,14 @@ const IDLE_MAX_MS: Millis = 5_000;
 /// A moment in the journal of one run of a replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JournalPosition {
-    /// The replica's writer. Any other has a different journal.
+    /// The writer that the replica had at that moment. The position is invalid for any other
+    /// writer.
     pub writer: Writer,
     index: u64,
 }
 
-/// The place of an earlier part, which a repeated request wants to update.
+/// The point from which a later round of a snapshot read updates the part that this replica has
+/// returned earlier.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Resume {
     /// The moment at which the part was read.
@@ -75,7 +78,8 @@ impl Applied {
 #[derive(Debug, Default)]
 pub struct Journal {
     writes: VecDeque<Applied>,
-    /// Each span with an index that no position before its writes exceeds.
+    /// The recent spans, each with the journal's end when it was recorded. A position from before a
+    /// span's writes is at most that index.
     spans: VecDeque<(u64, SpanBounds)>,
     /// The index of the first write. A position before it is invalid.
     start: u64,
@@ -91,7 +95,7 @@ impl Journal {
         self.used_at = Some(self.now);
     }
 
-    /// Passes on the time, and ends a journal that is idle.
+    /// Sets the current time, and stops the journal if it has been idle for too long.
     pub fn advance(&mut self, now: Millis) {
         self.now = now;
         if self.used_at.take_if(|at| now > *at + IDLE_MAX_MS).is_some() {
@@ -120,7 +124,8 @@ impl Journal {
         }
     }
 
-    /// Appends a patch to a journal that runs, with the cell that each of its changes finds.
+    /// Appends a patch, with the cell that each of its changes replaces. The journal must be
+    /// running.
     pub(crate) fn record_patch(&mut self, write: &Write, replaced: Box<[Option<Arc<Cell>>]>) {
         let write = write.clone();
         let replaced = Some(replaced);
@@ -164,7 +169,8 @@ impl Journal {
         self.start + self.writes.len() as u64
     }
 
-    /// Returns `cut` with the rest of each span since `position` whose first write it covers.
+    /// Extends `cut`, the snapshot's dependencies, so that it splits no span since `position`: if
+    /// it covers a span's first write, the result covers the whole span.
     fn with_whole_spans(&self, cut: &Dependencies, position: JournalPosition) -> Dependencies {
         let mut whole = cut.clone();
         for (_, SpanBounds { first, last }) in self
@@ -188,9 +194,9 @@ impl Journal {
 }
 
 impl Resume {
-    /// Returns the state of each selected key after the writes since the part that `cut` covers, if
-    /// there are any. Returns `None` if the position is invalid, if those states exceed a page, or
-    /// if a key has had both a new version and cells.
+    /// Returns the selected keys that have changed since the earlier part, counting only the writes
+    /// that the snapshot's `cut` covers. Returns `None` if the position is invalid, if the changes
+    /// exceed a page, or if a key has had both a new version and cells.
     pub fn changes(
         &self,
         store: &Store,
@@ -242,9 +248,10 @@ impl Resume {
     }
 }
 
-/// Undoes `patches`, which are all writes to one key since a position, and repeats the covered
-/// ones. The result depends only on those, of which `newest` is the last: the reader has
-/// observed the rest. Returns `None` if one of the writes is a version, or its first rewrite.
+/// Undoes `patches`, which are all writes to one key since a position, and repeats those that the
+/// snapshot's cut covers. `newest` is the last covered one. The result depends only on the covered
+/// patches, because the reader has already observed the key's earlier writes. Returns `None` if one
+/// of the writes is a version, or the first rewrite of a version's string.
 fn replay_patches(
     contents: &Contents,
     newest: &Write,

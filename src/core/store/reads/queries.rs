@@ -1,8 +1,8 @@
 //! Answers the queries of the Redis port (ADR 47).
 //!
 //! An answer takes the place of the value in the key's state, so its reader depends on the same
-//! writes as after a GET. One that exceeds a step is left to the caller, with a snapshot of the
-//! key.
+//! writes as after a GET. If an answer exceeds the budget of one step, the caller gets a snapshot
+//! of the key and finishes the query itself.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -27,7 +27,7 @@ pub struct LongQuery {
 }
 
 impl LongQuery {
-    /// Takes time in proportion to the answer.
+    /// Computes the answer, in time proportional to its size.
     pub fn finish(self) -> KeyResult {
         self.finish_up_to(WHOLE_BYTES_MAX)
     }
@@ -51,7 +51,7 @@ fn found(mut state: Version, answer: Value) -> KeyResult {
     }
 }
 
-/// The outline of a key, and the cells from which it stems.
+/// A key's state without its merged value, and the cells from which queries can be answered.
 #[derive(Debug)]
 pub(crate) struct Outline<'a> {
     pub(crate) state: Version,
@@ -122,7 +122,7 @@ fn metered_answers(
     contents
         .meter
         .count_scan(SCANS_PER_PART * std::mem::take(&mut budget.spent));
-    // Copying is far quicker than parsing.
+    // The meter's rate for bytes is that of parsing, and copying is far quicker.
     contents
         .meter
         .count_bytes(answers.as_ref().map_or(0, Value::size) / 8);

@@ -20,7 +20,7 @@ pub struct StoreSnapshot {
     now: Timestamp,
 }
 
-/// The facts about a snapshot that precede its values in an export.
+/// The key count and the dependencies of a snapshot, which an export needs before the values.
 #[derive(Debug, Clone, Default)]
 pub struct SnapshotSurvey {
     /// The number of keys that have an unexpired value.
@@ -30,7 +30,7 @@ pub struct SnapshotSurvey {
 }
 
 impl SnapshotSurvey {
-    /// Adds the facts about other slots.
+    /// Adds the survey of other slots.
     pub fn merge(&mut self, other: &Self) {
         self.keys += other.keys;
         self.dependencies.merge(&other.dependencies);

@@ -75,7 +75,8 @@ pub enum Selection {
     /// One page of a list.
     Page(ListQuery, KeyOrder),
     /// These keys in ascending order, each with the answers to its queries in place of its value.
-    /// The read fails if they exceed a step. Only a node at level 4 may send it.
+    /// The read fails if the answers exceed the budget of one step. Only a node at level 4 may send
+    /// this selection.
     Queries(Arc<[(Key, Vec<KeyQuery>)]>),
 }
 
@@ -141,16 +142,17 @@ pub struct PartEntry {
     pub value: Option<Value>,
     /// The time at which the value expires, if it does.
     pub deadline: Option<Timestamp>,
-    /// Present if the key has cells. Such an entry replaces any earlier one of its read.
+    /// Present if the key has cells. Such an entry replaces the key's entry from any earlier round
+    /// of the same snapshot read.
     pub merged: Option<MergedEntry>,
 }
 
-/// The part of an [`PartEntry`] that only a key with cells has.
+/// The fields of a [`PartEntry`] that only a key with cells has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MergedEntry {
     /// The hash for `if-unchanged`, which the write ID alone does not determine.
     pub token: u64,
-    /// The time at which a part of the value expires before another, if one does.
+    /// The time at which some fields or members expire while others remain, if there is one.
     pub changes_at: Option<Timestamp>,
 }
 

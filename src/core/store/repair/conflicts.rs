@@ -27,6 +27,7 @@ pub fn is_cache_entry(key: &Key, evictable: &KeyPrefixes) -> bool {
     evictable.contains(key) && is_redis_key(key)
 }
 
+/// Detects concurrent versions of Redis cache entries, and queues their keys for eviction.
 #[derive(Debug, Default)]
 pub(crate) struct Conflicts {
     /// See [`GarbageBounds::race_ms`](crate::core::store::GarbageBounds::race_ms).
@@ -43,7 +44,8 @@ impl Conflicts {
             && !write.is_patch()
     }
 
-    /// Examines a pushed write before it is applied.
+    /// Queues the key of a pushed write if it conflicts with the stored version. Call this before
+    /// the write is applied.
     pub(crate) fn inspect_push(&mut self, contents: &Contents, write: &Write) {
         let race_ms = self.race_ms.unwrap_or(0) + RACE_MARGIN_MS;
         self.inspect(contents, write, |winner, loser| {
@@ -52,20 +54,23 @@ impl Conflicts {
                 .clock
                 .get(&loser.id.writer)
                 .max(winner.deps.base);
-            // Sites that refill an entry at once would otherwise evict each other's for ever.
+            // Nearly simultaneous SETs are exempt. Sites that refill an entry at the same time
+            // would otherwise evict each other's values for ever.
             let is_race = winner.id.timestamp.ms() - loser.id.timestamp.ms() <= race_ms
                 && loser.content != Content::Tombstone;
             loser.id.timestamp > seen_upto && !is_race
         });
     }
 
-    /// Examines an adapted page before it is applied.
+    /// Queues the keys whose versions in `page` conflict with the stored ones. Call this after the
+    /// page is adapted to the replica's clock, and before it is applied.
     pub(crate) fn inspect_page(&mut self, contents: &Contents, page: &RepairPage) {
         for write in &page.writes {
             self.inspect(contents, write, |winner, loser| {
                 let mut states = page.parts.iter().map(|it| &it.range_state);
                 let peer = states.find(|it| it.slots.contains(slot_of(&write.key)));
-                // The page's version is new here, so only the peer can have had both.
+                // This replica has not seen the page's version. The two versions are therefore
+                // concurrent unless the peer's clock covers both.
                 peer.is_some_and(|it| {
                     ![winner, loser]
                         .iter()

@@ -1,4 +1,4 @@
-//! The sender's side of a repair within a key (protocol §4, ADR 38).
+//! The sender's side of repairing a key that is too large for one page (protocol §4, ADR 38).
 //!
 //! A page leaves out the cells of a large key, and is then *open*. The sender keeps a snapshot of
 //! that key, and the requester fetches it in *fragments*, in the order of the cells' names.
@@ -32,7 +32,7 @@ pub struct PageRest {
     pub keys: Vec<Key>,
 }
 
-/// The start of a fragment.
+/// A request for the next fragment of a large key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FragmentQuery {
     /// The [ID](PageRest::id) of the snapshot.
@@ -44,7 +44,8 @@ pub struct FragmentQuery {
 }
 
 impl Fragment {
-    /// Like [`RepairPage::adapt`].
+    /// Keeps only the cells that are new to the requester, and lists the others, as
+    /// [`RepairPage::adapt`] does for a page.
     pub fn adapt(&mut self, has_had: impl Fn(&WriteId) -> bool) {
         if let Some(write) = &mut self.write {
             adapt_patch(write, has_had);
@@ -52,6 +53,7 @@ impl Fragment {
     }
 }
 
+/// The snapshots of an open page's large keys, and the time of the last request for them.
 #[derive(Debug)]
 struct ServedPage {
     id: u64,
@@ -69,7 +71,8 @@ pub struct ServedPages {
 }
 
 impl ServedPages {
-    /// Returns no pages. `last_id` must be far from the IDs of the node's earlier runs.
+    /// Returns an empty set of pages. `last_id` must be far from the IDs of the node's earlier
+    /// runs.
     pub fn numbered_after(last_id: u64) -> Self {
         Self {
             last_id,
@@ -78,7 +81,7 @@ impl ServedPages {
         }
     }
 
-    /// Passes on the time, and ends the pages that their requesters have abandoned.
+    /// Sets the current time, and ends the pages that their requesters have abandoned.
     pub fn advance(&mut self, now: Millis) {
         self.now = now;
         self.pages.retain(|page| now < page.read_at + IDLE_MAX_MS);
@@ -124,7 +127,8 @@ impl ServedPages {
         (page, Some(rest))
     }
 
-    /// Returns `None` if the page has ended. It ends with the last fragment of its last key.
+    /// Returns the requested fragment, or `None` if its page has ended. A page ends with the last
+    /// fragment of its last key.
     pub fn read_fragment(
         &mut self,
         store: &Store,

@@ -7,7 +7,8 @@
 //! requester looks for its own versions that the sender's clock covers but the page omits. It drops
 //! them, because the sender has overwritten or deleted them.
 //!
-//! A key's cells travel as one write. A full page lists there the cells that the requester has.
+//! A key's cells travel as one write. In a full page, that write also lists the cells that the
+//! requester already has.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -51,7 +52,8 @@ pub struct RepairPage {
     pub merge_mark: Timestamp,
     /// The recently collected tombstones of the slots in which the requester has missed some.
     pub deletes: CopiedDeletes,
-    /// The requester's states before this page. The requester fills them in for its store.
+    /// The requester's clocks and GC horizons before this page, by which its store detects late
+    /// writes. The requester fills them in.
     #[serde(skip)]
     pub previous_states: Vec<RangeState>,
     /// Names the cells that the requester's store has staged for this page, if there are any.
@@ -108,14 +110,14 @@ impl PageLimits {
     }
 }
 
-/// The cells of a large key that a peer can fetch in fragments.
+/// Which cells of a large key a peer can fetch in fragments, given its protocol version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Paging {
-    /// None, before protocol 10.
+    /// No cells: each key travels whole. For peers before protocol 10.
     WholeKeys,
-    /// All but the TTL overrides and strings, before protocol 12.
+    /// All cells but the TTL overrides and strings. For peers before protocol 12.
     Parts,
-    /// All.
+    /// All cells.
     AllCells,
 }
 
@@ -264,7 +266,7 @@ impl LargeKey {
 /// The cells of one slot that a peer needs.
 #[derive(Default)]
 struct SlotCells {
-    /// Of a large key, they hold only the TTL overrides.
+    /// One write for each key. That of a large key omits the cells that follow in fragments.
     writes: Vec<Write>,
     large_keys: Vec<LargeKey>,
     examined: usize,
@@ -287,7 +289,7 @@ fn read_cells(contents: &Contents, slot: Slot, peer: CellQuery, key_bytes_max: u
             read.large_keys.push(LargeKey::new(key, &cells, peer));
         } else if peer.ranges_have_incarnations {
             changes = range.changes;
-            // TTL overrides apply ahead of their parts.
+            // TTL overrides must be applied before the cells whose deadline they move.
             changes.sort_by_key(|it| it.identity().0.is_part());
         } else {
             changes.extend(range.changes);
@@ -350,12 +352,14 @@ pub(crate) fn apply(keyspace: &mut Keyspace, mut page: RepairPage) -> Vec<LateEv
     evicted
 }
 
-/// The parts that the sender of a full page stores, as far as the requester has had them.
+/// The versions and cells that a full page lists as still stored at its sender. The requester drops
+/// any others that the sender's clock covers.
 struct PeerListing<'a> {
-    /// Sorted.
+    /// The write IDs of the listed versions, sorted.
     versions: &'a [WriteId],
     patches: BTreeMap<&'a Key, &'a Write>,
-    /// The page lists at most the TTL overrides and strings of these keys.
+    /// The large keys whose cells came in fragments. The page itself lists at most their TTL
+    /// overrides and strings.
     staged_keys: &'a [Key],
     staged: Option<StagedPage>,
 }

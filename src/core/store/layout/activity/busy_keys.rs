@@ -1,17 +1,18 @@
-//! The cache of small keys that stay in their working form after a change (ADR 37).
+//! The cache of small keys that stay in their unpacked *working form* after a change (ADR 37).
 //!
 //! Unpacking and packing a key costs more than a change of it, so an active key stays unpacked. The
 //! cache is first in, first out. Its budget is a part of the store's free room, so it gives way as
 //! the store fills.
 //!
-//! Invariant: the entries of a small key in the working form weigh at least as much as that form.
+//! Invariant: for each small key in the working form, the entries account for at least the memory
+//! of that form.
 
 use std::collections::VecDeque;
 
 use crate::core::id::Key;
 use crate::core::sharding::placement::Slot;
 
-/// This holds about 20,000 small hashes.
+/// The largest budget of the cache. It holds about 20,000 small hashes.
 const BYTES_MAX: u64 = 32 << 20;
 /// The cache takes at most one byte in this many of the store's free room.
 const FREE_ROOM_SHARE: u64 = 4;
@@ -20,7 +21,7 @@ pub(crate) const TICKS_MAX: u32 = 120;
 /// Until the next tick, this many entries stay even without a budget.
 pub(crate) const ENTRIES_MIN: usize = 256;
 
-/// The charge for the unpacking of a key, or for its later growth.
+/// The bytes that a key has added to the cache when it was unpacked, or when it grew afterwards.
 #[derive(Debug)]
 struct BusyEntry {
     key: Key,
@@ -29,9 +30,10 @@ struct BusyEntry {
     added_at_tick: u32,
 }
 
-/// The queue has up to twice the room that its entries need.
+/// The memory of one entry. It counts twice, because up to half of the queue may be unused.
 const ENTRY_BYTES: usize = 2 * size_of::<BusyEntry>();
 
+/// A queue of the small keys that are unpacked, with a budget on their memory.
 #[derive(Debug, Default)]
 pub(crate) struct BusyKeys {
     /// Oldest first. An entry may outlast the working form of its key.

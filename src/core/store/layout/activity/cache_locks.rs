@@ -2,8 +2,8 @@
 //!
 //! A *cache lock* is a small cache entry that a conditional write has created, as SET with NX does.
 //! No stored or sent format marks it, so only the owner that checked the write knows it, and only
-//! until it restarts. That owner shares its cache locks as reads, which makes them hot at the
-//! others.
+//! until it restarts. That owner reports its cache locks to the other owners as recent reads, so
+//! that their evictions spare these keys too.
 //!
 //! Applications also fill caches by SET with NX, so only the latest cache locks are kept.
 
@@ -12,23 +12,27 @@ use std::collections::BTreeMap;
 use crate::core::id::Key;
 use crate::core::store::layout::table::KeyHash;
 
-/// A larger entry is no lock.
+/// An entry with more bytes than this is assumed not to be a lock.
 pub(crate) const CACHE_LOCK_BYTES_MAX: u64 = 1_024;
 /// A tick checks and shares this many cache locks.
 const CACHE_LOCKS_PER_TICK: usize = 256;
-/// Each cache lock is then shared at least twice between two periodic coolings of the hot keys.
+/// With this limit, each cache lock is reported to the other owners at least twice between two
+/// periodic halvings of their read counts.
 const CACHE_LOCKS_MAX: usize = 8 * CACHE_LOCKS_PER_TICK;
 /// The cache locks fill at most one in this many bytes of the store.
 const STORE_BYTES_PER_LOCKED: u64 = 8;
 
+/// A key that may be in use as a lock. `number` gives the order of creation.
 #[derive(Debug)]
 struct CacheLock {
     key: Key,
     number: u64,
-    /// True until its first check, which may precede its write.
+    /// True until a tick first checks the key. That may happen before the store has applied the
+    /// write, so the key's absence is ignored once.
     is_new: bool,
 }
 
+/// A bounded set of the latest cache locks, by the hashes of their keys.
 #[derive(Debug)]
 pub(crate) struct CacheLocks {
     capacity: usize,

@@ -1,4 +1,4 @@
-//! The changed keys, from which feeds, blocked pops and transactions learn of writes and repairs.
+//! Records which keys a write or a repair has changed, for watches, blocked pops and transactions.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -19,11 +19,11 @@ pub struct ChangedKey {
 /// The changes that the store's caller has not taken yet.
 #[derive(Debug, Default)]
 pub struct ChangedKeys {
-    /// All changes, for the feeds; `None` until that is enabled.
+    /// All changes, for the feeds of watches; `None` while recording is disabled.
     all: Option<VecDeque<ChangedKey>>,
-    /// The keys whose next change is wanted.
+    /// The keys for whose next change a blocked command waits.
     awaited: BTreeSet<Key>,
-    /// Those that have changed.
+    /// The awaited keys that have changed, until the caller takes them.
     arrived: Vec<Key>,
     /// The keys that Redis clients watch.
     pub stamps: WatchStamps,
@@ -56,7 +56,7 @@ impl ChangedKeys {
         self.all.iter_mut().for_each(VecDeque::clear);
     }
 
-    /// Asks for the next change of `key`, or ends that.
+    /// Starts or stops waiting for the next change of `key`.
     pub fn set_awaited(&mut self, key: Key, is_awaited: bool) {
         if is_awaited {
             self.awaited.insert(key);
@@ -75,7 +75,8 @@ impl ChangedKeys {
         self.record_keeping_stamp(key, visible_from);
     }
 
-    /// Like [`ChangedKeys::record`], for the delete of an absent key, which fails no transaction.
+    /// Records a change without failing the transactions that WATCH the key. This is for the delete
+    /// of a key that was already absent.
     pub(crate) fn record_keeping_stamp(&mut self, key: &Key, visible_from: Timestamp) {
         if !self.awaited.is_empty() {
             self.arrived.extend(self.awaited.take(key));

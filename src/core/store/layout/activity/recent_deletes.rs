@@ -19,6 +19,7 @@ const RETENTION_MS: Millis = 60_000;
 /// The memory that an entry takes, apart from the text of its key.
 const ENTRY_BYTES: usize = 64;
 
+/// A key whose tombstone was collected.
 #[derive(Debug)]
 struct RecentDelete {
     key: Key,
@@ -46,7 +47,8 @@ pub struct RecentDeletes {
     now: Millis,
 }
 
-/// A peer's record for some slots. It accompanies a repair that skips collected tombstones.
+/// A copy of a peer's [`RecentDeletes`] for some slots. A repair page carries it if the requester
+/// has missed tombstones that the peer has already collected.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct CopiedDeletes {
     /// The peer may have dropped entries at or below this timestamp.

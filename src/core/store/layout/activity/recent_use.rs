@@ -15,16 +15,17 @@ use crate::core::store::layout::table::KeyHash;
 
 /// A key takes at least 104 bytes of the store, so fewer than a third of the bits are in use.
 const STORE_BYTES_PER_BIT: u64 = 32;
-/// The table then has 128 MiB.
+/// Limits the table of bits to 128 MiB.
 const WORDS_MAX: u64 = 1 << 24;
 
 /// The most reads that a replica shares at one tick. Frequent keys are the likeliest among them.
 pub const SHARED_READS_MAX: usize = 1_000;
-/// Beyond this number, the hot keys cool down early.
+/// With more hot keys than this, the heat of all keys is halved ahead of schedule.
 const HOT_KEYS_MAX: usize = 8_192;
-/// A key that is not read again is cold after four halvings.
+/// The cap on a key's heat. A key that is not read again thus reaches zero after four halvings.
 const HEAT_MAX: u8 = 15;
 
+/// The reference bits of the CLOCK eviction, and a decaying read count (*heat*) for each hot key.
 #[derive(Debug)]
 pub(crate) struct RecentUse {
     bits: RefCell<Vec<u64>>,

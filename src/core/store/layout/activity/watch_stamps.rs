@@ -1,9 +1,10 @@
 //! Tells a Redis transaction whether a key has changed since its WATCH, even if it has changed
 //! back.
 //!
-//! A watched key has a *stamp*, which no other table or later watch repeats. A change removes it.
-//! No UNWATCH reaches the table, so it keeps only the latest keys, and a transaction on any other
-//! fails as after a change. Keys with the same hash share their stamp.
+//! WATCH gives a key a unique number, its *stamp*, and any change of the key removes the stamp.
+//! UNWATCH is not reported to this table, so it keeps only the most recently watched keys. A
+//! transaction on a key that was dropped fails as if the key had changed. Keys with the same hash
+//! share their stamp.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +17,8 @@ const GENERATION_KEYS: usize = 40_000;
 /// The stamps of the watched keys that have not changed.
 #[derive(Debug, Default)]
 pub struct WatchStamps {
-    /// The keys of the latest watches by their hashes, and those of the generation before.
+    /// Stamps by key hash. New ones go into the first map. Once that is full, it replaces the
+    /// second.
     generations: [BTreeMap<u64, u64>; 2],
     issued: u64,
 }

@@ -30,7 +30,8 @@ const STREAM_BATCHES_MIN: u32 = 32;
 const IDLE_BATCHES_MAX: u32 = 4;
 /// Taking a batch rewrites about this many bytes at most. Clients' writes wait for that.
 const STEP_BYTES: u64 = 1 << 20;
-/// A job rewrites any further bytes that compaction has earned, in pieces of this size.
+/// If compaction has earned more than [`STEP_BYTES`], a background job rewrites the excess in
+/// pieces of this size.
 const PIECE_BYTES: u64 = 64 << 10;
 /// The most by which a member of a set is larger in the log than in the store.
 const CELL_EXCESS_BYTES: u64 = 40;
@@ -126,8 +127,8 @@ impl Compaction {
         self.add_budget(bytes as u64, logged_bytes as u64);
     }
 
-    /// Adds `bytes` to the budget. During a stream, adds at most the share of a round that
-    /// `logged_bytes` pay for.
+    /// Adds `bytes` to the budget. During a stream of writes, adds only so much that one round over
+    /// all slots takes at least [`STREAM_ROUND_BYTES`] of `logged_bytes`.
     fn add_budget(&mut self, bytes: u64, logged_bytes: u64) {
         self.budget += if self.activity.is_stream() {
             let scaled = logged_bytes.saturating_mul(self.round_cost);
