@@ -1,30 +1,36 @@
 //! The conflict-free replicated data types (CRDTs) of one key: counters, objects, sets and lists.
 //!
 //! Replicas change such a key concurrently, and must agree without coordination. The key is
-//! therefore a map of *cells*, one for each field, member, element or writer's total. A patch
-//! carries only the cells that it changes, as in a delta-state CRDT, and merging them is
-//! commutative, associative and idempotent. Protocol §22 has the rules. `counter` is the simplest
-//! type, and the place to start.
+//! therefore its *version* (the last PUT or DELETE) plus a map of *cells*, one for each field,
+//! member, element or writer's running total. A patch carries only the cells that it changes, as in
+//! a delta-state CRDT (Almeida, Shoker and Baquero, 2018), and merging them is commutative,
+//! associative and idempotent: of two cells with one name, the larger write ID wins. Unlike in the
+//! textbook types, a version erases all older cells, and cells can expire. Protocol §22 has the
+//! rules. For example, if A adds 5 to a counter of 10 while B adds 3, each writes a cell of its
+//! own. Once they have exchanged these cells, both read 10 + 5 + 3 = 18.
 //!
 //! [`KeyCells`] has three kinds of state:
 //!
-//! - The [`Incarnations`] are the key's version, TTL overrides and strings. They decide which whole
-//!   value counts, and when each part expires.
+//! - The [`Incarnations`] are the key's version, TTL overrides and Redis strings. They decide which
+//!   whole value counts, and when each part expires. An *incarnation* is all that shares one
+//!   deadline, and a *TTL override* is the cell by which a touch, such as EXPIRE, moves it.
 //! - The [`Parts`] are the other cells, and sums over them. The sums make a patch cost only as much
 //!   as it changes. A key that has only been touched has no parts, and its value is never parsed.
 //! - The dependencies of all its patches and touches.
 //!
-//! Each kind of value has a type with its rules: `Counter`, `Object`, `Set`, `Elements` and
-//! `Strings`. The first four see the parts through `LiveParts`, and know nothing of deadlines.
-//! [`Planner`] checks a write, and [`KeyGarbage`] finds what can be collected. The Redis port reads
-//! and edits single parts through a [`KeyView`].
+//! Invariants: the sums of the parts agree with the incarnations, so every change of the
+//! incarnations is followed by [`Parts::follow`] or [`Parts::recounted`]. Each TTL override knows
+//! whether anything belongs to its incarnation. No request and no step visits all ended
+//! incarnations, which an outage lets grow without bound (ADR 53).
 //!
-//! Invariant: the sums of the parts agree with the incarnations. Every change of the incarnations
-//! is therefore followed by [`Parts::follow`] or [`Parts::recounted`]. Likewise, each TTL override
-//! knows whether anything belongs to its incarnation.
+//! Start with `counter`, which has a longer example, and `KeyCells::apply`, which is the merge.
 //!
-//! No request and no step visits all ended incarnations, which an outage lets grow without bound
-//! (ADR 53).
+//! - `counter`, `object`, `set`, `list` and `string` have the rules of each type. The first four
+//!   see the parts through `LiveParts`, which decides what has expired.
+//! - `plan` checks a write, given a `query`; `read` computes the value; `repair` selects the cells
+//!   for a peer; `garbage` finds what can be collected.
+//! - `key_view` and `collection` let the Redis port read and edit single parts.
+//! - `stored`, `packed` and `sequence` are the layouts in memory.
 
 mod collection;
 mod counter;
@@ -88,13 +94,14 @@ const CELLS_PER_WRITE_MAX: usize = 1_000;
 /// The most cells that [`KeyCells::contributors`] examines, which keeps its step short.
 const CONTRIBUTIONS_EXAMINED_MAX: usize = 10_000;
 
-/// The cells of one key. A copy shares the parts until one of the two changes them.
+/// The CRDT state of one key. A clone shares the parts until either side changes them.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct KeyCells {
     incarnations: Incarnations,
     /// `None` while the key has no cell other than TTL overrides and strings.
     parts: Option<Arc<Parts>>,
-    /// These outlast overwritten cells, because a total has the causes of all its increments.
+    /// The merged dependencies of all patches and touches. They are kept when a cell is
+    /// overwritten, because a counter's total depends on the causes of all its increments.
     deps: Causes,
 }
 
@@ -114,9 +121,9 @@ impl KeyCells {
         cells
     }
 
-    /// Applies the changes of one write. Returns the earliest time at which a reader can tell that:
-    /// zero for a new value, and [`Timestamp::MAX`] for a TTL override of nothing. Returns `None`
-    /// if no change had an effect.
+    /// Merges the changes of one write into the key. Returns the earliest time at which a reader
+    /// sees a difference: zero for a new value, and [`Timestamp::MAX`] for a TTL override that
+    /// affects no value. Returns `None` if no change had an effect.
     pub(crate) fn apply(
         &mut self,
         changes: &[CellChange],
@@ -135,9 +142,12 @@ impl KeyCells {
         visible_from
     }
 
+    /// The merge rule: true if `cell` is later than the stored cell with its name, and the version
+    /// does not erase it. A `Continue` is dropped if the cell that it continues is gone.
     fn accepts(&self, change: &CellChange, cell: &Cell) -> bool {
         let is_later = if cell.share().is_some() {
-            // The end of a share must win against all its increments, or the count would return.
+            // A share is one writer's total for one field. Its tombstone must win against all its
+            // increments, or the removed count would return.
             let old = self
                 .parts
                 .as_ref()
@@ -153,7 +163,8 @@ impl KeyCells {
             && self.incarnations.admits(cell)
     }
 
-    /// Stores a cell in place of any with its name. Returns the time from which readers can tell.
+    /// Stores a cell in place of any with its name. Returns the earliest time at which a reader
+    /// sees a difference.
     pub(crate) fn insert(&mut self, cell: Arc<Cell>) -> Timestamp {
         if cell.name.is_part() {
             let cell = stored::StoredCell::from(cell);
@@ -248,7 +259,7 @@ impl KeyCells {
     }
 
     /// Adopts the key's new version, and erases the cells that are older than it. Returns the
-    /// number of cells that it has counted again.
+    /// number of cells whose sums it has recomputed.
     pub(crate) fn set_version(&mut self, version: Option<&Version>) -> usize {
         let former = self.incarnations.version_id().map(Incarnation::begun_by);
         self.incarnations.set_version(version);
@@ -261,10 +272,11 @@ impl KeyCells {
         self.len()
     }
 
-    /// Adapts the parts to another whole value, or to none. Returns the number of those that it has
-    /// counted again.
+    /// Updates the parts after the version or string on which they build has changed or gone.
+    /// Returns the number of parts whose sums it has recomputed.
     fn follow_value(&mut self) -> usize {
-        // The tombstone of a DELETE is collected while its key is being filled again.
+        // The tombstone of a DELETE may be collected while its key is being filled again. That
+        // changes no sum, so a large key skips the recount.
         if let Some(parts) = &mut self.parts
             && self.incarnations.value_id().is_none()
             && parts.is_large()
@@ -277,8 +289,8 @@ impl KeyCells {
         self.len() - self.incarnations.cell_count()
     }
 
-    /// Returns the next cells of `garbage` in a large key, which may be none. Returns `None` once
-    /// the rest can be collected in one step.
+    /// Runs one step of the search for the cells of `garbage` in a large key. The step may find no
+    /// cell. Returns `None` once the rest can be collected in one step.
     pub(crate) fn sweep(&mut self, garbage: &Garbage) -> Option<Sweep> {
         let mut sweep = self.garbage().next_cells_of(garbage)?;
         Arc::make_mut(self.parts.as_mut()?).swept_upto = sweep.last.take().map(Box::new);
@@ -315,7 +327,8 @@ impl KeyCells {
         self.parts.take_if(|parts| parts.cells().len() == 0);
     }
 
-    /// Replaces the stable entries up to `gc_horizon` with a `base`. Returns the freed bytes.
+    /// Drops the clock entries that are stable and at most `gc_horizon`, and raises the `base` of
+    /// the dependencies to stand for them. Returns the freed bytes.
     pub(crate) fn prune(&mut self, gc_horizon: Timestamp, stable: &Watermark) -> usize {
         let unpruned = self.parts.as_mut().filter(|it| it.writes.has_entries());
         let parts = unpruned.map(Arc::make_mut);
@@ -352,13 +365,13 @@ impl KeyCells {
         self.cell_bytes(now) > WHOLE_BYTES_MAX
     }
 
-    /// Returns the size of the parts that are live at `now`, in a message.
+    /// Returns the bytes that the parts which are live at `now` take in a message.
     pub(crate) fn cell_bytes(&self, now: Timestamp) -> usize {
         self.live_parts(now).map_or(0, parts::LiveParts::cell_bytes)
     }
 
-    /// Returns the members that have written the key's counts and elements. Of a large key, it
-    /// examines only the first cells.
+    /// Returns the cluster members that have written the key's totals, shares and list or stream
+    /// elements. Of a large key, it examines only the first cells.
     pub(crate) fn contributors(&self) -> BTreeSet<Member> {
         let is_contribution = |it: &&stored::StoredCell| {
             let is_count = it.is_share() || matches!(it.name(), NameRef::Total(_));
@@ -397,8 +410,8 @@ impl KeyCells {
         self.incarnations.record_content()
     }
 
-    /// Returns the content of the version as its PUT has written it, if a TTL override may override
-    /// that.
+    /// Returns the content of the version as its PUT has written it, if a TTL override or a string
+    /// takes precedence over that content.
     pub(crate) fn original_content(&self) -> Option<Content> {
         self.incarnations.original_content()
     }
@@ -410,8 +423,8 @@ impl KeyCells {
         }
     }
 
-    /// Returns the first deadline, and the [times](KeyGarbage::collection_times) of the
-    /// collections.
+    /// Returns when each kind of cleanup is next due: the key's first deadline, and the
+    /// [times](KeyGarbage::collection_times) at which its tombstones can be collected.
     pub(crate) fn cleanup_times(&self) -> ByCleanup<Timestamp> {
         let mut times = self.garbage().collection_times();
         times[Cleanup::Expire] = self.ends().first;
@@ -427,7 +440,8 @@ impl KeyCells {
                 .is_some_and(|it| it.ending_in(deadlines).next().is_some())
     }
 
-    /// Returns the bounds of the times up to which the version and the buckets have a value.
+    /// Returns the earliest and the latest deadline of the version and of the expiry buckets.
+    /// Values that are already removed do not count.
     fn ends(&self) -> TimeBounds {
         let mut ends = self.buckets().map(ExpiryBuckets::ends).unwrap_or_default();
         let until = self.incarnations.term().live_until();
@@ -475,8 +489,8 @@ impl KeyCells {
         self.ends().last
     }
 
-    /// Sums the hashes of the cells and of the hidden names that end at these times. TTL overrides
-    /// have no hash, so a touch changes no fingerprint.
+    /// Sums the hashes of the cells, and of the version's fields or members that cells override, if
+    /// their deadline is in `ends`. TTL overrides have no hash, so a touch changes no fingerprint.
     pub(crate) fn hash_of(&self, key: &Key, ends: RangeInclusive<Timestamp>) -> u64 {
         let leader = self
             .incarnations
@@ -504,8 +518,8 @@ impl KeyCells {
         if is_selected(self.incarnations.term().live_until()) {
             sum = sum.wrapping_add(parts.hidden().hash);
         }
-        // Of the parts that follow a string, readers see only the shares of its incarnation.
-        // Another replica may have collected the rest.
+        // Of the parts that expire with a string, readers see only the shares of the string's
+        // incarnation. Another replica may have collected the rest.
         if let Some(leader) = self.incarnations.leader() {
             let is_unseen = |it: &&ExpiryBucket| {
                 it.sums.shares == 0 || it.key.incarnation != leader.incarnation
@@ -522,12 +536,14 @@ impl KeyCells {
         sum
     }
 
-    /// Returns the cells' part of their slot's summary, whose digest has this `cutoff`.
+    /// Returns what the cells add to their slot's summary. `expiring_hash` includes only the values
+    /// that expire at or after `cutoff`.
     pub(crate) fn summary(&self, key: &Key, cutoff: Timestamp) -> StoreSummary {
         if self.len() == 0 {
             return StoreSummary::default();
         }
-        // The record of a version shares its text of the key.
+        // If the key has a version, the store's record of that version already counts the key's
+        // text.
         let own_key = self.incarnations.version_id().is_none().then_some(key);
         let bytes = self.structure_weight()
             + own_key.map_or(0, |key| weights::text(key.as_bytes().len()))
@@ -551,7 +567,8 @@ impl KeyCells {
         }
     }
 
-    /// True if the key is packed at rest. One that has only been touched would not shrink.
+    /// True if the store packs the key while it is idle. A key that has only been touched is not
+    /// packed, because it would not shrink.
     pub(crate) fn is_small(&self) -> bool {
         match &self.parts {
             Some(parts) => parts.is_small(),
@@ -564,13 +581,14 @@ impl KeyCells {
         self.parts.is_none() && self.incarnations.lone_string().is_some()
     }
 
-    /// Returns the memory of the parts and of the fixed structures, in the working form.
+    /// Returns the memory of the parts and of the fixed structures, while the key is unpacked.
     pub(crate) fn working_weight(&self) -> usize {
         let parts = self.parts.as_deref().map_or(0, Parts::weight);
         weights::KEY_CELLS + parts + self.incarnations.structure_weight()
     }
 
-    /// Returns the memory of the parts and of the fixed structures, in the form at rest.
+    /// Returns the memory of the parts and of the fixed structures, while the key is idle: packed
+    /// if it is small, and otherwise unpacked.
     fn structure_weight(&self) -> usize {
         if let Some(weight) = LoneString::weight_for(self) {
             return weight;
@@ -596,7 +614,8 @@ impl KeyCells {
         self.deps.has_entries() || (self.parts.as_ref()).is_some_and(|it| it.writes.has_entries())
     }
 
-    /// Returns the write that makes `changes` at another replica or in the log, unless it is empty.
+    /// Wraps `changes` in a write for another replica or for the log. Returns `None` if there are
+    /// no changes.
     pub(crate) fn write_of(&self, key: &Key, changes: Vec<CellChange>) -> Option<Write> {
         let version = Version {
             id: self.newest().filter(|_| !changes.is_empty())?,
@@ -609,8 +628,8 @@ impl KeyCells {
         })
     }
 
-    /// Returns the writes that recreate all cells. Each is small, because a member takes far more
-    /// memory in a write than in the store.
+    /// Returns the writes that recreate all cells. Each write is small, because a set's member
+    /// takes far more memory in a write than in the store.
     pub(crate) fn to_writes(&self, key: &Key) -> impl Iterator<Item = Write> {
         let parts = self.stored_cells().map(stored::StoredCell::to_cell);
         let mut changes = self

@@ -1,10 +1,20 @@
 //! Writes, and the versions that they store under a key.
 //!
 //! A version is immutable and carries its write ID and dependencies. Of two versions of a key, the
-//! one with the larger write ID is current (last writer wins, protocol §3).
+//! one with the larger write ID is current: a key is a last-writer-wins register (protocol §3).
+//! A write's timestamp is larger than those of its dependencies, so a write always wins over the
+//! versions that its client had seen.
 //!
 //! The write of a PUT has a [`value`]. The write of a [`patch`] has a [`cell`] for each part of the
-//! value that it changes. The cells follow from a [`plan`], and belong to a [`incarnation`].
+//! value that it changes. The cells follow from a [`plan`], and belong to an [`incarnation`]. This
+//! folder has only the data types; the rules by which cells merge are in `core::crdt`.
+//!
+//! Start with [`Write`], [`Version`] and [`Content`]. The other modules define the forms of data:
+//!
+//! - `cell_name`: the names of cells, and their order.
+//! - [`share`] and [`decimal`]: one writer's total for a field, and its exact number.
+//! - [`element`] and [`score`]: the parts of lists, streams and sorted sets.
+//! - `string`, [`boxes`] and `label`: Redis strings and names, and their forms in JSON.
 
 pub mod boxes;
 pub mod cell;
@@ -192,7 +202,7 @@ impl Version {
         Some(deadline.ms().saturating_sub(now.ms()))
     }
 
-    /// Returns the latest deadline that a reader at `now` finds passed, or zero.
+    /// Returns the latest of the key's deadlines that has passed at `now`, or zero if none has.
     pub fn expired_upto(&self, now: Timestamp) -> Timestamp {
         match &self.content {
             Content::Expiring(_, deadline) if *deadline <= now => *deadline,
@@ -233,7 +243,7 @@ pub(crate) struct BorrowedVersion<'a> {
     content: BorrowedContent<'a>,
 }
 
-/// Has the same encoding as [`Content`].
+/// A [`Content`] that borrows the bytes of its value. It has the same encoding.
 #[derive(Debug, Deserialize)]
 enum BorrowedContent<'a> {
     Value(&'a [u8]),
@@ -289,7 +299,8 @@ impl Write {
         self.version.id
     }
 
-    /// False if the write holds cells of other writes, which only a repair may send.
+    /// True unless the write bundles cells that other writes have made. Only a repair may send such
+    /// a bundle.
     pub fn is_single(&self) -> bool {
         let is_own = |it: &CellChange| it.cell().is_some_and(|cell| cell.id == self.id());
         (self.version.content.cell_changes()).is_none_or(|changes| changes.iter().all(is_own))
@@ -349,7 +360,8 @@ pub struct PushedWrite {
     pub write: Write,
     /// The timestamp of the writer's previous write, or zero if this is its first.
     pub previous_timestamp: Timestamp,
-    /// True if the writer's next write belongs to the same [span](super::redis::span).
+    /// True if the writer's next write belongs to the same [span](super::redis::span), a run of
+    /// writes that replicas apply atomically.
     pub is_continued: bool,
 }
 
@@ -378,7 +390,8 @@ impl PushedWrite {
     }
 }
 
-/// The ends of a [span](super::redis::span) of several writes.
+/// The first and the last write of a [span](super::redis::span), a run of writes that replicas
+/// apply atomically.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SpanBounds {
     /// The first write.
@@ -388,7 +401,7 @@ pub struct SpanBounds {
 }
 
 impl SpanBounds {
-    /// Returns `None` for fewer than two writes.
+    /// Returns the bounds of `span`, or `None` if it has fewer than two writes.
     pub fn of(span: &[PushedWrite]) -> Option<Self> {
         let [first, .., last] = span else {
             return None;

@@ -1,4 +1,4 @@
-//! Counts the keys of each database of the Redis port, so that DBSIZE and INFO list nothing.
+//! Counts the keys of each database of the Redis port, so that DBSIZE and INFO need no scan.
 
 use serde::{Deserialize, Serialize};
 
@@ -16,7 +16,7 @@ pub const DATABASES: u8 = 16;
 pub struct DatabaseSize {
     /// The keys that have a value.
     pub keys: u64,
-    /// The number of those keys that have a deadline.
+    /// The number of `keys` that have a deadline.
     pub expiring: u64,
 }
 
@@ -38,7 +38,7 @@ impl DatabaseSizes {
         }
     }
 
-    /// Leaves out a counted key that has expired.
+    /// Subtracts a key that has expired, but is still counted because it is not removed yet.
     pub(crate) fn hide(&mut self, key: &Key) {
         if let Some(database) = database_of(key) {
             let size = &mut self.0[database];

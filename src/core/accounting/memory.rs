@@ -1,8 +1,8 @@
 //! Judges the resident memory of the process against its limit (protocol §24, ADR 39).
 //!
 //! The store's account omits snapshots, requests in progress and the allocator's unused blocks. As
-//! the resident memory nears the limit, the node gives up what costs its users least. The rest of
-//! the limit is for the kernel's buffers, and for the growth between two measurements.
+//! the resident memory nears the limit, the node gives up what costs its users least. The last
+//! tenth of the limit is for the kernel's buffers, and for the growth between two measurements.
 
 use crate::core::Millis;
 
@@ -13,13 +13,14 @@ const INTERVAL_MAX_MS: Millis = 2_000;
 /// The most copies of the largest value that repairs, the log and its replay hold together.
 const COPIES_OF_A_VALUE: u64 = 8;
 
-/// The strongest measure that a node takes. Each includes the ones before it.
+/// The strongest countermeasure that a node takes against a shortage of memory. Each includes the
+/// ones before it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub enum MemoryPressure {
     /// The node has room.
     #[default]
     None,
-    /// The store moves its values together.
+    /// The store copies its values to new allocations, so that the allocator can free sparse pages.
     Defragment,
     /// Exports end if the memory has grown since their start.
     EndExports,
@@ -57,10 +58,11 @@ impl MemoryPressure {
 
 /// Returns the stored bytes at which a node with this memory limit takes no more values.
 ///
-/// Peers' writes can take a store beyond its own limit. The last mark alone would then leave too
-/// little to send, persist or load the large values that the store has.
+/// Peers' writes can take a store beyond its own limit. The threshold of `RefuseValues` alone would
+/// then leave too little memory to send, persist or load the large values that the store has.
 pub fn store_ceiling(limit: u64, store_max_bytes: u64, body_max_bytes: u64) -> u64 {
-    // A larger body than the default must not leave less than a reshard may need.
+    // The body size is capped here, so that a large setting does not push the ceiling below what a
+    // reshard may need.
     let copies = body_max_bytes.min(limit / 32) * COPIES_OF_A_VALUE;
     let ceiling = MemoryPressure::RefuseValues
         .mark(limit)
@@ -91,8 +93,8 @@ impl MemoryUse {
         }
     }
 
-    /// Returns the state after a measurement. A measure ends a hundredth of the limit below its
-    /// mark, so that it does not flap.
+    /// Returns the state after a measurement. A measure ends a hundredth of the limit below the
+    /// threshold at which it began, so that it does not flap.
     #[must_use]
     pub fn at(self, resident: u64) -> Self {
         let applies = |it: &MemoryPressure| {
@@ -110,7 +112,7 @@ impl MemoryUse {
         }
     }
 
-    /// Returns the state with the last measure in force if the store has reached its
+    /// Returns the state with `RefuseValues` in force if the store has reached its
     /// [ceiling](store_ceiling).
     #[must_use]
     pub fn with_store(mut self, store_bytes: u64, ceiling: u64) -> Self {
@@ -128,8 +130,8 @@ impl MemoryUse {
         (room / GROWTH_PER_MS).clamp(INTERVAL_MIN_MS, INTERVAL_MAX_MS)
     }
 
-    /// True if an export must end that began at these resident bytes. A node under pressure can
-    /// still be backed up, as long as that takes no further memory.
+    /// True if an export must be aborted, given the resident bytes at its start. A node under
+    /// pressure can still be backed up, as long as that takes no further memory.
     pub fn ends_export_from(self, resident_at_start: u64) -> bool {
         self.pressure >= MemoryPressure::EndExports
             && self.resident > resident_at_start + self.limit / 32

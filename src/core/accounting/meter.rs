@@ -31,7 +31,7 @@ impl JobPace {
 /// The work that a store has done, and the point at which the current step must end.
 #[derive(Debug)]
 pub struct WorkMeter {
-    /// Both count scanned entries.
+    /// `done` and `limit` are in scanned entries, of which `SCANS_PER_KEY` make one key.
     done: Cell<u64>,
     limit: Cell<u64>,
 }

@@ -16,10 +16,11 @@ use crate::core::sharding::placement::{SLOTS, Slot};
 pub(crate) enum Cleanup {
     /// A value becomes a tombstone at its deadline.
     Expire,
-    /// The tombstone of an expired value goes when the GC horizon has passed both its deadline and
-    /// its timestamp.
+    /// The tombstone of an expired value is collected when the GC horizon has passed both its
+    /// deadline and its timestamp.
     CollectExpired,
-    /// The tombstone of a DELETE or a removal goes when the GC horizon has passed its timestamp.
+    /// The tombstone of a DELETE or a removal is collected when the GC horizon has passed its
+    /// timestamp.
     CollectDeleted,
 }
 

@@ -1,8 +1,8 @@
 //! The form in which the store keeps a version's dependencies until they are stable.
 //!
-//! That takes seconds, in which a large store's allocations leave the CPU's cache. Freeing them and
-//! using their memory again would then cost a cache miss each. A short list is therefore kept
-//! inline.
+//! Becoming stable takes seconds, in which a large store's allocations leave the CPU's cache.
+//! Freeing them and using their memory again would then cost a cache miss each. A short list is
+//! therefore kept inline.
 
 use std::sync::Arc;
 
@@ -25,7 +25,8 @@ pub(crate) enum StoredDeps {
 }
 
 impl StoredDeps {
-    /// `share` returns the one allocation that all versions use for a writer.
+    /// Converts `deps`. `share` interns a writer: it returns the one allocation that all versions
+    /// use for that writer.
     pub(crate) fn new(
         deps: Arc<Dependencies>,
         mut share: impl FnMut(Writer) -> Arc<Writer>,

@@ -7,7 +7,7 @@ pub struct StoreSummary {
     pub keys: u64,
     /// The number of tombstones: of versions, and of cells that hide no part of a version.
     pub tombstones: u64,
-    /// The number of those tombstones that a DELETE or a removal has left in keys that are not
+    /// The number of `tombstones` that a DELETE or a removal has left in keys that are not
     /// evictable.
     pub deletes: u64,
     /// The number of cells, including tombstones.
@@ -26,7 +26,7 @@ pub struct StoreSummary {
     /// write ID. Replicas with the same values have the same checksum. It excludes tombstones and
     /// expiring values, because replicas remove those at different times.
     pub hash: u64,
-    /// The same checksum of the values that expire at or after the cutoff of the latest digest.
+    /// Like `hash`, for the values that expire at or after the cutoff time of the latest digest.
     pub expiring_hash: u64,
 }
 

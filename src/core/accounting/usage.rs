@@ -28,7 +28,7 @@ const LARGEST_KEYS: usize = 10;
 pub struct UsageFigures {
     /// The number of keys that exist.
     pub keys: u64,
-    /// All bytes. The following figures are parts of these, and may overlap.
+    /// All bytes of the keys. The other byte counts are parts of this figure, and may overlap.
     pub bytes: u64,
     /// The bytes of existing keys with a deadline.
     pub expiring_bytes: u64,
@@ -54,7 +54,7 @@ impl UsageFigures {
 pub struct KeySize {
     /// The key.
     pub key: String,
-    /// The bytes that it counts against the limit.
+    /// The bytes that the key counts against the store limit.
     pub bytes: u64,
 }
 
@@ -67,7 +67,7 @@ pub struct UsageTally {
     pub prefixes: BTreeMap<String, UsageFigures>,
     /// The keys without a further separator.
     pub direct: UsageFigures,
-    /// The keys of the prefixes that were folded.
+    /// The keys of the small prefixes that were dropped from `prefixes` to bound its size.
     pub other: UsageFigures,
     /// The largest keys that exist, the largest first.
     pub largest: Vec<KeySize>,
@@ -140,7 +140,8 @@ fn by_size(prefixes: BTreeMap<String, UsageFigures>) -> Vec<(String, UsageFigure
     ranked
 }
 
-/// Separators right after `prefix` end no level, so `app` and `app/` lead to the same ones.
+/// Returns the start of `key` up to and including the next separator after `prefix`. Separators
+/// right after `prefix` are skipped, so `app` and `app/` give the same results.
 fn next_level<'a>(prefix: &str, key: &'a str) -> Option<&'a str> {
     let rest = key.strip_prefix(prefix)?.trim_start_matches(SEPARATORS);
     Some(&key[..=key.len() - rest.len() + rest.find(SEPARATORS)?])

@@ -1,8 +1,9 @@
 //! The bytes that keys, values and cells count against the store limit (protocol §8).
 //!
 //! Each figure is the average memory of its structure, including the spare room of the tables that
-//! hold it. `tests/memory` compares them with a counting allocator. The slots' own tables, up to
-//! 6 MiB, are left out. A small patched key counts as packed even while it is busy.
+//! hold it. `tests/memory` compares them with a counting allocator. The slots' own tables, up to 6
+//! MiB, are left out. A small patched key counts at its packed size even while it is unpacked for
+//! use.
 
 use super::stored_deps::INLINE_ENTRIES;
 use crate::core::id::Key;
@@ -11,18 +12,19 @@ use crate::core::write::{Value, Version};
 
 /// A record, its place in the slot's hash table, and its entry in the key index.
 pub(crate) const RECORD: usize = 88;
-/// The time at which a record expires or can be collected.
+/// A record's cleanup mark: the time at which it expires or can be collected.
 pub(crate) const MARK: usize = 10;
 /// The entry for a version's dependencies, until they are pruned.
 const DEPENDENCIES: usize = 128;
-/// The allocation for dependencies that do not fit into that entry.
+/// The extra allocation for dependencies that have too many entries to be stored inline.
 const SHARED_DEPENDENCIES: usize = 48;
 /// The allocation of a clock in a key with cells, without its entries.
 pub(crate) const CLOCK: usize = 32;
 pub(crate) const CLOCK_ENTRY: usize = 48;
 /// The version and the first TTL override of a key with cells, and its entry in the slot.
 pub(crate) const KEY_CELLS: usize = 256;
-/// A further TTL override, which also moves the first one to the heap.
+/// Each TTL override beyond a key's first. It counts twice, because the second override also moves
+/// the first to the heap.
 pub(crate) const TTL_OVERRIDE: usize = 2 * 96;
 /// The sums of a key with cells other than TTL overrides, and the entry of such a key in the key
 /// index.
@@ -39,9 +41,9 @@ pub(crate) const PACKED_TOTAL: usize = 18;
 pub(crate) const PACKED_SHARE: usize = 28;
 /// A key with only a string, and its entries in the slot and in the key index.
 pub(crate) const LONE_STRING: usize = 176;
-/// The TTL override of such a key, unless its latest save has written that.
+/// The TTL override of a key with only a string, unless the string's latest SET wrote it.
 pub(crate) const SEPARATE_TOUCH: usize = 32;
-/// The sums over the cells that expire together.
+/// An expiry bucket: the sums over the cells that expire together.
 pub(crate) const BUCKET: usize = 128;
 /// A cell's entry in its key.
 pub(crate) const CELL_ENTRY: usize = 48;
@@ -64,7 +66,7 @@ pub(crate) fn text(bytes: usize) -> usize {
     }
 }
 
-/// Returns the weight of a record, apart from its mark and its dependencies.
+/// Returns the weight of a record, apart from its cleanup mark and its dependencies.
 pub(crate) fn record(key: &Key, value: Option<&Value>) -> usize {
     RECORD + text(key.as_bytes().len()) + value.map_or(0, |it| allocation(it.size()))
 }
@@ -86,12 +88,12 @@ pub fn version_weight(key: &Key, version: &Version) -> usize {
         + usize::from(!deps.is_empty()) * dependencies(deps.clock.len())
 }
 
-/// Returns the most that a PUT adds to a store, if its dependencies have this many entries.
+/// Returns the most bytes that a PUT adds to a store, if its dependencies have this many entries.
 pub fn put_weight_max(key: &Key, value: &Value, dependency_entries: usize) -> usize {
     record(key, Some(value)) + MARK + dependencies(dependency_entries)
 }
 
-/// Returns the most that the tombstone of a key without a record adds.
+/// Returns the most bytes that a tombstone adds to a store that has no record of its key.
 pub(crate) fn tombstone_max(key: &Key) -> usize {
     record(key, None) + MARK + DEPENDENCIES + SHARED_DEPENDENCIES
 }

@@ -31,7 +31,8 @@ pub(super) struct Collection<'a> {
 /// A part that exists, with its stored label.
 type FoundPart<'a> = (Cow<'a, str>, PartState<'a>);
 
-/// Adds the version's part to the cells of its label.
+/// Combines the cells of one label with the version's field or member of that label, which counts
+/// unless a cell overrides it.
 fn with_original<'a>(
     state: PartState<'a>,
     original: impl FnOnce() -> Option<PartRef<'a>>,
@@ -101,8 +102,8 @@ impl<'a> Collection<'a> {
         buckets.filter(move |it| it.key.value_type == self.value_type)
     }
 
-    /// Returns the part that the port means by `label`. An HTTP client may have spelled it
-    /// differently.
+    /// Returns the part with the Redis port's `label`. If an HTTP client has written the part, its
+    /// leading `$` may be stored unescaped, so that spelling is tried too.
     pub(super) fn find(self, label: &str) -> Option<MergedPart<'a>> {
         merged(self.find_state(label)?)
     }
@@ -128,8 +129,8 @@ impl<'a> Collection<'a> {
         })
     }
 
-    /// Iterates in order over the labels beyond `label`. Yields `None` for one without a live part,
-    /// so that the caller can bound its work.
+    /// Iterates in order over the labels beyond `label`. Yields `None` for a label without a live
+    /// part, so that the caller can bound its work.
     pub(super) fn after(
         self,
         label: Option<&'a str>,
@@ -174,7 +175,8 @@ impl<'a> Collection<'a> {
         })
     }
 
-    /// Returns the part at a random place, which may have none. All parts are equally likely.
+    /// Returns the part at the position that `random` selects, or `None` if no live part is there.
+    /// All parts are equally likely.
     pub(super) fn part_at(self, random: usize) -> Option<MergedPart<'a>> {
         let in_cells = self.cells.map_or(0, |it| it.parts.cells().len());
         let place = random.checked_rem(in_cells + self.version.map_or(0, VersionParts::len))?;
@@ -199,7 +201,8 @@ impl<'a> Collection<'a> {
         Some(cells.nth(random.checked_rem(cells.len())?)?.label())
     }
 
-    /// Sorts the members of the version, of which the port writes only a few.
+    /// Returns all members or elements in order. The version's members are sorted on each call, but
+    /// the Redis port puts only a few into a version.
     pub(super) fn ranking(self) -> Ranking<'a> {
         let mut originals = ScoreList::default();
         for (score, label) in self.scores_of_version() {

@@ -1,8 +1,32 @@
 //! Counters: the sum of the version, the increments with an ID, and each writer's totals.
 //!
-//! This is a CRDT in the manner of a PN-counter. Each writer changes only its own total, so two
-//! replicas merge by keeping each writer's later total, and no concurrent increment is lost. Unlike
-//! in a PN-counter, a total is one signed number, and its write ID decides which is later.
+//! This is a CRDT in the manner of a PN-counter (Shapiro, Preguiça, Baquero and Zawirski, 2011). A
+//! *total* is a cell with the running sum of one writer's increments. Each writer changes only its
+//! own totals, so two replicas merge by keeping the later copy of each total, and no increment
+//! overwrites a concurrent one. Unlike in a PN-counter, a total is one signed number, and its write
+//! ID decides which copy is later. An increment with a client's ID has a cell of its own, so that a
+//! retry counts once.
+//!
+//! In this example, A:2 is the write of replica A with timestamp 2. A total is named after its
+//! first increment.
+//!
+//! ```text
+//! event                  totals at A        totals at B        counter at A, at B
+//! both have a PUT of 10  none               none               10, 10
+//! A adds 5, as A:2       A:2 = 5            none               15, 10
+//! B adds 3, as B:3       A:2 = 5            B:3 = 3            15, 13
+//! B receives A:2         A:2 = 5            A:2 = 5, B:3 = 3   15, 18
+//! A adds -1, as A:4      A:2 = 4            A:2 = 5, B:3 = 3   14, 18
+//! both receive the rest  A:2 = 4, B:3 = 3   A:2 = 4, B:3 = 3   17, 17
+//! ```
+//!
+//! In the last row, B replaces 5 with 4, because A:4 is later than A:2. Receiving either write
+//! again changes nothing. `KeyCells::apply` does this merge, and `Counter::sum` adds up the cells.
+//!
+//! A PUT or DELETE erases each total that began before it, even with increments that came later. To
+//! limit that loss, a writer keeps starting new totals while another replica is silent, and later
+//! *folds* them into one (protocol §22). `adding` and `number` handle the increments of Redis
+//! fields, scores and fractions, whose per-writer totals are called *shares*.
 
 pub(super) mod adding;
 pub(super) mod number;
@@ -18,11 +42,14 @@ use crate::core::write::incarnation::{Basis, Incarnation, IncarnationTag};
 use crate::core::write::patch::{PatchError, ReservedId};
 use crate::core::write::plan::{Fold, PatchPlan, PlannedIncarnation, RunningTotal};
 
+/// The live parts of a key, read as a counter.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Counter<'a>(pub(super) LiveParts<'a>);
 
 /// Reads.
 impl<'a> Counter<'a> {
+    /// Returns the counter's value: the version or the initial value, plus all live totals and
+    /// increments.
     pub(super) fn sum(self) -> i128 {
         let start = match self.0.version() {
             // The version takes the place of the initial value.
@@ -37,7 +64,8 @@ impl<'a> Counter<'a> {
         )
     }
 
-    /// Returns the latest of the incarnations' initial values.
+    /// Returns the amount of the `$initial` increment. If several incarnations have one, the latest
+    /// write wins.
     pub(super) fn initial(self) -> Option<i128> {
         self.initials()
             .max_by_key(|it| it.id())
@@ -103,7 +131,8 @@ impl<'a> Counter<'a> {
         Ok(())
     }
 
-    /// Chooses the total that an increment without an ID continues, and those that it folds.
+    /// Chooses the total that an increment without an ID adds to, and the writer's old totals that
+    /// the same write folds into one.
     fn plan_total(self, query: PatchQuery, counter: i128, plan: &mut PatchPlan) {
         let PatchQuery { context, now, .. } = query;
         let totals = self.open_totals(query, plan);
@@ -115,7 +144,8 @@ impl<'a> Counter<'a> {
             tag.basis.clone_from(&own.basis);
         }
         let mut latest = (newest.first_id(), newest.amount());
-        // No version can come between totals that began at or below the horizon.
+        // Totals that began at or below the GC horizon are safe to fold: no PUT or DELETE can still
+        // arrive that would erase only some of them.
         let unstable = totals.partition_point(|it| it.first_id().timestamp > context.gc_horizon);
         if let [later @ .., earliest] = &totals[unstable..]
             && !later.is_empty()
@@ -131,7 +161,8 @@ impl<'a> Counter<'a> {
             }
             plan.fold = Some(Box::new(fold));
         }
-        // A reset that the replica lacks would erase this increment with an older total.
+        // A PUT or DELETE that this replica has not received yet would erase an older total, and
+        // this increment with it. Only a recent total is therefore continued.
         let window_start = |ms| Timestamp::from_ms(now.ms().saturating_sub(ms));
         let closed_upto = (context.window_ms.map(window_start).unwrap_or_default())
             .max(query.options.waived_upto);

@@ -1,15 +1,15 @@
-//! Decides which cells of a key can be collected, and when (protocol §22).
+//! Decides which cells of a key can be garbage-collected, and when (protocol §22).
 //!
-//! - The parts of an incarnation go together, once all have expired. Otherwise a late touch would
-//!   restore some of them, and different ones at each replica. In a large key, that takes several
-//!   steps.
-//! - The version's incarnation includes the cells that expire with it. They would otherwise return
-//!   under their own deadlines.
-//! - A cell stays while it may hide a field or member of the version. A touch can restore a removed
-//!   value, so no cell goes before a removed version does.
-//! - A TTL override goes after the last part of its incarnation.
-//! - An expired string or version that does not give the key's value goes alone. The one that does
-//!   takes all others with it, or they would return.
+//! - The parts of an incarnation are collected together, once all have expired. Otherwise a late
+//!   touch would restore some of them, and different ones at each replica. In a large key, the
+//!   collection takes several steps.
+//! - The version's incarnation includes the cells that expire with it. They would otherwise
+//!   reappear under their own deadlines.
+//! - A cell stays while it may hide a field or member of the version. A touch can restore an
+//!   expired value, so no cell is collected before an expired version is.
+//! - A TTL override is collected after the last part of its incarnation.
+//! - An expired string or version that does not give the key's value is collected alone. The one
+//!   that gives the value takes all others with it, or they would reappear.
 
 use super::incarnations::{DeadlineSource, Incarnations};
 use super::parts::Parts;
@@ -28,13 +28,14 @@ use crate::core::write::incarnation::Incarnation;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Garbage {
     /// The version or the string that gives the key's value, if there is one. The cells that expire
-    /// with it go too, and so do all other strings and a PUT that it has outvoted.
+    /// with it are collected too, and so are all other strings and a PUT over which it has won.
     Value,
-    /// The version while a string of another incarnation leads, and the cells that require it.
+    /// The version, while a string of another incarnation gives the key's value. The cells whose
+    /// `if-exists` relied on the version are collected with it.
     OutvotedVersion,
     /// The expired cells of an incarnation.
     Incarnation(Incarnation),
-    /// A tombstone, an unused TTL override, or a string that does not lead.
+    /// A tombstone, an unused TTL override, or a string that does not give the key's value.
     Cell(CellName),
 }
 
@@ -76,8 +77,9 @@ impl<'a> KeyGarbage<'a> {
         self.times_where(|_| true)
     }
 
-    /// Returns the garbage of one kind that is due by `upto` and that `includes` selects as in
-    /// [`Self::first_collection`], with its times. It lists at most `count_max` of each sort.
+    /// Returns the garbage of one kind that can be collected by `upto`, each item with its due
+    /// time. `includes` filters as in [`Self::first_collection`]. The list has at most `count_max`
+    /// each of ended strings, incarnations, TTL overrides and tombstones.
     pub(crate) fn due(
         self,
         cleanup: Cleanup,
@@ -140,7 +142,7 @@ impl<'a> KeyGarbage<'a> {
     /// Returns the start of the version or incarnation that `garbage` ends, if it ends one.
     fn began(self, garbage: &Garbage) -> Option<Timestamp> {
         match garbage {
-            // A member that is away may have touched any of the incarnations, so the oldest counts.
+            // A node that is away may have touched any of the incarnations, so the oldest counts.
             Garbage::Value => {
                 let version = self
                     .incarnations
@@ -158,7 +160,8 @@ impl<'a> KeyGarbage<'a> {
         }
     }
 
-    /// True if the key's version goes with `garbage`. No string takes a DELETE's tombstone along.
+    /// True if collecting `garbage` also removes the key's version. The tombstone of a DELETE is
+    /// never collected together with a string.
     pub(crate) fn includes_version(self, garbage: &Garbage) -> bool {
         match garbage {
             Garbage::Value => {
@@ -171,8 +174,8 @@ impl<'a> KeyGarbage<'a> {
     }
 
     /// Like [`Self::collection_times`], for the garbage of one kind whose [start](Self::began)
-    /// satisfies `includes`. Tombstones and TTL overrides have none. The condition must change at
-    /// most once as the time grows.
+    /// satisfies `includes`. Tombstones and TTL overrides have no start, and are tested as `None`.
+    /// The condition must change at most once as the time grows.
     pub(crate) fn first_collection(
         self,
         cleanup: Cleanup,
@@ -374,8 +377,8 @@ impl<'a> KeyGarbage<'a> {
                 && self.incarnations.version_incarnation().is_some()
     }
 
-    /// Returns the whole values that have ended or do not lead, each with its kind of collection
-    /// and the time from which that is possible.
+    /// Returns the version and the strings that have ended or do not give the key's value, each
+    /// with its kind of cleanup and the time from which it can be collected.
     fn ended_values(self) -> impl Iterator<Item = (Cleanup, Timestamp, Garbage)> {
         self.outvoted_strings()
             .chain(self.ended_value())

@@ -1,11 +1,17 @@
 //! Decides which incarnation gives a key its whole value, and when each part of the key expires.
 //!
-//! That value is the version's, unless one of the [`Strings`] leads. For the parts, the leading
-//! string then takes the version's place.
+//! An *incarnation* is the parts of a key that share one deadline. A PUT begins one, and so does a
+//! patch or a Redis SET that creates the key. Concurrent creations leave a key with several.
 //!
-//! A TTL override overrides the deadline of its incarnation. It extends the version only if it has
-//! a copy of the value, and reads then use that copy. Replicas thus agree whether or not they had
-//! removed the version's own value when the TTL override arrived.
+//! The whole value is the version's, unless one of the [`Strings`] *leads*, that is, has the latest
+//! save or touch. For the parts, the leading string then takes the version's place.
+//!
+//! A *TTL override* replaces the deadline of its incarnation, like a last-writer-wins register. It
+//! extends the version only if it has a copy of the value, and reads then use that copy. Replicas
+//! thus agree whether or not they had removed the version's own value when the override arrived.
+//!
+//! Start with `Incarnations::value` and `Incarnations::deadline_of`. The modules `strings` and
+//! `ttl_overrides` hold the two kinds of cell.
 
 pub(super) mod strings;
 pub(super) mod ttl_overrides;
@@ -44,7 +50,8 @@ impl OwnVersion {
     }
 }
 
-/// The state of the version or the leading string under its TTL override.
+/// The deadline of the version or the leading string, after any TTL override, and whether its value
+/// is still stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct ValueLifetime {
     /// Zero without a version and for a DELETE, and [`Timestamp::MAX`] if there is no deadline.
@@ -148,7 +155,8 @@ impl Incarnations {
         self.ttl_overrides.set_used(incarnation, is_used);
     }
 
-    /// Frees the value that a rewrite has replaced, and finds the leader.
+    /// Frees the version's value if a rewrite (a string cell) has replaced it, and determines which
+    /// string leads.
     fn review_strings(&mut self) {
         let Some(mut strings) = self.strings.take().filter(|it| it.len() > 0) else {
             return;
@@ -167,7 +175,8 @@ impl Incarnations {
 
     /// Stores the TTL override in `cell`, in place of any other of this incarnation.
     fn set_ttl_override(&mut self, incarnation: Incarnation, cell: &Cell) {
-        // All copies are equal, so one buffer serves for them.
+        // All copies of a version's value are equal, so the override reuses the buffer that the key
+        // already has.
         let present = self
             .version_value()
             .filter(|_| self.version_incarnation() == Some(incarnation));
@@ -186,8 +195,9 @@ impl Incarnations {
         self.ttl_overrides.set(ttl_override);
     }
 
-    /// Removes the version's value and each copy, if its own deadline is at most `upto`. A value
-    /// whose TTL override has ended earlier stays, because a later TTL override may lack a copy.
+    /// Removes the version's value and each TTL override's copy of it, if its own deadline is at
+    /// most `upto`. A value whose TTL override has ended earlier stays, because a later TTL
+    /// override may lack a copy.
     pub(super) fn expire(&mut self, upto: Timestamp) {
         let is_due = |deadline| deadline <= upto && deadline < Timestamp::MAX;
         if let Some(version) = self.version.as_mut().filter(|it| is_due(it.deadline)) {
@@ -244,7 +254,8 @@ impl Incarnations {
         self.ttl_overrides.get(incarnation)
     }
 
-    /// Returns the TTL override that overrides the version's deadline and value.
+    /// Returns the TTL override that sets the version's deadline and value. An override that never
+    /// had a copy of the value does not count.
     fn version_ttl_override(&self) -> Option<&TtlOverride> {
         let ttl_override = self.ttl_override(self.version_incarnation()?);
         ttl_override.filter(|it| !matches!(it.copy, ValueCopy::Missing))
@@ -257,7 +268,7 @@ impl Incarnations {
             .or_else(|| self.version_incarnation())
     }
 
-    /// Returns the write of [`Incarnations::value`].
+    /// Returns the ID of the write that has set [`Incarnations::value`].
     pub(super) fn value_id(&self) -> Option<WriteId> {
         self.leader()
             .map(|it| it.cell.id)
@@ -319,7 +330,8 @@ impl Incarnations {
         }
     }
 
-    /// Returns the value and the deadline for the record of a PUT. Without a value, it is expired.
+    /// Returns the value and the deadline that the store's record of the key shows, or `None`
+    /// unless the version is a PUT. A missing value means that it has expired.
     pub(super) fn record_content(&self) -> Option<(Option<&Value>, Timestamp)> {
         self.version_incarnation()
             .map(|_| (self.value(), self.term().deadline))
@@ -366,12 +378,13 @@ impl Incarnations {
         }
     }
 
-    /// Returns the memory of the further TTL overrides and of the strings, without any value.
+    /// Returns the memory of the strings, and of the TTL overrides if there are several. Values are
+    /// left out.
     pub(super) fn structure_weight(&self) -> usize {
         self.ttl_overrides.weight() + self.strings.as_deref().map_or(0, Strings::weight)
     }
 
-    /// Returns the memory of the values that the version's record lacks.
+    /// Returns the memory of the values, except the one that the store's record of the key counts.
     pub(super) fn value_weight(&self) -> usize {
         let weight = |value: &Value| weights::allocation(value.size());
         let own = self.version.as_ref().and_then(|it| it.value.get());
@@ -413,7 +426,7 @@ impl Incarnations {
         self.strings.as_ref()?.leader()
     }
 
-    /// True if a string leads whose incarnation is not the version's.
+    /// True if a string from another incarnation than the version's gives the key its value.
     pub(super) fn is_version_outvoted(&self) -> bool {
         self.leader()
             .is_some_and(|it| matches!(it.cell.name, CellName::String(_)))
@@ -424,8 +437,8 @@ impl Incarnations {
         self.leader().is_some() || self.value().is_some_and(Value::is_raw)
     }
 
-    /// Returns the string and its TTL override, if there is nothing else but a version that it
-    /// rewrites.
+    /// Returns the string and its TTL override, if the key has no other string or TTL override, and
+    /// no version except one whose value the string replaces.
     pub(super) fn lone_string(&self) -> Option<(&WinningString, Option<&TtlOverride>)> {
         let leader = self.leader()?;
         let ttl_override = self

@@ -1,4 +1,6 @@
 //! A key as the Redis port sees it at one time.
+//!
+//! `answering` answers queries from a [`KeyView`], and `editing` turns an edit into a write.
 
 pub(super) mod answering;
 pub(super) mod editing;
@@ -23,11 +25,12 @@ use crate::core::write::cell::{NameRef, ValueType};
 use crate::core::write::element::ElementKind;
 use crate::core::write::patch::WHOLE_BYTES_MAX;
 
-/// A key that exists. An owned view is a snapshot, which shares its parts with the store.
+/// A read-only view of a key that exists. An owned view is a snapshot, which shares its parts with
+/// the store.
 #[derive(Debug, Clone)]
 pub struct KeyView<'a> {
     value_type: ValueType,
-    /// A string has neither `version` nor `cells`.
+    /// The value, if the key is a string. `version` and `cells` are then `None`.
     string: Option<Value>,
     version: Option<VersionParts>,
     cells: Option<Cow<'a, KeyCells>>,
@@ -43,7 +46,8 @@ impl<'a> KeyView<'a> {
         Self::of_version(value, until, now, |it| PartRanges::of(it).into())
     }
 
-    /// Like [`KeyView::of`]. `index` may have the places of the value's parts in a cache.
+    /// Like [`KeyView::of`]. `index` returns the byte ranges of the value's parts, perhaps from a
+    /// cache.
     pub(crate) fn of_version(
         value: &Value,
         until: Timestamp,
@@ -119,7 +123,7 @@ impl<'a> KeyView<'a> {
         self.collection().kind()
     }
 
-    /// Returns the text that lists and watches show in place of an oversized value.
+    /// Returns the text that key listings and watches show in place of an oversized value.
     pub(crate) fn summary(&self) -> Value {
         let kind = self.kind().name();
         let parts = self.collection().len();
@@ -196,7 +200,7 @@ impl<'a> KeyView<'a> {
         .run(query)
     }
 
-    /// Returns the write that makes `edit`. `view` is `None` if the key is absent.
+    /// Returns the write that carries out `edit`. `view` is `None` if the key is absent.
     ///
     /// # Errors
     /// The outcome, if nothing must be written.
@@ -210,7 +214,8 @@ impl<'a> KeyView<'a> {
     }
 }
 
-/// True if a string or a box gives the value, or patches have made a box.
+/// True if the key's value is a string, or a box (the JSON object that wraps a string). Patches
+/// alone can also form a box.
 fn may_be_string(cells: &KeyCells, now: Timestamp) -> bool {
     if let Some(value) = cells.incarnations.value_at(now) {
         return value.is_string() || cells.incarnations.has_string_value();

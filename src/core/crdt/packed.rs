@@ -1,8 +1,8 @@
-//! The cells of a small key at rest (ADR 37).
+//! The packed form in which the store keeps the cells of a small, idle key (ADR 37).
 //!
 //! The parts lie in one buffer, without the sums that follow from them. The incarnations and the
-//! clocks stay outside, because the former share the version's value and pruning changes the
-//! latter.
+//! clocks stay outside, because the incarnations share the version's value, and pruning changes the
+//! clocks.
 //!
 //! Invariant: unpacking gives back exactly the state that was packed.
 
@@ -17,6 +17,7 @@ use crate::core::clock::watermark::Watermark;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::write::Content;
 
+/// A [`KeyCells`] whose parts are encoded into one buffer.
 #[derive(Debug, Clone)]
 pub(crate) struct PackedCells {
     /// `None` without a version and TTL overrides.
@@ -30,7 +31,7 @@ pub(crate) struct PackedCells {
 }
 
 impl PackedCells {
-    /// Returns `None` unless the cells [are small](KeyCells::is_small).
+    /// Packs `cells`. Returns `None` unless they have parts and [are small](KeyCells::is_small).
     pub(crate) fn of(cells: &KeyCells) -> Option<Self> {
         let parts = cells.parts.as_ref().filter(|parts| parts.is_small())?;
         let header = Header {

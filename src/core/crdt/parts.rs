@@ -1,8 +1,20 @@
-//! The fields, members and increments of one key, and the sums over them.
+//! The fields, members, elements and increments of one key, and the sums over them.
 //!
-//! Each cell counts in one place. A cell with a value counts in its bucket. A tombstone counts as
-//! garbage, unless it hides a part of the version. All methods that take the [`Incarnations`] rely
-//! on getting those by which the cells were counted.
+//! A request must not visit all cells of a large key. Each change therefore updates running sums,
+//! from which a counter's value, a collection's length and the key's hash follow. A cell *hides* a
+//! field or member of the key's version if it overwrites or removes it.
+//!
+//! Invariant: each cell counts in one place. A cell with a value counts in its *bucket*, the cells
+//! that expire together. A tombstone counts as garbage, unless it hides a part of the version. A
+//! method that takes the [`Incarnations`] must get the same state under which the cells were
+//! counted.
+//!
+//! Start with `Parts::count`, and then `live`, the view that readers get.
+//!
+//! - `cell_list` holds the cells, `buckets` their sums, and `base` the parsed version.
+//! - `sum` adds per-writer increments (shares) to a field, and `tally` indexes the results.
+//! - `ranking` orders sorted sets and lists; `overlaps` counts the fields with several copies.
+//! - `causes` is a compact set of writes, and `codec` encodes small keys.
 
 mod base;
 pub(super) mod buckets;
@@ -47,7 +59,7 @@ pub(crate) const SMALL_BYTES_MAX: usize = 3 << 10;
 pub(super) struct Hidden {
     pub(super) count: usize,
     pub(super) hash: u64,
-    /// Their size in the version's text.
+    /// The bytes that the overridden fields or members take in the version's JSON text.
     pub(super) bytes: usize,
 }
 
@@ -55,7 +67,7 @@ pub(super) struct Hidden {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Tombstones {
     pub(super) count: usize,
-    /// The number of those that a removal has left.
+    /// The number of tombstones that a removal has left, as opposed to an expiry.
     pub(super) removals: usize,
     pub(super) weight: usize,
     /// For each kind of tombstone, a time at or before that of the first collection.
@@ -73,12 +85,13 @@ impl Default for Tombstones {
     }
 }
 
-/// The deadlines of the version under which every cell keeps its [`DeadlineSource`].
+/// The range in which the version's deadline can move without changing any cell's
+/// [`DeadlineSource`]. A deadline outside it forces a recount.
 #[derive(Debug, Clone, Copy)]
 struct RulerBounds {
-    /// No cell that follows the version by its date is dated later.
+    /// An upper bound on the first timestamps of the cells whose source is `VersionByDate`.
     above: Timestamp,
-    /// No other tagged cell is dated earlier.
+    /// A lower bound on the first timestamps of the tagged cells whose source is `Incarnation`.
     upto: Timestamp,
 }
 
@@ -91,7 +104,7 @@ impl Default for RulerBounds {
     }
 }
 
-/// The cells of a key that are no TTL overrides.
+/// All cells of a key except its TTL overrides and strings, with running sums over them.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Parts {
     base: Base,
@@ -109,7 +122,8 @@ pub(super) struct Parts {
     cell_weight: usize,
     /// The latest deadline of a cell that a node of protocol 8 has turned into a tombstone.
     expired_upto: Timestamp,
-    /// The patches that were applied. They outlast overwritten cells.
+    /// The write IDs of the patches that were applied, even if their cells have been overwritten
+    /// since.
     pub(super) writes: Causes,
     pub(super) newest: Option<WriteId>,
     /// The last name that the collection of a large key has examined.
@@ -122,7 +136,8 @@ fn adjust(sum: &mut usize, part: usize, is_added: bool) {
 
 /// Changes.
 impl Parts {
-    /// Returns no cells over the version. Takes time in proportion to the size of its value.
+    /// Returns empty parts on top of the key's version. Takes time in proportion to the size of the
+    /// version's value.
     pub(super) fn over(incarnations: &Incarnations) -> Self {
         Self {
             base: Base::of(incarnations),
@@ -130,7 +145,7 @@ impl Parts {
         }
     }
 
-    /// Stores a cell in place of any with its name, and returns that one.
+    /// Stores a cell in place of any with its name, and returns the replaced cell.
     pub(super) fn insert(
         &mut self,
         cell: StoredCell,
@@ -228,8 +243,8 @@ impl Parts {
         }
     }
 
-    /// Returns the cells that the version of `incarnations` does not erase, counted again. Takes
-    /// time in proportion to their number.
+    /// Returns the cells that the version of `incarnations` does not erase, with all sums
+    /// recomputed. Takes time in proportion to their number.
     pub(super) fn recounted(&self, incarnations: &Incarnations) -> Self {
         let mut new = Self::over(incarnations);
         let erased_before = incarnations
@@ -255,7 +270,7 @@ impl Parts {
 
     /// Adapts the sums to a new TTL override of the `overridden` incarnation, or to the removal of
     /// a value. `before` is the version's earlier state. Returns the earliest time at which a
-    /// reader can tell.
+    /// reader sees a difference.
     pub(super) fn follow(
         &mut self,
         before: ValueLifetime,
@@ -266,9 +281,11 @@ impl Parts {
         let RulerBounds { above, upto } = self.bounds;
         let keeps_rulers =
             term.deadline == before.deadline || above < term.deadline && term.deadline <= upto;
-        // The cells that have ended with a removed value are told by its deadline.
+        // The cells that expired with a removed value are recognized by that value's deadline, so
+        // they need a recount if the deadline changes.
         let keeps_base = term == before || term.has_value && before.has_value;
-        // A large key keeps the base of a removed value. No cell goes before that version does.
+        // To avoid a recount, a large key keeps the `Base` of a value that has expired. That is
+        // safe, because no cell is collected before the expired version is.
         let outlasts_value =
             self.is_large() && term.is_removed() && term.deadline == before.deadline;
         if !(keeps_rulers && keeps_base || outlasts_value) {
@@ -356,7 +373,7 @@ impl Parts {
     }
 }
 
-/// The upkeep of the tally.
+/// The upkeep of the tally, the index of the fields that have shares.
 impl Parts {
     fn note_share(&mut self, cell: &StoredCell) {
         if let NameRef::Field(label, FieldCopy::Share(_)) = cell.name() {
@@ -364,7 +381,8 @@ impl Parts {
         }
     }
 
-    /// Makes the tally ahead of the first share that is live at `now`, while that is quick.
+    /// Builds the tally before the first share that is live at `now` is stored. Without live
+    /// shares, building it is quick.
     fn prepare_tally(&mut self, now: Timestamp, incarnations: &Incarnations) {
         if !self.buckets.live_at(now).any(has_field_shares) {
             let old = self.swap_tally(None);
@@ -376,7 +394,7 @@ impl Parts {
         }
     }
 
-    /// Makes the tally follow a change of the cell `name`.
+    /// Runs `change`, which changes the cell `name`, and updates the tally to match.
     fn with_tally<T>(
         &mut self,
         name: NameRef<'_>,
@@ -446,7 +464,7 @@ impl Parts {
             && self.bytes + self.base.weight() + bytes <= SMALL_BYTES_MAX
     }
 
-    /// Writes all but the sums and `writes`.
+    /// Encodes the parts, except for `writes` and for the sums, which unpacking recomputes.
     pub(super) fn pack(&self, packer: &mut Packer) {
         self.base.pack(packer);
         packer.put(&self.cells.len());
@@ -468,7 +486,7 @@ impl Parts {
         };
         for _ in 0..unpacker.take::<usize>() {
             let cell = unpacker.take_cell();
-            // The first reader makes the tally of so small a key.
+            // A packed key is small, so building its tally is left to the first reader.
             parts.note_share(&cell);
             parts.store_in_buckets(cell, incarnations);
         }
@@ -488,7 +506,7 @@ impl Parts {
         self.writes.weight() + self.base.weight() + self.packed_cells_weight()
     }
 
-    /// Returns the packed weight of cells that have this weight in the working form.
+    /// Estimates the memory, once packed, of cells that take `weight` bytes unpacked.
     pub(super) fn packed_share(&self, weight: u64) -> u64 {
         weight * self.packed_cells_weight() as u64 / self.cell_weight.max(1) as u64
     }
@@ -517,7 +535,7 @@ impl Parts {
         &self.buckets
     }
 
-    /// True if a visit of all cells would exceed a step.
+    /// True if the key has more cells than one step of the store may visit.
     pub(super) fn is_large(&self) -> bool {
         self.cells.len() > PARTS_PER_STEP
     }
@@ -549,8 +567,8 @@ impl Parts {
         }
     }
 
-    /// Counts the overlaps among `buckets`, and with the version if it `has_version`. Takes time in
-    /// proportion to the fields outside the largest bucket.
+    /// Counts the fields that have a copy in more than one of `buckets`, or also in the version if
+    /// `has_version` is true. Takes time in proportion to the fields outside the largest bucket.
     fn find_overlaps(
         &self,
         mut buckets: Vec<&ExpiryBucket>,
@@ -560,7 +578,8 @@ impl Parts {
         buckets.retain(|it| it.key.value_type == ValueType::Object && it.sums.plain() > 0);
         buckets.sort_unstable_by_key(|it| it.sums.plain());
         let all = IncarnationFilter::of(buckets.iter().map(|it| it.key.incarnation));
-        // Such a bucket shares fields only with other buckets, where the search finds them.
+        // The largest bucket needs no scan if each of its duplicate fields must also be in another
+        // bucket, whose scan finds the field.
         buckets
             .pop_if(|it| it.sums.copies == 0 || it.sums.copies == it.sums.plain() && !has_version);
         let mut labels = BTreeSet::new();
@@ -579,8 +598,8 @@ impl Parts {
         overlaps
     }
 
-    /// Returns the holders of the field `label`, among the version and the incarnations that pass
-    /// `filter`.
+    /// Returns the places that have a copy of the field `label`: the version, and the buckets whose
+    /// incarnations pass `filter`.
     fn holders(
         &self,
         label: &[u8],
@@ -665,7 +684,7 @@ impl Parts {
             .effective(None, None, IncarnationFilter::ALL, &self.base)
     }
 
-    /// Returns the memory of all that this value owns.
+    /// Returns the memory of the cells, their sums and their indexes.
     pub(super) fn weight(&self) -> usize {
         let tally = self.tally().map_or(0, |it| {
             size_of::<TallySlot>() + usize::from(it.has_scores) * self.cells.len() * weights::RANK

@@ -1,5 +1,5 @@
-//! Decides whether a key takes a patch, and on which incarnation, deadline and total the patch
-//! builds.
+//! Decides whether a key accepts a patch, and on which incarnation, deadline and counter total the
+//! patch builds.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -29,7 +29,7 @@ use crate::core::write::{Value, Write, boxes};
 /// node of protocol 8 takes no larger page in a repair.
 const UNTAGGED_KEY_BYTES_MAX: usize = 2 * KEY_BYTES_MAX;
 
-/// The check of one patch, touch or save against its key.
+/// Checks one patch, touch or save (a Redis SET) against its key, and makes its [`PatchPlan`].
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Planner<'a> {
     key: &'a Key,
@@ -87,7 +87,8 @@ impl<'a> Planner<'a> {
         self.with_room(plan, room)
     }
 
-    /// Like [`Planner::plan`], for a touch. Without a new deadline, it repeats the present one.
+    /// Like [`Planner::plan`], for a touch. A touch that names no deadline writes the current one
+    /// again.
     pub(crate) fn plan_touch(&self) -> (PatchPlan, usize) {
         let mut plan = self.begin();
         if self.query.options.expire.is_none() {
@@ -96,7 +97,7 @@ impl<'a> Planner<'a> {
         self.with_room(plan, 0)
     }
 
-    /// Like [`Planner::plan`], for an increment by a share.
+    /// Like [`Planner::plan`], for an increment that adds to a share, such as HINCRBY.
     pub(crate) fn plan_addition(&self, addition: CheckedAddition) -> (PatchPlan, usize) {
         let mut plan = self.begin();
         if addition.label.is_some() {
@@ -116,9 +117,9 @@ impl<'a> Planner<'a> {
             .map_or_else(|| Cow::Owned(Parts::over(self.incarnations)), Cow::Borrowed)
     }
 
-    /// Makes the refill of an emptied collection take its unexpired incarnation again, with no
-    /// deadline but that of its own expiry. In an outage, a tag would otherwise keep one TTL
-    /// override for each of its invalidations.
+    /// Makes a write that refills an emptied collection join the collection's unexpired
+    /// incarnation, with no deadline unless the write sets one (ADR 59). In an outage, the set of a
+    /// cache tag would otherwise keep one TTL override for each time that it was emptied.
     fn rejoin_incarnation(&self, plan: &mut PatchPlan) {
         let ttl_overrides = self.incarnations.ttl_overrides();
         if plan.incarnation == PlannedIncarnation::New
@@ -138,8 +139,9 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Gives a new incarnation the TTL override that a touch behind the write would give it
-    /// (ADR 64). A full store then needs no room for the key's next expiry.
+    /// If a write creates a Redis key and sets its expiry, gives the new incarnation a TTL
+    /// override, as a separate EXPIRE would (ADR 64). The key's next EXPIRE then needs no room in a
+    /// full store.
     fn ttl_override_new_incarnation(&self, plan: &mut PatchPlan) {
         plan.ttl_overrides_new_incarnation = plan.incarnation == PlannedIncarnation::New
             && self.query.options.expire.is_some()
@@ -153,8 +155,8 @@ impl<'a> Planner<'a> {
         (plan, room + key)
     }
 
-    /// Returns the plan, and the most that its write adds to the store or takes on its way there.
-    /// If the request requires the key, the key must exist.
+    /// Returns the plan, and the most bytes that its write adds to the store or takes on its way
+    /// there. If the request has `if-exists`, the caller must have checked that the key exists.
     pub(crate) fn plan(&self) -> Result<(PatchPlan, usize), PatchError> {
         let now = self.query.now;
         let Some(patch) = self.query.patch else {
@@ -164,7 +166,8 @@ impl<'a> Planner<'a> {
             && self.incarnations.value_at(now).is_some()
             && let Some((string, _)) = &self.cells.value_at(now)
         {
-            // The client may know the box by the name that it had before its rewrite.
+            // HTTP shows a string in a box, a JSON object with one field. The client may still use
+            // the name that this field had before a SET replaced the value.
             let is_renamed =
                 self.incarnations.leader().is_some() && !self.incarnations.is_version_outvoted();
             return Ok(self.plan_string(patch_box(string, patch, is_renamed)?));
@@ -192,7 +195,8 @@ impl<'a> Planner<'a> {
         if let (None, [share]) = (self.query.patch, &*plan.shares) {
             return matches!(share, PlannedShare::Continue(..));
         }
-        // A full store must log no active user out. A string grows at most by one TTL override.
+        // A full store must still accept the saves and touches of a session, or it would log an
+        // active user out. Unless its value grows, a string gains at most one TTL override.
         if self
             .incarnations
             .leader()
@@ -234,7 +238,7 @@ impl<'a> Planner<'a> {
     fn plan_incarnation(&self, lead: Option<Lead>, plan: &mut PatchPlan) {
         let query = self.query;
         let PatchQuery { now, options, .. } = query;
-        // Every write follows the earlier ones of its writer.
+        // A write implicitly depends on its writer's earlier writes, so these need no entry.
         let mut add_cause = |id: WriteId| {
             if id.writer != query.context.writer && id.timestamp > query.context.gc_horizon {
                 plan.causes.push(id);
@@ -265,7 +269,8 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Returns the incarnations with a live part, in order. That of a live version has its value.
+    /// Returns the incarnations with a live part, in order. The incarnation of a live version comes
+    /// with the version's value.
     fn live_incarnations(&self, now: Timestamp) -> Vec<(Incarnation, Option<Value>)> {
         if let Some(leader) = self
             .incarnations
@@ -295,7 +300,8 @@ impl<'a> Planner<'a> {
     /// `incarnation`.
     fn basis_among_cells(&self, incarnation: Incarnation, now: Timestamp) -> Basis {
         let parts = self.cells.live_parts(now);
-        // The first cell of the incarnation may lie behind a million of another.
+        // In a large key, the incarnation's first cell may lie behind a million cells of another,
+        // so the few templates are searched first.
         let large = parts.iter().filter(|it| it.parts.is_large());
         let mut tags = large.flat_map(|it| it.parts.cells().templates().latest_tags());
         let is_live = |basis: &Basis| {
@@ -317,7 +323,7 @@ impl<'a> Planner<'a> {
         live: LiveParts,
         plan: &mut PatchPlan,
     ) -> Result<(), PatchError> {
-        // The port reads a collection in parts, so only the store limits its size.
+        // The Redis port reads a collection in parts, so only the store's limit bounds its size.
         let is_collection = self.query.context.has_strings && is_redis_key(self.key);
         if is_collection && self.lead.is_none() && !patch.is_increment() && !patch.only_removes() {
             self.rejoin_incarnation(plan);
@@ -347,8 +353,8 @@ impl<'a> Planner<'a> {
         Ok(())
     }
 
-    /// Returns the room for `patch`. That is zero if it only removes fields or members of which
-    /// the key has a trace.
+    /// Returns the bytes to reserve for `patch`. That is zero if it only removes fields or members
+    /// that the key has in its version or as a cell, even a tombstone.
     fn room_for(&self, patch: &Patch, parts: &Parts, plan: &PatchPlan) -> usize {
         let shares = plan.shares.iter().filter_map(|it| match it {
             PlannedShare::Continue(name, _) => Some(name),
@@ -374,7 +380,7 @@ impl<'a> Planner<'a> {
         self.room_for_cells(patch.cell_count(), patch.bytes(), parts)
     }
 
-    /// Returns the room for `count` cells, which take `bytes` in a message.
+    /// Returns the bytes to reserve for `count` cells, which take `bytes` in a message.
     fn room_for_cells(&self, count: usize, bytes: usize, parts: &Parts) -> usize {
         let cells = count * (Write::CELL_WEIGHT + weights::CELL_ENTRY);
         let outgrows_packing = parts.is_small() && !parts.stays_small(count, bytes);
@@ -383,14 +389,15 @@ impl<'a> Planner<'a> {
         } else {
             0
         };
-        // The patch may be its writer's first, and add buckets, and templates for members and their
-        // tombstones.
+        // In the worst case, the patch adds its writer to both clocks of the key, and needs new
+        // buckets, and new templates for members and for their tombstones.
         let shared = 2 * (weights::CLOCK + weights::CLOCK_ENTRY + weights::BUCKET + weights::CELL);
         first + cells + bytes + shared
     }
 }
 
-/// Returns the value of a string after an HTTP client has patched the box in which it sees that.
+/// Applies an HTTP client's patch to the JSON object in which HTTP shows a string (its box), and
+/// returns the new value.
 fn patch_box(string: &Value, patch: &Patch, is_renamed: bool) -> Result<Value, PatchError> {
     let Patch::Fields(fields) = patch else {
         return Err(PatchError::WrongType);
@@ -403,7 +410,8 @@ fn patch_box(string: &Value, patch: &Patch, is_renamed: bool) -> Result<Value, P
     Ok(patched)
 }
 
-/// Returns the room for the TTL overrides of `plan`. A copy shares the version's value.
+/// Returns the bytes to reserve for the TTL overrides of `plan`. An override's copy of the value
+/// takes none, because it shares the version's buffer.
 fn room_for_ttl_overrides(plan: &PatchPlan) -> usize {
     let clock = weights::CLOCK + plan.causes.len() * weights::CLOCK_ENTRY;
     (plan.ttl_overrides.len() + usize::from(plan.ttl_overrides_new_incarnation))

@@ -11,17 +11,19 @@ use crate::core::write::patch::Patch;
 pub struct PatchContext {
     /// The replica's writer. No other may overwrite its totals.
     pub writer: Writer,
-    /// Another replica may have erased the totals that began at or below this timestamp.
+    /// Another replica may have erased the totals that began at or below this timestamp, so the
+    /// writer does not continue them.
     pub totals_ended_upto: Timestamp,
-    /// While an owner is silent, a total takes increments for only this many milliseconds.
+    /// While another replica is silent, a counter's total takes increments for only this many
+    /// milliseconds, and the writer then starts a new one. `None` sets no limit.
     pub window_ms: Option<u64>,
     /// All owners have the writes up to this timestamp.
     pub gc_horizon: Timestamp,
-    /// True from level 3 on.
+    /// True from level 3 on, where cells name their incarnation and TTL overrides exist.
     pub has_incarnations: bool,
-    /// True from level 4 on.
+    /// True from level 4 on, where string cells and Redis collections of any size exist.
     pub has_strings: bool,
-    /// True from level 5 on.
+    /// True from level 5 on, where shares, lists and streams exist.
     pub has_shares: bool,
     /// True once the writer may continue the shares of its node's earlier writers.
     pub inherits_shares: bool,

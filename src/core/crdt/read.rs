@@ -45,10 +45,10 @@ impl Detail {
     }
 }
 
-/// The part that gives a key its type and deadline.
+/// The version, string or bucket of cells that determines a key's type and deadline.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Lead {
-    /// The type of the cells, or `None` if the version or a string leads.
+    /// The type of the cells, or `None` if the version or a string determines the type.
     pub(super) cell_type: Option<ValueType>,
     pub(super) incarnation: Incarnation,
     pub(super) until: Timestamp,
@@ -66,7 +66,8 @@ impl KeyCells {
         Some(LiveParts::at(now, self.parts.as_ref()?, &self.incarnations))
     }
 
-    /// Returns the leading part at `now`, or `None` if the key is absent.
+    /// Returns what determines the key's type and deadline at `now`, or `None` if the key is
+    /// absent.
     pub(super) fn lead(&self, now: Timestamp) -> Option<Lead> {
         let until = self.incarnations.term().live_until();
         if now < until {
@@ -142,7 +143,7 @@ impl KeyCells {
         Some((ready.unwrap_or_else(|| self.merge(now)), lead.until))
     }
 
-    /// See [`Counter::named_increments`]. Any other value has none.
+    /// See [`Counter::named_increments`]. The list is empty unless the key is an integer counter.
     pub(crate) fn increments_at(&self, now: Timestamp) -> Vec<(&str, i128)> {
         match (self.live_parts(now), self.lead(now)) {
             (Some(live), Some(lead))
@@ -155,7 +156,7 @@ impl KeyCells {
         }
     }
 
-    /// Returns `None` unless the key is a list or a stream at `now`.
+    /// Returns whether the key is a list or a stream at `now`, or `None` if it is neither.
     pub(crate) fn element_kind_at(&self, now: Timestamp) -> Option<ElementKind> {
         match self.lead(now)?.cell_type? {
             ValueType::Elements(kind) => Some(kind),
@@ -188,8 +189,9 @@ impl KeyCells {
         ends
     }
 
-    /// Returns the patch of a box that is later than the box's rewrite. A node that was cut off
-    /// before it heard of level 4 saves by such patches, and the last save must win.
+    /// Returns a cell that has patched the string's box (its JSON wrapper) after the leading string
+    /// was written. A node that was cut off before it heard of level 4 stores a SET as such a
+    /// patch, and the last SET must win.
     pub(super) fn later_box_field(&self, now: Timestamp) -> Option<&StoredCell> {
         let leader = self.incarnations.leader()?;
         let cells = self
@@ -218,7 +220,8 @@ impl KeyCells {
         }
         let value_type = lead.value_type(live.parts);
         let has_cells = live.buckets().any(|it| it.key.value_type == value_type);
-        // A tombstone that hides nothing must not change the text, because its collection would.
+        // The version's text is returned unchanged. If a tombstone that hides nothing caused a
+        // merge, the text could change when that tombstone is collected.
         if let Some(version) = live
             .version()
             .filter(|_| !has_cells && live.parts.hidden().count == 0)

@@ -17,9 +17,9 @@ use crate::core::write::cell::{Cell, CellChange, CellName, NameRef};
 /// The bytes that a page is charged for a cell that is examined and not sent.
 const SKIPPED_CELL_BYTES: usize = 8;
 
-/// The most TTL overrides in a page, of those that its fragments list. Without its TTL override, an
-/// incarnation has a bucket for each deadline of its cells, and the latest incarnations may be
-/// large.
+/// The most TTL overrides that a repair page sends ahead of a large key's fragments, which list all
+/// of them. Until its override arrives, an incarnation needs a bucket for each deadline of its
+/// cells. The latest incarnations may be large, so their overrides are sent early.
 const EARLY_TTL_OVERRIDES: usize = 64;
 
 /// The state of a peer that asks for cells.
@@ -28,7 +28,8 @@ pub(crate) struct CellQuery<'a> {
     pub(crate) clock: &'a VectorClock,
     /// The peer has all cells up to this timestamp. `None` in a full repair, which lists them too.
     pub(crate) complete_upto: Option<Timestamp>,
-    /// True if the ranges of names go on through the TTL overrides and strings.
+    /// True if TTL overrides and strings are paged by name like the other cells. Otherwise they are
+    /// all sent ahead of the first range.
     pub(crate) ranges_have_incarnations: bool,
 }
 
@@ -70,7 +71,8 @@ impl<'a> ListedCells<'a> {
         }
     }
 
-    /// Returns the names of those `cells` that the peer has had and does not list.
+    /// Returns the names of the `cells` whose first write the peer has applied, but which it does
+    /// not list. The peer has therefore removed them.
     fn omitted<'b>(&self, cells: impl Iterator<Item = CellHeader<'b>>) -> Vec<CellName> {
         let covered = cells.filter(|it| self.peer_clock.covers(&it.first_id));
         let omitted = covered.filter(|it| !self.listed.contains(&(it.name, it.first_id)));
@@ -109,7 +111,7 @@ impl KeyCells {
             .collect()
     }
 
-    /// Returns the other cells that a peer needs beyond the name `after`, until they reach
+    /// Returns the next cells that a peer needs, beyond the name `after`, until they reach
     /// `bytes_max`.
     pub(crate) fn range_for(
         &self,
@@ -160,8 +162,8 @@ impl KeyCells {
         peer.omitted(headers.take_while(|it| upto.is_none_or(|last| it.name <= last.into())))
     }
 
-    /// Returns the other cells that it removes from a range of names. Tombstones that hide nothing
-    /// are left to the collection, which takes any number of them in bounded steps.
+    /// Returns the parts that a full repair removes from a range of names. Tombstones that hide
+    /// nothing are left to the collection, which takes any number of them in bounded steps.
     pub(crate) fn unlisted_parts(
         &self,
         peer: &ListedCells,
@@ -176,8 +178,8 @@ impl KeyCells {
         peer.omitted(cells.map(StoredCell::header))
     }
 
-    /// Returns up to `count_max` cells that began by `horizon`, each with its first ID. They
-    /// follow the name `after`.
+    /// Returns up to `count_max` cells beyond the name `after` whose first write is at or before
+    /// `horizon`, each with the ID of that write.
     pub(crate) fn begun_by(
         &self,
         horizon: Timestamp,

@@ -2,7 +2,8 @@
 //!
 //! A short sequence is a plain vector. A long one is a B-tree, whose copies share their unchanged
 //! nodes. Each node has the [`Summary`] of the items below it, by which a search skips the node or
-//! takes it as a whole. Nodes are not merged, and go once they are empty.
+//! takes it as a whole. Nodes are never merged, and are removed once they are empty. `time_bounds`
+//! is a common part of summaries, and `visits` counts the work for tests.
 
 pub(super) mod time_bounds;
 pub(super) mod visits;
@@ -18,11 +19,11 @@ const CHILDREN_MAX: usize = 16;
 /// The number of items on either side of the finger that a nearby search tries first.
 const FINGER_REACH: usize = 2;
 
-/// Sums and bounds over some items. The default is that of none.
+/// Sums and bounds over some items. The default is the summary of no items.
 pub(super) trait Summary<T>: Debug + Clone + Default {
     /// A longer vector of items is split.
     const ITEMS_MAX: usize;
-    /// Further input of an item's summary. All calls on one sequence must pass the same.
+    /// Extra input for summarizing an item. All calls on one sequence must pass the same context.
     type Context;
 
     fn add_item(&mut self, item: &T, context: &Self::Context);
@@ -55,15 +56,17 @@ impl<T> Summary<T> for () {
     fn of(_: &[T], (): &()) {}
 }
 
-/// The share of a summary's items that meet a condition.
+/// How many of a summary's items meet a condition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Portion {
     Nothing,
-    /// The summary cannot tell. That of a single item always can.
+    /// The summary cannot tell. The summary of a single item must never give this result.
     Unknown,
     All,
 }
 
+/// A list of `T` with access by index: a vector while it is short, and otherwise a B-tree with a
+/// summary `S` in each node.
 #[derive(Debug, Clone)]
 pub(super) struct Sequence<T, S = ()>(Root<T, S>);
 
@@ -83,6 +86,7 @@ impl Clone for Finger {
     }
 }
 
+/// A subtree of the B-tree, with the summary of its items.
 #[derive(Debug, Clone)]
 struct Node<T, S> {
     /// The number of items, which is never zero.
@@ -113,7 +117,7 @@ impl<T: Clone, S: Summary<T>> Sequence<T, S> {
         });
     }
 
-    /// Returns the item whose place `item` takes.
+    /// Replaces the item at `index`, and returns the old item.
     pub(super) fn replace(&mut self, index: usize, item: T, context: &S::Context) -> T {
         let added = self.summary().map(|_| summary_of::<T, S>(&item, context));
         let added = added.filter(|it| it.covers(&summary_of(&self[index], context)));
@@ -130,8 +134,8 @@ impl<T: Clone, S: Summary<T>> Sequence<T, S> {
         })
     }
 
-    /// Runs `change` on the vector that has the place `index`, and on that place within it. The
-    /// summaries grow by `added`, or are computed again without it.
+    /// Runs `change` on the leaf that contains `index`, with the position within that leaf. The
+    /// summaries on the path grow by `added`, or are recomputed if that is `None`.
     fn edit<R>(
         &mut self,
         index: usize,
@@ -190,7 +194,8 @@ impl<T: Clone, S: Summary<T>> Sequence<T, S> {
         }
     }
 
-    /// Returns the items if they have no [summary](Self::summary), and otherwise none.
+    /// Returns all items of a short sequence, which has no [summary](Self::summary). For a long
+    /// sequence, the slice is empty.
     pub(super) fn unsummarized(&self) -> &[T] {
         match &self.0 {
             Root::Short(items) => items,
@@ -486,7 +491,8 @@ fn summary_of<T, S: Summary<T>>(item: &T, context: &S::Context) -> S {
     S::of(std::slice::from_ref(item), context)
 }
 
-/// Returns the child that has the place `index`, and that place within it.
+/// Returns the position of the child that contains the item `index`, and the item's index within
+/// that child.
 fn child_with<T, S>(children: &[Node<T, S>], mut index: usize) -> (usize, usize) {
     visits::count(1);
     let mut at = 0;

@@ -1,13 +1,15 @@
-//! The form in which a key keeps a cell.
+//! The compact form in which a key keeps a cell in memory.
 //!
 //! The members of a set, and fields with short values, differ mostly in their texts and timestamps.
-//! Each keeps those two, and shares a *template* for the rest: the writer, the deadline, the tag,
-//! and the kinds of its name and content.
-//! In place of a value, the text of a share has the timestamp of its first write, and its amount.
+//! Each such cell keeps only these two, and shares a *template* for the rest: the writer, the
+//! deadline, the incarnation tag, and the kinds of its name and content. The text of a share (one
+//! writer's total for a field) holds the timestamp of its first write and its amount.
 //!
+//! Every touch gives later cells another deadline, which would need another template. A cell
+//! therefore keeps the lower 32 bits of its deadline's milliseconds in its text, if that has room.
+//! One template then serves for 49 days.
 //!
-//! Every touch gives later cells another deadline. A cell therefore keeps the lower 32 bits of its
-//! deadline's milliseconds in its text, if that has room. One template then serves for 49 days.
+//! `part_text` stores the text, and `templates` counts the users of each template.
 
 pub(super) mod part_text;
 pub(super) mod templates;
@@ -34,7 +36,7 @@ use crate::core::write::share::Share;
 /// A field with a longer value keeps its own cell, so that repairs need not copy that value.
 const COPIED_BYTES_MAX: usize = 8 * SCORE_BYTES_MAX;
 
-/// A cell in the store that is a part of a value.
+/// A field, member, element or part of a counter, as the store keeps it.
 #[derive(Debug, Clone)]
 pub(super) struct StoredCell {
     text: PartText,
@@ -55,7 +57,8 @@ impl From<Arc<Cell>> for StoredCell {
     }
 }
 
-/// Returns the text of `cell`, if it had this label and value.
+/// Returns the text for a cell like `cell` with this label and value. It is `Unused` if such a cell
+/// takes no template.
 fn text_of(cell: &Cell, label: &str, json: &[u8]) -> PartText {
     let text = match (&cell.name, cell.share()) {
         (CellName::Share(..), Some(share)) => PartText::new(label, &share_bytes(share)),
@@ -79,7 +82,8 @@ fn share_bytes(share: &Share) -> [u8; 24] {
     bytes
 }
 
-/// Returns the content for a value that the store has held before.
+/// Returns a field's content for `json`, without validation, because the store has held that value
+/// before.
 pub(super) fn field_of(json: &[u8]) -> CellContent {
     CellContent::Field(Value::trusted_within(&Bytes::new(), json))
 }
@@ -90,8 +94,8 @@ fn without_offset(deadline: Option<Timestamp>, text: &PartText) -> Option<Timest
 }
 
 impl StoredCell {
-    /// Returns the field or member that is `blank` with this label and value. It shares the
-    /// `previous` template if that fits, and otherwise leaves its own there.
+    /// Builds a field or member from `blank`, a cell that lacks its label and value. It reuses the
+    /// `previous` template if that fits, and otherwise stores its new template in `previous`.
     pub(super) fn from_blank(
         mut blank: Cell,
         label: &str,
@@ -271,7 +275,7 @@ impl StoredCell {
         self.shared.tag.as_ref()
     }
 
-    /// Returns the incarnation that the cell names, or else that of all untagged cells with its
+    /// Returns the incarnation in the cell's tag. Cells without a tag form one incarnation for each
     /// deadline.
     pub(super) fn incarnation(&self) -> Incarnation {
         (self.tag()).map_or_else(
@@ -291,9 +295,9 @@ impl StoredCell {
         self.shared.amount()
     }
 
-    /// Returns the cleanup that a tombstone needs, and `None` for any other cell. That of an
-    /// element does not stay for a member that is away, because a queue's would displace all other
-    /// deletes.
+    /// Returns the cleanup that a tombstone needs, and `None` for any other cell. The tombstone of
+    /// a list or stream element counts as an expiry, so it is not kept for a node that is away. A
+    /// queue's many tombstones would otherwise displace those of all other deletes.
     pub(super) fn cleanup(&self) -> Option<Cleanup> {
         match self.shared.content {
             CellContent::Expired => Some(Cleanup::CollectExpired),

@@ -60,8 +60,9 @@ pub(crate) fn box_field(value: &Value) -> Option<&str> {
     }
 }
 
-/// Returns `object` with these fields set or removed, or `None` if it is no object. If its box
-/// `is_renamed`, every name of a box's field stands for the first field.
+/// Returns `object` with these fields set or removed, or `None` if it is no object. If `is_renamed`
+/// and `object` is a box, any name in `patch` that has the form of a box's field refers to the
+/// box's first field.
 pub(crate) fn with_fields(
     object: &Value,
     patch: &[(Arc<str>, Option<Value>)],
@@ -141,7 +142,7 @@ impl<'a> JsonForm<'a> {
         Self { content, field }
     }
 
-    /// Returns a size that the form of no string with this length exceeds.
+    /// Returns an upper bound on the size of the JSON form of a string with this length.
     pub(crate) fn size_max(length: usize) -> usize {
         2 * (length + ESCAPES_FREE_BYTES)
     }
@@ -181,7 +182,8 @@ impl<'a> JsonForm<'a> {
     }
 }
 
-/// Returns the bytes for which a string or the content of a field stands.
+/// Decodes the JSON form of a string, or of a field's content, into the bytes that Redis clients
+/// see.
 pub(crate) fn decode(json: &str) -> Cow<'_, [u8]> {
     #[derive(Deserialize)]
     #[serde(deny_unknown_fields)]

@@ -22,21 +22,22 @@ use crate::core::write::value::Value;
 /// The state of a cell.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CellContent {
-    /// A part of a counter. No history of 64-bit increments can overflow it.
+    /// A counter's total or increment. No history of 64-bit increments can overflow it.
     Amount(i128),
     /// The value of a field, an element or a string.
     Field(Value),
     /// The set has the member.
     Member,
-    /// The tombstone of a removed field, member or string, or of a total that was folded.
+    /// The tombstone of a removed field, member or string, or of a counter's total that was folded
+    /// into another total.
     Removed,
-    /// A TTL override whose deadline has passed, without its copy. Nodes of protocol 8 also leave
-    /// this tombstone in place of any other expired cell.
+    /// A TTL override whose deadline has passed, and whose copy of the value is dropped. Nodes of
+    /// protocol 8 also leave this tombstone in place of any other expired cell.
     Expired,
     /// A TTL override, with a copy of the value if its incarnation is that of a PUT. Another
     /// replica may have removed that value before the TTL override arrives.
     TtlOverride(Option<Value>),
-    /// A share, or its tombstone.
+    /// One writer's running total for one field or number, or its tombstone.
     Share(Box<Share>),
 }
 
@@ -53,17 +54,17 @@ impl CellContent {
 /// One part of a key's value, as one write has left it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cell {
-    /// The name.
+    /// Identifies the cell within its key.
     pub name: CellName,
-    /// The latest write to the cell. All cells of one patch have the same.
+    /// The latest write to the cell. All cells of one patch have the same ID.
     pub id: WriteId,
-    /// The time at which the cell expires, unless a TTL override or the version overrides it. A
-    /// removal has none.
+    /// The time at which the cell expires, unless a TTL override or the version sets another
+    /// deadline. The tombstone of a removal has no deadline.
     pub deadline: Option<Timestamp>,
     /// The value or tombstone.
     pub content: CellContent,
-    /// `None` in a TTL override, a string or a tombstone, and below level 3. [`CellChange`] encodes
-    /// it.
+    /// The incarnation to which the cell belongs. `None` in a TTL override, a string or a
+    /// tombstone, and below level 3. Serde skips it here, because [`CellChange`] encodes it.
     #[serde(skip)]
     pub tag: Option<IncarnationTag>,
 }
@@ -119,7 +120,8 @@ impl Cell {
         matches!(self.name, CellName::Share(..) | CellName::Element(..))
     }
 
-    /// Returns the cell's part of a counter.
+    /// Returns the amount that the cell adds to a counter: zero unless it is a total or an
+    /// increment.
     pub fn amount(&self) -> i128 {
         match self.content {
             CellContent::Amount(amount) => amount,
@@ -145,8 +147,8 @@ pub(crate) fn hash_with_id(bytes: &[u8], id: WriteId) -> u64 {
 pub enum CellChange {
     /// Stores the cell, unless the key has a later one with its name or a later version.
     Set(Arc<Cell>),
-    /// Like `Set`, for a total, share or string whose first write the replica has had. If the
-    /// replica lacks the cell, that was erased, and must not return.
+    /// Like `Set`, for a total, share or string whose first write the replica has already applied.
+    /// If the replica lacks the cell, the cell was erased there, and the change is dropped.
     Continue(Arc<Cell>),
     /// Changes nothing. A full repair lists each cell that the requester already has, by its name
     /// and [first ID](Cell::first_id).
@@ -174,8 +176,8 @@ impl CellChange {
         }
     }
 
-    /// Returns the first write of a share or of a string's incarnation. Other writers continue
-    /// those cells.
+    /// Returns the first write of a share or of a string's incarnation. Unlike a total, these cells
+    /// may be overwritten by other writers than the first.
     pub fn origin(&self) -> Option<WriteId> {
         match self.identity() {
             (CellName::Share(..), first) => Some(first),

@@ -12,14 +12,15 @@ use crate::core::write::share::ShareName;
 
 /// The most bytes that a cell takes in a message, apart from its name and its value.
 pub(crate) const FIXED_BYTES: usize = 80;
-/// The most bytes that a [`Incarnation`] takes in a message.
+/// The most bytes that an [`Incarnation`] takes in a message.
 const INCARNATION_BYTES: usize = 20;
 /// The most bytes that a write ID takes in a message.
 pub(crate) const WRITE_ID_BYTES: usize = 48;
 /// The most bytes that a share takes beyond a field without a value.
 pub(crate) const SHARE_BYTES: usize = WRITE_ID_BYTES + 48;
 
-/// The type of a value. If a key without a version has cells of several types, the first wins.
+/// The type of a value. If a key without a version has cells of several types, the type that is
+/// listed first here wins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum ValueType {
     /// An integer.
@@ -48,15 +49,17 @@ pub enum CellName {
     Total(WriteId),
     /// The deadline of an incarnation, as the latest touch has set it. Only from level 3 on.
     TtlOverride(Incarnation),
-    /// The string of the incarnation that this save has begun. Any node may overwrite it.
+    /// A Redis string, named by the SET that began its incarnation. Any node may overwrite it.
     String(WriteId),
-    /// The string that replaces the value of this version. It exists only beside that version.
+    /// A Redis string that replaces the value of the version with this ID. It exists only while
+    /// that version does.
     Rewrite(WriteId),
     /// One incarnation's copy of a field.
     FieldOf(Arc<str>, Incarnation),
     /// The initial value of a counter in one incarnation.
     InitialOf(Incarnation),
-    /// A share of a field. Without a label, it adds to the number that is the key's value.
+    /// One writer's running total for a field. Without a label, it adds to the number that is the
+    /// key's value.
     Share(Option<Arc<str>>, ShareName),
     /// An element of a list or a stream.
     Element(ElementKind, Arc<str>),
@@ -68,7 +71,8 @@ impl CellName {
         NameRef::from(self).value_type()
     }
 
-    /// Returns the label of a field, a member, an element or an increment. Any other is empty.
+    /// Returns the label of a field, a member, an element or an increment. It is empty for any
+    /// other cell.
     pub fn label(&self) -> &str {
         match self {
             Self::Field(label)
@@ -134,7 +138,7 @@ impl PartialOrd for CellName {
 /// Tells the cells of one field apart.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum FieldCopy<'a> {
-    /// The one for all incarnations. Only it hides the field of a version.
+    /// The copy that all incarnations share. Only this copy hides the version's field.
     Common,
     Share(&'a ShareName),
     OfIncarnation(&'a Incarnation),

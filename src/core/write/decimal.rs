@@ -1,4 +1,4 @@
-//! The numbers that shares add up (ADR 58).
+//! Fixed-point numbers for the increments of Redis fields, scores and fractions (ADR 58).
 //!
 //! A sum of doubles depends on the order of its terms, so replicas could disagree. These numbers
 //! have 17 decimals, as Redis prints them, and add exactly.
@@ -17,7 +17,8 @@ const ROUNDED_SCORE_MIN: u128 = 10_u128.pow(9);
 /// Redis takes no longer text for a number.
 pub(crate) const NUMBER_BYTES_MAX: usize = 5_119;
 
-/// A multiple of 10^-17. Its low alignment keeps the outcome of every write small.
+/// A fixed-point number: a multiple of 10^-17. It is aligned to only 4 bytes, so that it does not
+/// enlarge the outcome type that every write returns.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[repr(Rust, packed(4))]
 pub struct Decimal(i128);
@@ -35,7 +36,7 @@ impl Decimal {
         (is_exact || score.0.unsigned_abs() >= ROUNDED_SCORE_MIN).then_some(score)
     }
 
-    /// Returns `None` unless the integer [fits](Self::fits).
+    /// Converts an integer, or returns `None` unless it [fits](Self::fits).
     pub fn of_integer(integer: i128) -> Option<Self> {
         Some(Self(integer.checked_mul(ONE)?)).filter(|it| it.fits())
     }
@@ -52,7 +53,7 @@ impl Decimal {
         Self(self.0.wrapping_add(other.0))
     }
 
-    /// Returns `None` unless the number is an integer of 64 bits.
+    /// Returns the number as an integer, or `None` if it has a fraction or exceeds 64 bits.
     pub fn to_integer(self) -> Option<i64> {
         let whole = self.0 / ONE;
         whole.try_into().ok().filter(|_| whole * ONE == { self.0 })
@@ -112,7 +113,7 @@ fn round(text: &[u8]) -> Option<(Decimal, bool)> {
         .parse::<i16>()
         .ok()
         .filter(|it| (-400..400).contains(it))?;
-    // The number of the digits that are still above the rounding.
+    // The number of digits that remain before the place at which the number is rounded.
     let mut places = i32::try_from(whole.len() + DECIMALS).ok()? + i32::from(exponent);
     let mut units: i128 = 0;
     let mut is_exact = true;

@@ -34,7 +34,8 @@ const END: u64 = 1 << (6 * WIDTH);
 const MIDDLE: u64 = END / 2;
 /// The most pushes in one millisecond whose positions do not run ahead of the time.
 const POSITIONS_PER_MS: u64 = 1 << 10;
-/// Insertions keep this distance from their only neighbour, so a long series needs one fraction.
+/// The distance from its neighbour at which an insertion is placed if only one side bounds it. A
+/// long series of insertions then needs only one fraction in its labels.
 const FRACTION_STEP: u64 = 1 << 28;
 
 /// The type of a key that consists of elements.
@@ -49,9 +50,9 @@ pub enum ElementKind {
 /// One end of a list.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ListEnd {
-    /// That of LPUSH.
+    /// The left end, where LPUSH adds.
     Head,
-    /// That of RPUSH.
+    /// The right end, where RPUSH adds.
     Tail,
 }
 
@@ -66,7 +67,8 @@ fn numbers(label: &str, width: usize) -> impl Iterator<Item = u64> {
     label.as_bytes().chunks_exact(width).map(number)
 }
 
-/// An odd nonce leaves room before every label, even beside one that is its beginning.
+/// Appends the nonce to `label`. The nonce is made odd, so that it is never zero, and another label
+/// always fits between this label and any prefix of it.
 fn with_nonce(mut label: String, nonce: u64) -> Arc<str> {
     push_number(&mut label, nonce | 1, WIDTH);
     label.into()
@@ -78,8 +80,9 @@ fn label_at(position: u64, nonce: u64) -> Arc<str> {
     with_nonce(label, nonce)
 }
 
-/// Iterates over the labels for pushes at `end`, whose element has the label `outermost`. They
-/// begin at the time, or one beyond that element, so merged lists are in the order of time.
+/// Iterates over the labels for new elements at `end`, where the current element has the label
+/// `outermost`. Their positions follow from `now`, but always lie beyond that element, so
+/// concurrent pushes merge in the order of time.
 pub(crate) fn pushed_labels(
     end: ListEnd,
     outermost: Option<&str>,
@@ -170,14 +173,14 @@ impl StreamId {
         }
     }
 
-    /// Returns `None` after the greatest ID.
+    /// Returns the following ID, or `None` after the greatest.
     pub fn next(self) -> Option<Self> {
         let (sequence, carries) = self.sequence.overflowing_add(1);
         let ms = self.ms.checked_add(carries.into())?;
         Some(Self { ms, sequence })
     }
 
-    /// Returns `None` before [`StreamId::ZERO`].
+    /// Returns the preceding ID, or `None` before [`StreamId::ZERO`].
     pub fn previous(self) -> Option<Self> {
         let (sequence, borrows) = self.sequence.overflowing_sub(1);
         let ms = self.ms.checked_sub(borrows.into())?;
@@ -218,7 +221,7 @@ impl fmt::Display for StreamId {
     }
 }
 
-/// True for the label of a mark, which is no entry.
+/// True for the label of a mark, which only keeps the ID of a stream's removed entry.
 pub(crate) fn is_mark(label: &[u8]) -> bool {
     label.starts_with(MARK.as_bytes())
 }

@@ -13,9 +13,11 @@ use crate::core::id::writer::{Generation, WriteId};
 /// The name of an incarnation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Incarnation {
-    /// The timestamp of the write that began the incarnation, or else the deadline of its cells.
+    /// The timestamp of the write that began the incarnation. For cells without an
+    /// [`IncarnationTag`], it is their deadline.
     timestamp: Timestamp,
-    /// The generation of that write's writer, or else [`Generation::UNKNOWN`].
+    /// The generation of the writer that began the incarnation. For cells without a tag, it is
+    /// [`Generation::UNKNOWN`].
     generation: Generation,
 }
 
@@ -41,7 +43,7 @@ impl Incarnation {
     }
 
     /// Returns the timestamp of the write that began the incarnation, or zero if the cells are
-    /// older than all incarnations with a [`IncarnationTag`].
+    /// older than all incarnations with an [`IncarnationTag`].
     pub fn began(self) -> Timestamp {
         if self.generation == Generation::UNKNOWN {
             Timestamp::ZERO
@@ -59,7 +61,7 @@ impl Incarnation {
     }
 }
 
-/// The part of a key on whose existence a cell depends.
+/// The part of a key that satisfied the `if-exists` condition of a cell's patch.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
 pub enum Basis {
     /// The patch had no `if-exists`. It may create the key.
@@ -67,7 +69,7 @@ pub enum Basis {
     Nothing,
     /// The patch found the value of a PUT.
     Version,
-    /// The patch found no such value, but a cell with this first write ID.
+    /// The patch found no value of a PUT, but a cell with this first write ID.
     Patch(Box<WriteId>),
 }
 
@@ -88,6 +90,6 @@ impl Basis {
 pub struct IncarnationTag {
     /// The incarnation that the cell's patch has joined or begun.
     pub incarnation: Incarnation,
-    /// The part that the patch required.
+    /// The part of the key that satisfied the patch's `if-exists`, if it had that condition.
     pub basis: Basis,
 }

@@ -1,4 +1,5 @@
-//! The texts that stand for the keys, fields and members of Redis, which may be any bytes.
+//! Labels: the UTF-8 texts that stand for the keys, fields and members of Redis, which may be any
+//! bytes.
 //!
 //! A byte B that is not valid UTF-8 becomes the character U+EF00+B. Characters of that range are
 //! escaped byte by byte, so different names stay different.
@@ -32,7 +33,8 @@ pub(crate) fn escape(name: &[u8]) -> Cow<'_, str> {
     text.into()
 }
 
-/// Also escapes a leading `$`, which would make a hash look like a box or a sorted set.
+/// Like [`escape`], but also escapes a leading `$`, which would make a hash look like a boxed
+/// string or a sorted set.
 pub(crate) fn escape_field(name: &[u8]) -> Cow<'_, str> {
     match name {
         [b'$', rest @ ..] => format!("{}{}", escape_of(b'$'), escape(rest)).into(),
@@ -40,7 +42,8 @@ pub(crate) fn escape_field(name: &[u8]) -> Cow<'_, str> {
     }
 }
 
-/// Returns the label that an HTTP client would have given the field, if that is another one.
+/// Returns `label` with its leading `$` unescaped, as an HTTP client would have written it. Returns
+/// `None` if it does not begin with an escaped `$`.
 pub(crate) fn with_plain_dollar(label: &str) -> Option<String> {
     label
         .strip_prefix(escape_of(b'$'))
@@ -60,7 +63,7 @@ pub(crate) fn compare(one: &[u8], other: &[u8]) -> Ordering {
     order.then_with(|| one.cmp(other))
 }
 
-/// Returns the bytes of the whole characters with which both labels begin.
+/// Returns the length in bytes of the labels' common prefix, rounded down to whole characters.
 fn shared_characters_len(one: &[u8], other: &[u8]) -> usize {
     const BLOCK_BYTES: usize = 32;
     let blocks = one

@@ -1,4 +1,4 @@
-//! A client's patch (protocol §22).
+//! A client's patch: an increment, or a change of some fields, members or elements (protocol §22).
 
 use std::borrow::Cow;
 use std::ops::Range;
@@ -16,8 +16,9 @@ use crate::core::write::value::Value;
 /// response sends a key whole. At level 4, the collections of the Redis port are exempt.
 pub const KEY_BYTES_MAX: usize = 8 << 20;
 
-/// HTTP reads a larger collection of the Redis port only in parts, and no answer to a peer is
-/// larger. Concurrent patches can give other keys about this size.
+/// The most bytes of a key that one response carries. HTTP reads a larger Redis collection only in
+/// parts, and no answer to a peer is larger. Concurrent patches can give other keys about this
+/// size.
 pub const WHOLE_BYTES_MAX: usize = 4 * KEY_BYTES_MAX;
 
 /// The most fields or members in one patch.
@@ -89,7 +90,7 @@ impl Patch {
         }
     }
 
-    /// True for the only kind of patch whose response has the key's value.
+    /// True for an increment, the only kind of patch whose response has the key's value.
     pub fn is_increment(&self) -> bool {
         matches!(self, Self::Increment { .. })
     }

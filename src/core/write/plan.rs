@@ -23,15 +23,17 @@ pub struct PatchPlan {
     pub deadline: Option<Timestamp>,
     /// The incarnation of the new cells.
     pub incarnation: PlannedIncarnation,
-    /// The incarnations that a touch extends. That of the version has a copy of its value.
+    /// The incarnations that a touch extends. The version's incarnation comes with a copy of the
+    /// version's value.
     pub ttl_overrides: Vec<(Incarnation, Option<Value>)>,
     /// True if the incarnation that the patch begins gets a TTL override too.
     pub ttl_overrides_new_incarnation: bool,
     /// The writer's total that an increment without an ID continues.
     pub total: Option<RunningTotal>,
-    /// The writer's stable totals that the increment turns into one.
+    /// The writer's old totals, which every replica has, that this write combines into one.
     pub fold: Option<Box<Fold>>,
-    /// The amount that the ID of an increment already has, and keeps.
+    /// The amount that is already stored under the increment's ID. A retry writes it again, and so
+    /// counts once.
     pub repeated_amount: Option<i128>,
     /// The key's version and TTL overrides, on which the write depends. It leaves out those that
     /// are stable, or that the same writer has made.
@@ -40,7 +42,7 @@ pub struct PatchPlan {
     pub after: Timestamp,
     /// The write depends on the stable writes up to this time.
     pub base: Timestamp,
-    /// The string that is written in place of any patch.
+    /// The string cell of a Redis SET. If it is present, any patch is ignored.
     pub string: Option<Box<PlannedString>>,
     /// The strings or fields of other incarnations, which become tombstones.
     pub ended: Vec<CellName>,
@@ -50,7 +52,7 @@ pub struct PatchPlan {
     pub is_named_by_incarnation: bool,
 }
 
-/// The cell that a save writes.
+/// The string cell that a save (a Redis SET) writes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PlannedString {
     /// `None` if the save begins an incarnation, which is named after its write ID.
@@ -59,7 +61,7 @@ pub struct PlannedString {
     pub value: Value,
 }
 
-/// The change of one share.
+/// The planned change of one share, which is one writer's running total for a field or number.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PlannedShare {
     /// Begins a share of this field, or else of the key's number, in the incarnation of the plan.
@@ -89,7 +91,8 @@ pub struct RunningTotal {
     pub amount: i128,
     /// The value of the whole counter.
     pub counter: i128,
-    /// The times from the check up to the next deadline of any part of the key.
+    /// The period in which the plan can serve further increments: from the check up to the next
+    /// deadline of any part of the key.
     pub valid: Range<Timestamp>,
 }
 
@@ -98,7 +101,7 @@ pub struct RunningTotal {
 pub struct Fold {
     /// The earliest total, which remains.
     pub into: WriteId,
-    /// The sum of all.
+    /// The sum of all the folded totals, including `into`.
     pub amount: i128,
     /// The other totals, which become tombstones.
     pub removed: Vec<WriteId>,
@@ -155,7 +158,8 @@ impl PatchPlan {
 
     fn name_in(&self, incarnation: Incarnation, part: CellName) -> CellName {
         match part {
-            // ZADD has no `if-exists`, so no DELETE hides its cells.
+            // The members of a sorted set need no copy for each incarnation: ZADD has no
+            // `if-exists`, so no DELETE hides its cells.
             CellName::Field(label)
                 if self.is_named_by_incarnation && !has_marker(label.as_bytes()) =>
             {
@@ -204,7 +208,7 @@ impl CellFactory<'_> {
         }
     }
 
-    /// Sets a cell, or continues one that an earlier write dates.
+    /// Returns a `Set` of the cell, or a `Continue` if an earlier write has begun it.
     fn change(&self, name: CellName, content: CellContent) -> CellChange {
         CellChange::storing(self.make(name, content), |id| *id != self.id)
     }

@@ -9,7 +9,8 @@ use serde::{Deserialize, Serialize};
 
 use super::value::Value;
 
-/// The start of each member's label. The port escapes the `$` of a hash's field.
+/// The start of each member's label. The Redis port escapes a leading `$` in a hash's field, so no
+/// field can look like a member.
 pub const SCORE_MARKER: &str = "$z:";
 
 /// A longer text is no score.
@@ -21,7 +22,8 @@ pub(crate) const SCORE_BYTES_MAX: usize = 64;
 pub struct Score(f64);
 
 impl Score {
-    /// The score under which the index of ranks holds every element.
+    /// The score of every element of a list or a stream, so that elements are ranked by label
+    /// alone.
     pub(crate) const ZERO: Self = Self(0.0);
 
     /// Returns the score of a field, if that is a member of a sorted set.

@@ -1,7 +1,9 @@
-//! Shares: the cells by which the increments of a field, a score or a fraction add up (ADR 58).
+//! Shares: the cells that let concurrent increments of a hash field, a score or a fractional number
+//! add up, as in a PN-counter (ADR 58).
 //!
 //! A share is the total that one writer has added to one field in one incarnation. Its name does
-//! not include its first write, so a field that is counted and reset in turns reuses its cells.
+//! not include its first write, so a field that is repeatedly incremented and reset reuses its
+//! cells.
 
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
@@ -16,7 +18,7 @@ use crate::core::id::writer::{WriteId, Writer};
 pub struct ShareName {
     /// The incarnation in which the share counts.
     pub incarnation: Incarnation,
-    /// The writer that has begun it.
+    /// The writer that has begun the share.
     pub author: ShareAuthor,
 }
 
@@ -28,23 +30,26 @@ impl ShareName {
     };
 }
 
-/// A hash of a writer, with which no name of a cell grows. Only that writer computes it.
+/// Identifies a share's writer by a hash, which is short enough not to enlarge the names of cells.
+/// Only that writer computes the hash.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ShareAuthor([u8; 8]);
 
 impl ShareAuthor {
-    /// A writer that may not continue the shares which began by `ended_upto` needs other names.
+    /// Hashes `writer` together with `ended_upto`. The writer may not continue the shares that
+    /// began by that time, so its new shares need other names.
     pub fn new(writer: Writer, ended_upto: Timestamp) -> Self {
         let bytes = postcard::to_stdvec(&(writer, ended_upto)).unwrap_or_default();
         Self(xxh3_64(&bytes).to_le_bytes())
     }
 }
 
-/// The content of a share, or of its tombstone.
+/// One writer's running total for one field, as in a PN-counter, or the tombstone of that total.
+/// The field's number is its value plus its live shares.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Share {
-    /// The first increment, which dates the cell.
+    /// The ID of the first increment. A later PUT or DELETE erases the whole share.
     pub first: WriteId,
-    /// `None` once a write of the field has ended the share.
+    /// The sum of the increments. `None` once setting or removing the field has ended the share.
     pub amount: Option<Decimal>,
 }

@@ -13,14 +13,14 @@ const COMPRESSED_MIN_BYTES: usize = 2 << 10;
 /// Creation.
 impl Value {
     /// Returns the value that level 4 stores for a string. A canonical integer becomes JSON, so
-    /// that it takes increments. HTTP shows a text in a box if it `is_boxed`.
+    /// that it takes increments. If `is_boxed`, HTTP wraps even a text in a JSON object (a box).
     pub fn of_string(bytes: &[u8], is_boxed: bool) -> Self {
         Self::of_integer(bytes)
             .or_else(|| compress(bytes, is_boxed))
             .unwrap_or_else(|| Self::uncompressed(bytes, is_boxed))
     }
 
-    /// Returns `None` unless `bytes` are a canonical integer.
+    /// Returns `bytes` as a JSON integer, or `None` unless they spell an integer canonically.
     pub(crate) fn of_integer(bytes: &[u8]) -> Option<Self> {
         boxes::integer(bytes).map(|it| Self::from_trusted(itoa::Buffer::new().format(it)))
     }
@@ -34,7 +34,8 @@ impl Value {
         Self::from_payload(bytes, trailer)
     }
 
-    /// Returns a raw string, for a caller that has it [compressed](Self::compressed) elsewhere.
+    /// Returns a raw string without compressing it. The caller can have it
+    /// [compressed](Self::compressed) elsewhere.
     pub(crate) fn uncompressed(bytes: &[u8], is_boxed: bool) -> Self {
         copy(
             bytes,
@@ -105,7 +106,7 @@ impl Value {
         }
     }
 
-    /// Returns the string with or without a box.
+    /// Returns the same raw string with its `is_boxed` flag set as given. JSON stays as it is.
     pub(crate) fn with_box(&self, is_boxed: bool) -> Self {
         match self.payload() {
             Some((payload, trailer)) if trailer.is_boxed != is_boxed => copy(
@@ -129,7 +130,7 @@ impl Value {
             || boxes::box_field(self).is_some()
     }
 
-    /// True if reading the string takes more than a copy.
+    /// True for a compressed raw string, which a reader must expand.
     pub fn is_compressed(&self) -> bool {
         self.payload().is_some_and(|(_, it)| it.is_compressed)
     }

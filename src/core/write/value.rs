@@ -1,11 +1,12 @@
 //! The bytes of a value, and the buffers that hold them.
 //!
 //! A value is JSON text, or from level 4 on a *raw string* of the Redis port. A raw string ends
-//! with a trailer, a byte with which no JSON text ends, so both kinds take the same place in every
-//! format.
+//! with a trailer, a byte with which no JSON text ends, so every format can store either kind in
+//! the same field.
 //!
 //! A value is copied into an allocation of its own, which a later value of the same key may reuse.
-//! A large value stays in the buffer of the message that brought it.
+//! A large value stays in the buffer of the message that brought it. `compression` compresses raw
+//! strings, and `nesting` checks the depth of JSON.
 
 pub(crate) mod compression;
 mod nesting;
@@ -32,11 +33,11 @@ const MOVED_MAX_BYTES: usize = 512 << 10;
 /// Fills the rest of a reused buffer. No value ends with this byte.
 const PADDING: u8 = 0xff;
 
-/// The facts in the trailer of a raw string.
+/// The flags in the last byte of a raw string.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Trailer {
     pub(super) is_compressed: bool,
-    /// True if HTTP shows even a text in a box.
+    /// True if HTTP wraps the string in a JSON object (a box) even if it is text.
     pub(super) is_boxed: bool,
 }
 
@@ -61,6 +62,7 @@ impl Trailer {
 #[derive(Clone)]
 pub struct Value(Buffer);
 
+/// The memory that holds a value's bytes.
 #[derive(Clone)]
 enum Buffer {
     /// The text, followed by any number of [`PADDING`] bytes. It is no `str`, because safe code
@@ -210,9 +212,9 @@ impl OptionalValue {
         self.0.reallocate()
     }
 
-    /// Becomes `new`. Keeps its own buffer if that is small and unshared, and `new` nearly fills
-    /// it. In a large store, freeing an old buffer and allocating it again takes several cache
-    /// misses in the allocator.
+    /// Replaces the value with `new`. Reuses the old buffer if that is small and unshared, and
+    /// `new` nearly fills it. In a large store, freeing an old buffer and allocating it again takes
+    /// several cache misses in the allocator.
     pub(crate) fn replace(&mut self, new: Self) {
         if let (Buffer::Own(buffer), Some(value)) = (&mut self.0.0, new.get())
             && buffer.len() <= REUSE_MAX_BYTES

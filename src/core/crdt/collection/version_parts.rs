@@ -26,6 +26,7 @@ impl<J: AsRef<[u8]>> PartRef<'_, J> {
     }
 }
 
+/// The byte ranges of one part's label and value in a version's JSON text.
 #[derive(Debug)]
 struct TextRange {
     label: Range<u32>,
@@ -42,10 +43,11 @@ impl TextRange {
     }
 }
 
-/// The places of the parts in an object or an array. It does not keep the text in memory.
+/// An index of the byte ranges of the parts in a JSON object or array. It does not keep the text in
+/// memory.
 #[derive(Debug)]
 pub(crate) struct PartRanges {
-    /// In the order of the labels. Of a repeated one, only the last is listed.
+    /// In the order of the labels. If a label repeats, only its last occurrence is listed.
     spans: Box<[TextRange]>,
     has_scores: bool,
 }
@@ -78,7 +80,7 @@ impl PartRanges {
     }
 }
 
-/// An object or an array, with the places of its parts.
+/// A JSON object or array, with the index of its parts.
 #[derive(Debug, Clone)]
 pub(crate) struct VersionParts {
     pub(crate) value: Value,

@@ -1,4 +1,6 @@
-//! Checks an increment against its key, and chooses the share that takes it (ADR 58).
+//! Checks a Redis increment against its key, and chooses the share to which it adds (ADR 58).
+//!
+//! A *share* is one writer's running total for one field, score or fractional number.
 
 use std::sync::Arc;
 
@@ -14,18 +16,18 @@ use crate::core::write::patch::PatchError;
 use crate::core::write::plan::{PatchPlan, PlannedIncarnation, PlannedShare};
 use crate::core::write::share::{Share, ShareAuthor};
 
-/// An increment that its key takes.
+/// An increment that has passed the checks of its key's type and of the result's range.
 #[derive(Debug)]
 pub(crate) struct CheckedAddition {
     /// The label under which the field is stored.
     pub(crate) label: Option<Arc<str>>,
     amount: Decimal,
-    /// The number afterwards.
+    /// The number after the increment.
     pub(crate) result: Decimal,
 }
 
 impl CheckedAddition {
-    /// `view` is `None` if the key is absent.
+    /// Checks `addition` against the key. `view` is `None` if the key is absent.
     ///
     /// # Errors
     /// [`PatchError::Overflow`] if the value or the result is no number that a share can hold.
@@ -61,7 +63,8 @@ impl CheckedAddition {
         })
     }
 
-    /// Adds the share to a plan that has its incarnation.
+    /// Adds to `plan` the share that the increment continues or begins. The plan's incarnation must
+    /// already be set.
     pub(crate) fn plan(
         self,
         cells: &KeyCells,
@@ -115,7 +118,8 @@ fn own_share<'a>(
     open.filter(is_own).max_by_key(|it| it.id())
 }
 
-/// Also gives `label` its stored spelling.
+/// Returns the current number of a field, which is zero if the field is absent. Also replaces
+/// `label` with the spelling under which the field is stored.
 fn field_number(view: &KeyView, label: &mut Arc<str>, is_integer: bool) -> Option<Decimal> {
     let Some((stored, state)) = view.collection().find_state(label) else {
         return Some(Decimal::default());

@@ -6,16 +6,18 @@ use crate::core::crdt::parts::sum::{Sum, total_of};
 use crate::core::write::cell::ValueType;
 use crate::core::write::decimal::{Decimal, NUMBER_BYTES_MAX};
 
+/// The live parts of a key, read as a number that may have a fraction.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Number<'a>(pub(crate) LiveParts<'a>);
 
 impl Number<'_> {
-    /// Returns `None` if the key has no share, or no number.
+    /// Returns the key's number plus its live shares. Returns `None` if the key has no share, or
+    /// its value is no number.
     pub(crate) fn sum(self, value_type: ValueType) -> Option<Sum> {
         self.plus(total_of(self.0.number_shares())?, value_type)
     }
 
-    /// Returns the key's number, if it had these shares.
+    /// Returns the key's number plus `shares`, or `None` if its value is no number.
     pub(crate) fn plus(self, shares: Decimal, value_type: ValueType) -> Option<Sum> {
         let live = self.0;
         if value_type == ValueType::Counter {
@@ -25,7 +27,8 @@ impl Number<'_> {
                 false,
             );
         }
-        // Below level 4, saves have patched the box of a string.
+        // Below level 4, a SET patches the JSON object that wraps a string (its box). The version's
+        // value is then out of date.
         let is_patched = live.parts.hidden().count > 0;
         let value = live
             .version()

@@ -2,8 +2,8 @@
 //!
 //! Sites that create a key concurrently each begin an incarnation, and neither erases the other's.
 //! The incarnation with the latest save or touch *leads*: it gives the key's value, even once it
-//! has expired, or the others would return. An expired string stays whole, because a touch carries
-//! no value.
+//! has expired, because older strings would otherwise reappear. An expired string stays whole,
+//! because a touch carries no value.
 //!
 //! Invariant: [`Strings::elect`] has run since the last change of a string or a TTL override.
 
@@ -19,7 +19,7 @@ use crate::core::id::writer::WriteId;
 use crate::core::write::cell::{Cell, CellName, NameRef};
 use crate::core::write::incarnation::Incarnation;
 
-/// A string that is no tombstone, under its TTL override.
+/// A string cell that is no tombstone, with the deadline that results from its TTL override.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct StringIncarnation<'a> {
     pub(crate) cell: &'a Arc<Cell>,
@@ -81,6 +81,7 @@ impl EndedStrings {
     }
 }
 
+/// A summary of a run of string cells, by which a search can skip the run.
 #[derive(Debug, Clone, Default)]
 struct StringSummary {
     /// The latest write of each writer.
@@ -107,6 +108,7 @@ impl Summary<Arc<Cell>> for StringSummary {
     }
 }
 
+/// The string cells of one key, and the one among them that gives the key's value.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Strings {
     /// In the order of their names: the oldest incarnation first, and a rewrite last.
@@ -142,7 +144,8 @@ impl Strings {
         }
     }
 
-    /// Finds the leader. A PUT competes by its latest touch, which is `version_touch`.
+    /// Chooses the string with the latest save or touch as the leader. No string leads if
+    /// `version_touch`, the latest touch of the key's PUT, is later still.
     pub(super) fn elect(&mut self, ttl_overrides: &TtlOverrides, version_touch: Option<WriteId>) {
         let removed_at = self
             .leader
@@ -263,8 +266,9 @@ impl Strings {
             .filter_map(|cell| StringIncarnation::of(cell, ttl_overrides))
     }
 
-    /// Returns the incarnations that a save at `now` ends, unless it writes to them. The oldest is
-    /// spared if it has expired, because a site that is cut off may keep it alive by touches.
+    /// Returns the names of the strings that a save at `now` turns into tombstones, unless it
+    /// overwrites them. The oldest is spared if it has expired, because a site that is cut off may
+    /// keep it alive by touches.
     pub(crate) fn rivals<'a>(
         &'a self,
         ttl_overrides: &'a TtlOverrides,

@@ -62,7 +62,7 @@ impl TtlOverride {
     }
 }
 
-/// One of several TTL overrides.
+/// An entry in the list of a key that has several TTL overrides.
 #[derive(Debug, Clone)]
 pub(crate) struct ListedTtlOverride {
     ttl_override: TtlOverride,
@@ -70,7 +70,8 @@ pub(crate) struct ListedTtlOverride {
     is_used: bool,
 }
 
-/// The TTL overrides to whose incarnations nothing belongs.
+/// The count and the write times of the TTL overrides whose incarnations have no version and no
+/// cells left.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct UnusedTtlOverrides {
     pub(crate) count: usize,
@@ -84,6 +85,7 @@ impl UnusedTtlOverrides {
     }
 }
 
+/// A summary of a run of TTL overrides, by which a search can skip the run.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct TtlOverrideSummary {
     /// The latest touch of each writer.
@@ -115,8 +117,8 @@ impl Summary<ListedTtlOverride> for TtlOverrideSummary {
 
 type TtlOverrideList = Sequence<ListedTtlOverride, TtlOverrideSummary>;
 
-/// TTL overrides in the order of their incarnations. The only TTL override of a session takes no
-/// allocation, and has no room to note whether it is used.
+/// A key's TTL overrides, in the order of their incarnations. A single override, as a session has,
+/// is stored inline without an allocation, and without an `is_used` flag.
 #[derive(Debug, Clone)]
 pub(crate) enum TtlOverrides {
     One(TtlOverride),
@@ -160,7 +162,7 @@ impl TtlOverrides {
         }
     }
 
-    /// Replaces the copy in the TTL override of `incarnation`, if there is such a TTL override.
+    /// Replaces the value's copy in the TTL override of `incarnation`, if there is one.
     pub(super) fn set_copy(&mut self, incarnation: Incarnation, copy: ValueCopy) {
         if let Some(ttl_override) = self.get(incarnation) {
             self.set(TtlOverride {
@@ -195,7 +197,7 @@ impl TtlOverrides {
     }
 
     /// Drops the TTL overrides that are older than `version`. Takes time in proportion to the
-    /// others.
+    /// overrides that stay.
     pub(super) fn erase_before(&mut self, version: WriteId) {
         let all = std::mem::take(self);
         for ttl_override in all.written_since(0, Some(version.timestamp.previous())) {
@@ -225,7 +227,7 @@ impl TtlOverrides {
         self.written_since(0, None)
     }
 
-    /// Returns the number of TTL overrides up to this name.
+    /// Returns the number of TTL overrides whose cell name sorts at or before `name`.
     pub(crate) fn count_upto(&self, name: NameRef<'_>) -> usize {
         match self {
             Self::One(only) => (only.header().name <= name).into(),
@@ -266,7 +268,8 @@ impl TtlOverrides {
         }
     }
 
-    /// `is_used` decides for a key's only TTL override.
+    /// Summarizes the TTL overrides whose incarnations have nothing left. A single override has no
+    /// flag for that, so `is_used` is asked.
     pub(crate) fn unused(&self, is_used: impl Fn(Incarnation) -> bool) -> UnusedTtlOverrides {
         let mut unused = UnusedTtlOverrides::default();
         match self {

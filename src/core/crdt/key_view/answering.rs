@@ -21,12 +21,13 @@ const UNPAGED_PARTS_MAX: usize = 512;
 /// The number of random places that a sample tries for each member, before it lists all members.
 const DRAWS_PER_MEMBER: usize = 64;
 
-/// The parts that answers may still examine, and the bytes that they may still have.
+/// Limits the work of answering queries: the parts that may still be examined, and the bytes that
+/// may still be written.
 #[derive(Debug)]
 pub(crate) struct AnswerBudget {
     parts: usize,
     bytes: usize,
-    /// The parts that they have examined.
+    /// The number of parts examined so far.
     pub(crate) spent: usize,
 }
 
@@ -55,7 +56,8 @@ impl AnswerBudget {
         Ok(())
     }
 
-    /// The last part may exceed the budget, so that no part is too large for an answer.
+    /// Charges one part of `bytes`. The last part may exceed the budget, so that no part is too
+    /// large for an answer.
     fn write(&mut self, bytes: usize) -> Result<(), Extent> {
         let left = self
             .bytes
@@ -255,8 +257,9 @@ impl<'a> Answering<'a, '_> {
         Ok(())
     }
 
-    /// Finds few parts of a large collection at random places. If nearly all places have
-    /// tombstones, as after many pops in an outage, it takes the parts that follow one of them.
+    /// Samples `count` parts of a large collection by probing random positions. If nearly all
+    /// positions have tombstones, as after many pops in an outage, it takes the parts that follow a
+    /// random cell. Returns `None` if the caller must list all parts instead.
     fn draw(&self, seed: u64, count: usize, may_repeat: bool) -> Option<Vec<MergedPart<'a>>> {
         if count > self.head.len / 4 {
             return None;

@@ -18,7 +18,7 @@ use crate::core::write::cell::ValueType;
 use crate::core::write::patch::{KEY_BYTES_MAX, PARTS_MAX, Patch, PatchError};
 use crate::core::write::score::Score;
 
-/// An edit that changes its key.
+/// The write that an edit of a Redis collection becomes, and the number for its reply.
 #[derive(Debug)]
 pub struct ResolvedEdit {
     /// The write that makes the change.
@@ -65,7 +65,9 @@ pub(super) fn resolve(
     })
 }
 
-/// Removes only the members that this replica has, so that one on its way stays in the set.
+/// Returns the write for `Edit::Empty`. If one patch can do so, it removes only the members that
+/// this replica has, so that a concurrently added member stays in the set. Otherwise it is a
+/// DELETE.
 fn emptying(collection: Collection, key: &Key) -> ResolvedEdit {
     let kind = collection.kind();
     let is_one_patch = matches!(kind, RedisType::Set | RedisType::SortedSet)
@@ -85,7 +87,8 @@ fn emptying(collection: Collection, key: &Key) -> ResolvedEdit {
     }
 }
 
-/// Returns `None` for the edits that have functions of their own.
+/// Returns the patch for `edit`, and the number for its reply. Returns `None` for `Add` and
+/// `Empty`, which are handled elsewhere.
 fn patch_for(collection: Collection, edit: &Edit, now: Timestamp) -> Option<(Patch, usize)> {
     Some(match edit {
         Edit::Add(_) | Edit::Empty => return None,

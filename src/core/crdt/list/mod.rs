@@ -1,7 +1,8 @@
 //! Lists and streams: the elements in the order of their labels (ADR 60).
 //!
-//! Invariant: the greatest ID that a stream has had is that of its last entry or of a mark. The
-//! removal of the last entry writes a mark, and only a greater mark removes one.
+//! Invariant: the greatest ID that a stream has had is that of its last entry or of a *mark*, a
+//! hidden element that only keeps an ID. The removal of the last entry writes a mark, and only a
+//! greater mark removes one.
 
 use std::borrow::Cow;
 use std::ops::Range;
@@ -123,7 +124,7 @@ pub(crate) fn push_element(
     }
 }
 
-/// Returns the end of that value.
+/// Returns the text that closes the JSON value of a list or a stream.
 pub(crate) fn closing(kind: ElementKind) -> &'static str {
     match kind {
         ElementKind::List => "]",

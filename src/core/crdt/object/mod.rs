@@ -1,4 +1,4 @@
-//! Objects: the fields of the version, each of which a cell with its name overrides.
+//! Objects: the fields of the key's version, overridden by the cells with the same names.
 //!
 //! As a CRDT, an object is a map of last-writer-wins registers, one for each field.
 //!
@@ -13,11 +13,13 @@ use crate::core::write::plan::{PatchPlan, PlannedShare};
 use crate::core::write::share::Share;
 use std::borrow::Cow;
 
+/// The live parts of a key, read as a JSON object.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Object<'a>(pub(super) LiveParts<'a>);
 
 impl Object<'_> {
-    /// Makes a patch end the live copies and shares of its fields that it does not overwrite.
+    /// Adds tombstones to `plan` for all other live cells of the fields that `patch` writes: their
+    /// copies in other incarnations, and their shares.
     pub(super) fn end_other_copies(self, patch: &Patch, plan: &mut PatchPlan) {
         let mut shares = Vec::new();
         for (name, _) in patch.parts() {

@@ -1,4 +1,5 @@
-//! The value of a key's version, in the form in which its cells need it.
+//! The value of a key's version, parsed into what its cells need: its type, its number, and hashes
+//! of its fields' names or its members.
 
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -69,7 +70,7 @@ impl Base {
         packer.put(&(self.value_type, self.amount, &self.hashes, &self.sizes));
     }
 
-    /// Unlike [`Base::of`], this does not parse the value.
+    /// Reverses [`Base::pack`]. Unlike [`Base::of`], it does not parse the value.
     pub(crate) fn unpack(unpacker: &mut Unpacker, incarnations: &Incarnations) -> Self {
         let (value_type, amount, hashes, sizes) = unpacker.take();
         Self {

@@ -1,8 +1,8 @@
-//! Sums over the cells of a key that have a value and expire together.
+//! Expiry buckets: sums over the cells of a key that have a value and expire together.
 //!
 //! Most keys have one bucket. A read, a digest and a touch go through the buckets, and not through
-//! the cells. In an outage, a key keeps a bucket for each of its ended incarnations, and they skip
-//! those by the summaries of the [`Sequence`].
+//! the cells. In an outage, a key keeps a bucket for each of its ended incarnations. Searches skip
+//! these buckets by the summaries of the [`Sequence`].
 
 use std::ops::{Range, RangeInclusive};
 
@@ -16,7 +16,8 @@ use crate::core::id::timestamp::Timestamp;
 use crate::core::write::cell::{CellName, ValueType};
 use crate::core::write::incarnation::Incarnation;
 
-/// One step expires no more incarnations of a key. A repair or a replay can bring any number.
+/// The most buckets of a key that one step expires, except to finish an incarnation. A repair or a
+/// replay can bring any number.
 const EXPIRED_AT_ONCE: usize = 256;
 
 /// The properties that all cells of a bucket share. The order keeps each incarnation's buckets
@@ -26,7 +27,8 @@ pub(crate) struct BucketKey {
     /// True if the cells expire with the version, whichever incarnation they name.
     pub(crate) follows_version: bool,
     pub(crate) incarnation: Incarnation,
-    /// Zero if the cells follow a version that is deleted or gone.
+    /// The time at which the cells expire. Zero if they expire with a version that is deleted or
+    /// gone.
     pub(crate) deadline: Timestamp,
     pub(crate) value_type: ValueType,
     /// True if the cells override fields or members of the version.
@@ -49,7 +51,7 @@ pub(crate) struct Sums {
     pub(crate) hash: u64,
     /// The size of the cells in a message.
     pub(crate) bytes: usize,
-    /// Their memory.
+    /// The memory of the cells.
     pub(crate) weight: usize,
     pub(crate) amount: i128,
 }
@@ -93,6 +95,7 @@ impl Sums {
     }
 }
 
+/// The sums over those cells of a key that have one [`BucketKey`], and so expire together.
 #[derive(Debug, Clone)]
 pub(crate) struct ExpiryBucket {
     pub(crate) key: BucketKey,
@@ -118,7 +121,7 @@ impl ExpiryBucket {
         }
     }
 
-    /// True if the cells go with their ended incarnation.
+    /// True if the bucket's incarnation has ended, and the cells will be collected with it.
     fn is_garbage(&self) -> bool {
         self.due_at < Timestamp::MAX && !self.key.hides
     }
@@ -133,8 +136,8 @@ impl ExpiryBucket {
     }
 }
 
-/// True if cells with this deadline have ended with the version. Showing them without its value
-/// would show a fragment.
+/// True if cells with this deadline have expired with the version. Without the version's value,
+/// they would show only a fragment of the key.
 fn ends_with(term: ValueLifetime, deadline: Timestamp) -> bool {
     !term.has_value && deadline == term.deadline || deadline == Timestamp::ZERO
 }
@@ -145,7 +148,7 @@ pub(crate) fn last_time<'a>(buckets: impl Iterator<Item = &'a ExpiryBucket>) -> 
     times.max().unwrap_or_default()
 }
 
-/// Sums over the cells that go with their ended incarnations.
+/// Sums over the cells whose incarnations have ended, and that await collection.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct EndedIncarnations {
     pub(crate) cells: usize,
@@ -154,13 +157,14 @@ pub(crate) struct EndedIncarnations {
     began: TimeBounds,
 }
 
+/// Bounds and sums over a run of buckets, by which a search can skip the run.
 #[derive(Debug, Clone, Copy, Default)]
 struct BucketSummary {
     /// The deadlines of the buckets that have not expired.
     ends: TimeBounds,
-    /// The sum of their hashes.
+    /// The sum of the hashes of the buckets that have not expired.
     hash: u64,
-    /// The deadlines of the other buckets.
+    /// The deadlines of the expired buckets.
     passed: TimeBounds,
     ended: EndedIncarnations,
 }
@@ -249,9 +253,9 @@ impl ExpiryBuckets {
         });
     }
 
-    /// Gives the buckets that follow the version, and those of the `overridden` incarnation, the
-    /// deadline that `incarnations` has for them now. Returns the earliest time at which a reader
-    /// can tell.
+    /// Updates the deadlines of the buckets that expire with the version, and of the buckets of the
+    /// `overridden` incarnation, from `incarnations`. Returns the earliest time at which a reader
+    /// sees a difference.
     pub(super) fn retime(
         &mut self,
         overridden: Option<Incarnation>,
@@ -263,7 +267,8 @@ impl ExpiryBuckets {
             let count = indexes.len();
             visible_from = visible_from.min(self.retime_in(indexes.clone(), incarnations));
             if count > 1 {
-                // With equal deadlines, the buckets have another order, and some have one key.
+                // The incarnation's buckets have just got one deadline. That can change their order
+                // and make their keys equal, so they are inserted again and merged.
                 let buckets: Vec<_> = indexes.rev().map(|at| self.0.remove(at, &())).collect();
                 for bucket in buckets {
                     match self.search(bucket.key) {
@@ -293,12 +298,12 @@ impl ExpiryBuckets {
         visible_from
     }
 
-    /// Marks the buckets that [expire next](Self::expiring).
+    /// Marks the buckets that [expire next](Self::expiring) as expired.
     pub(crate) fn expire(&mut self, upto: Timestamp) {
         self.mark_expired(&self.expiring(upto));
     }
 
-    /// Marks the buckets with exactly this deadline.
+    /// Marks the buckets with exactly this deadline as expired.
     pub(super) fn expire_at(&mut self, deadline: Timestamp) {
         let keys: Vec<_> = self
             .ending_in(deadline..=deadline)
@@ -307,7 +312,7 @@ impl ExpiryBuckets {
         self.mark_expired(&keys);
     }
 
-    /// Marks the buckets whose deadline is that of an expired bucket of `earlier`.
+    /// Marks a bucket as expired if `earlier` has an expired bucket with the same deadline.
     pub(super) fn expire_like(&mut self, earlier: &Self) {
         let has_passed = |key: &BucketKey| {
             let mut buckets = earlier.0.search(|it| it.passed.encloses(key.deadline));
@@ -337,7 +342,8 @@ impl ExpiryBuckets {
         } else {
             Timestamp::MAX
         };
-        // All buckets but a new one have the same time.
+        // All buckets of the incarnation except a new one have the same `due_at`, so it is enough
+        // to check two.
         if has_ended || buckets().take(2).any(|it| it.due_at != due_at) {
             for at in indexes {
                 self.0.update(at, |bucket| bucket.due_at = due_at);
@@ -379,7 +385,8 @@ impl ExpiryBuckets {
     }
 
     /// Returns the buckets that one step expires, of those whose deadline is at most `upto`: all
-    /// that follow the version, and those of the first incarnations.
+    /// that expire with the version, and the buckets of the first incarnations, up to about
+    /// `EXPIRED_AT_ONCE`.
     pub(crate) fn expiring(&self, upto: Timestamp) -> Vec<BucketKey> {
         let upto = upto.min(Timestamp::MAX.previous());
         let mut keys: Vec<BucketKey> = Vec::new();
@@ -412,7 +419,7 @@ impl ExpiryBuckets {
         self.0.range(self.indexes_of(incarnation))
     }
 
-    /// True if a bucket names `incarnation`, even if it follows the version.
+    /// True if a bucket names `incarnation`, even if the bucket expires with the version.
     pub(crate) fn has_incarnation(&self, incarnation: Incarnation) -> bool {
         [false, true].into_iter().any(|follows_version| {
             let at = self.0.partition_point(|it| {
@@ -424,7 +431,7 @@ impl ExpiryBuckets {
         })
     }
 
-    /// Returns the bounds of the deadlines that have not been processed.
+    /// Returns the earliest and the latest deadline of the buckets that are not marked as expired.
     pub(crate) fn ends(&self) -> TimeBounds {
         self.total().ends
     }
@@ -447,7 +454,8 @@ impl ExpiryBuckets {
             .ended
     }
 
-    /// Iterates over those of them that are due by `upto`, each with its time.
+    /// Iterates over the ended incarnations whose beginning satisfies `includes` and that can be
+    /// collected by `upto`, each with the time from which it can.
     pub(crate) fn due_incarnations(
         &self,
         upto: Timestamp,
@@ -513,7 +521,7 @@ impl ExpiryBuckets {
         }
     }
 
-    /// Restores that state, once all cells are added.
+    /// Restores the state that [`Self::pack`] wrote. All cells must have been added first.
     pub(crate) fn unpack(&mut self, unpacker: &mut Unpacker) {
         for at in 0..self.len() {
             let needs_review = self.0.update(at, |bucket| {

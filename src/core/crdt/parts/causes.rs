@@ -1,4 +1,4 @@
-//! A set of writes that takes two words once all of them are stable.
+//! A set of writes that shrinks to two machine words once all of them are stable.
 
 use triomphe::Arc;
 
@@ -22,7 +22,7 @@ impl Causes {
     /// Adds the dependencies of a write that has made these `changes`.
     ///
     /// A reader depends on the IDs of the key's cells, and an ID implies its writer's earlier
-    /// writes. A write that depends only on those therefore needs no clock.
+    /// writes. A write that depends only on its own writer therefore adds nothing to the clock.
     pub(crate) fn merge_for(&mut self, changes: &[CellChange], deps: &Dependencies) {
         self.base = self.base.max(deps.base);
         let is_implied = |(writer, upto)| {
@@ -44,7 +44,8 @@ impl Causes {
         Arc::make_mut(self.clock.get_or_insert_default())
     }
 
-    /// Replaces the stable entries up to `gc_horizon` with a `base`. Returns the freed bytes.
+    /// Drops the clock entries that are stable and at most `gc_horizon`, and raises `base` to stand
+    /// for them. Returns the freed bytes.
     pub(crate) fn prune(&mut self, gc_horizon: Timestamp, stable: &Watermark) -> usize {
         let weight = self.weight();
         let Some(clock) = self.clock.as_mut().map(Arc::make_mut) else {

@@ -15,9 +15,9 @@ use crate::core::id::timestamp::Timestamp;
 use crate::core::write::cell::{FieldCopy, NameRef};
 use crate::core::write::incarnation::Incarnation;
 
-/// Selects some incarnations by their beginnings: the oldest, and all from the second oldest on.
-/// The ended incarnations of a key lie before those that are live, apart from one that another site
-/// has kept alive.
+/// An approximate set of incarnations, by their start times: it passes those that began at
+/// `oldest`, and all that began at or after `others_from`. That excludes most ended incarnations,
+/// because they are older than the live ones, apart from one that another site has kept alive.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct IncarnationFilter {
     oldest: Timestamp,
@@ -46,7 +46,7 @@ impl IncarnationFilter {
         }
     }
 
-    /// True if the cell has a value, and one of the incarnations.
+    /// True if the cell is no tombstone, and the filter selects its incarnation.
     pub(crate) fn passes(self, cell: &StoredCell) -> bool {
         let began = cell.incarnation().began();
         !cell.is_tombstone() && (began == self.oldest || began >= self.others_from)
@@ -57,13 +57,15 @@ impl IncarnationFilter {
     }
 }
 
+/// Bounds over a run of cells, by which a search can skip the run.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct CellBounds {
     /// The beginnings of the incarnations of the cells with a value.
     began: TimeBounds,
     /// True if a cell overrides a part of the version.
     hides: bool,
-    /// For each kind of the other tombstones, the time of the first collection.
+    /// For each kind of cleanup, the first time at which a tombstone can be collected. Tombstones
+    /// that override a part of the version do not count.
     due: ByCleanup<Timestamp>,
     /// The latest timestamp of any cell.
     newest: Timestamp,
@@ -184,7 +186,7 @@ impl CellList {
         })
     }
 
-    /// Returns the time of the first collection of each kind.
+    /// Returns, for each kind of tombstone, the first time at which one can be collected.
     pub(crate) fn collection_times(&self, base: &Base) -> ByCleanup<Timestamp> {
         match self.cells.summary() {
             Some(bounds) => bounds.due,
@@ -192,8 +194,8 @@ impl CellList {
         }
     }
 
-    /// Iterates over the cells for one field, and the one that all incarnations share comes first.
-    /// It may omit those that are not [effective](Self::effective).
+    /// Iterates over the cells of one field, beginning with the copy that all incarnations share.
+    /// It may omit cells that are not [effective](Self::effective).
     pub(crate) fn copies_of<'a>(
         &'a self,
         label: &[u8],

@@ -1,4 +1,5 @@
-//! The bytes of packed cells. They never leave the process, so they are no format to keep.
+//! The encoding of packed cells. The bytes never leave the process, so the format may change
+//! freely.
 //!
 //! The cells of one key repeat a few writers, timestamps and incarnations. Each is written once, in
 //! postcard format, and afterwards as its position among those of its kind.
@@ -17,6 +18,7 @@ use crate::core::write::element::ElementKind;
 use crate::core::write::incarnation::{Basis, Incarnation, IncarnationTag};
 use crate::core::write::share::{Share, ShareAuthor, ShareName};
 
+/// The encoded start of a cell's name. `T` is the label.
 #[derive(Serialize, Deserialize)]
 enum PackedName<T> {
     Field(T),
@@ -24,7 +26,7 @@ enum PackedName<T> {
     Increment(T),
     /// The write ID follows.
     Total,
-    /// The incarnation follows, as it does for the next one.
+    /// The incarnation follows, here and after `InitialOf`.
     FieldOf(T),
     InitialOf,
     /// The incarnation and the author follow.
@@ -32,7 +34,8 @@ enum PackedName<T> {
     Element(ElementKind, T),
 }
 
-/// Unlike [`CellContent`], it does not validate a value when it is read.
+/// The encoded content of a cell. Unlike for [`CellContent`], decoding does not validate a field's
+/// value.
 #[derive(Serialize, Deserialize)]
 enum PackedContent<T> {
     Field(T),
@@ -49,7 +52,8 @@ enum PackedBasis {
     Patch,
 }
 
-/// The facts that the store needs without unpacking.
+/// The start of a packed key: its number of cells and its newest timestamp, which the store needs
+/// without unpacking.
 #[derive(Clone, Copy, Serialize, Deserialize)]
 pub(crate) struct Header {
     pub(crate) len: usize,
@@ -62,7 +66,8 @@ impl Header {
     }
 }
 
-/// The values that have occurred so far, or that the key holds outside its bytes.
+/// The values that can be encoded as a one-byte position: those that have occurred so far, and
+/// those that the packed key keeps outside its buffer.
 struct Dictionary {
     times: Vec<Timestamp>,
     writers: Vec<Writer>,
@@ -87,6 +92,7 @@ impl Dictionary {
     }
 }
 
+/// Encodes the parts of one small key into a buffer.
 pub(crate) struct Packer {
     bytes: Vec<u8>,
     seen: Dictionary,
@@ -259,7 +265,8 @@ impl<'a> Unpacker<'a> {
         }
     }
 
-    /// Returns the label of a field or member beside its name, which saves an allocation.
+    /// Decodes a cell's name. The label of a field or member is left blank in the name and returned
+    /// separately, which saves an allocation.
     fn take_name(&mut self) -> (CellName, Option<&'a str>) {
         let blank = Arc::default;
         match self.take::<PackedName<&str>>() {

@@ -1,5 +1,5 @@
-//! The parts of a key as a request at one time finds them. Counters, objects and sets build on
-//! this.
+//! The parts of a key that are live at the time of a request. Counters, objects and sets read their
+//! cells through this view.
 
 use super::Parts;
 use super::buckets::ExpiryBucket;
@@ -12,12 +12,13 @@ use crate::core::write::Value;
 use crate::core::write::cell::{NameRef, ValueType};
 use crate::core::write::share::ShareName;
 
+/// A view of a key's parts at `now`, which tells live cells from tombstones and expired cells.
 #[derive(Debug, Clone, Copy)]
 pub(in crate::core::crdt) struct LiveParts<'a> {
     pub(in crate::core::crdt) parts: &'a Parts,
     pub(in crate::core::crdt) incarnations: &'a Incarnations,
     pub(in crate::core::crdt) now: Timestamp,
-    /// Passes the incarnations that have a value.
+    /// Selects at least the incarnations that have a live cell.
     filter: IncarnationFilter,
     are_all_live: bool,
 }
@@ -39,7 +40,7 @@ impl<'a> LiveParts<'a> {
         }
     }
 
-    /// True if one of the key's cells has a value.
+    /// True if `cell`, which must belong to this key, is neither a tombstone nor expired.
     pub(in crate::core::crdt) fn includes(self, cell: &StoredCell) -> bool {
         let is_live = |bucket: &ExpiryBucket| self.now < bucket.live_until();
         !cell.is_tombstone()
@@ -84,8 +85,8 @@ impl<'a> LiveParts<'a> {
             .effective(after, upto, self.filter, self.parts.base())
     }
 
-    /// Returns the [effective](Self::effective) cells for one field, and perhaps a few others of
-    /// it.
+    /// Returns the [effective](Self::effective) cells of the field `label`, and perhaps a few of
+    /// the field's other cells.
     pub(in crate::core::crdt) fn copies_of(
         self,
         label: &[u8],
@@ -108,9 +109,9 @@ impl<'a> LiveParts<'a> {
         })
     }
 
-    /// Iterates over the live shares of the key's number.
-    /// A string cell erases nothing, so it takes only those of its
-    /// own incarnation: another replica may have collected the others.
+    /// Iterates over the live shares that add to the key's own number, as INCRBYFLOAT writes them.
+    /// If a string cell gives the value, only the shares of its incarnation count. The string does
+    /// not erase the other shares, but another replica may have collected them.
     pub(in crate::core::crdt) fn number_shares(self) -> impl Iterator<Item = &'a StoredCell> {
         let leading = self
             .version()

@@ -1,8 +1,8 @@
 //! Counts the fields that have a value in several incarnations, so that HLEN visits no cell.
 //!
 //! The combinations of incarnations grow with their number, so a key with many buckets keeps no
-//! counts. Nearly all of those incarnations have ended, and a reader examines the fields of the
-//! others.
+//! counts. Nearly all incarnations of such a key have ended, so a reader examines the fields of the
+//! live ones instead.
 
 use super::buckets::BucketKey;
 use crate::core::crdt::incarnations::Incarnations;
@@ -10,7 +10,7 @@ use crate::core::crdt::incarnations::Incarnations;
 /// The most buckets for which a key keeps counts. It counts again once it has half as many.
 pub(super) const COUNTED_BUCKETS_MAX: usize = 32;
 
-/// A key's knowledge of its overlaps.
+/// Whether a key keeps counts of its overlaps, the fields that have several copies.
 #[derive(Debug, Clone, Default)]
 pub(crate) enum OverlapState {
     /// No field is named after its incarnation, so none has two copies.
@@ -20,7 +20,7 @@ pub(crate) enum OverlapState {
     Uncounted,
 }
 
-/// The holder of one copy of a field.
+/// The place that has one copy of a field: the version, or an expiry bucket.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Holder {
     Version,
@@ -48,7 +48,8 @@ impl Overlaps {
         }
     }
 
-    /// Follows [`Groups::retime`](super::buckets::Groups::retime).
+    /// Updates the deadlines in the holders' bucket keys, as `ExpiryBuckets::retime` does for the
+    /// buckets themselves.
     pub(super) fn retime(&mut self, incarnations: &Incarnations) {
         for holder in self.0.iter_mut().flat_map(|(holders, _)| holders) {
             if let Holder::Group(key) = holder {

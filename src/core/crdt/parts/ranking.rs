@@ -1,4 +1,5 @@
-//! The order of a sorted set: by score, and then by member. Elements all have the same score.
+//! The order of a sorted set: by score, and then by member. The elements of lists and streams all
+//! have the same score, so they sort by label.
 //!
 //! Each bucket of cells has a [`ScoreList`] of its own, so the expiry of an incarnation changes no
 //! list. A [`Ranking`] reads the lists of the live buckets as one.
@@ -13,10 +14,12 @@ use crate::core::request::{MemberRange, RangeBound};
 use crate::core::write::label;
 use crate::core::write::score::Score;
 
+/// A member of a sorted set, or an element of a list or a stream, with its score.
 #[derive(Debug, Clone)]
 pub(crate) struct RankedMember {
     score: Score,
-    /// It has no JSON if the score is a sum, or for a long element.
+    /// The label and the JSON value. The JSON is left out if the score is a sum of shares, or if an
+    /// element is long.
     pub(crate) text: PartText,
 }
 
@@ -45,7 +48,8 @@ impl ScoreList {
         self.0.len()
     }
 
-    /// A member that the list has already goes behind its old entry, which must be removed next.
+    /// Inserts a member. If the list has it already, the caller must remove the old entry next.
+    /// With an equal score, the new entry goes behind the old one.
     pub(crate) fn insert(&mut self, score: Score, text: PartText) {
         let new = RankedMember { score, text };
         let index = self
@@ -59,7 +63,7 @@ impl ScoreList {
         self.0.remove(self.rank(score, member), &());
     }
 
-    /// Takes time in proportion to the shorter list.
+    /// Adds the members of `other`. Takes time in proportion to the shorter list.
     pub(super) fn absorb(&mut self, mut other: Self) {
         if other.len() > self.len() {
             std::mem::swap(self, &mut other);
@@ -74,7 +78,7 @@ impl ScoreList {
     }
 }
 
-/// Lists without a common member.
+/// Several score lists, read as one sorted list. No member may be in two of them.
 #[derive(Debug)]
 pub(crate) struct Ranking<'a>(pub(crate) Vec<Cow<'a, ScoreList>>);
 

@@ -1,6 +1,7 @@
 //! Adds the live shares of a field or a string to its value (protocol §22).
 //!
-//! A concurrent write may have left a value that is no number. The shares then do not count.
+//! A *share* is one writer's running total of increments. A concurrent write may have left a value
+//! that is no number. The shares then do not count.
 
 use std::borrow::Cow;
 
@@ -10,7 +11,7 @@ use crate::core::write::cell::{FieldCopy, NameRef};
 use crate::core::write::decimal::{Decimal, NUMBER_BYTES_MAX};
 use crate::core::write::score::{Score, has_marker};
 
-/// A value with its shares.
+/// The sum of a numeric value and its shares.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Sum {
     Exact(Decimal),
@@ -19,7 +20,7 @@ pub(crate) enum Sum {
 }
 
 impl Sum {
-    /// Returns `None` unless `value` is a number.
+    /// Adds `shares` to `value`. Returns `None` unless `value` is a number.
     pub(crate) fn of(value: &[u8], shares: Decimal, is_score: bool) -> Option<Self> {
         let parse = if is_score {
             Decimal::parse_score
@@ -72,7 +73,7 @@ pub(crate) struct PartState<'a> {
     pub(crate) value: Option<&'a [u8]>,
     /// The total of the live shares.
     pub(crate) shares: Option<Decimal>,
-    /// True if the version's part does not count.
+    /// True if a cell overrides the version's field or member of this name.
     pub(crate) overrides_version: bool,
 }
 
@@ -103,7 +104,8 @@ impl<'a> PartState<'a> {
         state
     }
 
-    /// Takes the JSON of the version's part, unless a cell overrides that.
+    /// Uses `original`, the JSON of the version's field or member, as the value, unless a cell
+    /// overrides it.
     pub(crate) fn over(mut self, original: impl FnOnce() -> Option<&'a [u8]>) -> Self {
         if !self.overrides_version {
             self.value = original();
@@ -127,7 +129,8 @@ impl<'a> PartState<'a> {
         summed.map(Cow::Owned).or(self.value.map(Cow::Borrowed))
     }
 
-    /// Returns `None` unless the part is a member of a sorted set.
+    /// Returns the score including its shares, or `None` unless the part is a member of a sorted
+    /// set.
     pub(crate) fn score(self, label: &[u8]) -> Option<Score> {
         let own = self.value.and_then(|it| Score::of_field(label, it));
         if self.shares.is_some() && has_marker(label) && own.is_some() == self.value.is_some() {

@@ -1,11 +1,13 @@
 //! Counts and ranks the fields of a key that has shares (ADR 58).
 //!
-//! A sum spans cells of several buckets, so no bucket can rank it. Such a key therefore has one
+//! A field's number is its value plus its shares, the running totals of each writer. These cells
+//! may lie in several buckets, so no bucket can rank the field. A key with shares therefore has one
 //! [`Tally`] for the cells that are live at one time, and each change of a cell updates it. The
 //! tally serves every reader that finds the same cells live. If an incarnation ends while another
 //! goes on, the next reader makes a new one.
 //!
-//! A field that the version still shows is left to the reader, who has the version's text.
+//! The tally leaves out a field whose value still comes from the version. The reader handles that
+//! field, because it has the version's text.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -19,7 +21,8 @@ use crate::core::id::timestamp::Timestamp;
 use crate::core::write::cell::{FieldCopy, NameRef, ValueType};
 use crate::core::write::score::Score;
 
-/// Identifies the live parts of a key. Time only ends parts, so equal counts mean equal parts.
+/// Identifies the set of a key's live parts by their number. Parts only expire as time passes, so
+/// equal counts mean equal sets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct LiveCount {
     cells: usize,
@@ -62,18 +65,20 @@ impl TallyEntry {
     }
 }
 
+/// An index over the live fields of a key with shares, as they are at `as_of`.
 #[derive(Debug, Clone)]
 pub(in crate::core::crdt) struct Tally {
     pub(in crate::core::crdt) as_of: Timestamp,
     count: LiveCount,
     /// The number of the fields that have nothing but shares.
     pub(in crate::core::crdt) added_fields: usize,
-    /// It takes the place of the buckets' lists.
+    /// The members of a sorted set, by score including shares. Readers use this list in place of
+    /// the buckets' lists.
     pub(in crate::core::crdt) scores: ScoreList,
 }
 
 impl Tally {
-    /// Takes time in proportion to the live cells, if any of them is a share.
+    /// Builds the tally. Takes time in proportion to the live cells, if any of them is a share.
     pub(in crate::core::crdt) fn of(live: LiveParts) -> Self {
         let mut tally = Self {
             as_of: live.now,
@@ -104,8 +109,9 @@ impl Tally {
         self.count == LiveCount::of(live)
     }
 
-    /// Follows the change of one cell. `live` has the parts afterwards, as of the tally's time.
-    /// Returns false if the key has too many incarnations for that.
+    /// Updates the tally after one cell has changed. `field` is the changed field with its entry
+    /// before the change, and `live` has the parts afterwards, as of the tally's time. Returns
+    /// false if the key has too many buckets to keep a tally up to date.
     pub(in crate::core::crdt) fn follow(
         &mut self,
         field: Option<(&str, TallyEntry)>,
@@ -134,11 +140,11 @@ pub(in crate::core::crdt) fn has_field_shares(bucket: &ExpiryBucket) -> bool {
     bucket.sums.shares > 0 && bucket.key.value_type == ValueType::Object
 }
 
-/// The place of a key's tally. A reader fills it, and may do so on another thread.
+/// The cache for a key's tally. A reader fills it, and may do so on another thread.
 #[derive(Debug, Default)]
 pub(in crate::core::crdt) struct TallySlot {
     tally: Mutex<Option<Tally>>,
-    /// True once the key has had the share of a score.
+    /// True once a sorted-set score of the key has had a share.
     pub(in crate::core::crdt) has_scores: bool,
 }
 
@@ -175,7 +181,7 @@ impl TallySlot {
 }
 
 impl LiveParts<'_> {
-    /// Returns `None` unless a field has a live share.
+    /// Passes the key's tally to `read`. Returns `None` unless a field has a live share.
     pub(in crate::core::crdt) fn tally<T>(self, read: impl FnOnce(&Tally) -> T) -> Option<T> {
         let slot = self.parts.tally()?;
         self.buckets()

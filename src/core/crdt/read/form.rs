@@ -9,10 +9,10 @@ use crate::core::id::timestamp::Timestamp;
 use crate::core::write::cell::ValueType;
 use crate::core::write::patch::ReservedId;
 
-/// The facts about a value that depends on patches.
+/// Describes how patches have built a key's value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PatchedForm {
-    /// Any type with parts.
+    /// The type of the value. It is never `ValueType::Other`.
     pub value_type: ValueType,
     /// The time of the patch that created the key. `None` if the value builds on a PUT.
     pub created: Option<Timestamp>,
@@ -25,7 +25,8 @@ pub struct PatchedForm {
 }
 
 impl KeyCells {
-    /// Returns `None` if the key is absent at `now`, or reads exactly as its PUT has written it.
+    /// Describes the key's value at `now`. Returns `None` if the key is absent, reads exactly as
+    /// its PUT has written it, or is a number with a fraction.
     pub(crate) fn form(&self, now: Timestamp) -> Option<PatchedForm> {
         let live = self.live_parts(now)?;
         let lead = self.lead(now)?;
@@ -40,7 +41,8 @@ impl KeyCells {
             return None;
         }
         let created = match began.filter(|_| lead.cell_type.is_some()) {
-            // Below level 3 an incarnation has no beginning, and the oldest cell comes closest.
+            // Cells from below level 3 do not record when their incarnation began, so the oldest
+            // cell gives the best estimate.
             Some(Timestamp::ZERO) => live.cells().map(|it| it.first_id().timestamp).min(),
             began => began,
         };

@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use super::Portion;
 use crate::core::id::timestamp::Timestamp;
 
-/// Without any time, `first` lies after `last`.
+/// The earliest and the latest of a set of times. For the empty set, `first` lies after `last`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct TimeBounds {
     pub(crate) first: Timestamp,
@@ -40,7 +40,7 @@ impl TimeBounds {
         self.first <= time && time <= self.last
     }
 
-    /// Returns the share of the times that lie in `range`.
+    /// Returns whether none, all or an unknown portion of the times lie in `range`.
     pub(crate) fn share_in(self, range: &RangeInclusive<Timestamp>) -> Portion {
         if self.is_empty() || self.last < *range.start() || self.first > *range.end() {
             Portion::Nothing
@@ -51,8 +51,8 @@ impl TimeBounds {
         }
     }
 
-    /// Returns the share of the times that meet a condition, which must change at most once as the
-    /// time grows.
+    /// Returns whether none, all or an unknown portion of the times meet a condition, which must
+    /// change at most once as the time grows.
     pub(crate) fn share_where(self, condition: impl Fn(Timestamp) -> bool) -> Portion {
         match (condition(self.first), condition(self.last)) {
             _ if self.is_empty() => Portion::Nothing,

@@ -1,7 +1,7 @@
-//! Sets: the members of the version, each of which a cell with its name overrides.
+//! Sets: the members of the key's version, overridden by the cells with the same names.
 //!
-//! As a CRDT, this is a last-writer-wins element set, and no observed-remove set: of a concurrent
-//! addition and removal of one member, the later write ID wins.
+//! As a CRDT, this is a last-writer-wins element set, and not an observed-remove set: of a
+//! concurrent addition and removal of one member, the later write ID wins.
 
 use super::collection::json_text::{close, push_string};
 use super::parts::LiveParts;
@@ -9,6 +9,7 @@ use crate::core::write::Value;
 use crate::core::write::cell::ValueType;
 use crate::core::write::patch::array_strings;
 
+/// The live parts of a key, read as a set.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Set<'a>(pub(super) LiveParts<'a>);
 

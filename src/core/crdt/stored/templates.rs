@@ -9,11 +9,12 @@ use crate::core::crdt::sequence::Sequence;
 use crate::core::write::cell::{Cell, CellContent, CellName};
 use crate::core::write::incarnation::IncarnationTag;
 
-/// The templates in the order of their deadlines and traits, each with its number of cells. Some
-/// texts have no room for a deadline, so a key may have as many templates as cells.
+/// A key's templates in sorted order, each with the number of cells that use it. Some texts have no
+/// room for a deadline, so a key may have as many templates as cells.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Templates(Sequence<(Arc<Cell>, usize)>);
 
+/// Returns the properties, apart from the deadline, that all cells of one template have in common.
 fn traits(cell: &Cell) -> impl Ord {
     let incarnation = match cell.name {
         CellName::FieldOf(_, incarnation) => Some(incarnation),

@@ -1,7 +1,7 @@
-//! The form at rest of a key that has one string and nothing else, as nearly every session has.
+//! The compact form of a key that has one string and nothing else, as nearly every session has.
 //!
 //! Invariant: unpacking gives back exactly the state that was packed. A save or a touch in place
-//! gives the state that the working form would have, which a property test checks.
+//! gives the state that the unpacked [`KeyCells`] would have, which a property test checks.
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ use crate::core::write::cell::{Cell, CellChange, CellContent, CellName};
 use crate::core::write::incarnation::Incarnation;
 use crate::core::write::{Content, Dependencies, Merged, Value, Version, fingerprint};
 
-/// A write ID whose writer all keys share.
+/// A write ID that points to a shared copy of its writer, which saves memory in each key.
 #[derive(Debug, Clone)]
 struct SharedId {
     timestamp: Timestamp,
@@ -36,6 +36,7 @@ impl SharedId {
     }
 }
 
+/// The heap part of a [`LoneString`].
 #[derive(Debug, Clone)]
 struct StringRecord {
     value: Value,
@@ -44,11 +45,13 @@ struct StringRecord {
     /// The deadline of the cell itself.
     deadline: Timestamp,
     deps: Causes,
-    /// The TTL override and its deadline, unless the save has written it.
+    /// The write ID and the deadline of the TTL override. `None` if there is no override, or if
+    /// they are the same as the save's.
     touch: Option<Box<(SharedId, Timestamp)>>,
 }
 
-/// The flags lie outside the allocation, which they would push into a larger size class.
+/// A key that has one string cell and at most its TTL override. The flags lie outside the boxed
+/// record, because they would push it into a larger size class of the allocator.
 #[derive(Debug, Clone)]
 pub(crate) struct LoneString {
     record: Box<StringRecord>,
@@ -76,7 +79,8 @@ fn separate_touch<'a>(
 
 /// Packing and changes.
 impl LoneString {
-    /// Returns `None` if the key has other cells, or another version.
+    /// Packs `cells`. Returns `None` if the key has other cells, or a version that the string does
+    /// not replace.
     pub(crate) fn of(
         cells: &KeyCells,
         mut share: impl FnMut(Writer) -> Arc<Writer>,
@@ -217,7 +221,7 @@ impl LoneString {
 
 /// Queries. Each has the result of its namesake in [`KeyCells`].
 impl LoneString {
-    /// Returns `None` if the key is absent, or has a version.
+    /// Returns the state of the key at `now`, or `None` if the key is absent or has a version.
     pub(crate) fn read(&self, key: &Key, now: Timestamp) -> Option<Version> {
         if self.is_rewrite || self.live_until() <= now {
             return None;
@@ -246,7 +250,8 @@ impl LoneString {
         })
     }
 
-    /// Returns `None` unless the string [is a session](LoneString::is_session).
+    /// Returns what the key adds to its slot's summary, or `None` unless the string [is a
+    /// session](LoneString::is_session).
     pub(crate) fn summary(&self, key: &Key, cutoff: Timestamp) -> Option<StoreSummary> {
         if !self.is_session() {
             return None;

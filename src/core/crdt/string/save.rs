@@ -21,7 +21,7 @@ pub(crate) enum SaveKind {
     Cell,
 }
 
-/// A key as a save finds it.
+/// Decides how a save (a Redis SET) is written, given the state of its key at `now`.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Save<'a> {
     cells: &'a KeyCells,
@@ -36,7 +36,7 @@ impl<'a> Save<'a> {
     /// Returns the write for `value`, after which the key has this `deadline`.
     pub(crate) fn kind(self, value: &Value, deadline: Option<Timestamp>) -> SaveKind {
         let lead = self.cells.lead(self.now);
-        // The latest write of lasting data wins.
+        // A key without a deadline before or after the save is plain last-writer-wins data.
         if deadline.is_none() && lead.is_none_or(|it| it.until == Timestamp::MAX) {
             return SaveKind::Put;
         }
@@ -58,7 +58,8 @@ impl<'a> Save<'a> {
         }
     }
 
-    /// False if the key has fields, members or increments, which only a version erases.
+    /// True if a string cell can replace the key's value. False if the key has fields, members or
+    /// increments, which only a PUT or DELETE erases.
     fn takes_string(self) -> bool {
         let is_boxed =
             |it: &StoredCell| matches!(it.name(), NameRef::Field(label, _) if is_box_name(label));
@@ -72,7 +73,8 @@ impl<'a> Save<'a> {
         }
     }
 
-    /// Completes the plan of a [`SaveKind::Cell`], and returns the most that it adds to the store.
+    /// Completes the plan of a [`SaveKind::Cell`], and returns the most bytes that it adds to the
+    /// store.
     pub(crate) fn plan(self, value: Value, plan: &mut PatchPlan) -> usize {
         let incarnations = &self.cells.incarnations;
         let leader = incarnations.leader().map(|it| it.cell.name.clone());
@@ -99,7 +101,7 @@ impl<'a> Save<'a> {
         room
     }
 
-    /// Returns the bytes by which `value` exceeds those that it replaces.
+    /// Returns the bytes by which `value` exceeds the value that it replaces.
     pub(crate) fn growth(self, value: &Value) -> usize {
         let freed = self
             .old_value()

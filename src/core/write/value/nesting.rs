@@ -14,6 +14,7 @@ pub(super) fn is_nested_within(json: &str, depth_max: usize) -> bool {
         && scan.read(rest, depth_max)
 }
 
+/// The state of the scan after some prefix of the text.
 #[derive(Default)]
 struct Scan {
     depth: usize,
@@ -22,8 +23,8 @@ struct Scan {
 }
 
 impl Scan {
-    /// Passes a block without regard to the order of its brackets. Returns false, and changes
-    /// nothing, if the block must be [read](Self::read).
+    /// Advances over a block by only counting its brackets. Returns false, and changes nothing, if
+    /// the block must be [read](Self::read).
     fn count(&mut self, block: &[u8; BLOCK_BYTES], depth_max: usize) -> bool {
         let mut quotes = [0; BLOCK_BYTES];
         let mut escapes = u8::from(self.escaped);
@@ -57,7 +58,7 @@ impl Scan {
         true
     }
 
-    /// Passes bytes one by one. Returns false if they exceed the depth.
+    /// Advances over `bytes` one by one. Returns false if they nest deeper than `depth_max`.
     fn read(&mut self, bytes: &[u8], depth_max: usize) -> bool {
         for &byte in bytes {
             if self.in_string {
