@@ -21,9 +21,9 @@ lint:
     cargo fmt --all --check
     cargo clippy --all-targets -- -D warnings
     cargo clippy --test system -- -D warnings
-    scripts/lint-js
+    scripts/lint/js
     scripts/manual --install
-    scripts/lint-py
+    scripts/lint/py
     RUSTDOCFLAGS="-D warnings" cargo doc --no-deps -p causet -p causet-client
 
 # Build the container image

@@ -5,30 +5,29 @@
 //! depends on the iteration order of a hash map. One seed therefore replays one history, and every
 //! rule can be tested without a network.
 //!
-//! Each module imports only the modules above it in this list:
+//! To follow a write, start at [`gate`], and go on to [`replica`] and [`store`]. Each module imports
+//! only the modules above it in this list, which `tests/project/layers/` checks:
 //!
-//! - `collect`: small B-trees from iterators.
+//! - `collect`, `json_pairs`: small helpers for B-trees and for JSON objects.
 //! - [`id`]: addresses, keys, timestamps, writers and write IDs.
 //! - [`sharding`]: the mapping from keys to slots, shards and nodes.
 //! - [`clock`]: vector clocks, watermarks and wall time.
 //! - [`write`](mod@write): versions, values, cells and patches.
 //! - [`metadata`]: the writes that a client has observed.
-//! - [`request`]: a client's write, its outcome and its refusal.
-//! - [`membership`]: the cluster's members, and which of them are up.
-//! - [`memory`]: the measures that a node takes near its memory limit.
+//! - [`request`]: a client's write, its outcome and its refusal, and batches of writes.
+//! - [`membership`]: the cluster's members, and the failure detector.
+//! - [`accounting`]: the bytes that keys take, and the work that a step may do.
+//! - [`crdt`]: the rules by which concurrent changes of one key merge.
 //! - [`store`]: the current version of each key.
 //! - [`roles`]: the keys that are evictable, global or assigned to a site.
 //! - [`watch`]: feeds of changed keys, and the cursors that resume them.
 //! - [`wire`]: the messages between nodes and their encoding.
-//! - [`snapshot`], [`batch`]: reads and writes of many keys, across shards.
-//! - [`compat`]: everything that this release does only for nodes of protocol 7.
+//! - [`snapshot`]: causally consistent reads of many keys, across shards.
+//! - [`compat`]: everything that this release does only for nodes of earlier releases.
 //! - [`link`]: one connection to a peer.
-//! - [`replica`]: the writes that this node has and owes: pushes, repairs and watermarks.
+//! - [`replica`]: causal delivery, anti-entropy and causal stability.
 //! - [`gate`]: a client's request, from its admission to its write ID.
-//! - [`span`]: the writes that leave a node together.
-//! - [`home`]: the node that runs a site's Redis commands.
-//! - [`publications`]: the gaps in the messages that Redis clients publish.
-//! - [`waiters`]: the order in which blocked Redis commands are woken.
+//! - [`redis`]: what only the Redis port needs. An HTTP request can do without it.
 
 pub mod accounting;
 pub mod clock;

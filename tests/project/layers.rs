@@ -2,6 +2,7 @@
 //! layer may use, and the absence of import cycles.
 
 mod cycles;
+mod groups;
 mod paths;
 pub(crate) mod source;
 
@@ -179,6 +180,22 @@ fn the_core_uses_no_clock_global_randomness_or_hash_table() {
     for source in sources_of("core") {
         let used = forbidden.iter().filter(|name| source.mentions(name));
         violations.extend(used.map(|name| format!("{} uses {name}", source.path)));
+    }
+    assert_none(&violations);
+}
+
+#[test]
+fn the_lua_sandbox_imports_nothing_else() {
+    let sandbox = ["redis", "lua"].map(str::to_owned);
+    let mut violations = Vec::new();
+    for source in sources_of("redis") {
+        let references = source.references();
+        let mut targets = references.iter().map(|it| &it.target);
+        if source.module().starts_with(&sandbox)
+            && let Some(outside) = targets.find(|it| !it.starts_with(&sandbox))
+        {
+            violations.push(format!("{} imports {}", source.path, outside.join("::")));
+        }
     }
     assert_none(&violations);
 }

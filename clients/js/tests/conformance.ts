@@ -1,5 +1,5 @@
 // Compiles only if causet.js and causet.d.ts agree. An import of causet.js would find the
-// declarations, so scripts/lint-js supplies a copy of the module as implementation.js.
+// declarations, so scripts/lint/js supplies a copy of the module as implementation.js.
 
 import * as declared from "./causet.js";
 import * as implemented from "./implementation.js";

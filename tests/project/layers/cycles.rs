@@ -13,7 +13,7 @@ use crate::layers::source::{SOURCES, Source, sources_in};
 /// file that causes it.
 type Graph<'a> = BTreeMap<ItemPath, BTreeMap<ItemPath, &'a str>>;
 
-fn sibling_dependencies(sources: &[Source]) -> Graph<'_> {
+pub(super) fn sibling_dependencies(sources: &[Source]) -> Graph<'_> {
     let test_modules: Vec<ItemPath> = sources.iter().flat_map(Source::test_modules).collect();
     let modules: BTreeSet<ItemPath> = sources.iter().map(Source::module).collect();
     let mut references = Vec::new();
