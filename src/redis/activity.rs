@@ -10,7 +10,7 @@ use super::state::command_totals::CommandTotals;
 use super::state::slow_log::{SlowCommand, SlowLog};
 use crate::metrics::Metrics;
 
-/// The most connections in a report, which prefers those that were active last.
+/// The most connections in a report. It keeps the most recently active ones.
 const CLIENTS_MAX: usize = 200;
 
 #[derive(Debug, Serialize)]
@@ -59,7 +59,7 @@ struct ClientEntry {
 }
 
 impl ActivityReport {
-    /// Leaves out each key that fails `may_see`.
+    /// Builds the report, without the keys that fail `may_see`.
     pub(crate) fn new(port: &PortState, metrics: &Metrics, may_see: &dyn Fn(&str) -> bool) -> Self {
         let now_us = port.uptime.now_us();
         let mut clients = port.clients.all();

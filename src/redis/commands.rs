@@ -1,8 +1,8 @@
 //! The [`table`] of all commands, and their functions, in one file for each type.
 //!
-//! A function gets its arguments as a [`Call`](call::Call), after all checks and in its keys' turn.
-//! It reads and writes through its [`Context`](context::Context) and the typed operations in
-//! [`ops`], and writes its reply to the context's output. It does not know whether a client, a
+//! A function gets its arguments as a [`Call`](call::Call), after all checks and while its keys are
+//! locked. It reads and writes through its [`Context`](context::Context) and the typed operations
+//! in [`ops`], and writes its reply to the context's output. It does not know whether a client, a
 //! peer, a transaction or a script has sent it.
 
 mod bitmaps;

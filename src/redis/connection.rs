@@ -1,8 +1,9 @@
 //! Moves a connection's bytes, and ends a connection that makes no progress.
 //!
 //! Many clients send a whole pipeline before they read a reply. While replies cannot be sent, the
-//! connection therefore first keeps reading, and then keeps answering, each within its budget.
-//! Beyond both, it refuses the rest of the pipeline: after a reset, clients would repeat all of it.
+//! connection therefore buffers further requests, and then answers them into its output, each up to
+//! a memory budget. Once both budgets are used up, it refuses the rest of the pipeline. It does not
+//! reset the connection, because clients would then repeat the whole pipeline.
 //!
 //! Invariant: no reply is sent before its write is as durable as an HTTP response promises.
 
@@ -34,10 +35,12 @@ use super::state::shutdown::{self, StopDelay};
 use crate::core::clock::Clock;
 use crate::core::id::timestamp::Timestamp;
 
-/// A client that reads nothing for this long gets replies beyond the size of one request.
+/// Once a client has read nothing for this long, its unsent replies may grow beyond the size limit
+/// of one request.
 const READER_PAUSE: Duration = Duration::from_millis(50);
 
-/// A client that reads nothing for this long at the end of the budgets is stuck in its sending.
+/// If the budgets are used up and the client reads nothing for this long, it is stuck in sending
+/// its pipeline, whose rest is then refused.
 const DEADLOCK_TIME: Duration = Duration::from_secs(1);
 
 /// The facts about a connection that the server has accepted.
@@ -47,7 +50,8 @@ pub(crate) struct Arrival {
     /// A client that needs a token must send it within this time.
     pub(crate) login_time: Duration,
     pub(crate) is_at_sentinel: bool,
-    /// Held since before the handshake, so that the node still serves the first command.
+    /// Delays the node's shutdown. It is held since before the handshake, so that the node still
+    /// serves the first command.
     pub(crate) delay: StopDelay,
 }
 
@@ -91,7 +95,7 @@ enum Stop {
 }
 
 impl Stop {
-    /// True once, when the signal has arrived.
+    /// Returns true once, when the signal to close has arrived.
     fn poll_signal(&mut self, task: &mut task::Context<'_>) -> bool {
         let Self::Awaited(signal) = self else {
             return false;
@@ -111,6 +115,7 @@ impl Stop {
     }
 }
 
+/// One client's socket and session, with their deadlines.
 struct Connection<'a, S> {
     socket: Socket<'a, S>,
     session: Session<'a>,
@@ -119,7 +124,8 @@ struct Connection<'a, S> {
     request_deadline: Option<Instant>,
 
     stop: Stop,
-    /// The connection's latest write that it has passed on during the shutdown.
+    /// During the shutdown, the timestamp up to which the connection's writes have been flushed to
+    /// the near owners.
     flushed_upto: Timestamp,
 }
 
@@ -162,8 +168,9 @@ impl<S: ClientStream> Connection<'_, S> {
             && (self.session.pipeline != Pipeline::Overflowed || self.unsent() == 0)
     }
 
-    /// Looks for more of a pipeline whose end has consequences. That precedes its last replies, or
-    /// it could find the client's next pipeline.
+    /// Checks whether more of the pipeline is arriving, if its end would close the connection or
+    /// clear a failure. This must precede the last replies, or it could find the client's next
+    /// pipeline. During a shutdown, it also flushes the pipeline's writes to the near owners.
     async fn verify_end(&mut self) -> io::Result<()> {
         let is_closing = self.stop.deadline().is_some() && !self.session.is_queueing();
         if self.seems_at_end() && (is_closing || self.session.pipeline.has_failed()) {
@@ -198,7 +205,8 @@ impl<S: ClientStream> Connection<'_, S> {
             && (is_at_end && self.session.is_idle() || deadline <= Instant::now())
         {
             self.session.is_closing = true;
-            // A pool then finds the connection closed before it sends another command.
+            // The last reply and the end of the stream leave together, so a connection pool finds
+            // the connection closed before it sends another command.
             self.socket.stream.cork();
         }
         self.session.context.out.write_owed_refusals();
@@ -207,7 +215,8 @@ impl<S: ClientStream> Connection<'_, S> {
             .map(drop)
     }
 
-    /// Makes room for a client that sends further requests without reading its replies.
+    /// Buffers more requests or replies for a client that keeps sending without reading, so that
+    /// the two do not deadlock.
     async fn relieve_client(&mut self) -> io::Result<()> {
         if self.session.needs_login() {
             return self.transfer(false).await;
@@ -273,9 +282,9 @@ impl<S: ClientStream> Connection<'_, S> {
         self.confirm().await
     }
 
-    /// Drops a command whose client has gone during a pause of the process or a long span. That
-    /// client may since have written through another node, and the command would undo that.
-    /// A group that has written finishes all the same.
+    /// Answers the next command, but drops it if its client has gone during a pause of the process
+    /// or a long span. That client may since have written through another node, and the command
+    /// would undo that. A group that has written finishes all the same.
     async fn answer_unless_abandoned(&mut self) -> io::Result<Outcome> {
         let store = self.session.context.store;
         let refusals = store.pause_refusals();
@@ -326,7 +335,8 @@ impl<S: ClientStream> Connection<'_, S> {
             {
                 poll_fn(|task| self.poll_transfer(task, true)).await?;
             }
-            // A client that cannot be watched, or must leave, still gets a fair count.
+            // If the client has left or can no longer be watched, or the node is stopping, the
+            // replicas still get a moment to confirm the writes.
             sleep(LINGER).await;
             io::Result::Ok(())
         };
@@ -355,7 +365,8 @@ impl<S: ClientStream> Connection<'_, S> {
                 result = self.watch_client() => result.map(|()| false)?,
                 is_due = due => is_due,
             };
-            // An element that nobody reads would be lost.
+            // If the client has gone, the command must not pop: nobody would read the element, and
+            // it would be lost.
             if self.socket.has_input_ended || self.socket.stream.has_hung_up() {
                 self.session.blocked = None;
                 self.session.is_closing = true;
@@ -370,7 +381,8 @@ impl<S: ClientStream> Connection<'_, S> {
         Ok(())
     }
 
-    /// Moves bytes until the client has ended its side, or the node stops.
+    /// Sends and receives until the client has closed its side of the connection, or the node
+    /// stops.
     async fn watch_client(&mut self) -> io::Result<()> {
         let limit = self.session.context.port.limits.body_max_bytes;
         while !self.socket.has_input_ended && self.stop.deadline().is_none() {
@@ -433,7 +445,8 @@ impl<S: ClientStream> Connection<'_, S> {
         Poll::Pending
     }
 
-    /// Returns the end of the next wait. A client that holds no memory may be idle for any time.
+    /// Returns the deadline for the next wait on the socket. A client that holds no memory may be
+    /// idle indefinitely.
     fn deadline(&mut self) -> Option<Instant> {
         let port = self.session.context.port;
         let from_now = || Instant::now() + port.client_timeout();

@@ -1,4 +1,4 @@
-//! The port on the actors' thread and over streams in memory, for the simulator.
+//! The Redis port for the simulator. It runs on the actors' thread, and over in-memory streams.
 
 use std::cell::{Cell, RefCell};
 use std::fmt;
@@ -101,7 +101,8 @@ impl EmbeddedPort {
         Some(client)
     }
 
-    /// A home tells clients apart by their address and ID, and each process counts its own IDs.
+    /// Returns a client address that depends on this process. A home tells clients apart by their
+    /// address and ID, and each process counts its own IDs.
     fn client_address(&self) -> SocketAddr {
         let [low, high, ..] = self.port.state.run.to_le_bytes();
         ([127, 0, 0, 1], u16::from_le_bytes([low, high])).into()
@@ -116,7 +117,8 @@ impl EmbeddedPort {
         succession
     }
 
-    /// True once a stop has ended its first wait for another owner, during which the node serves.
+    /// True once a planned stop has finished waiting for another owner to catch up. Until then, the
+    /// node serves as usual.
     pub fn is_handing_over(&self) -> bool {
         self.port.state.shutdown.is_finishing_groups()
     }
@@ -142,7 +144,7 @@ impl EmbeddedPort {
         site.any(|it| it.handle.read(|view, now| view.homes.is_cut_off(now)))
     }
 
-    /// Returns the node that this one takes for the home.
+    /// Returns the node that this node regards as the home of `scope`.
     pub fn home(&self, scope: Scope) -> Option<Address> {
         self.port
             .state

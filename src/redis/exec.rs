@@ -1,8 +1,9 @@
 //! Runs commands on this node, whether its own client or a peer has sent them (ADR 51).
 //!
-//! [`Executor::execute`] is the only entry. It checks one command, a pipeline's run or a
-//! transaction, takes the turn at its keys, and runs it. A script is one command, whose calls pass
-//! [`Executor::call`] like those of a transaction. Both run as a [`group`].
+//! [`Executor::execute`] is the only entry. It checks one command, a *run* (consecutive commands of
+//! a pipeline) or a transaction, takes the locks on its keys, and executes it. A script is one
+//! command, whose calls pass [`Executor::call`] like those of a transaction. Both run as a
+//! [`group`], whose writes are stored and applied together.
 
 mod carried_expiry;
 pub(crate) mod command;
@@ -53,13 +54,13 @@ use crate::core::roles::KeyHome;
 use crate::metrics::Metrics;
 use crate::service::{Caller, NodeSession, Router, StepCause};
 
-/// A command starts again for this long while its key changes, or while it finds no memory.
+/// A command is retried for this long while its key keeps changing, or while it finds no memory.
 const REPEAT_TIME: Duration = Duration::from_secs(3);
 
 /// The first pause of a command that finds no memory. Each further one is twice as long.
 const ROOM_PAUSE: Duration = Duration::from_millis(2);
 
-/// Creates the port's series, so that Prometheus sees their first increase.
+/// Creates the port's metric series, so that Prometheus sees their first increase.
 pub(crate) fn start_series(metrics: &Metrics, port: u16) {
     metrics
         .redis_port
@@ -93,7 +94,7 @@ fn command_counters(metrics: &Metrics, has_site: bool) -> Vec<Option<IntCounter>
     table::rows().map(counter).collect()
 }
 
-/// The replies that the output has gained.
+/// The result of answering the first commands of a queue. Their replies are in the output.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Answered {
     /// The number of the queue's commands that are done. A transaction counts as its EXEC.
@@ -110,33 +111,35 @@ impl Answered {
     }
 }
 
-/// The reason to have an owner of their keys run commands.
+/// The reason to delegate commands to an owner of their keys, instead of running them here.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum DiversionCause {
-    /// They have to wait for their turn.
+    /// The commands have to wait for their key locks.
     Queued,
-    /// They are a group, whose keys share this shard.
+    /// The commands are a group, and all its keys are in this shard, which this node does not own.
     Group(ShardId),
 }
 
-/// Names the node that should run commands, if any should.
+/// A function that returns the owner to which commands should be delegated, or `None` to run them
+/// on this node.
 pub(crate) type Diversion = fn(&Context, &[Command], DiversionCause) -> Option<Address>;
 
 /// The result of [`Executor::execute`].
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Execution {
     Done(Answered),
-    /// This number of the queue's commands have not run, because the [`Diversion`] names this node.
+    /// This many of the queue's commands have not run, because the [`Diversion`] has chosen the
+    /// owner at this address for them.
     Diverted(usize, Address, DiversionCause),
 }
 
-/// The commands that share one turn.
+/// The commands that run under one acquisition of key locks.
 #[derive(Debug, Clone, Copy)]
 enum Unit<'u> {
-    /// With the next command of its pipeline, which may share its write.
+    /// One command, and the next command of its pipeline, which may share its write.
     Command(&'u Command, Option<&'u Command>),
     Run(Run<'u>),
-    /// With its EXEC.
+    /// A transaction, and its EXEC command.
     Transaction(&'u Transaction<'u>, &'u Command),
 }
 
@@ -149,7 +152,7 @@ impl<'u> Unit<'u> {
         }
     }
 
-    /// Returns the keys of the turn.
+    /// Returns the keys to lock. For a transaction, they include the watched keys.
     fn keys(self, context: &'u Context) -> impl Iterator<Item = &'u Key> {
         let watched = context
             .watches
@@ -171,32 +174,34 @@ impl<'u> Unit<'u> {
     }
 }
 
-/// The surroundings of a command.
+/// Whether a command runs alone, or as part of a transaction, a script or another group.
 #[derive(Clone, Copy)]
 enum Within<'r> {
-    /// It runs alone, and [may wait](Call::may_wait).
+    /// The command runs alone, and [may wait](Call::may_wait).
     Nothing,
-    /// It is a step of a transaction or a script, and no script itself.
+    /// The command is a step of a transaction or a script, and is not a script itself.
     Steps,
     Group(&'r GroupRun<'r>),
 }
 
-/// The state with which one thread runs commands.
+/// Runs commands on one thread. It holds that thread's access to the store, and its metrics.
 #[derive(Debug)]
 pub(crate) struct Executor {
     pub(crate) port: Arc<PortState>,
     pub(crate) store: NodeSession,
-    /// The same with [`PortState::global_metadata`].
+    /// Like `store`, but with the causal history of the global keys,
+    /// [`PortState::global_metadata`].
     pub(crate) global_store: NodeSession,
 
     pub(crate) key_locks: Arc<KeyLocks>,
-    /// Those of the commands that this node serves.
+    /// The signatures of the commands that this node serves.
     signatures: Vec<Signature>,
-    /// The queue of the connections that have long work.
+    /// This thread's connections queue here between the steps of long work (see [`Pace`]).
     long_work: Mutex<()>,
-    /// One for each row of the table.
+    /// The call counter for each row of the command table; `None` for a refused command.
     counters: Vec<Option<IntCounter>>,
-    /// Likewise. A histogram has many series, so only a command's first use creates it.
+    /// The latency metrics for each row of the command table. A histogram has many series, so only
+    /// a command's first use creates it.
     latencies: Vec<OnceCell<(Histogram, IntCounter)>>,
 }
 
@@ -247,8 +252,9 @@ impl Executor {
         }
     }
 
-    /// Runs the first commands of `queue`, and leaves them there. With a `transaction`, the first
-    /// is its EXEC. An error concerns the first command, which has left no reply.
+    /// Runs the first commands of `queue`, but does not remove them. With a `transaction`, the
+    /// first command is its EXEC. An error concerns the first command, which has then written no
+    /// reply.
     pub(crate) async fn execute(
         &self,
         context: &mut Context<'_>,
@@ -270,7 +276,8 @@ impl Executor {
             context.caller.may_start_again = false;
             context.caller.pin = None;
             match (unit, result) {
-                // One by one, the commands of a failed run get their own errors.
+                // The commands of a failed run are retried one by one, so that each gets its own
+                // error.
                 (Unit::Run(run), Err(_) | Ok(Execution::Done(Answered { count: 0, .. }))) => {
                     queue.separate(run.commands.len());
                 }
@@ -300,7 +307,8 @@ impl Executor {
             return Box::pin(group::execute(self, context, unit, origin, diversion)).await;
         }
         let key_lock = self.join_key_lock(context, unit);
-        // A transaction that is no group has one command, and counts as its EXEC.
+        // A transaction that is not a group has only one command, so the count of 1 stands for its
+        // EXEC.
         let divert = |key_lock: &KeyLockGuard| {
             let node = key_lock
                 .start()
@@ -315,7 +323,7 @@ impl Executor {
             return Ok(elsewhere);
         }
         self.await_key_lock(&key_lock).await?;
-        // The commands that came before may have found a distant owner.
+        // The earlier holders of the lock may have found a distant owner meanwhile.
         if let Some(elsewhere) = divert(&key_lock) {
             return Ok(elsewhere);
         }
@@ -359,7 +367,7 @@ impl Executor {
         key_locks.join(keys, kind)
     }
 
-    /// Waits for the turn of commands that another node runs.
+    /// Takes the key locks for commands that this node delegates to another.
     pub(crate) async fn take_key_lock(
         &self,
         keys: impl Iterator<Item = &Key>,
@@ -370,7 +378,7 @@ impl Executor {
         Ok(key_lock)
     }
 
-    /// Waits for the start of a turn, and until none of its keys is claimed.
+    /// Waits until the key locks are granted, and no script has claimed any of the keys.
     async fn await_key_lock(&self, key_lock: &KeyLockGuard<'_>) -> CommandResult {
         if let Some(start) = key_lock.start() {
             let wait = Box::pin(timeout(self.port.client_timeout(), start));
@@ -382,8 +390,8 @@ impl Executor {
         Ok(())
     }
 
-    /// Calls the function of a checked command whose turn has begun, and again while its key
-    /// changes or it finds no memory. After an error, it has left no reply.
+    /// Calls the handler of a command that has passed its checks and holds its key locks. Retries
+    /// while its key changes or it finds no memory. After an error, the output has no reply.
     async fn call(
         &self,
         context: &mut Context<'_>,
@@ -407,7 +415,7 @@ impl Executor {
         }
     }
 
-    /// Returns the virtual time that a command takes. On a real node, it is always `None`.
+    /// Returns the virtual time that a command takes in the simulator; `None` on a real node.
     fn simulated_time(&self, command: &Command) -> Option<Duration> {
         let timer = self.port.command_timer.get()?;
         let time = timer.time_for(command.request.arguments(1).next()?);
@@ -470,8 +478,8 @@ impl Executor {
         }
     }
 
-    /// Records the time for which a client of this node has waited for a command, and the
-    /// command's share of that time.
+    /// Records how long a client of this node has waited for a command. `share_us` is that time
+    /// divided among the commands that were answered together.
     pub(crate) fn observe(&self, row: Row, duration_us: u64, share_us: u64) {
         let (latency, shares) = self.latencies[row.number].get_or_init(|| {
             let metrics = self.store.handle().metrics();
@@ -486,7 +494,7 @@ impl Executor {
     }
 }
 
-/// The attempts of one command.
+/// The retry state of one command: its deadline and its exponential backoff.
 #[derive(Debug, Default)]
 struct Repeats {
     /// `None` until the first failure.
@@ -495,7 +503,7 @@ struct Repeats {
 }
 
 impl Repeats {
-    /// Waits for the next attempt, or fails if there is none.
+    /// Waits until the next attempt. Fails if `error` allows no retry, or the time is up.
     async fn pause(&mut self, error: CommandError) -> CommandResult {
         if !matches!(error, CommandError::Changed | CommandError::NoRoom) {
             return Err(error);
@@ -506,7 +514,7 @@ impl Repeats {
             return Err(CommandError::Persistent(error.into()));
         }
         if error == CommandError::NoRoom {
-            // Commands that have displaced each other must not start again together.
+            // The jitter keeps commands that compete for memory from retrying together.
             sleep(pause.mul_f64(rand::random_range(0.5..1.0))).await;
             self.pauses += 1;
         }

@@ -3,8 +3,8 @@
 //!
 //! It serves the commands that sessions, caches and counters need. Each behaves as in Redis 7.0,
 //! apart from the differences in `docs/reference/redis.md`. The nodes of a site run all commands at
-//! one of them, and can therefore offer locks, scripts and channels too (ADR 48, ADR 49). Any other
-//! command is refused.
+//! one of them, the *home*, and can therefore offer locks, scripts and channels too (ADR 48,
+//! ADR 49). Any other command is refused.
 //!
 //! A command passes the modules from the top down, and each imports only those below it:
 //!
@@ -13,13 +13,14 @@
 //! | `port`, `embedded` | assembles the port, for the server or for the simulator |
 //! | `activity` | the report for the console |
 //! | `connection` | one client's socket, timeouts and session |
-//! | `site` | takes a command to its home, and takes in those of peers |
-//! | `exec` | parsed commands, turns, transactions, and the one function that runs them |
+//! | `site` | takes a command to its home, and runs the commands that peers relay |
+//! | `exec` | parsed commands, key locks, transactions, and the one function that runs them |
 //! | `commands` | the table of all commands, and their functions |
 //! | `state` | the state of the port and of each client |
-//! | `pubsub`, `scripts` | subscriptions and messages; the cache and the threads for scripts |
+//! | `pubsub`, `scripts` | subscriptions and messages; cached scripts and their past behaviour |
 //! | `keyspace` | the stored form of keys and values |
 //! | `resp` | the protocol, its errors and its buffers |
+//! | `lua` | the sandbox in which scripts run, and its threads |
 
 mod activity;
 mod commands;

@@ -25,16 +25,19 @@ use crate::metrics::Metrics;
 use crate::service::site::SitePort;
 use crate::service::{NodeHandle, NodeSession, Router, Succession};
 
-/// This leaves the node time to pass on its writes and sync its disk before its stop is overdue.
+/// The longest time for the handover and the closing of connections. It leaves the node time to
+/// pass on its writes and sync its disk before its stop is overdue.
 const SITE_STOP_TIME: Duration = Duration::from_secs(6);
 
-/// The part of that time after which the connections begin to close, even without a successor.
+/// The longest wait for the handover. After it, the connections begin to close even without a
+/// successor.
 const HANDOVER_TIME: Duration = Duration::from_secs(5);
 
 /// A connection waits this long for a node that is loading its data directory.
 const LOADING_WAIT: Duration = Duration::from_secs(3);
 
-/// A stopping node carries detours for this long beyond their round trips, up to the maximum.
+/// A stopping node that forwards for two peers without a link (a *detour*) goes on for this long
+/// plus a few round trips, up to [`DETOUR_TIME_MAX`].
 const DETOUR_RETRY_TIME: Duration = Duration::from_millis(300);
 const DETOUR_TIME_MAX: Duration = Duration::from_secs(2);
 const LOADING_POLL: Duration = Duration::from_millis(20);
@@ -65,7 +68,7 @@ impl Port {
         self.state.statistics.connected.hold()
     }
 
-    /// Leaves out each key that fails `may_see`.
+    /// Returns the report for the console, without the keys that fail `may_see`.
     pub(crate) fn activity(
         &self,
         metrics: &Metrics,
@@ -133,7 +136,8 @@ impl Port {
             let topology = store.handle().topology();
             let round_trip = Duration::from_millis(topology.longest_distance().round_trip_ms());
             if site.handle.read(|view, _| view.carries_detours) {
-                // The ends learn of the stop, open another detour, and get their last responses.
+                // Meanwhile the two ends of each detour learn of the stop, open another detour, and
+                // get their last responses.
                 sleep((DETOUR_RETRY_TIME + 6 * round_trip).min(DETOUR_TIME_MAX)).await;
             } else if topology.map.is_sharded() {
                 // A distant home delegates commands until it learns of the stop.
@@ -173,7 +177,8 @@ pub(crate) struct Worker {
 }
 
 impl Worker {
-    /// Returns a worker that calls `new_router` for each connection, until that returns a router.
+    /// Returns a worker. It calls `new_router` for each connection until that returns a router,
+    /// which it then keeps.
     pub(crate) fn new(port: Arc<Port>, new_router: impl Fn() -> Option<Router> + 'static) -> Self {
         Self {
             port,

@@ -17,6 +17,7 @@ use crate::config::SiteMemory;
 use crate::core::wire::relay::{Chunk, RelayFrame, ScriptUse, decode_head, encode_head};
 use crate::service::site::RelayChannel;
 
+/// A node's script cache, its Lua pool, and what it knows about running and earlier scripts.
 #[derive(Debug)]
 pub(crate) struct Scripting {
     pub(crate) pool: ScriptPool,
@@ -64,13 +65,14 @@ impl Scripting {
         }
     }
 
-    /// Returns the moment up to which the peer gets all scripts. Of later ones, it gets only those
-    /// of this node's clients.
+    /// Returns the moment at which `channel` was connected. The peer gets all scripts that were
+    /// cached by then. Of later scripts, it gets only those of this node's own clients.
     pub(crate) fn begin_sharing(&self, channel: &RelayChannel) -> Moment {
         *channel.scripts_at_start.get_or_init(|| self.cache().now())
     }
 
-    /// Sends the changes that the peer lacks. A later frame on `channel` finds them applied.
+    /// Sends the changes of the script cache that the peer lacks. The peer applies them before any
+    /// later frame on `channel`.
     pub(crate) async fn share(&self, channel: &RelayChannel) {
         // A stream of new scripts must not hold the caller for ever.
         let goal = self.cache().now();

@@ -1,4 +1,4 @@
-//! The state that a node's Redis connections share, and that which each one keeps between commands.
+//! The state that a node's Redis connections share, and the state that each keeps between commands.
 
 pub(crate) mod client;
 pub(crate) mod clients;
@@ -48,7 +48,8 @@ use crate::service::site::SiteHandle;
 use crate::service::{LogLimiter, SharedMetadata};
 use crate::time::Uptime;
 
-/// The range of the most arguments of a command, and of the most commands or keys of a transaction.
+/// The bounds of the limit on a command's arguments, and on a transaction's commands or keys.
+/// Between them, the limit follows the budget for bodies.
 const ITEMS_MIN: usize = 100_000;
 const ITEMS_MAX: usize = 1 << 20;
 
@@ -63,10 +64,11 @@ pub(crate) struct PortState {
     pub(crate) bodies: BodyBudget,
     pub(crate) responses: ResponseBudget,
     pub(crate) metadata: SharedMetadata,
-    /// The history of the commands that name global keys. It has other sites' writes, for which the
-    /// site's own commands must not wait.
+    /// The causal history of the commands that name global keys. It has other sites' writes, for
+    /// which the site's own commands must not wait.
     pub(crate) global_metadata: SharedMetadata,
-    /// Likewise, the history of the commands that this node has relayed to other sites.
+    /// The causal history of the commands that this node has relayed to other sites, for keys
+    /// assigned to those. The site's own commands must not wait for these writes either.
     assigned_metadata: SharedMetadata,
     pub(crate) delegated: DelegatedHistories,
     pub(crate) long_groups: LongGroups,
@@ -78,7 +80,7 @@ pub(crate) struct PortState {
     pub(crate) statistics: Statistics,
     pub(crate) clients: ClientRegistry,
     pub(crate) slow_log: SlowLog,
-    /// Differs from that of each earlier process at this address.
+    /// Identifies this process. It differs from the number of each earlier process at this address.
     pub(crate) run: u64,
     pub(crate) shutdown: Shutdown,
     /// Empty outside the simulator.
@@ -135,7 +137,7 @@ impl PortState {
         }
     }
 
-    /// Adopts the history of a peer that takes this node for the home of `scope`.
+    /// Adopts the causal history of a peer that regards this node as the home of `scope`.
     pub(crate) fn import(&self, scope: Scope, mut history: RelayedHistory) {
         let adopts = |site: &SiteState| {
             site.handle
@@ -151,8 +153,8 @@ impl PortState {
         self.cursors.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Frameworks clear a cache by one DEL of all its keys. The bytes and the arguments of a
-    /// command may each take half of the budget for bodies.
+    /// Returns the limits of one request. Its bytes and its arguments may each take half of the
+    /// budget for bodies, because frameworks clear a cache by one DEL of all its keys.
     pub(crate) fn request_limits(&self) -> RequestLimits {
         let half = self.limits.bodies_max_bytes / 2;
         RequestLimits {

@@ -23,7 +23,7 @@ fn parse_offset(text: &[u8], width: usize) -> CommandResult<usize> {
         ))
 }
 
-/// The bits beyond the string are clear.
+/// Returns one bit. The bits beyond the string's end are zero.
 fn bit_at(bytes: &[u8], offset: usize) -> bool {
     bytes
         .get(offset / 8)
@@ -56,7 +56,7 @@ pub(crate) async fn setbit(context: &mut Context<'_>, call: Call<'_>) -> Command
     let mut string = StringEdit::read(context, call.key()).await?;
     let was_set = bit_at(&string.bytes, offset);
     context.out.flag(was_set);
-    // Writing the same bytes could undo another site's bits.
+    // An unchanged string is not written, because that could undo another site's bits.
     if offset / 8 < string.bytes.len() && was_set == (bit == 1) {
         return Ok(());
     }
@@ -65,8 +65,8 @@ pub(crate) async fn setbit(context: &mut Context<'_>, call: Call<'_>) -> Command
     string.write(context).await
 }
 
-/// Returns the bits in the unit that the argument `index` names: 8, unless there is one and it is
-/// BIT.
+/// Parses the optional unit at argument `index`, and returns its size in bits: 1 for BIT, and
+/// otherwise 8.
 fn parse_unit(call: Call, index: usize) -> CommandResult<usize> {
     match call.request.arguments(index).next() {
         Some(unit) if is_word(unit, "BIT") => Ok(1),

@@ -1,6 +1,6 @@
-//! The forms of the commands that wait if they find nothing.
+//! The blocking commands, which wait if they find nothing.
 //!
-//! Their functions never wait. The client's connection takes an empty reply back, and repeats the
+//! Their functions never wait. The client's connection discards an empty reply, and repeats the
 //! command when its keys have changed.
 
 use std::time::Duration;
@@ -12,7 +12,7 @@ use crate::redis::resp::doubles;
 use crate::redis::resp::error::{CommandError, CommandResult, NEGATIVE_TIMEOUT};
 use crate::redis::resp::request::Request;
 
-/// The way in which a command states its wait.
+/// The kind of a blocking command: where its timeout is, and what it waits for.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Blocking {
     /// The timeout follows the keys.
@@ -31,7 +31,7 @@ impl Blocking {
             || ReadOptions::parse(request).is_ok_and(|it| it.block_ms.is_some())
     }
 
-    /// Returns `None` if the command waits for any time.
+    /// Parses the command's timeout. Returns `None` if it waits indefinitely.
     pub(crate) fn timeout(self, request: &Request) -> CommandResult<Option<Duration>> {
         let timeout = match self {
             Self::Pop(_) | Self::Move => seconds(request.argument(request.count() - 1))?,
@@ -41,7 +41,8 @@ impl Blocking {
         Ok(Some(timeout).filter(|it| !it.is_zero()))
     }
 
-    /// Returns what ends the wait, for the first keys. Returns `None` while an ID is still `$`.
+    /// Returns what the command waits for at each key, in order; any further keys are not awaited.
+    /// Returns `None` while an ID of XREAD is still `$`.
     pub(crate) fn wanted(self, request: &Request) -> Option<Vec<AwaitedParts>> {
         match self {
             Self::Pop(wanted) | Self::MultiPop(wanted) => Some(vec![wanted; request.count()]),
@@ -55,7 +56,7 @@ impl Blocking {
     }
 
     /// True if an attempt with this reply has found nothing. XREAD then replies with the IDs after
-    /// which it waits, and `request` takes those.
+    /// which it waits, and they replace the IDs in `request`.
     pub(crate) fn goes_on_after(self, reply: &[u8], request: &mut Request) -> bool {
         match (self, reply) {
             (Self::Read, [b'+', ids @ .., b'\r', b'\n']) => {

@@ -8,16 +8,17 @@ use crate::core::write::boxes::integer;
 use crate::redis::resp::error::{CommandError, CommandResult, NOT_AN_INTEGER};
 use crate::redis::resp::request::{Request, is_word};
 
-/// A command that has passed its checks.
+/// The arguments of a command that has passed its checks.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Call<'a> {
     pub(crate) name: &'static str,
     pub(crate) request: &'a Request,
     /// The stored keys, in the order of the arguments.
     pub(crate) keys: &'a [Key],
-    /// For a DEL, the indexes of the keys that its client has just listed, in order.
+    /// For a DEL, the ascending indexes of the keys whose members its client has just listed
+    /// (ADR 59).
     pub(crate) listed: &'a [usize],
-    /// The time of the command's transaction, if it has one.
+    /// The time at which the command's transaction or script is pinned, if any.
     pub(crate) as_of: Option<Timestamp>,
     /// False in a transaction or a script, where a wait would hold up the other clients of its
     /// keys.
@@ -70,7 +71,8 @@ impl<'a> Call<'a> {
 pub(crate) enum Outcome {
     Replied,
 
-    /// It has also added to the node's metadata, which the site's home must get.
+    /// The command has replied, and has added to the node's causal metadata, which the site's home
+    /// must get.
     AdoptedMetadata,
     /// WAIT leaves its reply to the connection, which can tell whether the client is still there.
     AwaitsReplicas(ReplicaWait),

@@ -18,7 +18,8 @@ use crate::time::{SystemClock, WallClock};
 
 const NAME_MAX_BYTES: usize = 1_024;
 
-/// Real metadata is far shorter, and all of the node's commands would carry a token's entries.
+/// The size limit of the token in CAUSET.AWAIT. Real metadata is far shorter, and all of the node's
+/// later commands would carry the token's entries.
 const TOKEN_MAX_BYTES: usize = 32 << 10;
 
 pub(crate) fn hello(context: &mut Context, call: Call) -> CommandResult {
@@ -147,7 +148,7 @@ pub(crate) fn echo(context: &mut Context, call: Call) -> CommandResult {
     context.out.bulk(call.argument(1))
 }
 
-/// Fails like `GET /ready`, so that a load balancer's check can use it.
+/// PING, which fails like `GET /ready`, so that a load balancer's check can use it.
 pub(crate) async fn ping(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
     context.store.check_ready().await?;
     match call.request.count() {

@@ -10,13 +10,13 @@ use crate::redis::resp::error::{CommandError, CommandResult, SYNTAX, shown};
 use crate::redis::resp::request::is_word;
 use crate::redis::state::clients::{ClientFacts, ListedClient};
 
-/// The work for one connection, in the unit of the pace.
+/// The work that one connection counts as, in the unit of `Pace`.
 const CLIENT_WORK: usize = 512;
 
 /// The conditions that a connection must all meet.
 #[derive(Debug, Default)]
 struct ClientFilter<'a> {
-    /// Sorted. Any ID matches if there is none.
+    /// The IDs to match, sorted. If it is empty, any ID matches.
     ids: Vec<u64>,
     address: Option<&'a [u8]>,
     user: Option<&'a [u8]>,
@@ -183,7 +183,8 @@ async fn describe_all(context: &mut Context<'_>, filter: &ClientFilter<'_>) -> C
     context.out.verbatim(&text)
 }
 
-/// The sizes of buffers are always 0. Parsers require them, and the node does not track them.
+/// Appends one line of CLIENT LIST. The sizes of buffers are always 0: parsers require them, and
+/// the node does not track them.
 fn describe(text: &mut String, client: &ListedClient, now_us: u64) {
     let facts = client.facts();
     let seconds_since = |then_us| now_us.saturating_sub(then_us) / 1_000_000;

@@ -35,20 +35,20 @@ use crate::service::{Caller, NodeSession, ServiceError, conversion};
 pub(crate) struct KeyState {
     pub(crate) value: Option<Value>,
     pub(crate) ttl_ms: Option<u64>,
-    /// The condition for a write that requires this state.
+    /// The key's read token. A write can use it as a condition that the key is unchanged.
     pub(crate) token: u64,
 }
 
 /// The facts that a running script's commands share.
 #[derive(Debug, Default)]
 pub(crate) struct ScriptState {
-    /// The latest keys that it has found absent.
+    /// The latest keys that the script has found absent.
     absent: VecDeque<Key>,
-    /// The hashes of the keys whose values or scores it has read.
+    /// The hashes of the keys whose values or scores the script has read.
     read: BTreeSet<u64>,
-    /// `None` while it has none.
+    /// The sets that the script has just listed; `None` while there are none.
     pub(crate) listings: Option<Box<Listings>>,
-    /// The reply of TIME, which stands still; `None` before the first.
+    /// The reply of TIME, which is constant within a script; `None` before the first call.
     pub(crate) time_us: Option<u64>,
 }
 
@@ -82,7 +82,7 @@ impl ScriptState {
 pub(crate) enum NextExpiry {
     #[default]
     None,
-    /// Only the command's first write may take it.
+    /// The command's first write may carry this expiry. No later write may.
     Offered(Expire),
     Applied,
 }
@@ -105,22 +105,24 @@ pub(crate) struct Context<'a> {
 
     pub(crate) watches: Watches<'a>,
 
-    /// Those of the connection; `None` while it has none.
+    /// The sets that the connection has just listed; `None` while there are none.
     pub(crate) listings: Option<Box<Listings>>,
-    /// `None` outside a script.
+    /// The state of the running script; `None` outside a script.
     pub(crate) script: Option<ScriptState>,
-    /// `None` without a subscription.
+    /// The connection's subscriptions; `None` without any.
     pub(crate) subscriber: Option<Subscriber<'a>>,
-    /// `None` unless the running group publishes.
+    /// The messages that the running group publishes at its end; `None` unless it publishes.
     pub(crate) messages: Option<Box<DeferredMessages<'a>>>,
-    /// `None` unless a home has delegated the commands.
+    /// The connection to the home that has delegated the commands; `None` unless one has.
     pub(crate) home: Option<HomeLink>,
     pub(crate) next_expiry: NextExpiry,
-    /// True if a peer has relayed the commands, and sends them again after a wait for a span.
+    /// True if a peer has relayed the commands, and will send them again if this node returns them
+    /// after a wait for a long span.
     pub(crate) has_patient_sender: bool,
-    /// False if a peer has relayed the commands, and has no queues.
+    /// True if an outage may close the client's connection. False if the commands come from a peer
+    /// that has no queues.
     pub(crate) may_close: bool,
-    /// Tells the connection that its command has waited, so that the client may have gone.
+    /// Set when a command has waited, so that the connection checks whether its client has gone.
     pub(crate) was_delayed: Rc<Cell<bool>>,
 }
 
@@ -136,7 +138,8 @@ impl<'a> Context<'a> {
         self.may_close && site.is_some_and(|it| it.is_queue(self.client.database))
     }
 
-    /// Returns the watches that the caller's writes must end. A trial ends none.
+    /// Returns the WATCH stamps that the caller's writes must invalidate. Returns `None` without a
+    /// site, and in a trial, which writes nothing.
     pub(crate) fn foreign_watches(&self) -> Option<&'a ForeignWatches> {
         let site = self.port.site.as_ref()?;
         (!self.caller.is_on_trial()).then_some(&site.foreign_watches)
@@ -157,8 +160,8 @@ impl<'a> Context<'a> {
         }
     }
 
-    /// Stops the time until the command or its transaction ends. A time to live that it reads then
-    /// stands for the same deadline when it is written. In a group, this opens the group.
+    /// Freezes the time until the command or its transaction ends. A time to live that it reads
+    /// then stands for the same deadline when it is written. In a group, this opens the group.
     pub(crate) async fn pin_time(&mut self) -> CommandResult {
         match (&self.caller.pin, &self.caller.group) {
             (Some(_), _) => {}
@@ -168,7 +171,8 @@ impl<'a> Context<'a> {
         Ok(())
     }
 
-    /// True if the running group cannot start again.
+    /// True if the running group has written, or has sent a reply or a message, so that it cannot
+    /// restart.
     pub(crate) fn has_had_effect(&self) -> bool {
         self.caller
             .group
@@ -187,7 +191,7 @@ impl<'a> Context<'a> {
             })
     }
 
-    /// Records that a reply or a message of the running group has left.
+    /// Records that the running group has sent a reply or a message, so that it cannot restart.
     pub(crate) fn note_effect(&mut self) {
         if let Some(group) = &mut self.caller.group {
             group.has_sent = true;
@@ -223,7 +227,7 @@ impl<'a> Context<'a> {
         self.read_by(&operation).await
     }
 
-    /// Like [`Context::read`], by a GET or a query.
+    /// Like [`Context::read`], with an `operation` that is a GET or a query.
     pub(crate) async fn read_by(&mut self, operation: &KvsOperation) -> CommandResult<KeyState> {
         let response = match self.store.kvs(operation, &mut self.caller).await {
             // Only a collection can be too large.
@@ -267,7 +271,8 @@ impl<'a> Context<'a> {
         Ok(Some(snapshot))
     }
 
-    /// Passes the value of each key to `visit`, in order. A very large collection has none.
+    /// Passes the value of each key to `visit`, in order. A very large collection is passed as
+    /// `None`.
     pub(crate) async fn read_each(
         &mut self,
         keys: &[Key],
@@ -323,7 +328,7 @@ impl<'a> Context<'a> {
         Ok(())
     }
 
-    /// Makes a write, with any outcome.
+    /// Makes a write, and returns its response whatever the outcome is.
     pub(crate) async fn submit(
         &mut self,
         mut write: ClientWrite,
@@ -339,7 +344,8 @@ impl<'a> Context<'a> {
         if let (Some(_), KvsOperation::Write(write)) = (offered, &mut operation) {
             match result.as_ref().map(|it| it.outcome) {
                 Ok(outcome) if outcome.is_write() => self.next_expiry = NextExpiry::Applied,
-                // The store may take the write alone. If it is full, the expiry has its reserve.
+                // The write may succeed without the expiry. If the store is full, the separate
+                // EXPIRE can use the store's reserve.
                 Ok(KeyOutcome::Conflict) | Err(ServiceError::Refused(ClientRefusal::StoreFull)) => {
                     write.options.expire = None;
                     result = Box::pin(self.store.kvs(&operation, &mut self.caller)).await;
@@ -353,7 +359,8 @@ impl<'a> Context<'a> {
         result
     }
 
-    /// Makes a write. Its outcome may be [`KeyOutcome::Absent`], but no other failure.
+    /// Makes a write. A conflict or a rejection becomes an error, but [`KeyOutcome::Absent`] does
+    /// not.
     pub(crate) async fn try_write(&mut self, write: ClientWrite) -> CommandResult<KvsResponse> {
         let response = self.submit(write).await?;
         match response.outcome {
@@ -363,8 +370,8 @@ impl<'a> Context<'a> {
         }
     }
 
-    /// Makes a write. If that needs its key, and the key has gone since it was read, the command
-    /// starts again.
+    /// Makes a write. If the write requires its key to exist, and the key has gone since it was
+    /// read, the command is retried.
     pub(crate) async fn write(&mut self, write: ClientWrite) -> CommandResult<KeyOutcome> {
         match self.try_write(write).await?.outcome {
             KeyOutcome::Absent => Err(CommandError::Changed),
@@ -380,7 +387,8 @@ impl<'a> Context<'a> {
     ) -> CommandResult {
         let mut writes = writes.peekable();
         while writes.peek().is_some() {
-            // A peer takes no larger call than a client's body, which these writes may exceed.
+            // A peer accepts no call that is larger than a client's body, and these writes together
+            // may exceed that.
             let mut room = self.port.limits.body_max_bytes;
             let mut batch = Vec::new();
             while batch.len() < BATCH_MAX
@@ -405,7 +413,7 @@ impl<'a> Context<'a> {
     }
 }
 
-/// The writes that a command for many keys or parts has made.
+/// Counts the writes that a command for many keys or parts has made so far.
 #[derive(Debug, Default)]
 pub(crate) struct WriteProgress {
     written: usize,

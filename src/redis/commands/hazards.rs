@@ -1,7 +1,8 @@
-//! Warns of commands that collect what another site still adds to (ADR 65).
+//! Warns of commands that take away data to which another site still adds (ADR 65).
 //!
-//! With one Redis, RENAME takes all counts of a key, and LTRIM removes the batch that LRANGE has
-//! read. Between sites, both race with the other site's writes. Neither command is changed.
+//! With a single Redis server, RENAME takes all counts of a key, and LTRIM removes the batch that
+//! LRANGE has read. Between sites, both race with the other site's writes. The commands still run
+//! unchanged.
 
 use super::context::Context;
 use crate::core::id::Key;
@@ -24,7 +25,8 @@ pub(super) async fn inspect_trim(context: &Context<'_>, key: &Key, bounds: [i64;
     }
 }
 
-/// Warns if `key`, which `command` is about to collect, has counts or elements of another site.
+/// Warns if `command` is about to take away counts or elements that another site has written to
+/// `key`.
 pub(super) async fn inspect(context: &Context<'_>, command: &'static str, key: &Key) {
     let Some(site) = &context.port.site else {
         return;

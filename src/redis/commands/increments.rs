@@ -1,7 +1,8 @@
 //! HINCRBY, HINCRBYFLOAT, INCRBYFLOAT and ZINCRBY, which add up across sites (ADR 58).
 //!
-//! Each first asks the key's owner for a share. Where there can be none, it reads and rewrites the
-//! value, and so also finds the error that Redis would give.
+//! Each first asks the key's owner to add the amount to a *share*: one writer's running total, as
+//! in a PN-counter. Where that is not possible, the command reads and rewrites the value, and so
+//! also finds the error that Redis would give.
 
 use std::sync::Arc;
 
@@ -23,7 +24,7 @@ use crate::redis::keyspace::stored;
 use crate::redis::resp::doubles;
 use crate::redis::resp::error::{CommandError, CommandResult, NOT_A_FLOAT, NOT_AN_INTEGER};
 
-/// No sum of shares has a longer text.
+/// The most bytes in the text of a sum of shares.
 const REPLY_BYTES_MAX: usize = 64;
 
 #[derive(Debug, Clone, Copy)]
@@ -33,7 +34,8 @@ enum Amount {
     Fraction(Option<Decimal>),
 }
 
-/// Returns the sum, or `None` if nothing was written and the value must be rewritten.
+/// Adds `amount` to a share, and returns the new sum. Returns `None` if nothing was written, and
+/// the caller must rewrite the value instead.
 async fn add_share(
     context: &mut Context<'_>,
     key: &Key,
@@ -46,13 +48,15 @@ async fn add_share(
         Amount::Fraction(Some(amount)) => (amount, false),
         Amount::Fraction(None) => return Ok(None),
     };
-    // An amount that stems from the key's values, such as a refund, would count at both sites.
+    // An amount that a script derives from the key's values, such as a refund, would count twice if
+    // both sites added it.
     let is_derived = label.is_some() && context.script.as_ref().is_some_and(|it| it.has_read(key));
     let is_too_long = label.is_some_and(|it| it.len() > context.port.limits.body_max_bytes);
     if is_derived || is_too_long || !context.store.has_level(Level::Shares).await? {
         return Ok(None);
     }
-    // A command that finds no room for its reply starts again.
+    // The reply's memory is reserved before the write, because a command that finds no memory is
+    // retried.
     context.out.reserve(REPLY_BYTES_MAX)?;
     let edit = Edit::Add(Addition {
         kind,
@@ -65,12 +69,13 @@ async fn add_share(
         KeyOutcome::Added(sum) => Ok(Some(sum)),
         KeyOutcome::Rejected(PatchError::Overflow) => Ok(None),
         KeyOutcome::Rejected(error) => Err(error.into()),
-        // Nobody reads the reply of a trial.
+        // Only a trial gets here, and nobody reads its reply.
         _ => Ok(Some(amount)),
     }
 }
 
-/// Makes an INCRBY of a string that is no counter, but that fractions may have made an integer.
+/// INCRBY on a string that is not a counter. It can still succeed if increments by fractions have
+/// added up to an integer.
 pub(super) async fn add_to_string(
     context: &mut Context<'_>,
     key: &Key,
@@ -257,7 +262,8 @@ pub(crate) async fn zincrby(
     let sum = sum_with(old)?;
     // For a new member, Redis repeats the amount, even with the sign of a zero.
     let echo = doubles::parse_bound(text).filter(|_| old.is_none());
-    // The reply comes first, because a command that finds no room for it starts again.
+    // The reply precedes the write, because a command that finds no memory for its reply is
+    // retried.
     context.out.score(echo.unwrap_or(sum))?;
     let edit = Edit::SetScores(vec![(member.label, sum)], ScoreOptions::default());
     Box::pin(edits::write_after_read(

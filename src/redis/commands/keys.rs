@@ -33,8 +33,9 @@ pub(crate) async fn del(context: &mut Context<'_>, call: Call<'_>) -> CommandRes
     Ok(())
 }
 
-/// A forced delete also ends the writes that have not arrived. If there are none, the DEL of an
-/// absent key need write nothing. Job libraries send millions of those.
+/// Makes a delete unforced if `is_complete`, which means that this node has all writes of the key.
+/// A forced delete also ends the writes that have not arrived. Without any, the DEL of an absent
+/// key need write nothing. Job libraries send millions of such commands.
 fn plain_if_complete(mut write: ClientWrite, is_complete: bool) -> ClientWrite {
     write.options.force &= !is_complete;
     write
@@ -65,7 +66,7 @@ pub(crate) async fn exists(context: &mut Context<'_>, call: Call<'_>) -> Command
     Ok(())
 }
 
-/// MEMORY USAGE, whose figure needs no samples.
+/// MEMORY USAGE. The option SAMPLES is checked and ignored, because the figure needs no samples.
 pub(crate) fn memory(call: Call) -> CommandResult<Query> {
     if !is_word(call.argument(1), "USAGE") {
         return Err(CommandError::unsupported(

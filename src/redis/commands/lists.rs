@@ -1,7 +1,8 @@
 //! The commands for lists (ADR 60).
 //!
-//! The key's owner chooses the labels of a push. Every other write is a decision that finds its
-//! elements by a query, and then names them.
+//! Each element has a label, which gives its position. For a push, the key's owner chooses the
+//! labels. Every other write is a decision, which finds its elements by a query, and then names
+//! them by their labels.
 
 use std::sync::Arc;
 
@@ -28,14 +29,15 @@ const ENDS: [(&str, ListEnd); 2] = [("LEFT", ListEnd::Head), ("RIGHT", ListEnd::
 const ONE: ReplyForm = ReplyForm::Part(List, Shown::Content);
 const SEVERAL: ReplyForm = ReplyForm::Parts(List, Shown::Content, Aggregate::Array);
 
-/// The room for the reply of a push, which must not fail after its write.
+/// The bytes to reserve for a push's reply in advance, because the reply must not fail after the
+/// write.
 const NUMBER_BYTES: usize = 32;
 
 fn stored_value(context: &Context, call: Call, index: usize) -> CommandResult<Value> {
     stored::encode_field(call.argument(index), context.port.limits.body_max_bytes)
 }
 
-/// Asks a list. Returns `None` if the key is absent.
+/// Sends a query to a list. Returns `None` if the key is absent.
 async fn ask(
     context: &mut Context<'_>,
     key: &Key,
@@ -88,7 +90,8 @@ pub(crate) async fn push(
         if piece.len() < values.len() {
             context.pin_time().await?;
         }
-        // If the key is evicted meanwhile, the later pieces must not pass for all of it.
+        // The later pieces require the key, so that an eviction in between leaves no fragment that
+        // looks like the whole list.
         let must_exist =
             must_exist || piece.start > 0 && context.port.roles.is_evictable(call.key());
         let push = Push {
@@ -173,7 +176,8 @@ pub(crate) async fn rpoplpush(context: &mut Context<'_>, call: Call<'_>) -> Comm
     transfer(context, call, ListEnd::Tail, ListEnd::Head).await
 }
 
-/// Adds before it removes, so a crash between two shards doubles a job rather than losing it.
+/// Moves an element between lists. It adds before it removes, so a crash between two shards
+/// duplicates a job rather than losing it.
 async fn transfer(
     context: &mut Context<'_>,
     call: Call<'_>,
@@ -256,7 +260,7 @@ fn index_of(found: AnswerPart) -> CommandResult<i64> {
     integer(found.content).ok_or(DAMAGED)
 }
 
-/// Zero stands for no limit.
+/// Converts a count in which zero means no limit.
 fn limit_of(number: u64) -> usize {
     usize::try_from(number)
         .ok()

@@ -1,8 +1,9 @@
 //! The calls in scripts that Redis 7.0 rejects before it runs them.
 //!
-//! A refusal ends a script, because Redis would have run the call. That does not hold for these
-//! calls, and libraries try them in `redis.pcall` to choose a fallback. The rows have the arities
-//! and the flag `noscript` from COMMAND at Redis 7.0.15, and a black-box test compares them.
+//! When the port refuses a call that Redis would have run, the script ends. The calls listed here
+//! get Redis' own error instead, because libraries try them in `redis.pcall` to choose a fallback.
+//! The rows have the arities and the flag `noscript` from COMMAND at Redis 7.0.15, and a black-box
+//! test compares them.
 
 use super::signature::has_arity;
 use super::spec::{CommandSpec, Handler};
@@ -37,7 +38,8 @@ const fn denied(name: &'static str, arity: i8) -> RedisCommand {
     }
 }
 
-/// The commands without subcommands that the port refuses, and the blocking pops that Redis denies.
+/// The commands without subcommands that the port refuses, and the blocking pops, which Redis
+/// denies to scripts.
 #[rustfmt::skip]
 const COMMANDS: &[RedisCommand] = &[
     denied("BGREWRITEAOF", 1), denied("BGSAVE", -1), denied("BLMOVE", 6), denied("BLPOP", -3),
@@ -127,7 +129,7 @@ const CONTAINERS: &[(&str, &[RedisCommand])] = &[
 pub(crate) fn rejection(spec: &CommandSpec, request: &Request) -> Option<CommandError> {
     let name = spec.signature.name;
     let listed = match CONTAINERS.iter().find(|it| it.0 == name) {
-        // COMMAND alone is complete.
+        // Of these commands, only COMMAND is valid without a subcommand.
         Some(_) if request.count() == 1 => {
             return (name != "COMMAND").then(|| CommandError::invalid(WRONG_ARITY));
         }

@@ -133,7 +133,8 @@ pub(crate) fn named_by(
     }
 }
 
-/// Returns the hash for the first argument of EVAL or EVALSHA. That of a bad one names no script.
+/// Returns the hash for the first argument of EVAL or EVALSHA. An invalid argument gives a hash
+/// that names no script.
 pub(crate) fn hash_of(argument: &[u8], usage: ScriptUse) -> ScriptHash {
     let hash = match usage {
         ScriptUse::Called => parse_hash(argument),

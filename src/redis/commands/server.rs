@@ -45,7 +45,8 @@ pub(crate) fn eviction_policy(context: &Context) -> &'static str {
     }
 }
 
-/// Clients that detect the kind of their server look for the text of this error.
+/// Refuses the commands of Redis Cluster. Clients that detect the kind of their server look for the
+/// text of this error.
 pub(crate) fn cluster(_: &mut Context, _: Call) -> CommandResult {
     Err(CommandError::invalid(
         "This instance has cluster support disabled",

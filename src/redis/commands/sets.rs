@@ -34,7 +34,7 @@ pub(crate) async fn spop(context: &mut Context<'_>, call: Call<'_>) -> CommandRe
     pops::remove(context, call.key(), answer).await
 }
 
-/// Adds before it removes, so that a crash between two shards loses no member.
+/// SMOVE. It adds before it removes, so that a crash between two shards loses no member.
 pub(crate) async fn smove(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
     let source = call.key();
     let target = &call.keys[1];
@@ -121,7 +121,7 @@ async fn each_member(
     combination: Combination,
     visit: impl FnMut(&mut Output, &str) -> CommandResult,
 ) -> CommandResult<usize> {
-    // At level 3, each query reads its whole key.
+    // At level 3, each query reads its whole key, so probing for members would save nothing.
     let may_probe = combination != Combination::Union && context.store.has_strings().await?;
     let limit = if may_probe {
         PARTS_PER_STEP
@@ -183,7 +183,8 @@ fn page_of_members(after: Option<Arc<str>>, limit: usize) -> KeyQuery {
     }
 }
 
-/// Reads only the set that bounds the result, and asks the others for its members.
+/// Computes an intersection or a difference. It reads only the set that bounds the result, and asks
+/// the other sets whether they have its members.
 async fn probe(
     context: &mut Context<'_>,
     keys: &[Key],

@@ -11,14 +11,14 @@ use crate::core::request::{ClientWrite, KeyOutcome};
 use crate::redis::resp::error::CommandResult;
 use crate::redis::resp::output::Output;
 
-/// A command's part in a run.
+/// How a command takes part in a *run*, a batch of consecutive commands of a pipeline.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Sharing {
-    /// It replies with the value of its key.
+    /// The command replies with the value of its key.
     Value,
     Query(fn(Call) -> CommandResult<Query>),
     Write(SingleWrite),
-    /// It publishes a message.
+    /// The command publishes a message.
     Message,
 }
 
@@ -33,7 +33,7 @@ pub(crate) enum SingleWrite {
 }
 
 impl SingleWrite {
-    /// Returns `None` for a command with a condition or a bad argument.
+    /// Returns the command's write, or `None` if it has a condition or a bad argument.
     pub(crate) async fn to_write(self, call: Call<'_>, limit: usize) -> Option<ClientWrite> {
         match self {
             Self::Set if call.has_exact_deadline() => None,

@@ -14,18 +14,18 @@ pub(crate) enum KeyPlaces {
     Each,
     /// Each key is followed by its value.
     Pairs,
-    /// The key follows the subcommand USAGE. Any other has none.
+    /// The key follows the subcommand USAGE. Any other subcommand has no key.
     AfterUsage,
-    /// The keys follow a script or a timeout, and their number.
+    /// A script or a timeout comes first, then the number of keys, and then the keys.
     Counted,
     FirstTwo,
     /// The keys follow an operator.
     FromSecond,
-    /// The keys follow their number.
+    /// The number of keys comes first, and then the keys.
     Sources,
-    /// A target precedes that number.
+    /// A target key comes first, then the number of source keys, and then those keys.
     TargetAndSources,
-    /// The key is followed by a database, in which it names a second key.
+    /// The key is followed by a database. The same name in that database is the second key.
     Moved,
     /// Like `FirstTwo`. The option DB gives the database of the second.
     Copied,
@@ -60,7 +60,7 @@ pub(super) fn has_arity(count: usize, arity: i8) -> bool {
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Signature {
-    /// In capitals.
+    /// The name, in capitals.
     pub(crate) name: &'static str,
     /// The number of arguments with the name. A negative number -N means at least N.
     pub(crate) arity: i8,
@@ -91,8 +91,8 @@ impl Signature {
         Ok(())
     }
 
-    /// Iterates over the keys that a client of `database` names. A bad number names none, and the
-    /// command's function reports it.
+    /// Iterates over the keys that a client of `database` names. An invalid number of keys gives
+    /// none, and the command's function reports it.
     pub(crate) fn key_names<'a>(
         &self,
         request: &'a Request,

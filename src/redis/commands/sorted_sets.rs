@@ -97,7 +97,8 @@ pub(crate) fn count(call: Call, by: RangeBy) -> CommandResult<Query> {
     })
 }
 
-/// ZRANGE or ZRANGESTORE if `by` is `None`, and otherwise one of the older forms.
+/// Parses ZRANGE or ZRANGESTORE if `by` is `None`, and otherwise an older command such as
+/// ZRANGEBYSCORE.
 pub(crate) fn range(
     call: Call,
     mut by: Option<RangeBy>,

@@ -31,7 +31,7 @@ pub(crate) enum Handler {
     Refused(&'static str),
 }
 
-/// A command on which the client's session acts itself.
+/// A command that the client's session executes itself, without the executor.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Control {
     Multi,
@@ -42,72 +42,78 @@ pub(crate) enum Control {
     Quit,
 }
 
-/// A set of the facts that only a few commands have.
+/// A set of properties that only some commands have.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Flags(u32);
 
 impl Flags {
-    /// Its read counts as a hit or a miss, although it also writes.
+    /// The command's read counts as a hit or a miss, although the command also writes.
     pub(crate) const LOOKUP: Self = Self(1);
-    /// After its error, phpredis 5 takes each reply for that of the next command.
+    /// The command is a scan. After an error to a scan, phpredis 5 matches each later reply to the
+    /// wrong command.
     pub(crate) const SCAN: Self = Self(1 << 1);
-    /// It changes the connection, and the client relies on that without reading the reply.
+    /// The command changes the connection's settings, and the client relies on that without reading
+    /// the reply.
     pub(crate) const SETTING: Self = Self(1 << 2);
-    /// Its argument is the database of the following commands.
+    /// The command's argument is the database of the following commands.
     pub(crate) const SELECTS: Self = Self(1 << 3);
-    /// The next transaction depends on it.
+    /// The command watches keys, so the next transaction depends on it.
     pub(crate) const WATCHES: Self = Self(1 << 4);
-    /// Scripts may call it, although it uses no keys.
+    /// Scripts may call the command, although it uses no keys.
     pub(crate) const IN_SCRIPTS: Self = Self(1 << 5);
-    /// A subscriber may send it in RESP 2.
+    /// A subscriber may send the command in RESP 2.
     pub(crate) const WHILE_SUBSCRIBED: Self = Self(1 << 6);
-    /// `TRYAGAIN` is one of its ordinary results.
+    /// The command waits up to a timeout, so `TRYAGAIN` is one of its ordinary results.
     pub(crate) const TIMES_OUT: Self = Self(1 << 7);
-    /// Its client expects no further replies.
+    /// After this command, the client expects no replies.
     pub(crate) const SILENCES: Self = Self(1 << 8);
-    /// Libraries and monitors explore a server with it, and do without the answer. That includes
-    /// the channels and the key by which Sentinel and StackExchange.Redis name a master.
+    /// Libraries and monitors probe a server with the command, and cope with a refusal. That
+    /// includes the channels and the key by which Sentinel and StackExchange.Redis name a master.
     pub(crate) const PROBE: Self = Self(1 << 9);
-    /// Operators, monitors and replicas send it, so its refusal does not prevent a move from Redis.
+    /// Operators, monitors and replicas send the command, so its refusal does not prevent a move
+    /// from Redis.
     pub(crate) const OPERATIONAL: Self = Self(1 << 10);
     /// Applications rely on this form of an operational command.
     pub(crate) const ESSENTIAL: Self = Self(1 << 11);
     /// This subcommand is served, unlike those without the flag.
     pub(crate) const SERVED: Self = Self(1 << 12);
-    /// The table lacks its name.
+    /// The command's name is not in the table.
     pub(crate) const UNKNOWN: Self = Self(1 << 13);
-    /// The port that is only a sentinel serves it too.
+    /// The port that is only a Sentinel serves the command too.
     pub(crate) const AT_SENTINEL: Self = Self(1 << 14);
-    /// It may make several writes, although it names at most one key.
+    /// The command may make several writes, although it names at most one key.
     pub(crate) const SWEEPS: Self = Self(1 << 15);
-    /// It may add as many bytes as its keys have.
+    /// The command may add as many bytes as its keys have.
     pub(crate) const COPIES: Self = Self(1 << 16);
-    /// It only removes, and so waits for no eviction.
+    /// The command only removes data, and so waits for no eviction.
     pub(crate) const REMOVES: Self = Self(1 << 17);
 
-    /// It is refused below level 5.
+    /// The command is refused below level 5.
     pub(crate) const LEVEL_5: Self = Self(1 << 18);
-    /// It lists the members of sets or sorted sets. If it stores them, its first key is the target.
+    /// The command lists the members of sets or sorted sets. If it stores them, its first key is
+    /// the target.
     pub(crate) const LISTS: Self = Self(1 << 19);
-    /// It deletes its keys, or empties those that its client has just listed.
+    /// The command deletes its keys, or empties those that its client has just listed.
     pub(crate) const DELETES: Self = Self(1 << 20);
-    /// An offset decides how many bytes it adds.
+    /// An offset in the command decides how many bytes it adds.
     pub(crate) const PADS: Self = Self(1 << 21);
-    /// Its reply shows the values of fields, or scores, without an option that asks for them.
+    /// The reply shows the values of fields, or scores, without an option that asks for them.
     pub(crate) const VALUES: Self = Self(1 << 22);
-    /// It changes only its key's deadline.
+    /// The command changes only its key's deadline.
     pub(crate) const TOUCHES: Self = Self(1 << 23);
-    /// It hands out elements or IDs, so its keys need one home for all sites.
+    /// The command hands out elements or IDs, so its keys need one home for all sites.
     pub(crate) const HANDS_OUT: Self = Self(1 << 24);
-    /// Its second key only receives an element, and may have any home.
+    /// The command's second key only receives an element, and may have any home.
     pub(crate) const MOVES: Self = Self(1 << 25);
-    /// It concerns the clients of the node that runs it, so no transaction may take it to a home.
+    /// The command concerns the clients of the node that runs it, so no transaction may take it to
+    /// a home.
     pub(crate) const OF_NODE: Self = Self(1 << 26);
-    /// It takes nothing out of a queue, so a site runs it while the queue's own is out of reach.
+    /// The command takes nothing out of a queue, so any site may run it while the queue's own site
+    /// is out of reach.
     pub(crate) const ADDS: Self = Self(1 << 27);
-    /// It empties the selected database.
+    /// The command empties the selected database.
     pub(crate) const FLUSHES: Self = Self(1 << 28);
-    /// It adds to one key, and its write may carry an EXPIRE that follows it.
+    /// The command adds to one key, and its write may carry an EXPIRE that follows it.
     pub(crate) const CARRIES_EXPIRY: Self = Self(1 << 29);
 
     pub(crate) fn has(self, flag: Self) -> bool {
@@ -122,18 +128,19 @@ impl Flags {
 /// Flags for the requests whose arguments begin with one of the listed phrases.
 type Forms = &'static [(Flags, &'static [&'static str])];
 
+/// One row of the command table.
 #[derive(Debug)]
 pub(crate) struct CommandSpec {
     pub(crate) signature: Signature,
     pub(crate) handler: Handler,
-    /// `None` if the command runs alone in a pipeline.
+    /// How the command is batched with its neighbours in a pipeline; `None` if it runs alone.
     pub(crate) sharing: Option<Sharing>,
     /// The reason for which a node without a site refuses the command, if it does.
     pub(crate) needs_site: Option<&'static str>,
     /// `None` if the command never waits for an element.
     pub(crate) blocking: Option<Blocking>,
-    /// Tells from a request and the limit of a write whether it may make several writes. `None` if
-    /// its keys and flags tell that.
+    /// Tells whether a request may make several writes, given the size limit of one write. `None`
+    /// if the command's keys and flags tell that.
     pub(crate) is_group: Option<fn(&Request, usize) -> bool>,
     /// `None` if no option changes the usage.
     usage_with_options: Option<fn(&Request) -> Usage>,
@@ -171,7 +178,7 @@ pub(super) const fn command(
     }
 }
 
-/// Like [`command`], for one that the port serves from level 5 on.
+/// Like [`command`], for a command that the port serves from level 5 on.
 pub(super) const fn level_5(
     name: &'static str,
     arity: i8,
@@ -201,7 +208,8 @@ impl CommandSpec {
         self
     }
 
-    /// Lets the command join a run. Queries and edits do so without this column.
+    /// Lets the command be batched with its neighbours in a pipeline. Queries and edits are batched
+    /// without this column.
     pub(super) const fn sharing(mut self, sharing: Sharing) -> Self {
         self.sharing = Some(sharing);
         self
@@ -272,7 +280,8 @@ impl CommandSpec {
             .fold(self.flags, |all, (flags, _)| all.union(*flags))
     }
 
-    /// Yields nothing for a command that is served or refused as a whole.
+    /// Iterates over the served subcommands. Yields nothing for a command that is served or refused
+    /// as a whole.
     pub(super) fn served_subcommands(&self) -> impl Iterator<Item = &'static str> {
         let served = self.forms.iter().filter(|it| it.0.has(Flags::SERVED));
         served.flat_map(|(_, names)| *names).copied()

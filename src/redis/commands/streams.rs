@@ -26,7 +26,7 @@ fn parse_id(text: &[u8], default_sequence: u64) -> CommandResult<StreamId> {
     StreamId::parse(text, default_sequence).ok_or_else(invalid_id)
 }
 
-/// Asks a stream. Returns `None` if the key is absent.
+/// Sends a query to a stream. Returns `None` if the key is absent.
 async fn ask(
     context: &mut Context<'_>,
     key: &Key,
@@ -37,7 +37,7 @@ async fn ask(
     Ok(answer)
 }
 
-/// Returns `None` if the key is absent.
+/// Returns the greatest ID that the stream has had, or `None` if the key is absent.
 async fn greatest_id(context: &mut Context<'_>, key: &Key) -> CommandResult<Option<StreamId>> {
     let answer = ask(context, key, KeyQuery::GreatestId).await?;
     Ok(answer.and_then(|it| Some(StreamId::of_label(it.parts().next()??.label))))
@@ -61,9 +61,10 @@ enum Threshold {
 #[derive(Debug, Default)]
 struct Trimming {
     threshold: Option<Threshold>,
-    /// Such a trim is exact too, which Redis permits, but it has a limit.
+    /// True with `~`. Such a trim is exact too, which Redis permits, but it removes a limited
+    /// number of entries.
     is_approximate: bool,
-    /// Zero stands for none.
+    /// The option LIMIT, in which zero means no limit.
     limit: Option<usize>,
 }
 

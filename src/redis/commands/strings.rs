@@ -109,7 +109,8 @@ pub(crate) async fn getex(context: &mut Context<'_>, call: Call<'_>) -> CommandR
     Ok(())
 }
 
-/// Deletes only the value that it returns. One that is still on its way stays for a later GETDEL.
+/// GETDEL. It deletes only the value that it returns. A value that is still being replicated to
+/// this node stays for a later GETDEL.
 pub(crate) async fn getdel(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
     let state = context.read(call.key()).await?;
     context.reply_with(state.value.as_ref()).await?;
@@ -146,7 +147,7 @@ pub(crate) async fn incr(context: &mut Context<'_>, call: Call<'_>, amount: i64)
         }
         result => result?,
     };
-    // Another site's fraction may have arrived since the check.
+    // The sum may have a fraction, if another site's INCRBYFLOAT has arrived since the check.
     let sum = response
         .value
         .and_then(|it| it.value.json().split('.').next()?.parse().ok());

@@ -1,10 +1,11 @@
-//! Tells whether a site would serve a command that a Redis server has counted.
+//! Tells whether a site would serve a command that appears in a Redis server's statistics, for the
+//! dry run of an import.
 
 use super::spec::Flags;
 use super::{reasons, table};
 use crate::redis::resp::request::Request;
 
-/// The treatment of a command in a site.
+/// Whether a site serves a command, and on what condition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum CommandSupport {
     Served,
@@ -19,7 +20,7 @@ pub(crate) enum CommandSupport {
 }
 
 impl CommandSupport {
-    /// `name` is in capitals, such as `GET` or `CLIENT LIST`.
+    /// Looks up a command. `name` is in capitals, such as `GET` or `CLIENT LIST`.
     pub(crate) fn of(name: &str) -> Self {
         let request = Request::of(name.split(' ').map(Vec::from).collect());
         let spec = table::find(request.argument(0)).spec;

@@ -31,12 +31,13 @@ const KEY_WEIGHT: usize = 64;
 /// A command of up to this weight is part of its connection's memory, and is never refused.
 const CONNECTION_WEIGHT: usize = 4 << 10;
 
-/// Attempts begin at most at this interval after the first few. The home may be changing, or may
-/// lack the element that an owner has.
+/// The least interval between attempts after the first few; it doubles up to the maximum. Attempts
+/// can keep failing while the home changes, or lacks an element that an owner has.
 const ATTEMPT_INTERVAL: Duration = Duration::from_millis(2);
 const ATTEMPT_INTERVAL_MAX: Duration = Duration::from_millis(100);
 
-/// Waits until a further attempt may go to `home`. After a failover, all waiters come at once.
+/// Waits for a permit to send a further attempt to `home`. The permits are limited, because all
+/// blocked commands retry at once after a failover.
 pub(super) async fn admit<'a>(
     context: &Context<'a>,
     home: Option<KeyHome>,
@@ -63,7 +64,7 @@ pub(super) struct BlockingCommand {
 }
 
 impl BlockingCommand {
-    /// Returns `None` for any other command.
+    /// Returns `None` unless `command` is a blocking command.
     pub(super) fn of(command: &Command) -> Option<Self> {
         Some(Self {
             blocking: command.blocking()?,
@@ -74,8 +75,8 @@ impl BlockingCommand {
         })
     }
 
-    /// True if an attempt with this reply has found nothing. The request then takes what the next
-    /// attempt must know.
+    /// True if an attempt with this reply has found nothing. For XREAD, the request then gets the
+    /// IDs after which the next attempt must read.
     pub(super) fn goes_on_after(&mut self, reply: &[u8]) -> bool {
         self.blocking.goes_on_after(reply, &mut self.request)
     }
@@ -84,22 +85,25 @@ impl BlockingCommand {
         !matches!(self.blocking, Blocking::Read)
     }
 
-    /// True if the command can wait although no attempt has succeeded.
+    /// True if the command knows what to wait for without a successful attempt. XREAD with the ID
+    /// `$` does not.
     pub(super) fn can_wait(&self) -> bool {
         self.blocking.wanted(&self.request).is_some()
     }
 }
 
+/// A blocking command that has found nothing, and waits for its next attempt.
 #[derive(Debug)]
 pub(super) struct BlockedCommand<'a> {
     pub(super) command: BlockingCommand,
-    /// `None` if it waits for any time.
+    /// The end of the timeout; `None` if the command waits indefinitely.
     deadline: Option<Instant>,
     ticket: Ticket<'a>,
     /// The earliest time of the next attempt, and the pause after that one.
     next_attempt: Instant,
     pause: Duration,
-    /// Its part of the waiters' budget, which is a part of that for bodies.
+    /// The command's reservations in the waiters' budget, and in the budget for bodies that
+    /// contains it.
     _memory: [Reservation<'a>; 2],
     _counted: Counted<'a>,
 }

@@ -16,7 +16,7 @@ use crate::redis::resp::replies;
 use crate::redis::state::slow_log::{CommandOutline, SlowCommand};
 use crate::time::{SystemClock, WallClock};
 
-/// The number of commands whose rows an idle connection keeps room for.
+/// An idle connection keeps capacity for the rows of this many commands.
 const KEPT_ROWS: usize = 64;
 
 /// The most scripts that an entry of the slow log names.
@@ -25,26 +25,30 @@ const SUSPECTS_MAX: usize = 8;
 /// The label of a request that could not be parsed.
 const UNPARSED: &str = "oversized";
 
+/// Times one connection's commands, for the metrics and the slow log.
 #[derive(Debug, Default)]
 pub(super) struct CommandMeter {
-    /// The start of the open answer; `None` while there is none.
+    /// The start of the answer that is being timed; `None` while there is none.
     began_us: Option<u64>,
-    /// The open answer's commands, without the rejected ones.
+    /// The commands of the answer that is being timed, without the rejected ones.
     rows: Vec<Row>,
-    /// Those that the slow log would name: the first scripts, or else the first command.
+    /// The commands that the slow log would name: the first scripts, or else the first command.
     suspects: Vec<Suspect>,
     has_script: bool,
 }
 
+/// A command that the slow log names if its answer turns out slow.
 #[derive(Debug)]
 enum Suspect {
     Whole(Command),
-    /// A large request must not outlive its share of the budget.
+    /// A large command is kept only as an outline, because its request must not outlive its
+    /// reservation in the memory budget.
     Outlined(CommandOutline),
 }
 
 impl CommandMeter {
-    /// Ends the open answer, and begins the next. Returns the time.
+    /// Records the previous answer, and begins to time the next. Returns the uptime in
+    /// microseconds.
     pub(super) fn begin(&mut self, executor: &Executor, context: &Context) -> u64 {
         let now_us = context.port.uptime.now_us();
         if let Some(began_us) = self.began_us.replace(now_us) {
@@ -54,14 +58,15 @@ impl CommandMeter {
         now_us
     }
 
-    /// Ends the open answer, if there is one.
+    /// Records the answer that is being timed, if there is one.
     pub(super) fn end(&mut self, executor: &Executor, context: &Context) {
         if let Some(began_us) = self.began_us.take() {
             self.record(executor, context, context.port.uptime.now_us() - began_us);
         }
     }
 
-    /// Adds `commands` to the open answer. Their `replies` may be missing.
+    /// Adds `commands` to the answer that is being timed, and counts the errors among their
+    /// `replies`, which may be missing.
     pub(super) fn add(
         &mut self,
         context: &Context,
@@ -96,7 +101,7 @@ impl CommandMeter {
         if !is_suspect {
             return;
         }
-        // Most connections never need room for a second.
+        // Most connections never have a second suspect.
         self.suspects.reserve_exact(1);
         self.suspects
             .push(if command.request.weight() <= FREE_WEIGHT {
@@ -110,7 +115,8 @@ impl CommandMeter {
         let port = context.port;
         let share_us = duration_us / self.rows.len().max(1) as u64;
         for row in &self.rows {
-            // Like a blocking command, this one waits because its client has asked for that.
+            // Like a blocking command, CAUSET.AWAIT waits at its client's request, so its time does
+            // not count.
             if row.spec.has(Flags::TIMES_OUT) {
                 executor.observe(*row, 0, 0);
             } else {
@@ -148,7 +154,8 @@ pub(super) fn count_error(context: &Context, command: Option<&Command>, code: &s
     let metrics = context.store.handle().metrics();
     let labels = [name, code];
     metrics.redis_error_replies.with_label_values(&labels).inc();
-    // Libraries load a script only once its hash has failed.
+    // NOSCRIPT is expected, because libraries load a script only after a call by its hash has
+    // failed.
     let is_probe = command.is_some_and(|it| it.has(Flags::PROBE));
     if code == "NOSCRIPT" || is_probe && matches!(code, "ERR" | "UNSUPPORTED") {
         metrics

@@ -1,7 +1,7 @@
 //! Decides the fate of the commands that a client has sent behind a failed one (ADR 44).
 //!
-//! RESP does not mark pipelines. One ends here when every received byte belongs to an answered
-//! request.
+//! RESP does not mark pipelines. For the port, a pipeline ends when every received byte belongs to
+//! an answered request.
 
 /// The state of a connection's present pipeline.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -26,7 +26,8 @@ impl Pipeline {
         }
     }
 
-    /// True if a wrong guess about the pipeline's end would run commands that must not run.
+    /// True if the rest of the pipeline must be refused, so that a wrong guess about its end would
+    /// run commands that must not run.
     pub(crate) fn has_failed(self) -> bool {
         matches!(self, Self::Repeatable | Self::Overflowed)
     }

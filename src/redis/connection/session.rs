@@ -28,12 +28,14 @@ use crate::redis::site::dispatch::dispatch;
 use crate::redis::state::client::ClientState;
 use crate::redis::state::clients::{ListedClient, Registration};
 
-/// A client without a token takes no memory from the budget.
+/// The request limits before login, so that a client without a token takes no memory from the
+/// budget.
 const LOGIN_LIMITS: RequestLimits = RequestLimits {
     bytes: 4 << 10,
     arguments: 10,
 };
 
+/// The protocol state of one connection, apart from its socket.
 #[derive(Debug)]
 pub(super) struct Session<'a> {
     pub(super) context: Context<'a>,
@@ -41,7 +43,7 @@ pub(super) struct Session<'a> {
     pub(super) is_closing: bool,
     pub(super) pipeline: Pipeline,
     pub(super) queue: CommandQueue<'a>,
-    /// `None` unless a command waits. The queue has no parsed command then.
+    /// The blocking command that is waiting, if any. The queue has no parsed command meanwhile.
     pub(super) blocked: Option<Box<BlockedCommand<'a>>>,
     executor: &'a Executor,
     transaction: Option<Transaction<'a>>,
@@ -98,7 +100,7 @@ impl<'a> Session<'a> {
         self.transaction.is_some()
     }
 
-    /// Returns `None` unless the connection gets messages.
+    /// Returns the connection's mailbox, or `None` unless it is a subscriber and stays open.
     pub(super) fn mailbox(&self) -> Option<&SubscriberMailbox> {
         let subscriber = self.context.subscriber.as_ref()?;
         (!self.is_closing).then_some(&subscriber.mailbox)
@@ -132,7 +134,8 @@ impl<'a> Session<'a> {
 
     /// True if the session can answer a complete request.
     pub(super) fn has_request(&mut self) -> bool {
-        // The node may still be passing its writes on, but reaches no home any more.
+        // Late in a shutdown, the node may still be passing its writes on, but can reach no home,
+        // so the connection closes.
         let shutdown = &self.context.port.shutdown;
         self.is_closing |=
             shutdown.has_begun() && shutdown.is_overdue() && !self.queue.has_doubts();
@@ -194,7 +197,7 @@ impl Session<'_> {
             .map_or(self.context.client.database, |it| it.database)
     }
 
-    /// After an error, the first command is still in the queue.
+    /// Answers the first parsed commands. After an error, the first command is still in the queue.
     async fn answer_parsed(&mut self, origin: Origin<'_>) -> CommandResult<Outcome> {
         let context = &mut self.context;
         let queue = &mut self.queue;
@@ -249,7 +252,8 @@ impl Session<'_> {
         Ok(Outcome::Replied)
     }
 
-    /// Acts on a command that is neither run nor queued, or says why it is out of place.
+    /// Executes MULTI, DISCARD, UNWATCH, RESET or QUIT, or returns the error for a command that is
+    /// out of place.
     fn control(&mut self, control: Option<Control>) -> Result<(), &'static str> {
         let mut reply = "OK";
         match (control, self.is_queueing()) {
@@ -287,7 +291,7 @@ impl Session<'_> {
         &self.registration.client
     }
 
-    /// Ends the time of the latest answer, whose writes the disk has confirmed.
+    /// Stops timing the latest answer, once the disk has confirmed its writes.
     pub(super) fn end_answer(&mut self) {
         self.meter.end(self.executor, &self.context);
     }
@@ -333,7 +337,8 @@ impl Session<'_> {
 
 /// Blocking commands.
 impl Session<'_> {
-    /// Runs the first command, and takes its reply back if it has found nothing.
+    /// Makes one attempt at a blocking command. If it finds nothing, its reply is discarded, and
+    /// the command waits.
     async fn attempt(&mut self, origin: Origin<'_>) -> CommandResult<Outcome> {
         let port = self.context.port;
         let earlier = self.blocked.take();
@@ -374,7 +379,8 @@ impl Session<'_> {
             Ok(_) if is_unanswered || command.goes_on_after(self.context.out.since(start)) => {
                 self.context.out.rewind(start);
             }
-            // The command outlasts a hold, and a change or the loss of its home.
+            // The command keeps waiting while pops are suspended, and when its home changes or is
+            // lost.
             Err(error) if is_unanswered || error.is_transient() && command.can_wait() => {
                 self.queue.advance(1);
             }

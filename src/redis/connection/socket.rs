@@ -1,4 +1,4 @@
-//! Sends and receives a client's bytes, without waiting.
+//! Sends and receives a client's bytes, without blocking.
 
 use std::io;
 use std::mem::MaybeUninit;
@@ -21,7 +21,8 @@ pub(crate) trait ClientStream: AsyncRead + AsyncWrite + Unpin {
     /// Makes the last bytes leave together with the end of the stream, where the system can.
     fn cork(&self);
 
-    /// True if the client has ended its side, even if some of its bytes are still unread.
+    /// True if the client has closed its side of the connection, even if some of its bytes are
+    /// still unread.
     fn has_hung_up(&self) -> bool;
 }
 
@@ -73,7 +74,7 @@ impl<'a, S: ClientStream> Socket<'a, S> {
         Ok(has_progressed)
     }
 
-    /// Reads through the stack, so that an idle connection needs no buffer.
+    /// Reads into a buffer on the stack, so that an idle connection needs no buffer of its own.
     pub(super) fn poll_receive(
         &mut self,
         input: &mut Input,

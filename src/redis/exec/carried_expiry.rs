@@ -45,7 +45,7 @@ pub(super) async fn call(
     Ok((outcome, was_carried))
 }
 
-/// Returns `None` unless `command` only sets a time to live, and that time is positive.
+/// Returns the new expiry, if `command` only sets a time to live and that time is positive.
 fn expiry_of(command: &Command, context: &Context) -> Option<Expire> {
     let Some(Sharing::Write(SingleWrite::Expire(unit))) = command.spec().sharing else {
         return None;
@@ -55,8 +55,9 @@ fn expiry_of(command: &Command, context: &Context) -> Option<Expire> {
         .expire
 }
 
-/// The write goes to another owner only while this one is behind. No such owner may then ignore
-/// the expiry, as an earlier release would.
+/// True if `command` is small, this node owns its keys, and all nodes accept an edit with an
+/// expiry. While this node is behind, the write goes to another owner, and an owner of an earlier
+/// release would ignore the expiry.
 fn is_one_local_write(command: &Command, context: &Context) -> bool {
     let topology = context.store.handle().topology();
     let is_owned = |key| topology.owns(topology.map.shard_of(key));

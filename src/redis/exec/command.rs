@@ -1,4 +1,5 @@
-//! A request with its row in the table, its stored keys and its route. A node derives them once.
+//! A parsed request, with its row in the command table, its stored keys and its route. A node
+//! derives them once.
 
 use super::listed;
 use super::route::Route;
@@ -20,11 +21,12 @@ use crate::redis::resp::request::Request;
 use crate::redis::state::site::SiteState;
 use crate::redis::state::usage::Usage;
 
+/// A request that is ready to be checked, relayed or run.
 #[derive(Debug)]
 pub(crate) struct Command {
     pub(crate) request: Request,
     pub(crate) row: Row,
-    /// With the request's options.
+    /// How the command uses its keys, given the request's options.
     pub(crate) usage: Usage,
     /// The stored keys, in the order of the arguments.
     pub(crate) keys: Vec<Key>,
@@ -32,7 +34,8 @@ pub(crate) struct Command {
     pub(super) listed: Box<[usize]>,
     /// `None` if the client's own node answers the command.
     pub(crate) route: Option<Route>,
-    /// The reason why no client could run it. Only one that has logged in learns that.
+    /// The error that any client would get for this request, such as a wrong arity. It is reported
+    /// only after the client has logged in.
     defect: Option<Box<CommandError>>,
 }
 
@@ -86,7 +89,7 @@ impl Command {
         command
     }
 
-    /// Appends the request for another node.
+    /// Appends the request in RESP, to relay it to another node.
     pub(crate) fn encode(&self, output: &mut Vec<u8>) {
         match &*self.listed {
             [] => self.request.encode(output),
@@ -137,11 +140,11 @@ impl Command {
         self.check_decision(context)
     }
 
-    /// Refuses a pop or a stream unless its keys have one home for all sites, and are never
-    /// evicted.
+    /// Refuses a pop, or a command that changes or awaits a stream, unless its keys have one home
+    /// for all sites, and are never evicted.
     fn check_single_home(&self, context: &Context) -> CommandResult {
         let port = context.port;
-        // A rotation hands nothing out. Caches wait for a signal with it.
+        // A move from a list to itself hands no element out. Caches use it to wait for a signal.
         if let [source, target] = &self.keys[..]
             && self.spec().has(Flags::MOVES)
             && source == target
@@ -182,7 +185,7 @@ impl Command {
         }
     }
 
-    /// Checks a queued command against its client's present token.
+    /// Checks a queued command again, because its client's token or grants may have changed.
     pub(super) async fn check_again(&self, context: &mut Context<'_>) -> CommandResult {
         self.check_login(context)?;
         self.check_grants(context).await
@@ -207,7 +210,7 @@ impl Command {
             context.pace.spend(0).await;
             let check = |usage| context.client.check_grants(usage, key.as_str());
             if is_script {
-                // A script holds the turn at its keys, even if it never uses them.
+                // A script locks its declared keys, even if it never uses them.
                 check(Usage::Write).or_else(|_| check(Usage::Read))?;
             } else {
                 check(self.usage)?;
@@ -216,7 +219,7 @@ impl Command {
         Ok(())
     }
 
-    /// Refuses a decision that several nodes could make at once.
+    /// Refuses a decision (a command that can grant a lock) if several nodes could make it at once.
     fn check_decision(&self, context: &Context) -> CommandResult {
         let port = context.port;
         if self.usage.is_decision()
@@ -233,8 +236,8 @@ impl Command {
         Ok(())
     }
 
-    /// Returns the error of Redis 7.0 for a script's call that has failed with `error`, if Redis
-    /// would not have begun that call.
+    /// Returns the error that Redis 7.0 would give a script for this call, if Redis would have
+    /// rejected it without running it. `error` is the error that the call has got here.
     pub(super) fn rejection_in_script(&self, error: &CommandError) -> Option<CommandError> {
         match error {
             CommandError::Invalid(_) | CommandError::Unsupported(_) => {
@@ -249,7 +252,7 @@ impl Command {
         self.route.map(|it| it.home)
     }
 
-    /// Returns `None` unless the command waits if it finds nothing.
+    /// Returns how the command blocks when it finds nothing, or `None` if it never does.
     pub(crate) fn blocking(&self) -> Option<Blocking> {
         self.spec()
             .blocking
@@ -267,21 +270,22 @@ impl Command {
         }
     }
 
-    /// True if the command may write keys by itself, unlike a script or a PUBLISH.
+    /// True if the command itself may write keys. False for EVAL and PUBLISH.
     pub(super) fn writes_keys(&self) -> bool {
         self.usage.writes()
             && self.usage != Usage::Script
             && (!self.keys.is_empty() || self.spec().has(Flags::SWEEPS))
     }
 
-    /// True if no other command may use any of its keys meanwhile.
+    /// True if the command needs exclusive locks on its keys.
     pub(super) fn is_exclusive(&self, context: &Context) -> bool {
         // From level 4 on, the key's owner makes a small edit in one step.
         let is_one_edit = matches!(self.spec().handler, Handler::Edit(_))
             && self.usage != Usage::Add
             && context.store.is_known_to_have_strings()
             && self.request.weight() <= FREE_WEIGHT;
-        // Another owner may stand in for a home at any moment, and would repeat a number.
+        // At any moment, another owner may serve in place of the home. Two concurrent increments
+        // could then return the same number.
         let draws_number = self.usage == Usage::Count && context.port.site.is_some();
         draws_number
             || !is_one_edit && self.usage.is_exclusive(self.keys.len())
@@ -306,8 +310,8 @@ pub(crate) fn written_keys(commands: &[Command]) -> impl Iterator<Item = &Key> {
     writers.flat_map(|it| &it.keys)
 }
 
-/// A script without keys runs at the home of its database, if all of that is global or assigned. So
-/// does the flush of a queue.
+/// Returns the home of a command's keys. A script without keys runs at the home of its database, if
+/// the whole database is global or assigned to a site. So does the flush of a queue's database.
 fn home_of(site: &SiteState, spec: &CommandSpec, keys: &[Key], database: Database) -> KeyHome {
     let is_keyless_script = keys.is_empty() && matches!(spec.handler, Handler::Evaluate(_));
     if is_keyless_script || spec.has(Flags::FLUSHES) && site.is_queue(database) {
@@ -317,7 +321,7 @@ fn home_of(site: &SiteState, spec: &CommandSpec, keys: &[Key], database: Databas
     }
 }
 
-/// An expiry without a positive time is a removal.
+/// True if the command removes nothing. An expiry without a positive time is a removal.
 fn only_adds(spec: &CommandSpec, request: &Request) -> bool {
     spec.has(Flags::ADDS) && !(spec.has(Flags::TOUCHES) && integer(request.argument(2)) <= Some(0))
 }

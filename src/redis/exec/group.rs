@@ -1,7 +1,9 @@
-//! Runs a transaction, a script or a command of several writes as a *group* (protocol §29).
+//! Runs a transaction, a script or a command of several writes as a *group* (protocol §29). The
+//! group's writes go into one *span*, which is stored and applied whole.
 //!
-//! A group takes its turn, then the right to claim and a thread if its scripts need them, and last
-//! its place in a span. So it holds nothing of the node back while it waits for another command.
+//! A group first takes its key locks. If its scripts need them, it then takes the right to claim
+//! undeclared keys, and a seat (a Lua state). It joins a span last, because an open span holds back
+//! the node's other work, and must not do so while the group waits for another command.
 
 use std::cell::Cell;
 
@@ -23,15 +25,16 @@ use crate::redis::resp::output::Mark;
 use crate::redis::scripts::habits::Habit;
 use crate::service::{Group, GroupPlan, ServiceError, StepCause};
 
-/// A group can have to start again for the right to claim, and for the queue of slow scripts.
+/// The most attempts to run a group. It may have to restart once to get the right to claim, and
+/// once to join the queue of slow scripts.
 const STARTS_MAX: usize = 3;
 
-/// The shards of the keys that a group names.
+/// Where the keys that a group names are stored, as seen from this node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Spread {
-    /// This node owns all of them.
+    /// This node owns all the keys.
     Here,
-    /// They share a shard that this node does not own.
+    /// All keys are in one shard, which this node does not own.
     Elsewhere(ShardId),
     Scattered,
 }
@@ -52,13 +55,14 @@ impl Spread {
     }
 }
 
-/// The parts of a running group that its commands use.
+/// The state of a running group that its commands share.
 pub(super) struct GroupRun<'r> {
     pub(super) key_lock: &'r KeyLockGuard<'r>,
-    /// `None` without a script.
+    /// The Lua seat of the group's scripts; `None` without a script.
     pub(super) seat: Option<Seat>,
     pub(super) habit: Habit,
-    /// For a group that names no key, the way to an owner. Its script's first key decides.
+    /// Set for a group that names no key. The first key that its script uses then decides whether
+    /// the group is delegated to an owner.
     pub(super) diversion: Cell<Option<Diversion>>,
     pub(super) diverted: Cell<Option<Execution>>,
 }
@@ -78,7 +82,8 @@ pub(super) async fn execute(
     let scripts = GroupScripts::of(unit.commands(), context);
     let was_long =
         scripts.habit(context).was_long || context.port.long_groups.was_long(&context.client);
-    // The writes that have waited here may be for the shard of this group's owner.
+    // This node's cooldown also applies to a group that it delegates, because the writes that have
+    // waited here may be for the shard of that group's owner.
     if spread != Spread::Scattered && was_long && is_cooling(context) {
         return Err(CommandError::Cooldown);
     }
@@ -161,7 +166,8 @@ fn may_have_lost_home(context: &Context) -> bool {
         })
 }
 
-/// Returns the result for a group that belongs at another node. A delegated one goes back.
+/// Returns the result for a group whose keys belong to another shard, or `None` to run it here. A
+/// group that was itself delegated to this node goes back to its home unanswered.
 pub(super) fn divert(
     context: &Context,
     commands: &[Command],
@@ -222,7 +228,7 @@ async fn perform(
         executor.count(exec);
         return Box::pin(transaction.execute(executor, context, origin, Some(run))).await;
     }
-    // A script is opened at its first call, and judged at its first write.
+    // A script opens its group at its first call, and has its space checked at its first write.
     if run.seat.is_none() {
         room::judge(executor, context, unit.commands(), false).await?;
     }
@@ -233,7 +239,8 @@ async fn perform(
     check_reply(context, start).map(|()| outcome)
 }
 
-/// Takes back the reply of a command that has finished, if a repeated write may have made it wrong.
+/// Replaces the reply of a finished command by an error, if a write was sent twice and may have
+/// made that reply wrong.
 pub(super) fn check_reply(context: &mut Context, start: Mark) -> CommandResult {
     let group = context.caller.group.as_mut();
     if group.is_some_and(|it| std::mem::take(&mut it.has_doubt)) {
@@ -243,7 +250,7 @@ pub(super) fn check_reply(context: &mut Context, start: Mark) -> CommandResult {
     Ok(())
 }
 
-/// Ends the group, and publishes its messages once its writes have left.
+/// Ends the group, and publishes its messages once its span has ended and its writes are sent.
 async fn finish(context: &mut Context<'_>, has_replied: bool) {
     let must_publish = context.messages.is_some() && (has_replied || context.has_had_effect());
     let span = context.caller.span().filter(|_| must_publish).cloned();

@@ -1,11 +1,11 @@
-//! Makes a node's commands take turns for each key, in the order of their arrival.
+//! Per-key locks for a node's commands, granted in the order of arrival.
 //!
-//! A command of several steps has its keys to itself. Commands of one step share a turn, because
-//! the key's owner executes each as a whole. So do the commands that one other node runs, because
-//! they take turns there.
+//! A command of several steps locks its keys exclusively. Commands of one step share a lock,
+//! because the key's owner executes each atomically. Commands that are delegated to the same owner
+//! share a lock too, because they take locks again at that owner.
 //!
-//! A command joins the queues of all its keys at once. All queues therefore have the same order,
-//! and no commands can wait for each other in a cycle.
+//! A command joins the queues of all its keys at once. All queues therefore have the same order, so
+//! commands cannot deadlock.
 //!
 //! A script reaches its undeclared keys later, and [claims](claims) them in the same table.
 
@@ -24,18 +24,19 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use self::claims::{Claims, Tenure};
 use crate::core::id::{Address, Key};
 
-/// The table keeps no more unused places than this.
+/// An oversized lock table shrinks to this capacity, or to its number of entries if that is larger.
 const KEPT_PLACES: usize = 4_096;
 
-/// Stands for a key. Two keys with the same hash merely share their turns.
+/// The hash by which a key is locked. Two keys with the same hash merely share one lock.
 pub(crate) type KeyHash = u64;
 
 type Queues = HashMap<KeyHash, KeyQueue, BuildHasherDefault<Prehashed>>;
 
+/// The table of key locks that all threads of a port share.
 #[derive(Debug)]
 pub(crate) struct KeyLocks {
     table: Mutex<Table>,
-    /// Its one permit is the right to claim.
+    /// Its one permit is the right to claim undeclared keys, which one script has at a time.
     right: Arc<Semaphore>,
     /// Keeps clients from choosing keys that collide.
     seed: u64,
@@ -59,18 +60,21 @@ impl Default for KeyLocks {
     }
 }
 
-/// Commands of the same kind share a turn, unless it is exclusive.
+/// The mode of a key lock. Commands with the same mode hold a lock together, except in the mode
+/// `Exclusive`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) enum KeyLockKind {
     #[default]
     Shared,
     Exclusive,
     DelegatedTo(Address),
-    /// Scripts share a turn only if they declare the same keys, which the hash stands for. Another
-    /// command could wait for a script at the owner, while it holds a key that the script claims.
+    /// For delegated scripts, which share a lock only if they declare the same keys; the hash
+    /// stands for those. Any other command could deadlock with a script: it would wait for the
+    /// script at the owner, while it holds a key that the script claims.
     ScriptDelegatedTo(Address, KeyHash),
 }
 
+/// The lock of one key: its holders, their mode, and the commands that wait for it.
 #[derive(Debug, Default)]
 struct KeyQueue {
     holders: usize,
@@ -80,29 +84,34 @@ struct KeyQueue {
     waiting: VecDeque<Arc<Waiter>>,
 }
 
+/// A command that waits for the locks on one or more keys.
 #[derive(Debug)]
 struct Waiter {
     kind: KeyLockKind,
-    /// The number of queues in which it waits. It changes only under the table's lock.
+    /// The number of keys for which the command still waits. It changes only under the table's
+    /// mutex.
     keys_left: AtomicUsize,
     ready: Notify,
 }
 
-/// A command's place at all its keys. Dropping it passes the turn on.
+/// A command's locks on all its keys, whether granted or still awaited. Dropping it releases them
+/// to the next commands.
 #[derive(Debug)]
 pub(crate) struct KeyLockGuard<'a> {
     key_locks: &'a KeyLocks,
     keys: Vec<KeyHash>,
-    /// `None` if the turn began at once.
+    /// `None` if the locks were granted at once.
     waiter: Option<Arc<Waiter>>,
     activity: RefCell<Activity>,
     /// `None` until the command gets the right to claim.
     tenure: OnceCell<Arc<Tenure>>,
 }
 
+/// Whether a command is using its keys, as a script that claims one of them must know.
 #[derive(Debug, Clone, Default)]
 enum Activity {
-    /// The command waits for its turn, a thread or the right to claim. A script may use its keys.
+    /// The command waits for its locks, a Lua seat or the right to claim. The claiming script may
+    /// use its keys meanwhile.
     #[default]
     Idle,
     Running,
@@ -170,7 +179,8 @@ impl KeyQueue {
         is_free
     }
 
-    /// Removes `waiter` if it waits here, and otherwise a holder. Then admits those that are next.
+    /// Removes `waiter` if it waits in this queue, and otherwise one holder. Then grants the lock
+    /// to the next waiters that can have it.
     fn leave(&mut self, waiter: Option<&Arc<Waiter>>) {
         match waiter.and_then(|own| self.waiting.iter().position(|it| Arc::ptr_eq(it, own))) {
             Some(place) => drop(self.waiting.remove(place)),
@@ -188,7 +198,8 @@ impl KeyQueue {
 }
 
 impl KeyLockGuard<'_> {
-    /// Returns the length of the longest queue behind a turn that has had to wait itself.
+    /// Returns the length of the longest queue of waiters at this command's keys, or zero if its
+    /// locks were granted at once.
     pub(crate) fn followers(&self) -> usize {
         if self.waiter.is_none() {
             return 0;
@@ -198,7 +209,8 @@ impl KeyLockGuard<'_> {
         queues.map(|it| it.waiting.len()).max().unwrap_or(0)
     }
 
-    /// Returns the wait for the start of the turn, or `None` if it began at once.
+    /// Returns a future that ends when the locks are granted, or `None` if they were granted at
+    /// once.
     pub(crate) fn start(&self) -> Option<impl Future<Output = ()>> {
         self.waiter.as_ref().map(|waiter| waiter.ready.notified())
     }
@@ -230,7 +242,7 @@ impl Drop for KeyLockGuard<'_> {
     }
 }
 
-/// Passes a [`KeyHash`] through.
+/// An identity hasher, for a [`KeyHash`] that is a hash already.
 #[derive(Debug, Default)]
 struct Prehashed(u64);
 

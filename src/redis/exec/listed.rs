@@ -1,7 +1,9 @@
-//! Finds the keys of a DEL that its client has just listed (ADR 59).
+//! Finds the keys of a DEL whose members its client has just listed, as by SMEMBERS (ADR 59). Such
+//! a DEL removes only the known members, and spares those that another site has added.
 //!
 //! Only the client's own node sees all its commands. That node tells the home by a suffix of the
-//! command's name: `DEL@0,2` has a listed first and third key. The suffix needs level 5.
+//! command's name: `DEL@0,2` means that the first and third key were listed. The suffix needs level
+//! 5.
 
 use tokio::time::Instant;
 
@@ -30,7 +32,8 @@ pub(super) fn join_name(name: &str, indexes: &[usize]) -> String {
     format!("{name}@{}", indexes.join(","))
 }
 
-/// Records the next command of a client or a script. For a DEL, returns the listed keys.
+/// Updates the listings of a client or a script with its next command. For a DEL, returns the
+/// indexes of the listed keys.
 pub(super) fn follow(spec: &CommandSpec, keys: &[Key], context: &mut Context) -> Box<[usize]> {
     let slot = match &mut context.script {
         Some(script) => &mut script.listings,

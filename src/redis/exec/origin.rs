@@ -20,9 +20,9 @@ const SEND_INTERVAL: Duration = Duration::from_millis(200);
 pub(crate) enum Origin<'a> {
     /// This node's own client. The function sends as many replies as its socket takes at once.
     Client(&'a dyn Fn(&mut Output, &mut task::Context<'_>)),
-    /// A peer that takes this node for the home of the scope.
+    /// A peer that has relayed the command, because it regards this node as the home of this scope.
     Peer(Scope),
-    /// The commands' home, for which this node runs them as an owner of their keys.
+    /// The command's home, which has delegated it to this node as an owner of its keys.
     Home,
 }
 
@@ -34,16 +34,17 @@ impl Origin<'_> {
         }
     }
 
-    /// True if a command goes back to its sender with `error`, and gets no reply.
+    /// True if a command that has failed with `error` is returned to the node that sent it, which
+    /// may know a remedy. The command then gets no reply here.
     pub(crate) fn takes_back(self, error: &CommandError, is_decision: bool) -> bool {
-        // Only time can help a decision, because no other node may run it.
+        // No other node may run a decision, so only a later retry can help it.
         let has_remedy =
             error.is_transient() || !is_decision && !matches!(error, CommandError::NotGranted(_));
         !matches!(self, Self::Client(_)) && error.is_refusal() && has_remedy
     }
 }
 
-/// Tells when the replies of long work must leave.
+/// Tells when a long pipeline or transaction must send the replies that it has so far.
 #[derive(Debug, Default)]
 pub(crate) struct SendTimer(Option<Instant>);
 

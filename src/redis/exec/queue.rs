@@ -14,23 +14,26 @@ use crate::redis::resp::parser::{ParseError, RequestLimits};
 use crate::redis::resp::request::Request;
 use crate::redis::state::PortState;
 
-/// The number of commands that an idle connection keeps room for.
+/// An idle connection keeps capacity for this many commands.
 const KEPT_COMMANDS: usize = 4;
 
 /// The most requests that are parsed ahead, unless they go to another node.
 pub(crate) const LOOKAHEAD: usize = 64;
 
+/// The unanswered commands of one connection or relayed message, in order.
 #[derive(Debug)]
 pub(crate) struct CommandQueue<'a> {
-    /// The requests behind `commands`. Its reservation covers those too.
+    /// The received bytes and requests that follow `commands`. Its memory reservation covers
+    /// `commands` too.
     pub(crate) input: Input<'a>,
-    /// Always contiguous.
+    /// The parsed commands. They are kept contiguous, so that they form one slice.
     commands: VecDeque<Command>,
-    /// The number of next commands that must go one by one.
+    /// This many of the next commands must run one by one.
     separated: usize,
-    /// The number of next commands that a home may have run without an answer.
+    /// This many of the next commands may have run at a home that did not answer.
     in_doubt: usize,
-    /// The commands that have been answered and not yet taken; `None` if they are dropped.
+    /// The commands that have been answered and not yet taken; `None` if the queue does not keep
+    /// them.
     answered: Option<Vec<Command>>,
 }
 
@@ -53,7 +56,8 @@ impl<'a> CommandQueue<'a> {
         }
     }
 
-    /// Returns false if no complete request is left. Otherwise up to `count` are ready.
+    /// Reads up to `count` requests ahead, if no command is waiting. Returns false if no complete
+    /// request is left.
     pub(crate) fn fill(&mut self, limits: RequestLimits, count: usize) -> bool {
         let has_request = !self.commands.is_empty() || self.input.fill(limits, count);
         if !has_request {
@@ -65,8 +69,8 @@ impl<'a> CommandQueue<'a> {
         has_request
     }
 
-    /// Makes a [first command](Self::first) of the ready requests, or removes the error that stands
-    /// in its place. [`Self::fill`] must have returned true.
+    /// Parses the ready requests, so that there is a [first command](Self::first). If the next
+    /// request is invalid, removes and returns its error. [`Self::fill`] must have returned true.
     pub(crate) async fn parse(
         &mut self,
         database: Database,
@@ -106,7 +110,7 @@ impl<'a> CommandQueue<'a> {
         &self.commands[0]
     }
 
-    /// Returns the next commands, as far as they may share a run or a message.
+    /// Returns the next commands that may be executed as one run, or relayed in one message.
     pub(crate) fn together(&self) -> &[Command] {
         let (all, _) = self.commands.as_slices();
         match all {
@@ -116,7 +120,7 @@ impl<'a> CommandQueue<'a> {
         }
     }
 
-    /// Makes a blocked command the first again. No other is parsed at that time.
+    /// Puts a blocked command back at the front of the queue, which holds no other command then.
     pub(crate) async fn resume(&mut self, request: Request, context: &mut Context<'_>) {
         let command = Command::parse(request, context.client.database, context).await;
         self.commands.push_front(command);
@@ -149,7 +153,7 @@ impl<'a> CommandQueue<'a> {
         self.answered.get_or_insert_default().drain(..)
     }
 
-    /// Makes the next `count` commands go one by one.
+    /// Makes the next `count` commands run one by one.
     pub(crate) fn separate(&mut self, count: usize) {
         self.separated = self.separated.max(count);
     }

@@ -1,4 +1,5 @@
-//! Tells the client and the operator of a failed command. `command` is `None` if it was not parsed.
+//! Reports a failed command to its client and to the operator. In all functions, `command` is
+//! `None` if the request could not be parsed.
 
 use super::command::Command;
 use crate::metrics::as_gauge;
@@ -8,7 +9,8 @@ use crate::redis::resp::error::{CommandError, shown};
 use crate::redis::resp::outage::Outage;
 use crate::time::{SystemClock, WallClock};
 
-/// Replies with `error`, or cuts the replies if the client's connection must close instead.
+/// Replies with `error`. If it is an outage that must close the client's connection, the output
+/// ends before that reply.
 pub(crate) fn reply(context: &mut Context, command: Option<&Command>, mut error: CommandError) {
     record(context, command, &error);
     if let Some(outage) = Outage::of(&error).filter(|_| context.closes_in_outages()) {
@@ -20,7 +22,7 @@ pub(crate) fn reply(context: &mut Context, command: Option<&Command>, mut error:
     context.out.error(&error);
 }
 
-/// Tells the operator why a connection closes.
+/// Counts and logs a connection that closes because of `outage`.
 pub(crate) fn record_close(context: &Context, outage: Outage) {
     let closes = &context.store.handle().metrics().redis_outage_closes;
     closes.with_label_values(&[outage.label()]).inc();
@@ -33,7 +35,7 @@ pub(crate) fn record_close(context: &Context, outage: Outage) {
     }
 }
 
-/// Makes an `UNSUPPORTED` name its command.
+/// Prefixes the text of an `UNSUPPORTED` error with the command's name.
 pub(super) fn with_name(command: &Command, error: CommandError) -> CommandError {
     match error {
         CommandError::Unsupported(reason) => {
@@ -58,15 +60,16 @@ pub(crate) fn record(context: &Context, command: Option<&Command>, error: &Comma
     }
 }
 
-/// Shows a refusal that needs attention in the status and the log, even that of a probe: within a
-/// transaction or a script, it also ends the other commands.
+/// Shows a refusal that needs attention in the status and the log, even if the command only probes
+/// for a feature. Within a transaction or a script, a refusal also ends the other commands.
 pub(crate) fn warn(context: &Context, command: Option<&Command>, error: &CommandError) {
     if show_in_status(context, command, error) {
         log(context, command, error);
     }
 }
 
-/// Returns true for a command's first refusal in each minute, which the log must explain.
+/// Records a refusal that needs attention in the metrics. Returns true if it is the command's first
+/// in this minute, which the caller must log.
 fn show_in_status(context: &Context, command: Option<&Command>, error: &CommandError) -> bool {
     // A client that has never had a token must not be able to cause a warning.
     let has_lost_token = *error == CommandError::NoAuth && context.client.is_restricted();
@@ -86,7 +89,7 @@ fn show_in_status(context: &Context, command: Option<&Command>, error: &CommandE
 fn log(context: &Context, command: Option<&Command>, error: &CommandError) {
     let label = label_of(command);
     let sender = context.client.address.ip();
-    // The text of a denial has a key, which may be a session's secret.
+    // The text of a denial contains a key, which may be a session's secret.
     let reason = if is_denial(error) {
         error.code().to_owned()
     } else {

@@ -1,7 +1,8 @@
-//! Judges a group's room before its first write, because there is no rollback (protocol §29).
+//! Checks before a group's first write that all its writes will fit into the store, because there
+//! is no rollback (protocol §29).
 //!
-//! Most groups are far smaller than the free room. Any other first runs as a *trial*, in which the
-//! owners judge each write in the state before the group, and make none.
+//! Most groups are far smaller than the free space. Any other first runs as a *trial*, a dry run in
+//! which the owners check each write against the state before the group, and apply none.
 
 use std::collections::BTreeMap;
 
@@ -20,8 +21,8 @@ const FULL: CommandError = CommandError::Service(ServiceError::Refused(ClientRef
 /// The most bytes that a command's writes reserve for each byte of its weight.
 const EXPANSION: usize = 4;
 
-/// Opens the group. Fails if a full store would refuse one of `commands`, or if little of the
-/// reserve is left for a script that is known to add data.
+/// Opens the group, and checks that it fits. Fails if a full store would refuse one of `commands`,
+/// or if the store's reserve is low and a script is known to add data.
 pub(super) async fn judge(
     executor: &Executor,
     context: &mut Context<'_>,
@@ -50,7 +51,7 @@ pub(super) async fn judge(
     if script_adds && group.room.is_reserve_low {
         return Err(FULL);
     }
-    // Shards fill evenly, so this node's store tells much about the others.
+    // Shards fill evenly, so if this node's store is nearly full, the others may be too.
     let doubts_others = matches!(group.plan.steps, Some(StepCause::Shards | StepCause::Owner))
         && (group.room.is_nearly_full || context.store.has_met_full_store());
     group.is_admitted = bytes > 0;
@@ -80,7 +81,8 @@ async fn try_all(
 ) -> CommandResult {
     context.counts_lookups = false;
     let start = context.out.mark();
-    // The keys that the earlier commands write, each with its part of their arguments' bytes.
+    // The keys that the earlier commands write, each with its share of the bytes of their
+    // arguments.
     let mut changed: BTreeMap<&Key, usize> = BTreeMap::new();
     for command in commands {
         context.pace.spend(command.request.size()).await;
@@ -101,7 +103,8 @@ async fn try_all(
         }
     }
     let trial = context.caller.group.as_mut().and_then(|it| it.trial.take());
-    // A script may have read already, so a trial keeps its span unless a refusal made it wait.
+    // A script may have read keys already, so a trial stays in its span. The group needs a new span
+    // only if a refusal has made the trial wait.
     if context.caller.span().is_none() {
         context.store.open_group(&mut context.caller).await?;
     }
@@ -113,8 +116,9 @@ fn additions_in(context: &Context) -> Option<usize> {
     Some(context.caller.group.as_ref()?.trial.as_ref()?.additions)
 }
 
-/// Judges a command that has added nothing in the state before its group. If the group changes one
-/// of its keys first, it may do so all the same, as COPY does after a DEL of its target.
+/// Estimates the bytes of a command that has added nothing in its trial. The real run may still add
+/// data if the group changes one of the command's keys first, as with COPY after a DEL of its
+/// target.
 async fn assume_addition(
     context: &mut Context<'_>,
     command: &Command,

@@ -13,7 +13,7 @@ pub(crate) struct Route {
 }
 
 impl Route {
-    /// That of a read, or of an empty transaction.
+    /// The route of a read, or of an empty transaction.
     pub(crate) const LEAST: Self = Self {
         home: KeyHome::Site,
         is_decision: false,
@@ -28,8 +28,8 @@ impl Route {
         }
     }
 
-    /// Returns the route of a command under the role `queue`. There, each write is a decision,
-    /// unless it `only_adds` and is no increment.
+    /// Returns the route of a command whose keys have the role `queue`. There, each write is a
+    /// decision, unless it `only_adds` and is not an increment.
     pub(crate) fn in_queue(home: KeyHome, usage: Usage, only_adds: bool) -> Self {
         Self {
             home,
@@ -38,7 +38,7 @@ impl Route {
         }
     }
 
-    /// Returns the route of both together.
+    /// Returns the route for two commands that run together.
     pub(crate) fn join(self, other: Self) -> Self {
         Self {
             home: self.home.join(other.home),
@@ -47,7 +47,8 @@ impl Route {
         }
     }
 
-    /// Returns the scope of the history with which it runs. Assigned keys have that of their site.
+    /// Returns the scope whose causal history the command uses. Assigned keys use the history of
+    /// their site.
     pub(crate) fn history(self) -> Scope {
         match self.home.scope() {
             Scope::Global => Scope::Global,
@@ -55,13 +56,14 @@ impl Route {
         }
     }
 
-    /// Returns that scope if it is a decision.
+    /// Returns the scope of the command's history if the command is a decision, and otherwise
+    /// `None`.
     pub(crate) fn decides(self) -> Option<Scope> {
         self.is_decision.then(|| self.history())
     }
 
-    /// True if it passes the home of `scope` as a decision. A global one passes its site's home
-    /// like a plain command.
+    /// True if the home of `scope` treats the command as a decision. A decision on global keys
+    /// passes its site's home like a plain command.
     pub(crate) fn is_decision_in(self, scope: Scope) -> bool {
         self.is_decision && (scope != Scope::Site || self.home != KeyHome::Global)
     }

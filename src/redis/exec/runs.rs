@@ -1,4 +1,4 @@
-//! Lets consecutive commands of a pipeline share their way to the keys' owners (ADR 47).
+//! Batches consecutive commands of a pipeline into a *run*, which saves round trips (ADR 47).
 //!
 //! Reads share one snapshot, and so one round trip to each shard. Writes share one only while they
 //! go to the same other shard: each must depend on the one before, whose write ID that owner
@@ -17,12 +17,13 @@ use crate::redis::commands::sharing::Sharing;
 use crate::redis::resp::error::{CommandError, CommandResult};
 use crate::redis::resp::input::FREE_WEIGHT;
 
-/// Fewer commands cost less one by one.
+/// The fewest reads that form a run. Fewer cost less one by one.
 const READS_MIN: usize = 3;
 const LENGTH_MIN: usize = 2;
 const LENGTH_MAX: usize = 64;
 
-/// Consecutive commands of one kind, with one home.
+/// Consecutive commands of a pipeline that are executed as a batch. They are of one kind, and have
+/// one home.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Run<'a> {
     pub(super) commands: &'a [Command],
@@ -37,7 +38,7 @@ enum RunKind {
 }
 
 impl RunKind {
-    /// Returns `None` if the command runs alone.
+    /// Returns the kind of run that `command` can join, or `None` if it runs alone.
     fn of(command: &Command, context: &Context) -> Option<Self> {
         let sharing = command
             .spec()
@@ -63,7 +64,8 @@ impl<'a> Run<'a> {
     pub(super) fn at_start_of(commands: &'a [Command], context: &Context) -> Option<Self> {
         let first = commands.first().filter(|_| commands.len() >= LENGTH_MIN)?;
         let kind = RunKind::of(first, context)?;
-        // The whole run has the admission of its first command.
+        // Only the first command is admitted at its home, so all others must need the same
+        // admission.
         let admission = |it: &Command| {
             let site = context.port.site.as_ref();
             let is_in_queue =
@@ -96,13 +98,14 @@ impl<'a> Run<'a> {
         self.commands.iter().flat_map(|it| &it.keys)
     }
 
-    /// See [`Context::has_remote_owners_in_site`].
+    /// True if the run needs exclusive key locks. [`Context::has_remote_owners_in_site`] has the
+    /// reason.
     pub(super) fn is_exclusive(self, context: &Context) -> bool {
         matches!(self.kind, RunKind::Writes(_)) && context.port.site.is_some()
     }
 
-    /// Answers the first commands, and returns their number, which may be zero. The others have had
-    /// no effect, and neither has any after an error.
+    /// Answers the run's first commands, and returns their number, which may be zero. The remaining
+    /// commands have had no effect. After an error, no command has had any.
     pub(super) async fn execute(
         self,
         executor: &Executor,
@@ -127,7 +130,7 @@ impl<'a> Run<'a> {
     async fn read(self, context: &mut Context<'_>) -> CommandResult<usize> {
         context.counts_lookups = true;
         let keys: Vec<_> = self.keys().cloned().collect();
-        // Unlike an answer, a value needs no copy.
+        // A run of GETs reads the values directly. The answer to a query would copy each.
         if self
             .commands
             .iter()

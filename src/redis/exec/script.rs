@@ -1,7 +1,8 @@
-//! Runs a script. Its calls are ordinary commands of its client, at one pinned time (ADR 49).
+//! Runs a script. Its calls are ordinary commands of its client, and all see the same time
+//! (ADR 49).
 //!
-//! A script that meets a failure which Redis would not have had, such as a full store, ends there.
-//! It could otherwise take that failure for a result.
+//! A failure that Redis would not have had, such as a full store, ends the script. The script could
+//! otherwise mistake that failure for a result.
 
 use std::collections::BTreeSet;
 use std::pin::pin;
@@ -32,10 +33,11 @@ use crate::redis::state::home_link::HomeLink;
 /// A script that keeps calling ends after this time.
 const RUN_TIME_MAX: Duration = Duration::from_secs(600);
 
-/// A delegated script asks its home for a SCRIPT KILL at this interval, once it can be killed.
+/// Once a delegated script is old enough to be killed, it asks its home at this interval whether a
+/// SCRIPT KILL has arrived.
 const KILL_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// A script that waits for another command tells its span so at this interval.
+/// While a script waits to claim a key, it reports to its span at this interval that it is blocked.
 const BLOCKED_INTERVAL: Duration = Duration::from_millis(1);
 
 /// The most claims that a delegated script remembers. It asks its home again for any other.
@@ -89,7 +91,8 @@ pub(super) async fn evaluate(
     }
     let replied = result.and_then(|reply| {
         scripting.record(&script, usage);
-        // The reply may be the only copy of what the script has removed.
+        // The reply of a script that has written is never refused for lack of memory, because it
+        // may be the only copy of what the script has removed.
         if !context.has_had_effect() {
             context.out.reserve(reply.len())?;
         }
@@ -98,7 +101,8 @@ pub(super) async fn evaluate(
     });
     replied.map_err(|error| match error {
         _ if context.has_had_effect() && error.is_refusal() => error.after_some_writes(),
-        // Only a new start of the group drops the messages that the script has left.
+        // A retry of the script alone would publish its deferred messages twice. Only a restart of
+        // the whole group drops them.
         CommandError::NoRoom if context.messages.is_some() => CommandError::Restart,
         error => error,
     })
@@ -126,22 +130,24 @@ fn take_has_added(context: &mut Context) -> bool {
         .is_some_and(|it| std::mem::take(&mut it.has_added))
 }
 
+/// The executor's state for one run of a script.
 struct Evaluation<'a> {
     executor: &'a Executor,
     group: &'a GroupRun<'a>,
     seat: &'a Seat,
     script: &'a Script,
-    /// True if a full store has refused the script's first run, which thus teaches nothing.
+    /// True if a nearly full store refuses this new script because its source names a command that
+    /// can add data. Such a run shows nothing about the script's behaviour.
     is_refused_by_source: bool,
     may_write: bool,
     known_claims: BTreeSet<KeyHash>,
-    /// `None` before the first call.
+    /// The time of the script's first call; `None` before it.
     opened_at: Option<Instant>,
     is_long: bool,
     running: RunningScript,
-    /// The age at which a delegated script next asks its home for a kill.
+    /// The age at which a delegated script next asks its home whether it was killed.
     kill_check_age: Duration,
-    /// The arguments of all calls.
+    /// The total number of arguments in the script's calls so far.
     parts: usize,
 }
 
@@ -177,7 +183,8 @@ impl Evaluation<'_> {
         }
     }
 
-    /// Fails if the script must end. Within its span, it would leave half of its writes.
+    /// Fails if the script has run for too long, or was killed. A script within its span is never
+    /// ended, because that would leave half of its writes.
     async fn check_time(&mut self, context: &Context<'_>) -> CommandResult {
         if context.caller.span().is_some() || !self.running.is_killable() {
             return Ok(());
@@ -204,7 +211,8 @@ impl Evaluation<'_> {
         home.call(&Callback::CheckKill).await == Some(true)
     }
 
-    /// Tells other runs of the script as soon as this one is long, because it may be endless.
+    /// Marks the script as long as soon as this run is, and not only at its end, because the run
+    /// may be endless.
     fn follow_duration(&mut self, context: &Context) -> CommandResult {
         let group = context.caller.group.as_ref();
         if !self.is_long && group.is_some_and(|it| it.is_long()) {
@@ -241,7 +249,8 @@ impl Evaluation<'_> {
                 group.depend_on(&written);
             }
         }
-        // A script that searches for its keys is likely to use all shards.
+        // A script that reads keys without naming any, as by SCAN, is likely to use all shards, so
+        // it is not delegated to the owner of one.
         if command.usage.reads() {
             self.group.diversion.set(None);
         }
@@ -256,7 +265,8 @@ impl Evaluation<'_> {
                 self.is_refused_by_source = group.room.is_reserve_low
                     && self.group.habit.is_new
                     && shows_addition(self.script);
-                // The gate judges a single write as it comes.
+                // Only a command of several writes needs a check in advance. The gate checks a
+                // single write when it arrives.
                 let several = if command.is_group(context) {
                     std::slice::from_ref(command)
                 } else {
@@ -270,7 +280,7 @@ impl Evaluation<'_> {
         result.map(drop)
     }
 
-    /// Gives the errors that only scripts get.
+    /// Fails if a script may not make this call, with the error that Redis gives to scripts.
     fn check_allowed(&self, command: &Command) -> CommandResult {
         let spec = command.spec();
         let reason = if !spec.signature.takes(command.request.count()) {
@@ -286,9 +296,10 @@ impl Evaluation<'_> {
     }
 }
 
-/// Undeclared keys.
+/// Claiming undeclared keys.
 impl Evaluation<'_> {
-    /// Returns the site's writes, which the script must see at those keys.
+    /// Claims the undeclared keys of `command`. Returns the site's writes so far, which the script
+    /// must see at those keys.
     async fn claim_keys(
         &mut self,
         context: &Context<'_>,
@@ -342,7 +353,8 @@ impl Evaluation<'_> {
         claiming.await
     }
 
-    /// Has the home claim keys. Without its home, a group that has had an effect goes on.
+    /// Asks the home to claim keys for this delegated script. If the home does not grant them, a
+    /// group that has already had an effect goes on without the claims.
     async fn claim_at(
         &mut self,
         home: &HomeLink,
@@ -371,8 +383,9 @@ impl Evaluation<'_> {
     }
 }
 
-/// Claims keys for a script at its home. If another has the right to claim, the script's group must
-/// start again if it may, and otherwise waits in place. Returns the site's writes so far.
+/// Claims keys for a script at its home. If another script has the right to claim, the script's
+/// group must start again if it may, and otherwise waits in place. Returns the site's writes so
+/// far.
 pub(crate) async fn claim(
     context: &Context<'_>,
     key_lock: &KeyLockGuard<'_>,

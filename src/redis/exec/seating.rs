@@ -1,4 +1,5 @@
-//! Gets the scripts of a group the right to claim and a thread, before the group begins.
+//! Before a group begins, gets its scripts the right to claim undeclared keys, and a seat (a Lua
+//! state).
 
 use std::pin::pin;
 use std::task::Poll;
@@ -20,14 +21,16 @@ use crate::redis::scripts::habits::Habit;
 /// The most scripts of a transaction whose sources are examined.
 const EXAMINED_MAX: usize = 8;
 
+/// The scripts among a group's commands, and what their sources show.
 #[derive(Debug, Default)]
 pub(crate) struct GroupScripts {
     hashes: Vec<ScriptHash>,
-    /// True if the source of a new script shows an undeclared key. Its first run would otherwise
-    /// have to wait there, perhaps after a write.
+    /// True if the source of a new script shows that it uses an undeclared key. The script then
+    /// gets the right to claim in advance. It would otherwise wait for it mid-run, perhaps after a
+    /// write.
     shows_claims: bool,
-    /// True if a script is new, and its source is at hand. A call that gets NOSCRIPT teaches
-    /// nothing.
+    /// True if a script is new and its source is known. An EVALSHA that gets NOSCRIPT does not
+    /// count as a first run.
     is_first_run: bool,
 }
 
@@ -77,8 +80,8 @@ impl GroupScripts {
         }
     }
 
-    /// Waits for a thread, and meanwhile holds nothing that the claiming script needs. Returns
-    /// `None` without a script.
+    /// Waits for a Lua seat, and meanwhile holds nothing that the claiming script needs. Returns
+    /// `None` if the group has no script.
     pub(crate) async fn take_seat(
         &self,
         context: &Context<'_>,

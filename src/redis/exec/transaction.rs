@@ -1,8 +1,8 @@
 //! The commands between MULTI and EXEC.
 //!
-//! They run in order, in one turn at all their keys, and at one pinned time. Their room is judged
-//! first. After any other failure that Redis would not have had, the earlier commands stay applied,
-//! and the later ones are skipped.
+//! They run in order, under locks on all their keys, and all see the same time. A check beforehand
+//! ensures that their writes fit into the store. After any other failure that Redis would not have
+//! had, the earlier commands stay applied, and the later ones are skipped.
 
 use futures::future::lazy;
 
@@ -35,6 +35,7 @@ const COMMAND_WEIGHT: usize = 128;
 /// The bytes of a command's stored keys that the weights of the command and its arguments cover.
 const COVERED_KEY_BYTES: usize = 128;
 
+/// The commands that a client has queued since MULTI.
 #[derive(Debug)]
 pub(crate) struct Transaction<'a> {
     commands: Vec<Command>,
@@ -51,7 +52,8 @@ pub(crate) struct Transaction<'a> {
 struct TransactionSize {
     weight: usize,
     keys: usize,
-    /// The further bytes of stored keys. They take room, but count towards no limit.
+    /// The bytes of stored keys beyond [`COVERED_KEY_BYTES`]. They are reserved in the memory
+    /// budget, but do not count towards the transaction's size limit.
     key_bytes: usize,
 }
 
@@ -68,7 +70,8 @@ impl<'a> Transaction<'a> {
         }
     }
 
-    /// Checks the first command of `queue`, and takes it. After an error, it is still there.
+    /// Checks the first command of `queue`, and moves it into the transaction. After an error, the
+    /// command is still in `queue`.
     pub(crate) async fn take_from(
         &mut self,
         queue: &mut CommandQueue<'_>,
@@ -137,7 +140,7 @@ impl<'a> Transaction<'a> {
         self.room.shrink(0);
     }
 
-    /// True if the commands take memory from other clients.
+    /// True if the queued commands are large enough to count against the shared memory budget.
     pub(crate) fn holds_budget(&self) -> bool {
         self.size.weight > FREE_WEIGHT
     }
@@ -153,7 +156,7 @@ impl Transaction<'_> {
         self.commands
     }
 
-    /// Returns `None` without a site, or if EXEC will run nothing.
+    /// Returns the transaction's route, or `None` without a site or if EXEC will run nothing.
     pub(crate) fn route(&self, context: &Context) -> Option<Route> {
         self.check(context).ok()?;
         self.route_with_watches(context)
@@ -184,7 +187,8 @@ impl Transaction<'_> {
         }
     }
 
-    /// Counts the subscribers before the group opens, because that waits for other nodes.
+    /// Counts the subscribers for each PUBLISH before the group opens, because counting waits for
+    /// other nodes.
     async fn count_subscribers(&self, context: &mut Context<'_>) -> CommandResult {
         for command in &self.commands {
             if matches!(command.spec().sharing, Some(Sharing::Message))
@@ -197,8 +201,9 @@ impl Transaction<'_> {
         Ok(())
     }
 
-    /// Runs the commands, unless a watched key has changed. A client gets the results of a long
-    /// transaction as they arise, but is never awaited, because others may wait for the turn.
+    /// Runs the commands, unless a watched key has changed. A long transaction sends its results as
+    /// they arise. It never waits for the client to read them, because other commands may be
+    /// waiting for its key locks.
     pub(super) async fn execute(
         &self,
         executor: &Executor,
@@ -258,7 +263,8 @@ impl Transaction<'_> {
     }
 }
 
-/// Runs `command`. Returns true if its write has carried `next`, which then has its reply too.
+/// Runs `command`. Returns true if its write has also applied `next`, an EXPIRE, whose reply is
+/// then in the output too.
 async fn step(
     executor: &Executor,
     context: &mut Context<'_>,
@@ -269,16 +275,16 @@ async fn step(
 ) -> CommandResult<bool> {
     context.pace.spend(command.request.size()).await;
     command.check_again(context).await?;
-    // The client relies on its connection's database, even after a failure.
+    // A SELECT runs even after a failure, because the client relies on its connection's database.
     if has_stopped && !command.spec().has(Flags::SELECTS) {
         return Err(CommandError::Skipped);
     }
     let start = context.out.mark();
     let (_, has_carried) = carried_expiry::call(executor, context, command, next, within).await?;
-    // The command has finished, so its doubt does not stop the transaction.
+    // The command has finished and only its reply is in doubt, so the transaction goes on.
     if let Err(doubt) = group::check_reply(context, start) {
         report::reply(context, Some(command), doubt);
-        // The doubt has replaced both replies.
+        // The error has replaced the replies of both commands, so the EXPIRE needs its reply again.
         if has_carried {
             context.out.flag(true);
         }

@@ -1,4 +1,4 @@
-//! Maps the numbers that scans hand out to the keys or parts after which they go on.
+//! Maps the cursors that scans hand out to the keys or parts after which the scans continue.
 //!
 //! A cursor stays valid after its use, because a client may repeat a request. When the table is
 //! full, used cursors go first, so that one long scan does not end the others.
@@ -6,8 +6,9 @@
 //! A scan whose cursor is unknown starts again, since SCAN may return a key twice. Its cursors
 //! count those restarts, because a scan that alternates between nodes would never end.
 //!
-//! Lua prints 14 digits of a number, so a cursor has no more. Releases 0.5.0 and 0.6.0 count only
-//! in their own cursors, which have 16. A scan that one of them has restarted keeps that length.
+//! Lua prints 14 digits of a number, so a cursor has no more. Releases 0.5.0 and 0.6.0 count
+//! restarts only in their own cursors, which have 16 digits. A scan that one of them has restarted
+//! keeps that length.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -23,14 +24,15 @@ const CURSOR_BYTES: usize = 96;
 /// The low bits of a cursor count its restarts, up to this number.
 const RESTARTS_MAX: u64 = 15;
 
-/// The cursors that this release makes. Nearly all of release 0.4.0 are outside, and have no count.
+/// The range of the cursors that this release makes. Nearly all cursors of release 0.4.0 lie
+/// outside it, and have no count of restarts.
 const SHORT: Range<u64> = 1 << 45..100_000_000_000_000;
 
 /// The highest bit of the cursors of releases 0.5.0 and 0.6.0.
 const LONG: u64 = 1 << 52;
 
-/// Returns the cursor from which a scan advances that has lost `cursor`, unless it has restarted
-/// too often.
+/// Returns the cursor with which a scan starts again because its `cursor` is unknown, or `None` if
+/// it has restarted too often.
 pub(crate) fn restarted(cursor: u64) -> Option<u64> {
     let is_long = (LONG..2 * LONG).contains(&cursor);
     let restarts = if is_long || SHORT.contains(&cursor) {
@@ -46,7 +48,7 @@ pub(crate) fn restarted(cursor: u64) -> Option<u64> {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Position {
     pub(crate) key: Key,
-    /// `None` in a scan of keys.
+    /// The label of the last field or member; `None` in a scan of keys.
     pub(crate) label: Option<Arc<str>>,
 }
 
@@ -56,7 +58,7 @@ impl From<Key> for Position {
     }
 }
 
-/// The positions of one node's scans, by the short forms of their cursors.
+/// The positions of one node's scans, by their cursors without the bit `LONG`.
 #[derive(Debug)]
 pub(crate) struct Cursors {
     unused: BTreeMap<u64, Position>,
@@ -66,7 +68,8 @@ pub(crate) struct Cursors {
 }
 
 impl Cursors {
-    /// `random` keeps the cursors of other nodes and runs invalid.
+    /// `random` chooses the first cursor, so that the cursors of other nodes and earlier processes
+    /// are unknown here.
     pub(crate) fn new(random: u64) -> Self {
         Self {
             unused: BTreeMap::new(),

@@ -10,7 +10,7 @@ use crate::redis::resp::error::{CommandError, CommandResult};
 
 const PATTERN_MAX_BYTES: usize = 4 << 10;
 
-/// A few milliseconds.
+/// The most steps for one match, which take a few milliseconds.
 const STEPS_MAX: usize = 2_000_000;
 
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -1,4 +1,4 @@
-//! The stored keys of the databases.
+//! Maps a database and a Redis key name to the stored key, and back.
 
 use std::borrow::Cow;
 
@@ -68,7 +68,8 @@ impl Database {
     }
 }
 
-/// The last bytes of a prefix may be the start of a character, which a longer name completes.
+/// Drops an incomplete UTF-8 character from the end of a prefix. A longer name may complete that
+/// character, and is then escaped differently.
 pub(crate) fn without_unfinished_character(start: &[u8]) -> &[u8] {
     let unfinished = start
         .utf8_chunks()
@@ -77,8 +78,9 @@ pub(crate) fn without_unfinished_character(start: &[u8]) -> &[u8] {
     &start[..start.len() - unfinished]
 }
 
-/// Ends a text that is too long for a key with a hash of the whole `name`. Frameworks build cache
-/// keys from URLs and arguments. A listing shows the short form, which names the same key.
+/// Shortens a text that is too long for a key, and appends a hash of the whole `name`. Frameworks
+/// build such long cache keys from URLs and arguments. A listing shows the short form, which names
+/// the same key.
 pub(crate) fn abbreviate(text: &mut String, name: &[u8]) {
     if text.len() > Key::MAX_CHARS && text.chars().nth(Key::MAX_CHARS).is_some() {
         *text = text.chars().take(KEPT_CHARS).collect();
@@ -92,7 +94,7 @@ pub(crate) fn is_abbreviated(text: &str) -> bool {
         .is_some_and(|(start, hash)| hash.len() == 64 && start.chars().count() == KEPT_CHARS)
 }
 
-/// Returns the start that a key shares with all of its database.
+/// Returns the prefix that `key` shares with all keys of its database.
 pub(crate) fn database_prefix(key: &Key) -> String {
     key.as_str().split_inclusive('/').take(2).collect()
 }

@@ -50,7 +50,7 @@ pub(crate) fn part_json(kind: RedisType, name: &[u8], content: &[u8]) -> Option<
     Some(format!("{label}:{}", content.json()))
 }
 
-/// Returns a stream's entry as it stands in a patch. Without fields, it only keeps its ID.
+/// Returns a stream's entry as it stands in a patch. An entry without fields only records its ID.
 pub(crate) fn entry_json(id: StreamId, fields: &[Vec<u8>]) -> String {
     let entry = stored::encode_entry(fields.iter().map(Vec::as_slice), usize::MAX);
     match entry.ok().filter(|_| !fields.is_empty()) {
@@ -68,7 +68,7 @@ pub(crate) struct StreamView<'a> {
 }
 
 impl<'a> StreamView<'a> {
-    /// Returns `None` for any other value.
+    /// Parses a stream's JSON. Returns `None` for any other value.
     pub(crate) fn parse(json: &'a str) -> Option<Self> {
         #[derive(Deserialize)]
         struct Shape<'a> {
@@ -89,7 +89,7 @@ impl<'a> StreamView<'a> {
         })
     }
 
-    /// Returns the greatest ID, unless the last entry has it.
+    /// Returns the stream's greatest ID if its entry was removed, so that a mark must record it.
     pub(crate) fn mark(&self) -> Option<StreamId> {
         Some(self.greatest).filter(|it| self.entries.last().is_none_or(|last| last.0 < *it))
     }

@@ -14,15 +14,15 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use super::{ScriptHash, lock};
 
 pub(super) const THREADS_MAX: usize = 16;
-/// A run that becomes heavy while this many others are heavy starts again in their queue, unless
-/// it has written.
+/// If a run becomes heavy while this many others are, it restarts in the queue of heavy scripts,
+/// unless it has written.
 const HEAVY_RUNS_MAX: usize = THREADS_MAX / 2;
-/// Beyond this many scripts, all count as unknown again.
+/// Beyond this many scripts, their cost classes are forgotten, and all count as unknown again.
 const CLASSES_MAX: usize = 3000;
 
 const WAIT_MAX: Duration = Duration::from_secs(10);
 
-/// The wait of a script whose last run has reached a limit.
+/// The longest wait for a seat, for a script whose last run has reached a limit.
 const RUNAWAY_WAIT_MAX: Duration = Duration::from_secs(3);
 
 /// Why a script got no thread. Nothing has run.
@@ -38,6 +38,7 @@ pub(crate) enum PoolRefusal {
     NoState,
 }
 
+/// How costly a script's previous run was. It decides the queue in which the script waits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum CostClass {
     Light,
@@ -47,28 +48,30 @@ pub(super) enum CostClass {
     Runaway,
 }
 
-/// The queue that scripts have passed already. It replaces that of their class while there is room
-/// for heavy runs.
+/// A queue in which the scripts have already waited. While few runs are heavy, they can then skip
+/// the queue of their cost class.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Precedence {
     None,
-    /// The queue of unknown scripts at another node.
+    /// The scripts have passed the queue of unknown scripts at the home that has delegated them.
     Delegated,
-    /// A queue that admits one at a time.
+    /// The scripts have the right to claim undeclared keys, which is granted to one at a time.
     Claimant,
 }
 
+/// The seats, and the queues in which scripts wait for them.
 #[derive(Debug)]
 pub(super) struct Admission {
     threads: Arc<Semaphore>,
-    /// The threads that no script may use, because their memory is lent.
+    /// The number of seats that no script may use, because their memory is lent to other runs.
     blocked: AtomicUsize,
     heavy_runs: Arc<Semaphore>,
     unknown_queue: Arc<Semaphore>,
     heavy_queue: Arc<Semaphore>,
     runaway_queue: Arc<Semaphore>,
     classes: Mutex<HashMap<ScriptHash, CostClass>>,
-    /// An entry lapses when its run's ticket is dropped.
+    /// The scripts whose threads have stopped responding. An entry lapses when its run's ticket is
+    /// dropped.
     overdue: Mutex<Vec<Weak<ScriptHash>>>,
 }
 
@@ -92,7 +95,7 @@ impl Admission {
         taken.saturating_sub(self.blocked.load(Ordering::Relaxed))
     }
 
-    /// Keeps scripts from `count` free seats, if `kept_free` others are free too.
+    /// Takes `count` free seats out of use, if `kept_free` others remain free.
     pub(super) fn block_seats(
         self: &Arc<Self>,
         count: usize,
@@ -198,7 +201,8 @@ impl Drop for BlockedSeats {
     }
 }
 
-/// The right to a thread, for one script or for those of a transaction.
+/// The right to a Lua state, and to a thread if a run needs one. It serves one script, or all
+/// scripts of a transaction.
 #[derive(Debug)]
 pub(crate) struct Seat(Arc<SeatState>);
 
@@ -206,7 +210,7 @@ pub(crate) struct Seat(Arc<SeatState>);
 struct SeatState {
     admission: Arc<Admission>,
     class: CostClass,
-    /// The place in the queue of the class.
+    /// The permit from the queue of the scripts' cost class, if they have passed one.
     place: Mutex<Option<OwnedSemaphorePermit>>,
     must_finish: AtomicBool,
     _thread: OwnedSemaphorePermit,
@@ -244,7 +248,7 @@ impl Ticket {
         self.seat.must_finish.load(Ordering::Relaxed)
     }
 
-    /// Counts the run as heavy. Returns false if it must start again, because too many are.
+    /// Counts the run as heavy. Returns false if it must restart, because too many runs are heavy.
     pub(super) fn try_become_heavy(&mut self) -> bool {
         self.heavy = Arc::clone(&self.seat.admission.heavy_runs)
             .try_acquire_owned()

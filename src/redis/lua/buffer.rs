@@ -9,7 +9,7 @@ use super::memory::Need;
 
 const STEPS_PER_TABLE: usize = 16;
 
-/// Counts bytes until it is dropped.
+/// Counts bytes against a script's memory allowance until it is dropped.
 pub(super) struct Charge<'a> {
     host: &'a Host,
     lua: &'a Lua,

@@ -8,7 +8,8 @@ use super::memory::Need;
 use super::reply::{CallReply, ItemKind, ReplyItem};
 use super::{ScriptEvent, number};
 
-/// Makes a call of a run that has moved, and returns the reply. An error reply is a runtime error.
+/// Makes a call for a run that has moved to its own thread, and returns the reply. An error reply
+/// is a runtime error.
 pub(super) fn call(
     host: &Host,
     lua: &Lua,
@@ -69,7 +70,8 @@ pub(super) fn arguments<'a>(
 /// Converts a call's reply. An error reply is a runtime error.
 pub(super) fn value_of(host: &Host, lua: &Lua, reply: &CallReply) -> Result<Value> {
     let mut charge = Charge::new(host, lua);
-    // One loan for the reply and its copy, so that runs do not wait while holding half.
+    // Memory for the reply and its copy is borrowed at once, so that no run waits for the second
+    // half while it holds the first.
     host.make_room(lua, 2 * reply.size())?;
     charge.add(reply.size())?;
     ReplyReader::new(host, lua, reply).value()

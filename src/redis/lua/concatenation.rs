@@ -11,16 +11,16 @@ use std::ops::Range;
 
 use super::tokens::{self, Insertions, Tokens};
 
-/// The sandbox declares `__text`.
+/// The text that goes before an operand. The sandbox declares `__text`.
 const BEFORE: &[u8] = b" __text(";
-/// The prelude defines `__joined`.
+/// The text that goes before a chain of `..`. The prelude defines `__joined`.
 const BEFORE_CHAIN: &[u8] = b" __joined(";
 const AFTER: &[u8] = b")";
 
 /// The compiler refuses deeper brackets.
 const DEPTH_MAX: usize = 200;
 
-/// The present operand within one pair of brackets.
+/// The operand that is being scanned within one pair of brackets.
 #[derive(Debug, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "the facts are independent")]
 struct Operand {

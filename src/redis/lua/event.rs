@@ -28,7 +28,7 @@ pub(crate) enum ScriptEvent {
     Done(Vec<u8>),
     /// The script does not compile. Nothing has run.
     Invalid(String),
-    /// The named limit ended the script. Its earlier calls remain applied.
+    /// The script has reached a limit, which the text names. Its earlier calls remain applied.
     Aborted(String),
     /// Too many slow scripts run. This one has had no effect, and must be admitted again.
     Displaced,

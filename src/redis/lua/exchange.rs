@@ -12,7 +12,7 @@ use super::limits::{ELAPSED_MAX, Limit};
 use super::reply::CallReply;
 
 /// The seconds of silence after which a thread is overdue, well beyond its time limit. They are
-/// counted one by one, so a pause of the process is only one of them.
+/// counted one by one, so a pause of the process counts as only one second.
 const SILENT_SECONDS_MAX: u64 = ELAPSED_MAX.as_secs() + 5;
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -22,7 +22,7 @@ struct Step {
     resume: Option<oneshot::Sender<(CallReply, Caller)>>,
 }
 
-/// The caller's end of a run that has moved. Dropping it ends the script.
+/// The caller's end of a run that has moved to its own thread. Dropping it ends the script.
 #[derive(Debug)]
 pub(super) struct MovedRun {
     /// `None` while a call is unanswered, and after the last event.

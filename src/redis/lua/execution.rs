@@ -1,7 +1,8 @@
-//! A script's run as a state machine, which either thread can drive.
+//! A script's run as a state machine, which the caller's thread or a thread of its own can drive.
 //!
-//! The script is a coroutine. An inline run yields for each call, and whenever its guard says so.
-//! A run that has moved makes its calls in place, because it may be where Lua cannot yield.
+//! The script is a coroutine. On the caller's thread (*inline*), it yields for each call, and
+//! whenever its guard says so. After it has *moved* to its own thread, it blocks in each call
+//! instead, because it may be at a point where Lua cannot yield.
 
 use std::sync::Arc;
 
@@ -17,8 +18,8 @@ use super::resp::ReplyEncoder;
 use super::sandbox::Sandbox;
 use super::{CallReply, Invocation, ScriptEvent, ScriptHash, command};
 
-/// The first value that the coroutine yields or returns, as `prelude.lua` defines it. A pause has
-/// none.
+/// The signals that the coroutine yields or returns as its first value, as `prelude.lua` defines
+/// them. A yield without a signal is a pause.
 const CALL: u8 = 1;
 const MOVE: u8 = 2;
 const RESULT: u8 = 3;
@@ -54,13 +55,14 @@ enum Phase {
 
 /// The resources that an ended run leaves behind.
 pub(super) struct Remains {
-    /// `None` unless the state can serve another run.
+    /// The Lua state, if it can serve another run.
     pub(super) sandbox: Option<Sandbox>,
-    /// It holds the run's seat.
+    /// The run's meter, which holds its seat.
     pub(super) meter: Option<TimeMeter>,
     pub(super) caller: Option<Caller>,
 }
 
+/// One run of a script, with the Lua state in which it runs.
 pub(super) struct Execution {
     phase: Phase,
     hash: ScriptHash,
@@ -86,7 +88,7 @@ impl Execution {
         self.sandbox.host.lock().guard.count_slice();
     }
 
-    /// Runs on the caller's thread for at most the rest of a slice.
+    /// Runs the script on the caller's thread, for at most the rest of its guard's slice of work.
     pub(super) fn advance(&mut self) -> Halt {
         let shared = Arc::clone(&self.sandbox.host);
         let host = shared.lock();
@@ -282,8 +284,9 @@ enum Preparation {
 
 fn strings(host: &Host, lua: &Lua, strings: &[Vec<u8>]) -> Result<Table> {
     let table = host.array(lua, strings.len())?;
-    // A script usually passes its arguments on to a command, which copies them. Borrowing for both
-    // now makes it wait before its first call, and not while it holds half.
+    // A script usually passes its arguments on to a command, which copies them. Borrowing memory
+    // for both copies now makes any wait come before the first call, and not while the run holds
+    // half of that memory.
     host.make_room(lua, 2 * strings.iter().map(Vec::len).sum::<usize>())?;
     for (index, bytes) in (1..).zip(strings) {
         table.raw_seti(index, host.string(lua, bytes)?)?;

@@ -1,10 +1,11 @@
-//! Finds the calls in a script's source that plainly name their command.
+//! Finds the calls in a script's source that name their command by a string literal.
 
 use super::script::Script;
 use super::tokens::Tokens;
 
 impl Script {
-    /// Returns the names of the commands. The script may compute further names.
+    /// Returns the names of the commands that the source calls by a literal. The script may compute
+    /// further names.
     pub(crate) fn commands(&self) -> Vec<&[u8]> {
         self.commands_where(|_| true)
     }
@@ -15,7 +16,8 @@ impl Script {
         self.commands_where(is_computed)
     }
 
-    /// `matches` gets the tokens from a call's first argument on.
+    /// Returns the names of the commands that `matches` accepts. It gets the tokens from the
+    /// command's first argument on.
     fn commands_where(&self, matches: fn(&[&[u8]]) -> bool) -> Vec<&[u8]> {
         let source = self.source();
         let tokens: Vec<_> = Tokens::of(source).map(|it| &source[it]).collect();

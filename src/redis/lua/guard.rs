@@ -9,27 +9,30 @@
 
 use std::cell::Cell;
 
-/// At worst about 4 ms, and usually 20 µs.
+/// The work between two pauses: at worst about 4 ms, and usually 20 µs.
 const SLICE: usize = 400_000;
-/// A run with a longer string moves. The instructions between two hooks then fit in a slice.
+/// A run with a longer string moves to its own thread. With shorter ones, the instructions between
+/// two hooks fit in a slice.
 const STRING_MAX_BYTES: usize = 4096;
-/// This covers the instructions that copy or search a whole table of a small state. The prelude
-/// reports no shorter string.
+/// The least work that an instruction counts as. It covers the instructions that copy or search a
+/// whole table of a small state. The prelude reports no string that is shorter than this.
 const INSTRUCTION_WEIGHT_MIN: usize = 256;
 const NATIVE_STEP_WEIGHT: usize = 32;
 /// A command may finish without letting other tasks run, so each call counts towards the slice.
 const CALL_WEIGHT: usize = SLICE / 16;
 const START_WEIGHT: usize = SLICE / 64;
 const COLLECTION_WEIGHT: usize = SLICE / 4;
-/// The work that a run may do without a call.
+/// The work that a run may do without a call, before it must move to its own thread.
 const CREDIT_MAX: usize = 16 * SLICE;
 const CREDIT_PER_CALL: usize = SLICE / 2;
 /// Native code cannot pause. It gives up when the slice has grown to this.
 const NATIVE_SLICE_MAX: usize = 2 * SLICE;
-/// A slice grows to this only if the script makes every hook arrive where Lua cannot yield.
+/// A run is ended if its slice grows beyond this. That happens only if the script makes every hook
+/// arrive where Lua cannot yield.
 const OVERRUN_SLICE: usize = 8 * SLICE;
 
-/// The guard of one state. Its slice outlasts a run, so a series of short runs pauses too.
+/// Counts the work of one Lua state, and decides when its run must pause or move. The count of a
+/// slice carries over to the next run, so a series of short runs pauses too.
 #[derive(Debug, Default)]
 pub(super) struct Guard {
     /// False between runs, and once the run has moved. Nothing is counted then.
@@ -94,7 +97,8 @@ impl Guard {
     }
 
     pub(super) fn count_native_steps(&self, count: usize) {
-        // Announced work is not done inline if it is too much, so it must not look like an overrun.
+        // Excessive native work is not done inline: the run moves first. The count is capped, so
+        // that such work does not look like an overrun.
         let work = count.saturating_mul(NATIVE_STEP_WEIGHT);
         self.count(work.min(NATIVE_SLICE_MAX));
         if self.slice.get() >= NATIVE_SLICE_MAX {

@@ -1,4 +1,4 @@
-//! The context of a state's native functions: the current run, its limits and its caller.
+//! The context of a Lua state's native functions: the current run, its limits and its caller.
 
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
@@ -18,7 +18,7 @@ pub(super) const INSTRUCTIONS_PER_HOOK: u32 = 100;
 const STEPS_PER_CHECK: usize = 1024;
 /// The deepest nesting of tables in a reply or in JSON. It bounds the recursion of conversions.
 pub(super) const NESTING_MAX: usize = 100;
-/// An inline run moves before a larger allocation.
+/// An inline run moves to its own thread before a larger allocation.
 const INLINE_ROOM_MAX_BYTES: usize = 64 * 1024;
 /// An inline run stops for a collection once its state has grown by this much. One instruction can
 /// take quadratic time in the size of a table whose keys collide, so no table may become large.
@@ -32,15 +32,16 @@ pub(super) type SharedHost = Arc<ReentrantMutex<Host>>;
 #[error("the script must move to another thread")]
 struct Interruption;
 
+/// The Rust side of one Lua state, which enforces the limits of its current run.
 pub(super) struct Host {
     pub(super) memory: Allowance,
     pub(super) guard: Guard,
     /// The size of the state without a run and without garbage.
     pub(super) resting_bytes: Cell<usize>,
     meter: RefCell<Option<TimeMeter>>,
-    /// `None` unless the run has moved.
+    /// The channel to the caller; `None` unless the run has moved to its own thread.
     caller: RefCell<Option<Caller>>,
-    /// Once it is set, every check fails until the run ends.
+    /// The limit that the run has reached. Once it is set, every check fails until the run ends.
     reached: Cell<Option<Limit>>,
     steps: Cell<usize>,
 }
@@ -113,7 +114,7 @@ impl Host {
         Ok(())
     }
 
-    /// The body of the hook. Lua ignores a yield where it cannot yield.
+    /// The body of the instruction hook. Lua ignores a yield where it cannot yield.
     pub(super) fn check_instructions(&self, lua: &Lua) -> Result<VmState> {
         self.check(lua)?;
         self.guard
@@ -159,7 +160,7 @@ impl Host {
         Ok(())
     }
 
-    /// Announces slow work that cannot be interrupted.
+    /// Counts the run as heavy, before slow work that cannot be interrupted.
     pub(super) fn become_heavy(&self) -> Result<()> {
         self.with_meter(TimeMeter::become_heavy)
             .unwrap_or(Ok(()))
@@ -178,13 +179,14 @@ impl Host {
         self.check(lua)
     }
 
-    /// Announces an allocation in the state.
+    /// Makes sure that the Lua state may allocate `bytes` more.
     pub(super) fn make_room(&self, lua: &Lua, bytes: usize) -> Result<()> {
         self.spend(lua, 1 + bytes / 16)?;
         self.provide(lua, Need::Room(bytes))
     }
 
-    /// Only a run with a thread of its own waits for memory.
+    /// Gets the memory for `need`. An inline run first moves to its own thread if the need is large
+    /// or would make it wait.
     pub(super) fn provide(&self, lua: &Lua, need: Need) -> Result<()> {
         let is_large = matches!(need, Need::Room(bytes) if bytes > INLINE_ROOM_MAX_BYTES);
         if !is_large && self.memory.try_provide(lua, need) {
@@ -196,7 +198,8 @@ impl Host {
             .map_err(|limit| self.abort(limit))
     }
 
-    /// Announces a string that the script can reach.
+    /// Tells the guard the length of a string that the script can reach. A long one makes the run
+    /// move to its own thread.
     pub(super) fn admit_string(&self, bytes: usize) -> Result<()> {
         self.guard.note_string(bytes);
         self.follow_guard()

@@ -79,7 +79,8 @@ fn write_table(output: &mut Buffer, table: &Table, depth: usize) -> Result<()> {
         members.push(start..output.as_bytes().len());
         Ok(())
     })?;
-    // Lua's order differs between states, and one table must always give the same text.
+    // The members are sorted, because Lua's order differs between states, and one table must always
+    // give the same text.
     output.sort_last(members, b',')?;
     output.push(b"}")
 }

@@ -1,4 +1,4 @@
-//! The limits of a run, and the meter that enforces those on time.
+//! The limits of a run, and the meter that enforces the time limits.
 //!
 //! The time limits count from the start of a run. Once it has written, they count from its last
 //! call, so that a busy machine cannot leave its work half done.
@@ -10,21 +10,23 @@ use super::stopwatch::{Stopwatch, now};
 
 pub(crate) const ELAPSED_MAX: Duration = Duration::from_secs(30);
 
-/// The unit tests run several endless scripts to this limit.
+/// The CPU time limit. It is lower in the unit tests, which run several endless scripts up to it.
 const CPU_MAX: Duration = Duration::from_secs(if cfg!(test) { 1 } else { 5 });
 
 /// A longer gap between two checks counts as this much, so a pause of the process ends no script.
 const GAP_MAX: Duration = Duration::from_secs(1);
 
-/// Beyond this, a run is heavy.
+/// A run that uses more CPU time than this is heavy.
 const LIGHT_CPU_MAX: Duration = Duration::from_millis(10);
-/// The CPU time beyond which a run lowers its priority, and the allowance for each call. On a busy
-/// machine, a script that mostly makes calls would otherwise wait for a core after each.
+/// A run lowers its thread's priority beyond this CPU time, plus the next constant for each call.
+/// Without that addition, a script that mostly makes calls would wait for a core after each call on
+/// a busy machine.
 const FULL_PRIORITY_CPU: Duration = Duration::from_millis(100);
 const FULL_PRIORITY_CPU_PER_CALL: Duration = Duration::from_micros(100);
 /// A run that has written makes others wait, so it keeps its priority for this long after a call.
 const FULL_PRIORITY_CPU_AFTER_WRITE: Duration = Duration::from_secs(1);
-/// A run beyond both of these is heavy too: a loop of slow calls holds a thread with little CPU.
+/// A run that exceeds both this number of calls and the time below is heavy too: a loop of slow
+/// calls holds a thread with little CPU.
 const LIGHT_CALLS_MAX: u32 = 100;
 const LIGHT_ELAPSED_MAX: Duration = Duration::from_millis(250);
 /// Reading the CPU time takes a system call, so it is read at most this often.
@@ -53,7 +55,7 @@ struct Times {
     cpu: Duration,
 }
 
-/// Where a run is.
+/// The thread on which a run executes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Thread {
     /// On its caller's thread, whose priority it must not change.
@@ -172,7 +174,7 @@ impl TimeMeter {
         }
     }
 
-    /// Records what the run has shown about its script.
+    /// Records the run's cost class, for the admission of the script's later runs.
     pub(super) fn classify(&self, is_aborted: bool) {
         self.ticket.classify(match (self.is_heavy, is_aborted) {
             (false, false) => CostClass::Light,
@@ -182,8 +184,9 @@ impl TimeMeter {
     }
 }
 
-/// Only on Linux does each thread have a nice value of its own. With 5 more, a run still gets its
-/// CPU time within its time limit beside busy threads. Forty threads of unit tests would starve it.
+/// Lowers the present thread's priority. Only on Linux does each thread have a nice value of its
+/// own. With 5 more, a run beside busy threads still reaches its CPU limit within its time limit.
+/// The unit tests skip this, because their forty threads would starve the run.
 fn lower_priority(class: CostClass) {
     let steps = if class == CostClass::Runaway { 10 } else { 5 };
     if cfg!(all(target_os = "linux", not(test)))

@@ -24,25 +24,27 @@ use super::lock;
 
 /// A run tries to keep its allowance at this multiple of its use.
 const HEADROOM_FACTOR: usize = 4;
-/// The most times that a run waits for others to return memory. A seat becomes free without a
-/// signal.
+/// The most times that a run waits for others to return memory. Each wait has a timeout, because no
+/// signal tells when a seat becomes free.
 const WAITS_MAX: usize = 20;
 const WAIT: Duration = Duration::from_millis(50);
 /// The number of seats that stay free for other scripts when a run outgrows its share.
 const SEATS_KEPT_FREE: usize = 4;
 
-/// The source of the shares that no run uses.
+/// Lends a run the memory shares of the seats that no run uses.
 pub(super) trait FreeSeats: Debug + Send + Sync {
     /// Blocks `count` seats and frees their memory, if `kept_free` others are free too.
     fn vacate(&self, count: usize, kept_free: usize) -> Option<BlockedSeats>;
 }
 
+/// The memory of all runs: a fixed share for each seat, and a common reserve.
 #[derive(Debug)]
 pub(super) struct MemoryBudget {
     share: usize,
     /// The most that a run may use before it has written.
     reader_max: usize,
-    /// This much of the reserve is lent only for announced needs, never as headroom.
+    /// The last part of the reserve. It is lent only for allocations that a run has announced, and
+    /// never as headroom.
     reserve_floor: usize,
     reserve: Mutex<usize>,
     repaid: Condvar,
@@ -73,9 +75,9 @@ impl MemoryBudget {
 /// The purpose for which a run needs memory.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Need {
-    /// This number of further bytes.
+    /// The run is about to allocate this many further bytes.
     Room(usize),
-    /// Twice its present use, for the time after its first write.
+    /// The run secures twice its present use, for the time after its first write.
     Cover,
 }
 
@@ -129,7 +131,8 @@ impl Allowance {
         if self.has_written.get() {
             self.grow_to(self.cover_for(used), used, true);
         }
-        // Zero would mean no limit. The call fails only for states that mlua did not create.
+        // A limit of zero would mean no limit, hence the minimum of 1. The call fails only for
+        // states that mlua did not create.
         let limit = self.usable().saturating_sub(self.outside.get());
         let _ = lua.set_memory_limit(limit.max(1));
         self.report(used);
@@ -172,7 +175,7 @@ impl Allowance {
         self.adjust(lua);
     }
 
-    /// Returns all that a run has borrowed. It has left a state of `state_bytes`.
+    /// Repays all that the ended run has borrowed. Its Lua state still uses `state_bytes`.
     pub(super) fn repay(&self, state_bytes: usize) {
         self.report(state_bytes);
         self.has_written.set(false);
@@ -183,7 +186,8 @@ impl Allowance {
         }
     }
 
-    /// Returns whether the need is met, or `None` if it exceeds the limit of a run.
+    /// Borrows memory for `need`. Returns whether the need is met, or `None` if it exceeds the
+    /// limit of a run.
     fn borrow(&self, lua: &Lua, need: Need) -> Option<bool> {
         let used = self.used(lua);
         let (total, may_block_seats) = match need {
@@ -222,8 +226,8 @@ impl Allowance {
         is_enough
     }
 
-    /// Takes the shares of enough seats that the reserve can lend the rest of `bytes`, and if
-    /// possible keeps its floor.
+    /// Takes the memory shares of free seats: enough that the reserve can lend the rest of `bytes`,
+    /// if possible without going below its floor.
     fn block_seats(&self, bytes: usize, used: usize) {
         // The lock must not be held below, because closing an idle state adjusts its allowance.
         let reserve = *lock(&self.budget.reserve);
@@ -273,7 +277,7 @@ impl Allowance {
     }
 
     fn report(&self, used: usize) {
-        // The addition wraps too, so a decrease is subtracted.
+        // Both operations wrap, so a decrease is subtracted from the total.
         let change = used.wrapping_sub(self.reported.replace(used));
         self.budget.used.fetch_add(change, Ordering::Relaxed);
     }

@@ -98,8 +98,8 @@ impl Natives<'_> {
         self.table.raw_set(name, function)
     }
 
-    /// Adds a function without effects, whose first result is a [`Status`]. The prelude calls it
-    /// through `checked`.
+    /// Adds a function without side effects, which can be interrupted and called again. Its first
+    /// result is a [`Status`]. The prelude calls it through `checked`.
     fn add_repeatable<A: FromLuaMulti, R: IntoLuaMulti + Default>(
         &self,
         name: &str,

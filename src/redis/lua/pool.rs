@@ -10,6 +10,7 @@ use super::sandbox::Sandbox;
 use super::script::ScriptHash;
 use super::{Invocation, PoolRefusal, ScriptRun};
 
+/// A node's seats, memory budget, Lua states and threads for scripts.
 #[derive(Debug)]
 pub(crate) struct ScriptPool {
     admission: Arc<Admission>,
@@ -42,7 +43,7 @@ impl ScriptPool {
         self.admission.admit(scripts, precedence).await
     }
 
-    /// Prepares a script, which runs while its caller waits for its events. The previous one on
+    /// Prepares a script, which runs while its caller waits for its events. The previous script on
     /// `seat` must have ended.
     pub(crate) fn start(
         &self,

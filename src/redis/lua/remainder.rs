@@ -6,7 +6,7 @@
 
 use super::tokens::Tokens;
 
-/// The sandbox declares `__divisor`.
+/// The text that goes before a divisor. The sandbox declares `__divisor`.
 const CONVERSION: &[u8] = b" __divisor ^ ";
 
 /// Returns `source` with a conversion before each divisor, on the same lines. Returns `None` if it

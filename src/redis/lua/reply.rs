@@ -5,7 +5,7 @@
 pub(crate) enum ItemKind {
     /// Its text is an `i64` in the machine's byte order.
     Integer,
-    /// RESP 2 has the next two in its place.
+    /// The null of RESP 3. RESP 2 has `NullString` and `NullArray` instead.
     Null,
     NullString,
     NullArray,

@@ -1,4 +1,5 @@
-//! The states and the threads that runs reuse. A thread starts when a run moves and none is idle.
+//! The Lua states and the threads that runs reuse. A new thread starts when a run needs its own and
+//! none is idle.
 
 use std::fmt;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
@@ -33,7 +34,8 @@ impl Resources {
         lock(&self.states).pop()
     }
 
-    /// A run must return its state before its seat, so that no surplus state is created.
+    /// Keeps a Lua state for reuse. A run must return its state before its seat, so that no surplus
+    /// state is created.
     pub(super) fn keep_state(&self, sandbox: Option<Sandbox>) {
         lock(&self.states).extend(sandbox);
     }

@@ -119,7 +119,8 @@ impl ReplyEncoder<'_> {
         self.line(kind, itoa::Buffer::new().format(integer).as_bytes())
     }
 
-    /// Line breaks become spaces, so that a script cannot forge a second reply.
+    /// Writes a one-line reply. Line breaks become spaces, so that a script cannot forge a second
+    /// reply.
     fn line(&mut self, kind: u8, text: &[u8]) -> Result<()> {
         let mut separator = kind;
         for part in text.split(|byte| matches!(byte, b'\r' | b'\n')) {

@@ -1,4 +1,4 @@
-//! A run as its caller sees it: a sequence of events, wherever the script is.
+//! A run as its caller sees it: a sequence of events, on whichever thread the script executes.
 
 use std::sync::Arc;
 

@@ -13,14 +13,14 @@ use super::memory::{Allowance, Need};
 use super::tokens::Tokens;
 use super::{Script, ScriptHash, concatenation, escapes, natives, remainder, varargs};
 
-/// An inline run moves before it compiles a longer script.
+/// An inline run moves to its own thread before it compiles a longer script.
 const INLINE_SOURCE_MAX_BYTES: usize = 4 * 1024;
-/// An inline run moves if it keeps more than this after a collection.
+/// An inline run moves to its own thread if it keeps more than this after a garbage collection.
 const INLINE_LIVE_MAX_BYTES: usize = 32 * 1024;
 /// A larger state is not kept, because an inline run may have to collect or close it.
 const IDLE_MAX_BYTES: usize = 2 << 20;
-/// A state that a run has left larger by more than this is not reused, because the next run could
-/// fill what it frees later.
+/// A state that a run has left larger by more than this is not reused. The leftover may be freed
+/// later, and the next run could then fill that space without appearing to grow.
 const LEFTOVER_MAX_BYTES: usize = 64 * 1024;
 /// A longer script is heavy from the start, because the hook does not see the compiler.
 const LIGHT_SOURCE_MAX_BYTES: usize = 32 * 1024;
@@ -28,8 +28,9 @@ const LIGHT_SOURCE_MAX_BYTES: usize = 32 * 1024;
 const COMPILED_MAX: usize = 64;
 /// The most values that Rust refers to at once.
 const REFERENCES_MAX: usize = 4 * NESTING_MAX + COMPILED_MAX + 64;
-/// A local `_ENV` keeps an assignment to it from outliving the run. The variable to be closed
-/// prevents tail calls, after which an error would have no line. [`concatenation`] uses `__text`.
+/// The text that goes before each script. A local `_ENV` keeps an assignment to it from outliving
+/// the run. The to-be-closed variable prevents tail calls, after which an error would have no line.
+/// [`concatenation`] uses `__text`.
 const PREFIX: &[u8] = b"local _ENV, __text = _ENV, __text; local _no_tail_calls <close> = nil; ";
 
 #[derive(Clone)]
@@ -39,6 +40,7 @@ pub(super) struct Compiled {
     pub(super) unseen_string_max: usize,
 }
 
+/// A Lua state with Redis' environment, and a cache of its compiled scripts.
 pub(super) struct Sandbox {
     compiled: HashMap<ScriptHash, Compiled>,
     environment: Table,
@@ -104,8 +106,8 @@ impl Sandbox {
         Ok(())
     }
 
-    /// Returns the state if it leaves the next script at least half of its share. It then has
-    /// repaid its loan.
+    /// Returns the state for reuse, if it leaves the next script at least half of its memory share.
+    /// The state has then repaid all borrowed memory.
     pub(super) fn recycle(mut self) -> Option<Self> {
         let shared = Arc::clone(&self.host);
         let host = shared.lock();
@@ -126,7 +128,7 @@ impl Sandbox {
         (self.lua.used_memory() <= idle_max).then_some(self)
     }
 
-    /// Collects all garbage, and takes the rest for the size of the state without a run.
+    /// Collects all garbage, and records the remaining memory as the state's size without a run.
     fn rest(&self) -> Result<()> {
         self.lua.gc_collect()?;
         let host = self.host.lock();
@@ -135,7 +137,7 @@ impl Sandbox {
         Ok(())
     }
 
-    /// The inner error says why the script is invalid.
+    /// Compiles a script, or finds it compiled. The inner error says why the script is invalid.
     pub(super) fn compile(
         &mut self,
         host: &Host,
@@ -203,7 +205,8 @@ impl Sandbox {
         let mut charge = Charge::new(host, &self.lua);
         charge.add(source.len())?;
         let room = 12 * source.len();
-        // Earlier scripts must not make this one depend on a reserve that others have drained.
+        // The cached scripts are dropped when memory is short, so that they do not make this script
+        // depend on a reserve that other runs have drained.
         if self.compiled.len() >= COMPILED_MAX
             || !host.memory.try_provide(&self.lua, Need::Room(room))
         {

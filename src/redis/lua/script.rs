@@ -1,6 +1,7 @@
 //! A script's source, its hash, and its optional first line, such as `#!lua flags=no-writes`.
 
-/// The compiler cannot be interrupted, and takes quadratic time for some expressions.
+/// The size limit of a script. The compiler cannot be interrupted, and takes quadratic time for
+/// some expressions.
 pub(crate) const SOURCE_MAX_BYTES: usize = 128 * 1024;
 
 /// The SHA-1 of a script's source.
@@ -55,7 +56,7 @@ pub(super) fn sha1(bytes: &[u8]) -> ScriptHash {
 
 #[derive(Debug, Clone, Default)]
 struct Shebang {
-    /// Excludes the line feed, so that the body keeps its line numbers.
+    /// The length of the first line without its line feed, so that the body keeps its line numbers.
     length: usize,
     is_read_only: bool,
 }

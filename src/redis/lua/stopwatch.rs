@@ -17,9 +17,9 @@ enum Stretch {
     /// The thread does something else.
     #[default]
     None,
-    /// It began at this monotonic time.
+    /// The stretch began at this monotonic time.
     Estimated(Duration),
-    /// It began at this CPU time of the thread.
+    /// The stretch began at this CPU time of the thread.
     Measured(Duration),
 }
 

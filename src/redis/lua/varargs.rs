@@ -5,7 +5,7 @@
 
 use super::tokens::{self, Insertions, Tokens};
 
-/// The prelude defines `__pack`.
+/// The declaration of `arg` as a table. The prelude defines `__pack`.
 const TABLE: &[u8] = b" local arg = __pack(...);";
 const NIL: &[u8] = b" local arg;";
 

@@ -22,10 +22,11 @@ pub(crate) const SWITCH_MASTER: &[u8] = b"+switch-master";
 /// Each message is compared with all patterns in one step. These limits keep that step short.
 pub(crate) const NAME_MAX_BYTES: usize = 1_024;
 const MATCH_STEPS_MAX: usize = 8_192;
-/// The most steps that all patterns share. Each may still pass once over the channel's name.
+/// The most matching steps that all patterns together may take for one message. Beyond its share,
+/// each pattern may still pass once over the channel's name.
 const MESSAGE_STEPS_MAX: usize = 1_024 * MATCH_STEPS_MAX;
 
-/// Later subscribers have larger numbers.
+/// Identifies a subscriber. Later subscribers have larger numbers.
 pub(crate) type SubscriberId = u64;
 
 type Recipients = BTreeMap<SubscriberId, Arc<SubscriberMailbox>>;
@@ -56,6 +57,7 @@ struct Subscriptions {
     latest_id: SubscriberId,
 }
 
+/// A node's subscriptions to channels and patterns.
 #[derive(Debug)]
 pub(crate) struct Channels {
     subscriptions: Mutex<Subscriptions>,
@@ -78,7 +80,8 @@ impl Channels {
         }
     }
 
-    /// Returns the subscriptions at the sentinel's port, which get no message of a client.
+    /// Returns the subscriptions for the Sentinel port, which get none of the messages that clients
+    /// publish.
     pub(crate) fn of_sentinel(memory: SiteMemory) -> Self {
         Self {
             is_sentinel: true,
@@ -164,7 +167,7 @@ impl Channels {
         }
     }
 
-    /// False if no subscription matches `channel`. It compares no pattern.
+    /// A quick check that compares no pattern. If it is false, no subscription matches `channel`.
     pub(crate) fn may_match(&self, channel: &[u8]) -> bool {
         let subscriptions = self.lock();
         !subscriptions.patterns.is_empty() || subscriptions.channels.contains_key(channel)
@@ -197,7 +200,8 @@ impl Channels {
         count
     }
 
-    /// Closes the subscribers up to `latest`, which is how Redis clients learn of a lost message.
+    /// Closes the subscribers up to `latest` after a lost message. Redis clients learn of such a
+    /// loss only by a closed connection.
     pub(crate) fn close_after_gap(&self, latest: SubscriberId) {
         for (_, mailbox) in self.lock().all.range(..=latest) {
             close(mailbox, &self.closed_missed);
@@ -212,7 +216,8 @@ impl Channels {
     ) -> impl Iterator<Item = (Option<&'s [u8]>, &'s Recipients)> {
         let share = MESSAGE_STEPS_MAX / subscriptions.patterns.len().max(1);
         let steps_max = (share + channel.len()).min(MATCH_STEPS_MAX);
-        // At the data port, the patterns of applications must not get a sentinel's messages.
+        // At the data port, applications that subscribe to patterns must not get the Sentinel's
+        // announcements.
         let takes_patterns = self.is_sentinel || channel != SWITCH_MASTER;
         let patterns = subscriptions
             .patterns

@@ -10,14 +10,14 @@ use crate::budget::Reservation;
 /// The memory of a message beyond its length, here or in the queue of a peer.
 const MESSAGE_BYTES: usize = 512;
 
-/// The most bytes that need no room in the budget.
+/// Deferred messages of up to this many bytes in all need no reservation in the budget.
 const FREE_BYTES: usize = 16 << 10;
 
 #[derive(Debug)]
 pub(crate) struct DeferredMessages<'a> {
-    /// The channel and the payload of each.
+    /// The channel and the payload of each message.
     messages: Vec<(Bytes, Bytes)>,
-    /// The site's subscriptions for the channels that were counted.
+    /// The site's number of subscriptions for each channel that has been counted.
     pub(crate) counts: BTreeMap<Bytes, usize>,
 
     bytes: usize,
@@ -34,8 +34,8 @@ impl<'a> DeferredMessages<'a> {
         }
     }
 
-    /// Adds a message. Returns false if all must leave now, because they exceed `bytes_max` or the
-    /// budget.
+    /// Adds a message. Returns false if all messages must be published now, because they exceed
+    /// `bytes_max` or the budget.
     pub(crate) fn add(&mut self, message: Message, bytes_max: usize) -> bool {
         self.messages.push((
             Bytes::copy_from_slice(message.channel),

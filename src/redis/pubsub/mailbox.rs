@@ -1,4 +1,5 @@
-//! The messages that one subscriber has yet to get. All subscribers share their bytes.
+//! The messages that one subscriber has yet to get. A message's bytes are stored once, and shared
+//! by all its subscribers.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -10,7 +11,7 @@ use crate::redis::resp::output::Output;
 /// The most bytes that a connection takes at once. They do not count against the response budget.
 const PORTION_BYTES: usize = 15 << 10;
 
-/// The memory of a [`Piece`] apart from its bytes, and of its place in a mailbox.
+/// The memory of a [`Piece`] apart from its bytes, and the memory of one entry in a mailbox.
 const PIECE_BYTES: usize = 96;
 const PLACE_BYTES: usize = 32;
 
@@ -22,7 +23,8 @@ pub(crate) struct Piece {
 }
 
 impl Piece {
-    /// Returns `start` followed by `strings`, and charges `places` in mailboxes too.
+    /// Encodes `start`, followed by `strings` as bulk strings. It charges `budget` for those bytes,
+    /// and for `places` entries in mailboxes.
     pub(crate) fn new(
         start: &[u8],
         strings: &[&[u8]],
@@ -63,7 +65,7 @@ fn length(delivery: &Delivery) -> usize {
 struct Backlog {
     messages: VecDeque<Delivery>,
     bytes: usize,
-    /// The part of the first message that the connection has taken.
+    /// The bytes of the first message that the connection has already taken.
     taken: usize,
     is_closed: bool,
     waker: Option<Waker>,
@@ -97,12 +99,13 @@ impl SubscriberMailbox {
         self.lock().bytes
     }
 
-    /// True while no reply may be written, because it would split a message.
+    /// True while the connection has taken only a part of a message. A reply would then split it.
     pub(crate) fn is_within_message(&self) -> bool {
         self.lock().taken > 0
     }
 
-    /// True if the connection must end, or `wants_messages` and has some. Arranges a wake-up.
+    /// True if the connection must end, or if it `wants_messages` and there are some. Registers
+    /// `task` for a wake-up.
     pub(crate) fn poll(&self, task: &mut Context<'_>, wants_messages: bool) -> bool {
         let mut backlog = self.lock();
         backlog.waker = Some(task.waker().clone());

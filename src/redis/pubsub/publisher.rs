@@ -34,6 +34,7 @@ pub(crate) struct Message<'a> {
     pub(crate) payload: &'a [u8],
 }
 
+/// The published messages that wait to be sent on one connection to a peer.
 #[derive(Debug)]
 struct PeerQueue {
     channel: Arc<RelayChannel>,
@@ -51,6 +52,7 @@ struct Queues {
     peers: Vec<PeerQueue>,
 }
 
+/// Sends the messages that this node publishes to its peers.
 #[derive(Debug)]
 pub(crate) struct Publisher {
     site: Zone,
@@ -73,7 +75,8 @@ impl Publisher {
         self.bytes_max / 2
     }
 
-    /// Returns the bytes of the longest queue. The others share its messages.
+    /// Returns the bytes of the longest peer queue. The other queues share the memory of its
+    /// messages.
     pub(crate) fn queued_bytes(&self) -> usize {
         self.lock()
             .peers
@@ -83,8 +86,9 @@ impl Publisher {
             .unwrap_or(0)
     }
 
-    /// Sends messages to all peers, in the order of the calls to `deliver_here`. Returns the number
-    /// of each one's recipients at the nodes of this site that answer within `patience`.
+    /// Sends messages to all peers, and passes them to `deliver_here` in the same order. Returns
+    /// each message's number of recipients, here and at the nodes of this site that answer within
+    /// `patience`.
     pub(crate) async fn publish(
         &self,
         messages: &[Message<'_>],
@@ -143,7 +147,7 @@ impl Publisher {
         counts.into_iter().fold(0, usize::saturating_add)
     }
 
-    /// Returns the answers of those nodes to `query`.
+    /// Returns the answers of the site's other nodes to `query`.
     pub(crate) async fn survey_elsewhere(
         &self,
         query: &SubscriptionQuery,
@@ -151,7 +155,7 @@ impl Publisher {
         self.ask_site(&[], &encode_head(query, 0)).await
     }
 
-    /// Leaves out the nodes that do not answer in time.
+    /// Sends a question to the site's other nodes, and returns the answers that arrive in time.
     async fn ask_site<T: DeserializeOwned>(&self, channel: &[u8], payload: &[u8]) -> Vec<T> {
         let links: Vec<_> = self
             .lock()
@@ -196,7 +200,8 @@ impl Publisher {
             bytes: 0,
             filled: filled.clone(),
         };
-        // A link must not overtake a detour, whose last message therefore asks for a reply.
+        // Messages on a new link must not overtake those on the detour that it replaces. The last
+        // message on the old connection therefore asks for a reply, which the new one awaits.
         let former;
         let mut registration = None;
         let (reply, drained) = oneshot::channel();

@@ -4,7 +4,7 @@ use crate::core::write::score::Score;
 
 const DIGITS: usize = 17;
 
-/// Parses the score of a member. A number beyond the range of doubles is none.
+/// Parses the score of a member. Returns `None` for a number beyond the range of doubles.
 pub(crate) fn parse(text: &[u8]) -> Option<Score> {
     let number = number(text)?;
     let mantissa = text.split(|it| b"eEpP".contains(it)).next()?;

@@ -21,14 +21,15 @@ pub(crate) enum CommandError {
     Invalid(Cow<'static, str>),
     #[error("Operation against a key holding the wrong kind of value")]
     WrongType,
-    /// Redis would have executed the command. Some clients turn `ERR` into an ordinary result.
+    /// Redis would have executed the command. The code is `UNSUPPORTED`, because some clients turn
+    /// `ERR` into an ordinary result.
     #[error("{0}")]
     Unsupported(Cow<'static, str>),
     #[error("Authentication required.")]
     NoAuth,
     #[error("the password is not a token in this node's tokens file")]
     WrongPassword,
-    /// Completes "the token lacks".
+    /// The client lacks a grant. The text completes the sentence "the token lacks".
     #[error("the token lacks {0}")]
     NotGranted(String),
     #[error("unsupported protocol version")]
@@ -55,13 +56,14 @@ pub(crate) enum CommandError {
     NoKeyLock,
     #[error("other scripts that use keys outside KEYS take too long")]
     NoUndeclaredKeyLock,
-    /// A script cannot go on, and its group has had no effect. The executor starts the group again.
+    /// A script cannot go on, and its group has had no effect. The executor restarts the group.
     #[error("the script has had to give way to others too often")]
     Restart,
     /// The home has waited out a long span, and has run nothing. The command starts again.
     #[error("a long script or transaction has delayed the command")]
     Delayed,
-    /// The group's script or client has last made a span long. It starts again after the cooldown.
+    /// The last run of the group's script or client made its span long. The group is retried after
+    /// the cooldown.
     #[error("the node is recovering from a long script or transaction")]
     Cooldown,
     #[error(
@@ -80,7 +82,7 @@ pub(crate) enum CommandError {
     Unanswered,
     #[error("No matching script. Please use EVAL.")]
     NoScript,
-    /// The reason why a script has not begun.
+    /// A script could not start, for this reason.
     #[error("{0}")]
     NoThread(String),
     #[error("the script does not stop; its commands so far stay applied")]
@@ -90,7 +92,7 @@ pub(crate) enum CommandError {
     AtHome(&'static str, String),
     #[error("{}", describe(.0))]
     Service(#[from] ServiceError),
-    /// The executor has repeated the command until its deadline, so no caller repeats it again.
+    /// The executor has retried the command until its deadline, so no caller retries it again.
     #[error("{0}")]
     Persistent(Box<CommandError>),
     /// A command with several writes has made some of them.
@@ -255,7 +257,7 @@ impl CommandError {
         }
     }
 
-    /// True if the command's group has had no effect, and must start again from its beginning.
+    /// True if the command's group has had no effect, and must restart from its beginning.
     pub(crate) fn is_restart(&self) -> bool {
         *self == Self::Restart || *self == LONG_SPAN
     }
@@ -268,7 +270,7 @@ impl CommandError {
         *self == Self::Service(ClientRefusal::Stopping.into())
     }
 
-    /// True if Redis would have replied alike, and gone on with a transaction.
+    /// True if Redis would have given the same error, and would have gone on with a transaction.
     pub(crate) fn is_ordinary(&self) -> bool {
         matches!(
             self,

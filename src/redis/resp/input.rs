@@ -1,7 +1,7 @@
 //! The bytes and requests that a connection has received, within the budget for bodies.
 //!
-//! One read and a few small requests are free, so small commands work while the budget is used up.
-//! A larger request then waits for room, and its connection reads nothing meanwhile.
+//! One read and a few small requests need no reservation, so small commands work while the budget
+//! is used up. A larger request then waits for memory, and its connection reads nothing meanwhile.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use crate::budget::{BodyBudget, Reservation};
 /// The most bytes that a connection reads at a time.
 pub(crate) const READ_BYTES: usize = 16 << 10;
 
-/// The weight of requests that needs no reservation.
+/// Requests of up to this weight (estimated memory) need no reservation in the budget.
 pub(crate) const FREE_WEIGHT: usize = 16 << 10;
 
 /// The weight of the requests that may go to a home in one message.
@@ -24,7 +24,7 @@ const RELAYED_WEIGHT: usize = 256 << 10;
 /// A connection keeps no larger buffer while it is idle.
 const KEPT_BYTES: usize = 2 << 10;
 
-/// A request that finds no room for this long is refused.
+/// A request that finds no memory for this long is refused.
 const ROOM_WAIT: Duration = Duration::from_secs(3);
 
 /// Lets one request at a time exceed the budget. Incomplete requests that fill the budget would
@@ -46,6 +46,7 @@ impl Overdraft {
 
 type Parsed = Result<Request, ParseError>;
 
+/// A connection's received bytes, and the requests that were parsed from them.
 #[derive(Debug)]
 pub(crate) struct Input<'a> {
     received: Vec<u8>,
@@ -87,7 +88,8 @@ impl<'a> Input<'a> {
         self.is_idle = false;
     }
 
-    /// Reserves one more read, although earlier requests wait. Returns false beyond `limit` bytes.
+    /// Reserves memory for one more read while earlier requests are still unanswered. Returns false
+    /// if the buffer has `limit` bytes, or the budget is used up.
     pub(crate) fn reserve_read(&self, limit: usize) -> bool {
         self.received.len() < limit && self.received_room.resize(self.received.len()).is_ok()
     }
@@ -105,7 +107,8 @@ impl<'a> Input<'a> {
         self.lacks_room
     }
 
-    /// Waits for the turn at the overdraft, or else refuses the last request.
+    /// Waits for permission to exceed the budget (the [`Overdraft`]), and refuses the last request
+    /// if that takes too long.
     pub(crate) async fn await_room(&mut self) {
         self.overdraft_turn = timeout(ROOM_WAIT, self.overdraft.key_lock.lock())
             .await
@@ -116,8 +119,8 @@ impl<'a> Input<'a> {
         }
     }
 
-    /// Returns false if no complete request is left. Otherwise up to `count` are ready. Call it
-    /// only between commands, because it frees the memory of the earlier ones.
+    /// Parses up to `count` requests if none is ready. Returns false if no complete request is
+    /// left. Call it only between commands, because it frees the memory of the earlier ones.
     pub(crate) fn fill(&mut self, limits: RequestLimits, count: usize) -> bool {
         if self.ready.is_empty() && !self.lacks_room && !self.is_idle {
             self.ready.shrink_to(count);
@@ -130,8 +133,8 @@ impl<'a> Input<'a> {
         !self.ready.is_empty() && !self.lacks_room
     }
 
-    /// Parses more of the received bytes, if the budget has room for that. The taken requests that
-    /// still wait have `taken_weight`.
+    /// Parses more of the received bytes, if the budget allows it. `taken_weight` is the weight of
+    /// the requests that were taken and are still unanswered.
     pub(crate) fn look_further(&mut self, limits: RequestLimits, taken_weight: usize) {
         if self.consumed == self.received.len() || self.overdraft_turn.is_some() {
             return;
@@ -162,7 +165,8 @@ impl<'a> Input<'a> {
         self.ready.iter().flatten().map(Request::weight).sum()
     }
 
-    /// Returns the weight of the new requests. All but the last have less than `weight_max`.
+    /// Parses requests until `count` are ready, or the new ones reach `weight_max`. Returns the
+    /// weight of the new ones.
     fn parse(&mut self, limits: RequestLimits, count: usize, weight_max: usize) -> usize {
         let mut rest = &self.received[self.consumed..];
         let mut weight = 0;

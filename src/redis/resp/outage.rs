@@ -1,12 +1,13 @@
-//! The failures for which a connection to a queue closes in place of an error (protocol §30).
+//! The failures that close a job queue's connection, instead of giving an error reply (protocol
+//! §30).
 //!
-//! Workers reconnect after a closed connection, and exit at an error that Redis never sends.
+//! Job workers reconnect after a closed connection, but exit at an error that Redis never sends.
 
 use super::error::CommandError;
 use crate::core::request::ClientRefusal;
 use crate::service::ServiceError;
 
-/// The way in which a command has missed its home, or an owner of its keys.
+/// The way in which a command has failed to reach its home, or an owner of its keys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Outage {
     /// The command may have run.
@@ -27,7 +28,8 @@ impl Outage {
         Self::OutOfReach,
     ];
 
-    /// Returns `None` for any other error, such as that of a limit.
+    /// Returns the outage that `error` stands for, or `None` for any other error, such as an
+    /// exceeded limit.
     pub(crate) fn of(error: &CommandError) -> Option<Self> {
         match error {
             CommandError::Unanswered | CommandError::AppliedAfterPause => Some(Self::Unanswered),
@@ -50,7 +52,7 @@ impl Outage {
         }
     }
 
-    /// Returns the name in the metrics, and between nodes.
+    /// Returns the outage's name in the metrics, and in responses between nodes.
     pub(crate) fn label(self) -> &'static str {
         match self {
             Self::Unanswered => "unanswered",

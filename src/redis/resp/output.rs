@@ -1,8 +1,8 @@
 //! The replies that a client or a script has yet to get, within the budget for responses.
 //!
-//! A command writes its reply straight into the buffer, so a large set needs no second form. Only
-//! data can be refused for lack of room. A command therefore writes such a reply before it changes
-//! anything, and the reply is taken back if the command fails.
+//! A command writes its reply straight into the buffer, so a large set needs no second form. Only a
+//! reply that contains data can be refused for lack of memory. A command therefore writes such a
+//! reply before it changes anything, and the reply is taken back if the command fails.
 
 mod reply;
 
@@ -19,7 +19,8 @@ const CHARGE_BYTES: usize = 16 << 10;
 /// A connection keeps no larger buffer while it is idle.
 const KEPT_BYTES: usize = 4 << 10;
 
-/// The most owed refusals that are written at once. They do not count against the response budget.
+/// The most refusals of an overflowed pipeline that are written at once. They do not count against
+/// the response budget.
 const REFUSALS_AT_ONCE: usize = 100;
 
 /// A position in the buffer. It is valid until bytes are sent.
@@ -33,10 +34,11 @@ pub(crate) struct Mark {
 #[derive(Debug)]
 enum Encoding {
     Resp,
-    /// Behind the client's replies, the buffer has only the texts of these items.
+    /// The items of a reply to a script. Their texts are in the buffer, after the client's replies.
     Lua(Vec<ReplyItem>),
 }
 
+/// A buffer of unsent replies, whose memory counts against the budget for responses.
 #[derive(Debug)]
 pub(crate) struct Output {
     pub(crate) is_resp3: bool,
@@ -48,12 +50,13 @@ pub(crate) struct Output {
     /// The bytes of the stored values that the running command keeps in memory.
     pinned: usize,
     charge: Charge,
-    /// The budget has granted any size below this one.
+    /// The buffer may grow to just below this size without a further charge to the budget.
     granted: usize,
-    /// The size of the largest reply.
+    /// The most bytes that one reply may have.
     limit: usize,
     reply_start: usize,
-    /// The number of [`OVERFLOW`] replies that follow `bytes`. A count takes no memory.
+    /// The number of [`OVERFLOW`] replies that follow `bytes`. They are only counted, so they take
+    /// no memory.
     owed_refusals: usize,
     /// The offset at which an outage has ended the replies. No later byte is sent.
     cut: Option<(u64, Outage)>,
@@ -77,7 +80,8 @@ impl Output {
         }
     }
 
-    /// Gives the following replies to a script. They share the client's part of the budget.
+    /// Sends the following replies to a script instead of the client. They count towards the
+    /// client's part of the budget.
     pub(crate) fn begin_script(&mut self) {
         self.encoding = Encoding::Lua(Vec::new());
     }
@@ -113,7 +117,8 @@ impl Output {
         &self.bytes[self.sent..self.end()]
     }
 
-    /// Returns the number of the buffer's bytes that precede the cut, if there is one.
+    /// Returns the end of the bytes that may be sent: the cut if there is one, or else the buffer's
+    /// end.
     fn end(&self) -> usize {
         let cut = self
             .cut
@@ -121,7 +126,8 @@ impl Output {
         cut.unwrap_or(usize::MAX).min(self.bytes.len())
     }
 
-    /// Ends the replies here, even within one. The connection must then close.
+    /// Ends the output here because of `outage`, even in the middle of a reply. The connection must
+    /// then close.
     pub(crate) fn cut(&mut self, outage: Outage) {
         let offset = self.offset();
         self.cut.get_or_insert((offset, outage));
@@ -159,7 +165,8 @@ impl Output {
         self.owed_refusals > 0
     }
 
-    /// Writes some of the owed refusals, once all earlier replies are sent.
+    /// Writes some of the refusals that an overflowed pipeline is owed, once all earlier replies
+    /// are sent.
     pub(crate) fn write_owed_refusals(&mut self) {
         if self.unsent().is_empty() {
             for _ in 0..self.owed_refusals.min(REFUSALS_AT_ONCE) {
@@ -211,7 +218,8 @@ impl Output {
         &self.bytes[mark.bytes..]
     }
 
-    /// Returns the number of all bytes so far. Unlike a mark, it stays valid when bytes are sent.
+    /// Returns the number of bytes that were ever written to the buffer. Unlike a mark, it stays
+    /// valid when bytes are sent.
     pub(crate) fn offset(&self) -> u64 {
         self.dropped + self.bytes.len() as u64
     }

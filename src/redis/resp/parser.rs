@@ -24,7 +24,7 @@ pub struct RequestLimits {
     pub arguments: usize,
 }
 
-/// The reason why bytes give no request.
+/// The reason why the parser could not produce a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ParseError {
     /// The request exceeds these limits. The parser goes on after it.
@@ -45,7 +45,7 @@ impl ParseError {
     }
 }
 
-/// The next part of the stream.
+/// The part of the stream that the parser expects next.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 enum Expected {
     /// An array's header, or an inline command.
@@ -60,21 +60,21 @@ enum Expected {
     Nothing,
 }
 
-/// The state of one connection's stream.
+/// An incremental parser for the requests of one connection.
 #[derive(Debug, Default)]
 pub struct Parser {
     expected: Expected,
     /// The start of a line whose end has not arrived.
     line: Vec<u8>,
     arguments_left: usize,
-    /// `None` between requests, and while one is skipped.
+    /// The incomplete request; `None` between requests, and while one is skipped.
     request: Option<Request>,
 }
 
 type Step = Result<Option<Request>, ParseError>;
 
 impl Parser {
-    /// Consumes `input` up to the end of the next request. Returns `None` once it is used up.
+    /// Consumes `input` up to the end of the next request. Returns `None` once `input` is used up.
     pub fn parse(
         &mut self,
         input: &mut &[u8],
@@ -158,7 +158,7 @@ impl Parser {
         self.take_line(&line, limits)
     }
 
-    /// `line` lacks its final line feed.
+    /// Handles a complete line. `line` lacks its final line feed.
     fn take_line(&mut self, line: &[u8], limits: RequestLimits) -> Step {
         match (self.expected, line) {
             (Expected::Request, [b'*', count @ ..]) => self.begin_request(count, limits),

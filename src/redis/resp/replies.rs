@@ -1,6 +1,6 @@
 //! Finds the ends of encoded replies, so that a node can tell which relayed commands have failed.
 
-/// Returns the bytes behind the first reply; none if that is incomplete.
+/// Returns the bytes after the first reply, or nothing if that reply is incomplete.
 pub(crate) fn after_first(mut replies: &[u8]) -> &[u8] {
     let mut open: usize = 1;
     while open > 0 && !replies.is_empty() {

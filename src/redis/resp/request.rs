@@ -1,7 +1,7 @@
 //! A command's name and arguments, as the client has sent them.
 
 /// The memory that an argument takes on its way to the store, apart from its bytes: as a key with
-/// its turn, or as a part of a patch.
+/// its lock, or as a part of a patch.
 pub(crate) const ARGUMENT_WEIGHT: usize = 96;
 
 /// One command. Its name is argument 0.
@@ -49,7 +49,7 @@ impl Request {
         self.bytes.len()
     }
 
-    /// Returns the request's share of the budget for bodies.
+    /// Returns the request's estimated memory, which counts against the budget for bodies.
     pub(crate) fn weight(&self) -> usize {
         self.size() + self.count() * ARGUMENT_WEIGHT
     }
@@ -88,7 +88,7 @@ impl Request {
         *self = self.clone();
     }
 
-    /// True if these keywords, which blanks separate, follow the name.
+    /// True if the command's first arguments are `words`, a list of keywords separated by spaces.
     pub(crate) fn continues_with(&self, words: &str) -> bool {
         let mut arguments = self.arguments(1);
         words

@@ -1,4 +1,5 @@
-//! The scripts that a node knows by their hashes, and their order for its peers (ADR 49).
+//! The scripts that a node knows by their hashes, and the order in which it sends them to its peers
+//! (ADR 49).
 //!
 //! When the cache is full, the [`ScriptUse`] with the most bytes loses its least recently used
 //! script. A client that generates scripts thus displaces none that others call by hash.
@@ -12,7 +13,7 @@ use crate::redis::lua::{Script, ScriptHash};
 /// The memory of a cached script, apart from its source.
 const ENTRY_BYTES: usize = 320;
 
-/// Numbers the uses and changes of a cache.
+/// A logical time: a counter of the uses and changes of a cache.
 pub(crate) type Moment = u64;
 
 #[derive(Debug)]
@@ -21,10 +22,12 @@ struct CachedScript {
     usage: ScriptUse,
     used_at: Moment,
     changed_at: Moment,
-    /// True if the change stems from a client of this node. The peers have heard of any other.
+    /// True if the change stems from a client of this node. The peers get any other change from the
+    /// node where it began.
     is_own: bool,
 }
 
+/// The cached scripts with one [`ScriptUse`], from the least recently used on.
 #[derive(Debug, Default)]
 struct UsageClass {
     by_recency: BTreeMap<Moment, ScriptHash>,
@@ -43,7 +46,7 @@ pub(crate) struct ScriptCache {
     scripts: BTreeMap<ScriptHash, CachedScript>,
     shares: [UsageClass; 3],
     changes: BTreeMap<Moment, ScriptHash>,
-    /// The latest SCRIPT FLUSH of this node's clients.
+    /// The moment of the latest SCRIPT FLUSH by a client of this node.
     flushed_at: Moment,
     now: Moment,
     bytes_max: usize,
@@ -69,11 +72,13 @@ impl ScriptCache {
         self.scripts.get(hash).map(|it| it.script.clone())
     }
 
-    /// Adds a script, or records its use. Returns true if that is a change.
+    /// Adds a script, or records its use. Returns true if the cache has changed in a way that peers
+    /// must learn.
     pub(crate) fn insert(&mut self, script: &Arc<Script>, usage: ScriptUse, is_own: bool) -> bool {
         self.now += 1;
         let hash = script.hash();
-        // A client loads a script again after NOSCRIPT, which may have come from another home.
+        // A repeated SCRIPT LOAD counts as a change, and is sent to the peers again. It follows a
+        // NOSCRIPT, which may have come from another home.
         let is_reload = is_own && usage == ScriptUse::Loaded;
         let usage = self
             .scripts
@@ -129,8 +134,8 @@ impl ScriptCache {
         };
     }
 
-    /// Returns the first change after `sent` for a connection. That gets all scripts from before
-    /// its start, and then this node's own changes.
+    /// Returns the first change after `sent` that a peer needs. The peer gets all scripts that were
+    /// cached by `connected_at`, and after that only this node's own changes.
     pub(crate) fn next_change(
         &self,
         connected_at: Moment,

@@ -7,10 +7,10 @@ use crate::redis::lua::ScriptHash;
 /// A script is remembered until at least this number of others have run.
 const RECENT_MAX: usize = 3_000;
 
-/// The expected parts of a script that has not run.
+/// The value of [`Habit::parts`] for a script that has not run yet.
 const UNKNOWN_PARTS: usize = 250;
 
-/// The behaviour of a script, or of all those in a transaction.
+/// What earlier runs have shown about a script, or about all scripts of a transaction.
 #[derive(Debug, Clone, Copy, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub(crate) struct Habit {
@@ -22,12 +22,13 @@ pub(crate) struct Habit {
     pub(crate) adds: bool,
     /// True if the latest run has made its span long.
     pub(crate) was_long: bool,
-    /// True if the latest run has taken that long, even outside a span.
+    /// True if the latest run has taken as long as a long span, even if it had no span.
     pub(crate) was_slow: bool,
-    /// The arguments in all calls of the latest run.
+    /// The total number of arguments in the calls of the latest run.
     pub(crate) parts: usize,
 }
 
+/// The habits of recent scripts, in two generations. The older is dropped when the newer is full.
 #[derive(Debug, Default)]
 pub(crate) struct Habits {
     recent: HashMap<ScriptHash, Habit>,

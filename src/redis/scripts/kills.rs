@@ -1,6 +1,6 @@
 //! Lets SCRIPT KILL end the running scripts.
 //!
-//! As in Redis, the command concerns only a script that has run for 5 s, and waits for that. No
+//! As in Redis, the command ends only a script that has run for 5 s, and waits until it has. No
 //! script that fits into its span is therefore cut in half.
 
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,11 +14,11 @@ use crate::core::redis::span::{LONG_SPAN_US, SPAN_MAX_US};
 const KILLABLE_AGE: Duration = Duration::from_micros(SPAN_MAX_US);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// The scripts that have begun between two kills.
+/// The state that all scripts share which have begun between two SCRIPT KILL commands.
 #[derive(Debug, Default)]
 struct Generation {
     is_doomed: AtomicBool,
-    /// True once one of them has ended at a killable age.
+    /// True once one of these scripts has ended after the kill, and was old enough to be killed.
     has_victim: AtomicBool,
 }
 
@@ -34,8 +34,8 @@ impl ScriptKills {
         }
     }
 
-    /// Waits for the end of the scripts that are running. Returns false if all of them have ended
-    /// before they could be killed.
+    /// Tells the running scripts to end, and waits until they have. Returns false if all of them
+    /// have ended before they could be killed.
     pub(crate) async fn kill(&self) -> bool {
         let doomed = std::mem::take(&mut *self.latest());
         doomed.is_doomed.store(true, Ordering::Relaxed);

@@ -1,4 +1,5 @@
-//! Holds the messages of other nodes until their writes have arrived (protocol §28).
+//! Holds back the messages that other nodes publish, until the writes that precede them have
+//! arrived (protocol §28).
 //!
 //! Each site has its own queue, so that a slow link holds up only its own messages.
 
@@ -25,7 +26,8 @@ use crate::redis::pubsub::channels::SubscriberId;
 use crate::redis::state::client::ClientState;
 use crate::service::site::RelayChannel;
 
-/// Messages whose writes take longer than this count as missed.
+/// A message is dropped if the writes that precede it take longer than this to arrive. Its
+/// subscribers have then missed it, and are closed.
 const WRITES_TIME: Duration = Duration::from_secs(10);
 const ATTEMPT_MS: u64 = 1_000;
 
@@ -39,15 +41,16 @@ struct HeldMessage {
     _charge: Charge,
 }
 
-/// Messages that wait together.
+/// Published messages of one site, which wait together for the writes that precede them.
 #[derive(Debug, Default)]
 struct Batch {
     messages: Vec<HeldMessage>,
     metadata: Metadata,
-    /// The latest of the subscribers that have missed a message.
+    /// The subscribers up to this ID have missed a message, and must be closed.
     missed_by: Option<SubscriberId>,
 }
 
+/// Receives the messages that other nodes publish, and delivers them in causal order.
 #[derive(Debug)]
 pub(super) struct Arrivals {
     executor: Rc<Executor>,
@@ -77,7 +80,8 @@ impl Arrivals {
         self.counts.borrow_mut().end_run(peer);
     }
 
-    /// Closes the subscribers if a publisher has gone without a word.
+    /// Closes the subscribers if a publishing node has gone without a planned stop, because some of
+    /// its messages may be lost.
     pub(super) fn report_losses(self: &Rc<Self>) {
         let site = site_of(&self.executor);
         let mut counts = self.counts.borrow_mut();
@@ -96,7 +100,8 @@ impl Arrivals {
         }
     }
 
-    /// Closes the subscribers up to `latest`. Some may be workers, so the site's pops are held.
+    /// Closes the subscribers up to `latest`. Some may be job workers, so the site's blocking pops
+    /// are suspended meanwhile (ADR 61).
     async fn close_subscribers(&self, latest: SubscriberId) {
         let site = site_of(&self.executor);
         let hold = PopHold::begin(site, &self.executor.store).await;
@@ -106,7 +111,8 @@ impl Arrivals {
         }
     }
 
-    /// Returns `None` if the task of `site` must end.
+    /// Takes the next batch of `site`. Returns `None` if there is none, and its delivery task must
+    /// then end.
     fn take(&self, site: &Zone) -> Option<Batch> {
         let mut next = self.next.borrow_mut();
         let batch = next.get_mut(site)?.take();
@@ -116,7 +122,8 @@ impl Arrivals {
         batch
     }
 
-    /// Takes a peer's message, which is empty if it was too large for this node.
+    /// Handles a message that a peer has published, or its question about subscribers. `message` is
+    /// empty if it was too large for this node.
     pub(super) fn receive(self: &Rc<Self>, link: &Arc<RelayChannel>, id: RelayId, message: &[u8]) {
         let site = site_of(&self.executor);
         let channels = &site.channels;
@@ -147,7 +154,8 @@ impl Arrivals {
             return;
         }
         let mut next = self.next.borrow_mut();
-        // Subscribers read through their home, which has the writes before its own messages.
+        // A message from the home is delivered at once: subscribers read through that home, which
+        // already has the writes that precede the message.
         if let Some(channel) = &head.channel
             && !is_gap
             && !next.contains_key(&head.site)
@@ -221,8 +229,9 @@ impl Arrivals {
             .import(Scope::Site, &RelayedHistory { metadata, decided });
     }
 
-    /// Waits until all shards have the writes, or with `skips_down` those of the members that
-    /// are up. Lost writes never arrive, and end the wait too.
+    /// Waits until all shards have the writes that `metadata` names. With `skips_down`, it ignores
+    /// writes that only members which are down have. Lost writes never arrive, and end the wait
+    /// too.
     async fn await_writes(&self, metadata: &Metadata, skips_down: bool) {
         let store = &self.executor.store;
         loop {

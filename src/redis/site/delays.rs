@@ -21,7 +21,7 @@ use crate::redis::resp::error::{CommandError, CommandResult, LONG_SPAN};
 /// The pause before the next attempt, if the span is at another node.
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// A group that is long again has a long span within this time.
+/// A group that turns out long again has made its span long within this time.
 const HEAD_START: Duration = Duration::from_micros(LONG_SPAN_US + 2 * TICK_US);
 
 /// The first place among the groups that wait for a cooldown.
@@ -44,8 +44,8 @@ impl FirstPlace<'_> {
 
 /// Fails if the next command would write during this home's long span.
 ///
-/// A delegated command holds its keys at its home. It waits in the gate instead, where a script
-/// that claims one of those lets it in.
+/// A delegated command is exempt, because it holds its key locks at its home. It waits in the gate
+/// instead, where a script that claims one of those keys lets it in.
 pub(super) fn check(context: &Context, route: Option<Route>, origin: Origin) -> CommandResult {
     let must_wait = route.is_some_and(|it| it.writes)
         && !matches!(origin, Origin::Home)
@@ -57,7 +57,8 @@ pub(super) fn check(context: &Context, route: Option<Route>, origin: Origin) -> 
     if must_wait { Err(LONG_SPAN) } else { Ok(()) }
 }
 
-/// Waits until the command that has failed with `error` may start again, or returns its error.
+/// Waits until a command that has failed with `error` may be retried. Returns `error` if waiting
+/// cannot help.
 pub(super) async fn wait_out<'p>(
     context: &Context<'p>,
     error: CommandError,
@@ -76,7 +77,8 @@ pub(super) async fn wait_out<'p>(
             } else {
                 sleep(PAUSE).await;
             }
-            // Only the sender can tell whether its client is still there.
+            // The relaying node retries the command, because only it can tell whether the client is
+            // still there.
             if context.has_patient_sender {
                 return Err(error);
             }
@@ -106,7 +108,8 @@ async fn await_cooldown<'p>(context: &Context<'p>) -> FirstPlace<'p> {
     FirstPlace { _guard: guard }
 }
 
-/// True if a long group has used up some of the time for which the command has awaited its turn.
+/// True if a long group has used up some of the time for which the command has waited for its key
+/// locks.
 fn has_met_long_group(context: &Context) -> bool {
     let port = context.port;
     let arrival = (port.uptime.now()).saturating_sub(port.limits.client_timeout_ms);

@@ -1,13 +1,14 @@
-//! Lets an owner of their keys run commands for their home (protocol §27 and §29, ADR 54).
+//! Lets a home *delegate* commands to an owner of their keys (protocol §27 and §29, ADR 54).
 //!
-//! A group needs a span at that owner, and must finish even if its home dies. It calls the home
-//! back for its claims and its messages.
+//! A group whose keys are in another shard is delegated, because it needs a span at their owner,
+//! and must finish even if its home dies. It calls the home back for its claims and its messages.
 //!
-//! Other commands are delegated if they queue at a key of a distant owner. A command that runs at
-//! its home holds its turn for one round trip to the owner, or for several.
-//! Delegated commands travel together, and take their turns at the owner.
+//! Other commands are delegated if they queue for a key of a distant owner. At its home, each
+//! command would hold the key's lock for one or more round trips to that owner. Delegated commands
+//! travel together, and take their key locks at the owner.
 //!
-//! Invariant: while a delegated command is under way, its keys admit only others for that owner.
+//! Invariant: while a delegated command is under way, the locks on its keys admit only commands
+//! that are delegated to the same owner.
 
 use std::convert::Infallible;
 
@@ -34,7 +35,8 @@ use crate::redis::state::client::ClientState;
 use crate::service::NodeSession;
 use crate::service::site::{CallbackRequest, SiteHandle};
 
-/// An owner has one callback under way, apart from the few counts that it has given up.
+/// The capacity of the channel for an owner's callbacks. An owner has only one under way, apart
+/// from a few subscriber counts for which it has stopped waiting.
 const CALLBACKS_MAX: usize = 8;
 
 /// Returns the owner that should run `commands`, if there is one.
@@ -43,7 +45,7 @@ pub(super) fn owner_for(
     commands: &[Command],
     cause: DiversionCause,
 ) -> Option<Address> {
-    // The home keeps the cursors of scans, and the stamps of watched keys.
+    // Scans and WATCH are never delegated, because the home keeps their cursors and stamps.
     if commands
         .iter()
         .any(|it| it.has(Flags::SCAN) || it.has(Flags::WATCHES))
@@ -114,8 +116,9 @@ pub(super) async fn delegate(
     let keyed = transaction.map_or(commands, Transaction::commands);
     let keys = || (keyed.iter().flat_map(|it| &it.keys)).chain(context.watches.keys());
     let scripts = GroupScripts::of(keyed, context);
-    // A script may have to wait for the right to claim. Others must then wait for its keys and its
-    // thread here, because at the owner they would count as running.
+    // A script that may need the right to claim takes exclusive locks and a seat here. Other
+    // commands must wait for it at the home, because they would count as running while they waited
+    // at the owner.
     let may_claim = || {
         let habit = scripts.habit(context);
         habit.is_new || habit.claims
@@ -134,10 +137,10 @@ pub(super) async fn delegate(
     let _seat = match (is_exclusive, may_claim()) {
         (true, true) => scripts.take_seat(context, &key_lock).await?,
         (false, false) => None,
-        // An earlier run has shown which kind of turn is right.
+        // Another run of the script has shown meanwhile that it needs a different kind of lock.
         _ => return Ok(0),
     };
-    // The commands that came before may have moved to another owner.
+    // The earlier holders of the lock may have switched to another owner.
     if owner_for(context, keyed, cause) != Some(owner) {
         return Ok(0);
     }
@@ -169,7 +172,8 @@ pub(super) async fn delegate(
         }
     }
     match result {
-        // A group that the owner has refused whole must not run in steps.
+        // `Ok(0)` makes the caller try again, or run the commands here. A group that the owner has
+        // refused for good keeps its error, because it must not run in steps.
         Err(error)
             if error.is_transient() || error.is_refusal() && cause == DiversionCause::Queued =>
         {
@@ -219,7 +223,8 @@ async fn answer(
                 may_restart,
             )
             .await;
-            // The home does not learn whether the script writes them.
+            // The home does not learn whether the script writes these keys, so they count as
+            // changed for WATCH.
             context
                 .site()
                 .ok()?

@@ -20,14 +20,16 @@ use crate::redis::exec::transaction::Transaction;
 use crate::redis::exec::{Answered, Diversion, DiversionCause, Execution, Executor};
 use crate::redis::resp::error::{CommandError, CommandResult};
 
-/// The number of attempts to delegate a group, after which it runs in steps. Their pauses add up to
-/// 300 ms, in which a reset link or a new shard map arrives.
+/// The number of attempts to delegate a group, after which it runs in steps, without a span. The
+/// pauses between them add up to 300 ms, in which a link can reconnect or a new shard map can
+/// arrive.
 const DELEGATIONS_MAX: u32 = 6;
 const DELEGATION_PAUSE: Duration = Duration::from_millis(20);
 
 /// Answers the first commands of `queue`, here or at their home, and removes them. With a
-/// `transaction`, the first is its EXEC. After an error, the first command is still there, and has
-/// no reply. None is answered if a peer has relayed them to a node that is not their home.
+/// `transaction`, the first command is its EXEC. After an error, the first command is still there,
+/// and has no reply. No command is answered if a peer has relayed them to a node that is not their
+/// home.
 pub(crate) async fn dispatch<'e>(
     executor: &'e Executor,
     context: &mut Context<'e>,
@@ -96,7 +98,8 @@ async fn attempt<'e>(
     if let Some((site, _)) = assigned.filter(|it| it.0.stand_ins.are_awaited()) {
         Box::pin(site.stand_ins.adopt(context.store)).await?;
     }
-    // The global keys have their own history, which the site's commands join and leave here.
+    // The global keys have their own causal history. It takes in the site's history before the
+    // command, and the site's history catches up with it afterwards.
     let joins_global = context.key_home == KeyHome::Global
         && matches!(origin, Origin::Client(_) | Origin::Peer(Scope::Site));
     if joins_global {
@@ -123,7 +126,8 @@ async fn attempt<'e>(
     Ok(answered)
 }
 
-/// True if the next command could outlast a planned stop.
+/// True if the next command or transaction has a script whose last run was slow, so that it could
+/// outlast a planned stop.
 fn has_long_script(
     queue: &CommandQueue,
     transaction: Option<&Transaction>,
@@ -185,7 +189,8 @@ async fn execute(
     }
 }
 
-/// Returns `None` if the next command needs no home: it concerns the connection, or is refused.
+/// Returns the route of the next command, or `None` if it needs no home: it concerns the
+/// connection, or is refused.
 pub(super) fn route_of(
     queue: &CommandQueue,
     transaction: Option<&Transaction>,
@@ -197,7 +202,8 @@ pub(super) fn route_of(
     }
 }
 
-/// Of the commands that a home has left in doubt, each write fails, and each read goes again alone.
+/// Relays the first commands to their home, or finds that this node must run them. If a home has
+/// left commands unanswered, each write among them fails, and each read is sent again alone.
 async fn seek_home(
     context: &mut Context<'_>,
     queue: &mut CommandQueue<'_>,

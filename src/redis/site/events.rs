@@ -30,7 +30,7 @@ pub(crate) async fn serve(
             handle(event, &executor, threads, &arrivals, &news);
         }
     };
-    // With a task of its own, this does not check the view at each event.
+    // In a task of its own, the wait for a new home is not polled again at each event.
     let announcements = spawn_local(announce_homes(executor.clone()));
     tokio::select! {
         biased;
@@ -81,7 +81,8 @@ fn handle(
     }
 }
 
-/// Sends this node's scripts, stand-ins and messages to a peer, until their connection ends.
+/// Sends this node's scripts, its record of stand-in writes and its published messages to a peer,
+/// until their connection ends.
 async fn feed(executor: Rc<Executor>, channel: Arc<RelayChannel>, peer_site: Zone) {
     let site = site_of(&executor);
     let store = &executor.store;
@@ -124,7 +125,7 @@ async fn tick(executor: &Executor, threads: &RelayThreads, arrivals: &Rc<Arrival
     }
 }
 
-/// Tells the clients of Sentinel whenever the home has another endpoint.
+/// Announces each change of the home's endpoint to the clients that use this node as a Sentinel.
 async fn announce_homes(executor: Rc<Executor>) {
     let site = site_of(&executor);
     let mut home = None;

@@ -44,7 +44,8 @@ pub(super) fn start(site: &SiteState, metrics: &Metrics) {
     metrics.redis_fallbacks.with_label_values::<&str>(&[]);
 }
 
-/// `arriving_bytes` are those of the messages that wait for their writes.
+/// Updates the gauges. `arriving_bytes` is the memory of the peers' messages that still wait for
+/// the writes that precede them.
 pub(super) fn update(site: &SiteState, metrics: &Metrics, relays: usize, arriving_bytes: usize) {
     metrics
         .redis_relays_running

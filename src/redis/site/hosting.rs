@@ -1,7 +1,7 @@
 //! Runs the commands that a peer has relayed in one message.
 //!
-//! The run ends before the first command that this node refuses, or whose home it has ceased to be.
-//! The sender then finds another way for the rest.
+//! It stops before the first command that this node refuses, or for which this node has ceased to
+//! be the home. The sender then finds another way for the rest.
 
 use std::future::{pending, poll_fn};
 use std::pin::pin;
@@ -31,9 +31,9 @@ use crate::redis::state::home_link::HomeLink;
 use crate::service::SharedMetadata;
 use crate::service::site::{RelayedCommands, SiteHandle};
 
-/// A node that has lost its place as the home, as for a slow disk, waits this long for its writes
-/// to be confirmed. So does an owner that runs commands for its home. A long span holds back the
-/// checkpoints, and does not count.
+/// A node that has ceased to be the home, as because of a slow disk, waits this long for its writes
+/// to be confirmed. So does an owner that runs delegated commands. The time of a long span does not
+/// count, because the span holds back the checkpoints.
 const CONFIRMATION_TIME: Duration = Duration::from_secs(2);
 
 /// Runs the commands, and responds to their sender.
@@ -120,7 +120,8 @@ async fn run(executor: &Executor, relayed: &RelayedCommands) -> Option<(Vec<u8>,
         Err(EarlyEnd::Late) => return None,
     };
     run.report_doubts();
-    // A further node has cut the replies, which this sender would not understand.
+    // A node further along has ended the replies because of an outage. A sender without queues
+    // would not understand that, so it gets no response.
     if run.context.out.outage().is_some() && !run.context.may_close {
         return None;
     }
@@ -136,12 +137,13 @@ async fn run(executor: &Executor, relayed: &RelayedCommands) -> Option<(Vec<u8>,
 enum EarlyEnd {
     /// This node is not the home. The command has had no effect.
     Moved,
-    /// The command has had no effect, and its sender may know a remedy.
+    /// This node has refused the command, which has had no effect. The sender may know a remedy.
     Refused(CommandError),
-    /// The command was dropped, and may have had an effect.
+    /// The command was dropped after a pause or a lost connection, and may have had an effect.
     Late,
 }
 
+/// The execution of one relayed message on this node.
 struct HostedRun<'a> {
     executor: &'a Executor,
     site: &'a SiteHandle,
@@ -155,7 +157,7 @@ struct HostedRun<'a> {
 }
 
 impl HostedRun<'_> {
-    /// Answers commands until their replies are large or due.
+    /// Answers commands until the message ends, or the replies are large or old enough to be sent.
     async fn answer_commands(&mut self) -> Result<(), EarlyEnd> {
         let mut timer = SendTimer::default();
         while self.context.out.outage().is_none()
@@ -172,7 +174,8 @@ impl HostedRun<'_> {
         Ok(())
     }
 
-    /// The sender has replied to each command as it was queued, so only EXEC gets a reply.
+    /// Queues and runs a relayed transaction. The sender has already replied `QUEUED` to each
+    /// command, so only EXEC gets a reply.
     async fn answer_transaction(&mut self, watched: Vec<WatchedKey>) -> Result<(), EarlyEnd> {
         self.context.watches.adopt(watched);
         let mut transaction = Transaction::new(&self.context);
@@ -196,7 +199,7 @@ impl HostedRun<'_> {
         Ok(())
     }
 
-    /// Returns false at the end of the message.
+    /// Parses the next command of the message. Returns false at its end.
     async fn parse_next(&mut self, database: Database) -> Result<bool, EarlyEnd> {
         while !self
             .queue
@@ -233,9 +236,10 @@ impl HostedRun<'_> {
         Ok(())
     }
 
-    /// Drops a command after a pause, or when its connection ends. Its client may since have
-    /// written through another node, and a late command would undo that. A group that has written
-    /// finishes all the same, because half of one does more harm.
+    /// Runs the next command, but drops it after a pause of this process, or when the connection to
+    /// its sender ends. Its client may since have written through another node, and a late command
+    /// would undo that. A group that has written finishes all the same, because half of one does
+    /// more harm.
     async fn dispatch_unless_late(
         &mut self,
         transaction: Option<&Transaction<'_>>,
@@ -271,14 +275,15 @@ impl HostedRun<'_> {
         self.answered += 1;
     }
 
-    /// Answers the commands that a further home may have run, or the sender would repeat them.
+    /// Fails the commands that this node has passed on to another home without an answer. They may
+    /// have run, so the sender must not repeat them.
     fn report_doubts(&mut self) {
         while self.queue.has_doubts() {
             self.fail_next(CommandError::Unanswered);
         }
     }
 
-    /// True if the next command would wait, which the earlier replies must not.
+    /// True if the next command would wait for a long span. The earlier replies must be sent first.
     fn meets_long_span(&self) -> bool {
         self.queue.first().usage.writes() && self.context.store.handle().is_in_long_span()
     }

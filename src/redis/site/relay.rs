@@ -1,7 +1,8 @@
 //! Takes commands to their home, or decides that this node runs them (protocol §27).
 //!
-//! A command for a global or assigned key passes its site's home on the way. It thus carries the
-//! writes of the whole site, and the whole site sees the causes of its reply.
+//! A command for a global or assigned key passes through its own site's home first. It thus depends
+//! on all writes of that site, and the whole site afterwards sees the writes that its reply depends
+//! on.
 //!
 //! Invariant: a write is sent again only if its home has certainly not run it.
 
@@ -31,7 +32,8 @@ use crate::redis::resp::outage::Outage;
 use crate::redis::state::site::SiteState;
 use crate::service::site::{CallbackRequest, HomePermit, RelayFailure, SiteView};
 
-/// A command seeks its home for this long. A decision then fails, and a plain command falls back.
+/// A command seeks its home for this long. A decision then fails, and a plain command runs on this
+/// node instead.
 const SEARCH_TIME: Duration = Duration::from_secs(5);
 
 const PAUSE_MIN: Duration = Duration::from_millis(2);
@@ -44,7 +46,7 @@ pub(super) struct OutgoingRelay<'r> {
     pub(super) commands: &'r [Command],
     /// The commands of the transaction, if there is one.
     queued: Option<&'r [Command]>,
-    /// The route of the first command, which decides the way.
+    /// The route of the first command, which decides where the message goes.
     first: Route,
     all: Route,
     /// The scope in which a peer has relayed the commands to this node.
@@ -60,7 +62,7 @@ pub(super) struct RelayPermit {
 }
 
 impl RelayPermit {
-    /// Admits a command if this node is each of its homes.
+    /// Returns a permit without waiting, if this node is every home that the command must pass.
     pub(super) fn at_once(site: &SiteState, origin: Origin, route: Route) -> Option<Self> {
         site.handle.read(|view, now| {
             let mut admission = Self::default();
@@ -72,8 +74,9 @@ impl RelayPermit {
         })
     }
 
-    /// Records that the command has succeeded. Only that shows a refusal to be its home's fault: if
-    /// all stores are full, the site must keep together.
+    /// Records that the command has succeeded here, and avoids a home that has refused it. Only
+    /// this success shows that the refusal was that home's fault. If all stores are full, the
+    /// site's nodes must keep their common home.
     pub(super) async fn succeed(&self, site: &SiteState) {
         if let Some((scope, home)) = self.refused_by {
             site.handle.avoid(scope, home).await;
@@ -117,19 +120,19 @@ fn scopes(relayed_in: Option<Scope>, route: Route) -> &'static [Scope] {
     }
 }
 
-/// The fate of an [`OutgoingRelay`].
+/// Where the commands of an [`OutgoingRelay`] run.
 #[derive(Debug)]
 pub(super) enum Placement {
     /// This node runs the first command.
     Here(RelayPermit),
-    /// The output has the replies to this number of commands. That is none if a peer has relayed
-    /// them to this node, which is not their home.
+    /// A home has answered this many commands, and the output has their replies. The number is zero
+    /// if a peer has relayed them to this node, which is not their home.
     Answered(usize),
 }
 
 /// The result of passing the home of one scope.
 enum Passage {
-    /// This node is that home, or takes its place.
+    /// This node is the scope's home, or runs the command in its place.
     Here,
     Answered(usize),
     /// This node has ceased to be its site's home since it admitted the command.
@@ -143,7 +146,7 @@ enum Recipient<'a> {
     Owner(Address, &'a mpsc::Sender<CallbackRequest>),
 }
 
-/// The result of one message.
+/// The result of sending the commands to one node.
 enum Attempt {
     Answered(usize),
     Refused(CommandError),
@@ -151,7 +154,7 @@ enum Attempt {
 }
 
 impl<'r> OutgoingRelay<'r> {
-    /// Takes `commands` as far as they have the home of the `first`.
+    /// Takes the leading `commands` that have the same home as the route `first`.
     pub(super) fn new(
         commands: &'r [Command],
         transaction: Option<&'r Transaction>,
@@ -171,8 +174,9 @@ impl<'r> OutgoingRelay<'r> {
         }
     }
 
-    /// After [`CommandError::Unanswered`], each command may have run. After any other error, none
-    /// has had an effect.
+    /// Has the commands' home answer them, or finds that this node must run the first. After
+    /// [`CommandError::Unanswered`], each command may have run. After any other error, none has had
+    /// an effect.
     pub(super) async fn place(
         &self,
         site: &SiteState,
@@ -190,8 +194,9 @@ impl<'r> OutgoingRelay<'r> {
         }
     }
 
-    /// Returns `None` if the search must begin again. That releases the permit of the site's former
-    /// home, which would hold up its handover.
+    /// Takes the commands through each home on their route. Returns `None` if the search must begin
+    /// again. That releases this node's permit as the site's former home, which would hold up its
+    /// handover.
     async fn pass_all(
         &self,
         site: &SiteState,
@@ -272,7 +277,8 @@ impl<'r> OutgoingRelay<'r> {
         let mut pause = PAUSE_MIN;
         loop {
             self.hold_after_pause(site, context).await;
-            // A write would otherwise repeat what another site did while this node was away.
+            // A global write must not run here while this node may lack the writes of other sites.
+            // It could repeat what one of them did while this node was away.
             let lacks_writes = scope == Scope::Global
                 && site
                     .handle
@@ -337,7 +343,8 @@ impl<'r> OutgoingRelay<'r> {
         }
     }
 
-    /// Lets the connection drop a write whose client has hung up during a pause of this process.
+    /// Sleeps briefly after a pause of this process, so that the connection can drop a write whose
+    /// client has hung up meanwhile.
     async fn hold_after_pause(&self, site: &SiteState, context: &Context<'_>) {
         if self.all.writes
             && site
@@ -426,7 +433,8 @@ impl<'r> OutgoingRelay<'r> {
         message.into()
     }
 
-    /// Gives the connection and the node's metadata the effects of the answered commands.
+    /// Applies a response: appends its replies, and updates the connection's state and the node's
+    /// causal metadata.
     fn receive(
         &self,
         sent: &RequestHead,
@@ -458,7 +466,8 @@ impl<'r> OutgoingRelay<'r> {
             shared.add_written(&response.written);
         }
         if self.all.home == KeyHome::Global && sent.scope != Scope::Global {
-            // If the site's home is also the global one and crashes, its successor asks this node.
+            // If the site's home is also the global home and crashes, its successor asks this node
+            // for these writes.
             let decisions = self
                 .all
                 .decides()
@@ -483,7 +492,8 @@ impl<'r> OutgoingRelay<'r> {
     }
 }
 
-/// Gives the site's home this node's metadata. Without a home, the next command takes it along.
+/// Sends this node's causal metadata to the site's home. If there is no home at the moment, the
+/// next command carries the metadata.
 pub(super) async fn share_metadata(site: &SiteState, context: &mut Context<'_>) {
     let _ = OutgoingRelay::new(&[], None, Route::LEAST, None)
         .place(site, context)

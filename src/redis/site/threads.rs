@@ -16,7 +16,7 @@ use crate::service::site::RelayedCommands;
 /// The most messages that a home runs at once. The senders of further ones try again.
 pub(super) const RUNNING_MAX: usize = 1_024;
 
-/// A message that counts as running.
+/// A relayed message, which holds one of the slots for running messages.
 #[derive(Debug)]
 pub(crate) struct RelayJob {
     relayed: RelayedCommands,
@@ -30,12 +30,13 @@ impl RelayJob {
     }
 }
 
+/// Limits the relayed messages that run at once, and distributes them among the threads.
 #[derive(Debug)]
 pub(crate) struct RelayThreads {
     slots: Arc<Semaphore>,
-    /// The places on the actors' thread, which connections take too.
+    /// Permits to run on the actors' thread. Client connections take them too.
     inline_places: Arc<Semaphore>,
-    /// The next worker comes first. The slots bound the lengths of these channels.
+    /// The workers' channels, used round-robin. `slots` bounds their lengths.
     workers: Mutex<VecDeque<mpsc::UnboundedSender<RelayJob>>>,
 }
 
@@ -48,7 +49,7 @@ impl RelayThreads {
         }
     }
 
-    /// Returns the share of the messages that a further thread must run.
+    /// Registers a worker thread, and returns the channel on which it receives its jobs.
     pub(crate) fn add_worker(&self) -> mpsc::UnboundedReceiver<RelayJob> {
         let (worker, jobs) = mpsc::unbounded_channel();
         self.workers().push_back(worker);
@@ -81,7 +82,7 @@ impl RelayThreads {
         }
     }
 
-    /// Returns the job if no worker takes it.
+    /// Sends the job to the next worker. Returns it if there is no worker to take it.
     fn offer(&self, job: RelayJob) -> Option<RelayJob> {
         let mut workers = self.workers();
         if workers.is_empty() {

@@ -1,8 +1,8 @@
-//! Wakes blocked commands (protocol §30). All of it runs on the actors' thread.
+//! Wakes blocked commands, such as BLPOP (protocol §30). All of it runs on the actors' thread.
 //!
-//! A command waits at its client's node. For each of its keys, that node's [`Blocked`] has it
-//! listed in the [`WaiterLimits`] of one owner, which learns of every write from its own store. No
-//! home has any state for it, so it outlasts each of them.
+//! A command waits at its client's node. For each of its keys, that node's [`Blocked`] *lists*
+//! (registers) it in the [`WaiterLimits`] of one owner, which learns of every write from its own
+//! store. No home keeps any state for the command, so the wait survives a change of the home.
 
 mod blocked;
 pub(crate) mod hold;
@@ -24,7 +24,7 @@ use crate::core::wire::relay::WaiterMessage;
 use crate::redis::exec::Executor;
 use crate::redis::state::tickets::TicketEvent;
 
-/// News from a peer, or from this node itself.
+/// An event for the task that serves blocked commands, from a peer or from this node itself.
 #[derive(Debug)]
 pub(super) enum WaiterNews {
     Message(Address, WaiterMessage),

@@ -22,7 +22,7 @@ pub(crate) struct ClientState {
     pub(crate) name: Vec<u8>,
     /// True once the client has sent SENTINEL MASTERS.
     pub(crate) has_listed_masters: bool,
-    /// True at the port that is only a sentinel.
+    /// True if the client has connected to the port that serves only as a Sentinel.
     pub(crate) is_at_sentinel: bool,
     /// True if the token has changed since the subscriptions were last checked.
     pub(crate) has_new_token: bool,
@@ -34,7 +34,8 @@ enum Login {
     /// Before AUTH, and at a node without a tokens file.
     Anonymous,
     Token(Arc<Token>),
-    /// The client's own node has authenticated it. `None` if that node needs no token.
+    /// The client is connected to another node, which has authenticated it and sent its grants.
+    /// `None` if that node needs no token.
     Relayed(Option<Grants>),
 }
 
@@ -52,7 +53,7 @@ impl ClientState {
         }
     }
 
-    /// Returns `None` if the description is malformed.
+    /// Rebuilds the state of a peer's client. Returns `None` if its description is malformed.
     pub(crate) fn of_relayed(client: RelayedClient) -> Option<Self> {
         let grants = match client.grants {
             Some(bytes) => Some(decode_head(&bytes)?.0),
@@ -70,7 +71,7 @@ impl ClientState {
         })
     }
 
-    /// Describes the client for its home. [`Self::check_token`] must precede it.
+    /// Describes the client for the home that runs its commands. Call [`Self::check_token`] first.
     pub(crate) fn to_relayed(&self, is_resp3: bool) -> RelayedClient {
         RelayedClient {
             id: self.id,
@@ -106,13 +107,14 @@ impl ClientState {
         self.login = Login::Anonymous;
     }
 
-    /// True if the token grants the size of `database`.
+    /// True if the client may learn how many keys `database` has.
     pub(crate) fn may_count(&self, database: Database) -> bool {
         let grants = self.grants();
         grants.is_none_or(|it| it.may_monitor() || it.may_read(&database.prefix(b"")))
     }
 
-    /// A node without a tokens file takes any password, so that clients can get theirs first.
+    /// Logs in with a token. A node without a tokens file accepts any password, so that clients can
+    /// be given their tokens before the nodes require them.
     pub(crate) fn log_in(&mut self, password: &[u8], port: &PortState) -> CommandResult {
         if let Some(tokens) = &port.security.tokens {
             let token = tokens.current().find(password.trim_ascii()).cloned();
@@ -151,7 +153,7 @@ impl ClientState {
         Err(CommandError::NotGranted("the admin grant".to_owned()))
     }
 
-    /// True if the client may learn that another one has used `key`.
+    /// True if the client may see the name of `key` in reports of other clients' commands.
     pub(crate) fn may_see(&self, key: &Key) -> bool {
         self.grants().is_none_or(|it| it.may_see(key.as_str()))
     }
@@ -168,7 +170,8 @@ impl ClientState {
         port.security.tokens.is_some() && matches!(self.login, Login::Anonymous)
     }
 
-    /// Takes the token's grants from the present tokens file, and fails if it is not there.
+    /// Reloads the token's grants from the present tokens file. Fails if the file lacks the token,
+    /// or the client has not logged in.
     pub(crate) fn check_token(&mut self, port: &PortState) -> CommandResult {
         if let Some(tokens) = &port.security.tokens {
             let token = match &self.login {

@@ -15,11 +15,13 @@ use crate::redis::keyspace::names::Database;
 #[derive(Debug, Default)]
 pub(crate) struct ClientRegistry(Mutex<BTreeMap<u64, Arc<ListedClient>>>);
 
+/// One open connection, as other connections see it.
 #[derive(Debug)]
 pub(crate) struct ListedClient {
     pub(crate) id: u64,
     pub(crate) address: SocketAddr,
-    /// Like all times here, in microseconds of the port's uptime.
+    /// The time of the connection's start. Like all times here, it is in microseconds of the port's
+    /// uptime.
     pub(crate) opened_us: u64,
     facts: Mutex<ClientFacts>,
     is_killed: AtomicBool,
@@ -29,7 +31,7 @@ pub(crate) struct ListedClient {
 /// The state of a connection after its latest command.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct ClientFacts {
-    /// Empty if the client has set none.
+    /// The name from CLIENT SETNAME; empty if the client has set none.
     pub(crate) name: Vec<u8>,
     /// The name of its token; empty without one.
     pub(crate) user: String,
@@ -111,14 +113,14 @@ impl ListedClient {
         self.is_killed.load(Ordering::Acquire)
     }
 
-    /// Like [`Self::is_killed`], and arranges a wake-up for the kill.
+    /// Like [`Self::is_killed`], and registers `task` to be woken by a later kill.
     pub(crate) fn poll_killed(&self, task: &task::Context<'_>) -> bool {
         self.connection.register(task.waker());
         self.is_killed()
     }
 }
 
-/// A connection's own entry.
+/// A connection's entry in the registry. Dropping it removes the entry.
 #[derive(Debug)]
 pub(crate) struct Registration<'a> {
     registry: &'a ClientRegistry,

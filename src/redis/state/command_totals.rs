@@ -15,15 +15,17 @@ use crate::redis::resp::error::CommandError;
 pub(crate) struct CommandTotals {
     /// Includes the failed calls, but not the rejected ones.
     pub(crate) calls: u64,
-    /// The sum of the waits, of which those in a pipeline overlap.
+    /// The sum of the times for which clients have waited. Within a pipeline, these times overlap.
     pub(crate) seconds: f64,
-    /// The same, with the time of a pipeline divided among its commands.
+    /// The same sum without the overlap: a pipeline's time is divided among its commands.
     pub(crate) microseconds: u64,
-    /// Each bound in seconds, with the number of calls that took at most that long.
+    /// The latency histogram: each upper bound in seconds, with the number of calls that took at
+    /// most that long.
     pub(crate) buckets: Vec<(f64, u64)>,
     /// The number of error replies, by code, without the expected ones.
     pub(crate) errors: BTreeMap<String, u64>,
-    /// The same for those that a correct client causes too, as when it probes for a feature.
+    /// The number of error replies, by code, that a correct client causes too, as when it probes
+    /// for a feature.
     #[serde(rename = "expected-errors")]
     expected_errors: BTreeMap<String, u64>,
 }

@@ -1,7 +1,7 @@
-//! The histories of the commands that homes have this node run.
+//! The causal histories of the commands that homes delegate to this node.
 //!
-//! Each home has one for each scope. The response carries it back, so a common one would make a
-//! site's commands wait for the writes of other sites.
+//! There is one for each home and scope. The response carries the history back to the home, so a
+//! common one would make a site's commands wait for the writes of other sites.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -9,7 +9,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use crate::core::id::{Address, Scope};
 use crate::service::SharedMetadata;
 
-/// Beyond this number all are dropped. Each request brings its home's history again.
+/// Beyond this number, all histories are dropped. That loses nothing, because each request brings
+/// its home's history again.
 const HISTORIES_MAX: usize = 256;
 
 #[derive(Debug, Default)]

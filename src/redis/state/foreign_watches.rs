@@ -1,7 +1,9 @@
-//! The stamps of the watched keys that this home does not own. Its store has those of the others.
+//! The WATCH stamps of the keys that this home does not own. Its store keeps the stamps of the keys
+//! that it owns. A *stamp* marks a watched key until the key changes.
 //!
-//! A home knows the outcome of each write that it makes. Of a group that it delegates, it learns
-//! only whether that has written. It then takes each key that the group may write for changed.
+//! A home knows the outcome of each write that it makes. For a group that it delegates, it learns
+//! only whether the group has written anything. If so, each key that the group may write counts as
+//! changed.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -25,8 +27,8 @@ impl ForeignWatches {
         }
     }
 
-    /// Returns the stamp of `key`, which it gives one if it `watches`. Each of the home's tenures
-    /// has other stamps, because another home may have written between them.
+    /// Returns the stamp of `key`, and with `watches` creates one if there is none. Stamps differ
+    /// in each `tenure` (a period with one home), because another home may have written in between.
     pub(crate) fn stamp(&self, key: &Key, watches: bool, tenure: Tenure) -> Option<u64> {
         let mut stamps = self.lock();
         let stamp = if watches {
@@ -45,7 +47,7 @@ impl ForeignWatches {
     }
 
     /// Records a write of `key`, unless its `result` shows that nothing has changed. The writer
-    /// must still have the key's turn.
+    /// must still hold the key's lock.
     pub(crate) fn note_write(&self, key: &Key, result: Result<KeyOutcome, &ServiceError>) {
         let may_have_changed = result.map_or_else(ServiceError::may_have_applied, |it| {
             it.is_write() && it != KeyOutcome::DeletedAbsent

@@ -1,4 +1,5 @@
-//! The state by which a home notices commands that are only safe with one Redis.
+//! The state with which a home detects commands that are safe with a single Redis server, but can
+//! lose writes between sites (ADR 65).
 
 use std::collections::BTreeMap;
 
@@ -16,7 +17,8 @@ const QUIET_S: u64 = 60;
 
 #[derive(Debug, Default)]
 pub(crate) struct HazardLog {
-    /// The hash of a key and the size of its latest LRANGE, under a part of that hash.
+    /// The hash of a key and the size of its latest LRANGE, indexed by that hash modulo
+    /// [`RANGES_MAX`].
     ranges: Mutex<BTreeMap<u64, (u64, u64)>>,
     /// The Unix time and the key of each command's latest warning.
     warnings: Mutex<BTreeMap<&'static str, (u64, String)>>,

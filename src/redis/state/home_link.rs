@@ -1,4 +1,5 @@
-//! The way from a delegated group back to its home, which has the claims and the subscribers.
+//! The connection from a delegated group back to its home, which keeps the claims and reaches the
+//! subscribers.
 
 use std::sync::Arc;
 
@@ -14,7 +15,8 @@ pub(crate) struct HomeLink {
 }
 
 impl HomeLink {
-    /// Returns `None` if the home has gone, or has given the delegation up.
+    /// Sends a callback to the home. Returns `None` if the home has gone, or has abandoned the
+    /// delegation.
     pub(crate) async fn call<R: DeserializeOwned>(&self, callback: &Callback) -> Option<R> {
         let response = self
             .channel

@@ -16,7 +16,8 @@ const KEYS_MAX: usize = 512;
 /// Listings last at least this long, and then as long as the client keeps deleting.
 const LIFETIME: Duration = Duration::from_secs(5);
 
-/// Two generations of keys, by their hashes. The older one goes when the newer one is full or old.
+/// The keys that a client has recently listed, as two generations of hashes. The older generation
+/// is dropped when the newer one is full or old.
 #[derive(Debug)]
 pub(crate) struct Listings {
     newer: BTreeSet<u64>,
@@ -48,15 +49,15 @@ impl Listings {
         }
     }
 
-    /// A client that adds to a key is not invalidating it.
+    /// Forgets that `key` was listed, because a client that adds to a key is not invalidating it.
     pub(crate) fn record_addition(&mut self, key: &Key) {
         let hash = key_hash(key.as_bytes());
         self.newer.remove(&hash);
         self.older.remove(&hash);
     }
 
-    /// Returns the indexes of the listed ones among `keys`. They stay listed, because a repeated
-    /// DEL must spare the same members.
+    /// Returns the indexes of the `keys` that were listed. They stay listed, because a repeated DEL
+    /// must spare the same members.
     pub(crate) fn record_deletion(&mut self, keys: &[Key], now: Instant) -> Box<[usize]> {
         self.advance(now);
         self.since = now;

@@ -18,7 +18,8 @@ pub(crate) struct LongGroups {
     clients: Mutex<BTreeSet<(SocketAddr, u64)>>,
     /// The end of the latest long group; zero if there was none.
     ended_at: AtomicU64,
-    /// The groups that wait out a cooldown queue here, so that each gets its span in turn.
+    /// The groups that wait for a cooldown queue here, so that they run in the order of their
+    /// arrival.
     pub(crate) queue: tokio::sync::Mutex<()>,
 }
 

@@ -19,7 +19,8 @@ pub(crate) struct Pace<'a> {
 }
 
 impl<'a> Pace<'a> {
-    /// The connections of a thread queue at `thread`, so that their steps do not add up.
+    /// `thread` is a mutex that all connections of a thread share. They queue at it between steps,
+    /// so that their steps do not add up to one long delay for the thread's other tasks.
     pub(crate) fn new(thread: &'a Mutex<()>) -> Self {
         Self { work: 0, thread }
     }
@@ -34,14 +35,14 @@ impl<'a> Pace<'a> {
         }
     }
 
-    /// Records that the connection has waited for its socket.
+    /// Resets the count, because the connection has yielded to wait for its socket.
     pub(crate) fn rest(&mut self) {
         self.work = 0;
     }
 }
 
-/// Tells how long a command takes in virtual time, in which work otherwise takes none. Only the
-/// simulator has one.
+/// Gives commands a duration in the simulator, where work otherwise takes no virtual time. Real
+/// nodes have no such timer.
 pub trait CommandTimer: Send + Sync + fmt::Debug {
     /// Returns the time for a command with this first argument, which is about to run.
     fn time_for(&self, argument: &[u8]) -> Duration;

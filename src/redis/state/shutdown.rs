@@ -1,9 +1,9 @@
 //! Ends the port before the node stops serving, so that no command gets an error (ADR 44).
 //!
-//! A client that is sent away goes to another node at once, and must find its writes there:
+//! A client whose connection closes goes to another node at once, and must find its writes there:
 //!
-//! 1. The writes so far reach the near owners. From now on, so does a pipeline before its last
-//!    reply.
+//! 1. The port waits until the near owners have its writes so far. From then on, each pipeline does
+//!    so too before its last reply.
 //! 2. The port refuses new connections, which a load balancer takes elsewhere.
 //! 3. Each connection closes between two pipelines, so a client can safely repeat what is
 //!    unanswered.
@@ -18,10 +18,12 @@ use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use crate::redis::lua::ELAPSED_MAX;
 use crate::service::{NodeSession, SharedValue};
 
-/// This suffices for the owners to which clients fail over. A slow link holds no reply for longer.
+/// The longest wait for the near owners to get the port's writes. It suffices for the owners to
+/// which clients fail over, and a slow link delays no reply for longer.
 const FLUSH_TIME: Duration = Duration::from_millis(100);
 
-/// A connection stays open up to this age, because it may belong to one running page view.
+/// During a shutdown, a connection stays open up to this age, because it may belong to a page view
+/// that is still running.
 const YOUTH: Duration = Duration::from_secs(1);
 
 /// A pipeline has ended if its client has sent nothing for this long. With Nagle's algorithm, all
@@ -36,13 +38,14 @@ const CLOSING_TIME: Duration = Duration::from_secs(3);
 
 const LAST_REPLIES_TIME: Duration = Duration::from_millis(300);
 
-/// An accepted connection has this long for its first command.
+/// The interval at which a shutdown checks its progress. A connection that was just accepted has at
+/// least this long for its first command.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// New groups wait this long for the running ones to end.
+/// During a shutdown, new groups wait up to this long for the running ones to end.
 const SHORT_GROUP_TIME: Duration = Duration::from_millis(100);
 
-/// The shutdown waits until this is dropped.
+/// A guard that delays the shutdown until it is dropped.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct StopDelay(Arc<()>);
 
@@ -52,13 +55,14 @@ impl StopDelay {
     }
 }
 
+/// The progress of the port's planned stop, and the work for which it waits.
 #[derive(Debug, Default)]
 pub(crate) struct Shutdown {
     /// The time of the request for a stop.
     requested_at: OnceLock<Instant>,
     /// Each command that waits for another node or for a long span holds a clone of this value.
     waits: StopDelay,
-    /// Each running group holds a clone of this value, or of one that it has replaced.
+    /// Each running group holds a clone of this value, or of an earlier value of this field.
     groups: Mutex<StopDelay>,
     /// No group begins while this is true, until the homes are handed over.
     holds_groups: AtomicBool,
@@ -86,7 +90,8 @@ impl Shutdown {
         self.groups.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns the end of the time that a stop has for long commands and for missing writes.
+    /// Returns the time until which a stop waits for long commands, and for other owners to get
+    /// this node's writes.
     pub(crate) fn deadline(&self) -> Instant {
         *self.requested_at.get_or_init(Instant::now) + ELAPSED_MAX
     }
@@ -147,7 +152,8 @@ impl Shutdown {
         }
     }
 
-    /// Makes the commands that still wait for their home reply, because that home may yet run them.
+    /// Ends the waits of commands whose home has not answered. Their clients still get a reply,
+    /// because that home may yet run them.
     pub(crate) async fn end_relays(&self) {
         self.is_overdue.set(true);
         let deadline = Instant::now() + LAST_REPLIES_TIME;
@@ -177,7 +183,8 @@ impl Shutdown {
         self.delays.is_held()
     }
 
-    /// Ends when a connection that opens now must begin to close.
+    /// Ends when a connection that opens now must begin to close: the port is closing, and the
+    /// connection has reached the age `YOUTH`.
     pub(crate) async fn closing(&self) {
         let grown_at = Instant::now() + YOUTH;
         self.is_closing.wait_for(|it| *it).await;

@@ -23,6 +23,7 @@ const USUAL_SERVICE: &str = "mymaster";
 /// The most names under which a new home is announced, and the most bytes of each.
 const SERVICES_MAX: usize = 64;
 
+/// The port's state for homes, scripts, channels and blocked commands.
 #[derive(Debug)]
 pub(crate) struct SiteState {
     pub(crate) handle: SiteHandle,
@@ -46,11 +47,11 @@ pub(crate) struct SiteState {
 #[derive(Debug)]
 pub(crate) struct SiteEndpoints {
     pub(crate) own: (String, u16),
-    /// This node's own while it seeks a home.
+    /// The home's endpoint, or this node's own while it knows no home.
     pub(crate) home: (String, u16),
-    /// All other nodes that are up.
+    /// The endpoints of all other nodes that are up.
     pub(crate) others: Vec<(String, u16)>,
-    /// The sentinels' ports of those that have one.
+    /// The Sentinel endpoints of the other nodes that have a Sentinel port.
     pub(crate) other_sentinels: Vec<(String, u16)>,
 }
 
@@ -80,7 +81,7 @@ impl SiteState {
         &self.name
     }
 
-    /// Returns the home that all keys of `database` have, or else that of the site.
+    /// Returns the home that all keys of `database` have, or else the site's home.
     pub(crate) fn home_of_database(&self, database: Database) -> KeyHome {
         self.roles.home_of(&Key::new(&database.prefix(b"")))
     }
@@ -90,7 +91,8 @@ impl SiteState {
         self.queue_site(self.home_of_database(database)).is_some()
     }
 
-    /// True if `database` is a queue whose jobs this node must not remove now.
+    /// True if `database` is a queue whose site is out of reach, so that this node must not remove
+    /// its jobs.
     pub(crate) fn is_out_of_reach(&self, database: Database) -> bool {
         self.queue_site(self.home_of_database(database))
             .is_some_and(|site| {
@@ -99,7 +101,7 @@ impl SiteState {
             })
     }
 
-    /// Returns the site whose queue the keys belong to, if they have that role.
+    /// Returns the site that keys with this `home` are assigned to, if they have the role `queue`.
     pub(crate) fn queue_site(&self, home: KeyHome) -> Option<&Zone> {
         let assignments = &self.roles.assignments;
         match home {
@@ -110,7 +112,7 @@ impl SiteState {
         }
     }
 
-    /// Returns the site to which the keys are assigned, if they are.
+    /// Returns the site that keys with this `home` are assigned to, if any.
     pub(crate) fn site_of(&self, home: KeyHome) -> Option<&Zone> {
         match home {
             KeyHome::Assigned(index) => Some(self.roles.assignments.site(index)),
@@ -137,7 +139,7 @@ impl SiteState {
         })
     }
 
-    /// Returns the services that a sentinel lists. redis-py finds no other.
+    /// Returns the service names that SENTINEL MASTERS lists. redis-py can use no other name.
     pub(crate) fn listed_services(&self) -> Vec<String> {
         let mut services = vec![self.name.to_string(), USUAL_SERVICE.to_owned()];
         services.dedup();

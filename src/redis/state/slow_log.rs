@@ -26,7 +26,7 @@ pub(crate) struct SlowCommand {
     pub(crate) duration_us: u64,
     /// The scripts that were answered together, or else one command.
     pub(crate) commands: Vec<CommandOutline>,
-    /// The number of further commands in the same answer.
+    /// The number of further commands that were answered together with `commands`.
     pub(crate) companions: usize,
     pub(crate) address: SocketAddr,
     pub(crate) client_name: Vec<u8>,

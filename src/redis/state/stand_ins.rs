@@ -1,7 +1,8 @@
-//! The decisions that homes have made for the keys of a site that was out of reach (protocol §30).
+//! The decisions that a home has made as a *stand-in*: on keys that are assigned to another site,
+//! while that site was out of reach (protocol §30).
 //!
-//! Only that site's decisions on its assigned keys wait for them. No other command waits at a heal,
-//! and none at all if no home has stood in.
+//! After a partition heals, only that site's decisions on its assigned keys wait for these writes.
+//! If no home has stood in, no command waits at all.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -17,9 +18,9 @@ use crate::service::{NodeSession, ServiceError};
 
 #[derive(Debug, Default)]
 pub(crate) struct StandIns {
-    /// The writes that the homes of this site have made in place of another site's.
+    /// The writes that this site's homes have made as stand-ins for another site.
     made: Mutex<Clock>,
-    /// The writes that peers have handed over, until the site's history includes them.
+    /// The stand-in writes that other sites have reported, until this site's history includes them.
     awaited: Mutex<Clock>,
 }
 
@@ -28,7 +29,8 @@ impl StandIns {
         lock(&self.made).merge(written);
     }
 
-    /// Keeps a node of the same site informed, so that the record outlasts a restart of either.
+    /// Keeps sending `made` to a node of the same site, so that the record survives a restart of
+    /// either node.
     pub(crate) async fn keep_sharing(&self, channel: &RelayChannel) {
         let mut sent = Clock::default();
         loop {
@@ -43,7 +45,7 @@ impl StandIns {
         }
     }
 
-    /// Returns the response to a request for a handover.
+    /// Returns this site's stand-in writes, as the response to a request for a handover.
     pub(crate) fn export(&self) -> RelayedHistory {
         RelayedHistory {
             decided: lock(&self.made).clone(),

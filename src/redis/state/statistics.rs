@@ -19,12 +19,12 @@ pub(crate) struct Statistics {
     pub(crate) commands: Count,
     pub(crate) received_bytes: Count,
     pub(crate) sent_bytes: Count,
-    /// The uptime from which the present period may end.
+    /// The uptime from which the present period of the rates may end.
     period_end_us: AtomicU64,
     period: Mutex<RatePeriod>,
 }
 
-/// Totals, or their increase in a second.
+/// Counts of commands and bytes, either as totals or as rates per second.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Traffic {
     pub(crate) commands: u64,
@@ -36,12 +36,13 @@ pub(crate) struct Traffic {
 struct RatePeriod {
     began_us: u64,
     totals_at_start: Traffic,
-    /// Those of the previous period.
+    /// The rates of the previous period.
     rates: Traffic,
 }
 
 impl Statistics {
-    /// Ends the period of the rates if that is due. Commands call it, so the rates need no timer.
+    /// Ends the period of the rates if it is over. Each command calls this, so the rates need no
+    /// timer.
     pub(crate) fn pass_time(&self, now_us: u64) {
         if now_us >= self.period_end_us.load(Ordering::Relaxed) {
             self.rates(now_us);

@@ -1,4 +1,5 @@
-//! The *tickets* of a node's blocked commands. Any thread issues them, and one task serves them.
+//! A *ticket* identifies one of a node's blocked commands while it waits. Any thread issues
+//! tickets, and one task registers them at the keys' owners.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -33,7 +34,8 @@ pub(crate) enum TicketEvent {
     Ended(TicketId),
 }
 
-/// A connection sends an event only after a command's round trip, which bounds the channel.
+/// Issues tickets, and passes their events to the task that serves blocked commands. A connection
+/// sends an event only after a command's round trip, which bounds the channel.
 #[derive(Debug)]
 pub(crate) struct TicketOffice {
     latest: AtomicU64,
@@ -41,9 +43,11 @@ pub(crate) struct TicketOffice {
     events: Mutex<Option<UnboundedReceiver<TicketEvent>>>,
     /// Blocking pops take nothing before this time.
     held_until: Mutex<Instant>,
-    /// The budget of this node's blocked commands. The listings at this owner have as much again.
+    /// The memory budget of this node's blocked commands. The waiters that are listed at this node
+    /// as an owner have a second budget of the same size.
     pub(crate) memory: BodyBudget,
-    /// One for the site's home, one for the global home, and one for each assignment.
+    /// Limits the attempts under way to each home. There is one semaphore for the site's home, one
+    /// for the global home, and one for each assignment.
     attempts: Vec<Semaphore>,
 }
 
@@ -56,13 +60,15 @@ impl TicketOffice {
             sender,
             events: Mutex::new(Some(events)),
             held_until: Mutex::new(Instant::now()),
-            // Both kinds together leave a quarter of the budget for bodies to other commands.
+            // This budget and that of the listed waiters together leave a quarter of the budget for
+            // bodies to other commands.
             memory: BodyBudget::with_limit(settings.limits.bodies_max_bytes / 8 * 3),
             attempts: homes.map(|_| Semaphore::new(ATTEMPTS_MAX)).collect(),
         }
     }
 
-    /// Returns the permits for attempts. A silent home uses up only its own.
+    /// Returns the permits for attempts at `home`. A home that does not answer uses up only its own
+    /// permits.
     pub(crate) fn attempts_at(&self, home: KeyHome) -> &Semaphore {
         &self.attempts[match home {
             KeyHome::Site | KeyHome::Several => 0,
@@ -71,7 +77,7 @@ impl TicketOffice {
         }]
     }
 
-    /// Returns the events to the first caller.
+    /// Returns the receiver of the tickets' events. Only the first call gets it.
     pub(crate) fn take_events(&self) -> Option<UnboundedReceiver<TicketEvent>> {
         self.events
             .lock()
@@ -79,7 +85,7 @@ impl TicketOffice {
             .take()
     }
 
-    /// Keeps all elements from this node's blocking pops for the next `ms` milliseconds.
+    /// Keeps this node's blocking pops from taking any element for the next `ms` milliseconds.
     pub(crate) fn hold_pops(&self, ms: u16) {
         let end = Instant::now() + Duration::from_millis(ms.into());
         *self
@@ -127,7 +133,7 @@ impl Ticket<'_> {
         let _ = self.office.sender.send(TicketEvent::Blocked(self.id, wait));
     }
 
-    /// Returns the signal of that wake-up.
+    /// Returns the signal that wakes the command after [`Self::wait_for`].
     pub(crate) fn wake_up(&self) -> Arc<Notify> {
         self.wake.clone()
     }

@@ -1,8 +1,9 @@
-//! Keeps the replies of TIME distinct, because sliding windows take them as their members.
+//! Keeps the replies of TIME distinct, because sliding-window rate limiters use them as the members
+//! of a sorted set.
 
 use std::sync::{Mutex, PoisonError};
 
-/// A time that is further back stems from a correction of the clock, which TIME follows.
+/// If the clock is this far behind the latest reply, it was set back, and TIME follows it.
 const LEAD_MAX_US: u64 = 1_000_000;
 
 #[derive(Debug, Default)]
@@ -11,7 +12,8 @@ pub(crate) struct DistinctTimes {
 }
 
 impl DistinctTimes {
-    /// Returns `now_us`, or else the microsecond after the previous result.
+    /// Returns `now_us`, or the microsecond after the previous result if the clock has not passed
+    /// that.
     pub(crate) fn next(&self, now_us: u64) -> u64 {
         let mut latest = self
             .latest_us

@@ -1,13 +1,13 @@
 //! The ways in which commands use keys.
 
-/// A command's use of its keys, which decides its grants and its kind of turn.
+/// How a command uses its keys. This decides the grants and the kind of key lock that it needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Usage {
     /// Uses no keys, and works before AUTH.
     Login,
     /// Uses no keys.
     Nothing,
-    /// Uses no keys, but the metadata of its site's home.
+    /// Uses no keys, but the causal metadata of its site's home.
     History,
     Read,
     /// Reads keys that may be too large for one snapshot.
@@ -20,11 +20,13 @@ pub(crate) enum Usage {
     Count,
     /// Reads and then writes, and the reply depends on the value.
     Update,
-    /// Like `Replace`, but a decision: it needs a site, or a key under `redis-local`.
+    /// Like `Replace`, but a decision (it can grant a lock), so it needs a site, or a key under
+    /// `redis-local`.
     LocalReplace,
     /// Like `Update`, but a decision.
     LocalUpdate,
-    /// Like `Update`, by a share. It is a decision only for a key under `redis-global`.
+    /// Like `Update`, but adds to a number through a share, as in a PN-counter. It is a decision
+    /// only for a key under `redis-global`, or in a queue.
     Add,
     /// Runs a script, whose calls check their own grants.
     Script,
@@ -75,7 +77,7 @@ impl Usage {
         matches!(self, Self::Login | Self::Nothing | Self::Subscription)
     }
 
-    /// True if no other command may use any of the `keys` meanwhile.
+    /// True if a command with this usage and this number of `keys` needs exclusive locks.
     pub(crate) fn is_exclusive(self, keys: usize) -> bool {
         matches!(self, Self::Combine | Self::ReadScript)
             || self.writes() && (keys > 1 || !matches!(self, Self::Write | Self::Count))

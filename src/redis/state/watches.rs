@@ -11,6 +11,7 @@ use crate::redis::resp::request::ARGUMENT_WEIGHT;
 
 const KEYS_MAX: usize = 10_000;
 
+/// A connection's watched keys, each with a token for its state at the WATCH.
 #[derive(Debug)]
 pub(crate) struct Watches<'a> {
     /// True after a refused WATCH. Some clients ignore that reply, so the next EXEC must fail.
@@ -30,7 +31,7 @@ impl<'a> Watches<'a> {
         }
     }
 
-    /// A key that is watched already keeps its earlier state.
+    /// Watches a key. A key that is watched already keeps its earlier token.
     pub(crate) fn add(&mut self, WatchedKey { key, token }: WatchedKey) -> CommandResult {
         if self.tokens.contains_key(&key) {
             return Ok(());
@@ -75,7 +76,7 @@ impl<'a> Watches<'a> {
         self.tokens.is_empty()
     }
 
-    /// True if the keys take memory from other clients.
+    /// True if the watched keys are large enough to count against the shared memory budget.
     pub(crate) fn holds_budget(&self) -> bool {
         self.weight > FREE_WEIGHT
     }

@@ -72,7 +72,7 @@ impl BitField {
         (number - self.least()).rem_euclid(1 << self.width) + self.least()
     }
 
-    /// Returns the number that the field gets in place of `number`, if any.
+    /// Returns the value to store for `number` under the `overflow` policy, or `None` if it fails.
     fn fit(self, number: i128, overflow: Overflow) -> Option<i128> {
         match overflow {
             Overflow::Wrap => Some(self.wrap(number)),

@@ -1,4 +1,4 @@
-//! The commands that move deadlines.
+//! The commands that change a key's deadline: EXPIRE, its variants and PERSIST.
 
 use crate::core::request::ClientWrite;
 use crate::redis::commands::call::Call;
@@ -82,7 +82,7 @@ pub(crate) async fn persist(context: &mut Context<'_>, call: Call<'_>) -> Comman
     Ok(())
 }
 
-/// Returns the write of an expiry without a condition, unless its time is bad.
+/// Returns the write of an EXPIRE, or `None` if it has a condition or an invalid time.
 pub(crate) fn to_write(call: Call, unit: TimeUnit) -> Option<ClientWrite> {
     let lifetime = unit.lifetime(call.integer(2).ok()?, call).ok()?;
     (call.request.count() == 3).then(|| lifetime.write_for(call.key()))

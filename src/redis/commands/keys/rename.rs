@@ -23,9 +23,11 @@ use crate::redis::keyspace::stored;
 use crate::redis::resp::error::{CommandError, CommandResult, DAMAGED, SYNTAX};
 use crate::redis::resp::request::is_word;
 
-/// Each query sorts the members that a PUT has written, which is quick up to this number.
+/// A larger sorted set is copied by patches, which index it. The members of a PUT have no index, so
+/// each query sorts them, which is quick only up to this number.
 const UNINDEXED_MEMBERS_MAX: usize = 128;
-/// The PUT of a copy has several parts, because the removal of an only one would be a DELETE.
+/// The most parts in the PUT that begins a large copy. It has several, because removing its only
+/// part would be a DELETE.
 const FIRST_PARTS: usize = 8;
 
 pub(crate) async fn rename(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
@@ -144,7 +146,8 @@ async fn duplicate(
     Ok(Some(true))
 }
 
-/// True if one PUT would exceed a step or `limit`, or leave a large sorted set without its index.
+/// True if a collection must be copied by patches, because one PUT would have too many parts,
+/// exceed `limit`, or leave a large sorted set without its index.
 fn needs_patches(head: AnswerHead, limit: usize) -> bool {
     let parts_max = match head.kind {
         RedisType::SortedSet => UNINDEXED_MEMBERS_MAX,
@@ -256,6 +259,7 @@ async fn copy_elements(
     }
 }
 
+/// A copy of a large collection whose first parts have been written, by the PUT `version`.
 #[derive(Debug, Clone, Copy)]
 struct BegunCopy<'a> {
     source: &'a Key,

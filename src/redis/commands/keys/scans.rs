@@ -266,7 +266,8 @@ pub(crate) async fn keys(context: &mut Context<'_>, call: Call<'_>) -> CommandRe
     }
 }
 
-/// Chooses among all keys of a small database, and otherwise among those that follow a random slot.
+/// RANDOMKEY. It chooses among all keys of a small database, and otherwise among the keys that
+/// follow a random slot.
 pub(crate) async fn randomkey(context: &mut Context<'_>, _: Call<'_>) -> CommandResult {
     const CANDIDATES: usize = 64;
     let mut query = first_page(context, context.client.database.prefix(b""), Usage::Read)?;
@@ -367,8 +368,9 @@ async fn flush(
     Ok(())
 }
 
-/// Deleting slot by slot spares every replica most cache misses. That pays for a visit of all keys
-/// if the database has a large share of them.
+/// Chooses the order in which a flush deletes keys. Slot order saves every replica most cache
+/// misses, but visits all keys of the store, so it pays only if the database has a large share of
+/// them.
 fn order_of_deletion(database: Database, sizes: &DatabaseSizes) -> KeyOrder {
     const KEYS_MIN: u64 = 5_000;
     let all: u64 = sizes.0.iter().map(|it| it.keys).sum();

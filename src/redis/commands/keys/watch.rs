@@ -1,7 +1,9 @@
-//! WATCH. A key's token combines its state with its stamp at the home.
+//! WATCH. A watched key's token combines the key's state with its *stamp*, a mark at the home that
+//! any change removes.
 //!
-//! The state shows an expiry, and a write that has not passed the home. The stamp shows a change
-//! that was undone. No other node has it, so a transaction fails after a change of the home.
+//! The state reveals an expiry, and a write that has not passed the home. The stamp reveals a
+//! change that was undone. No other node has the stamp, so a transaction fails after a change of
+//! the home.
 
 use crate::core::id::Key;
 use crate::core::request::{Answer, KeyQuery};
@@ -20,7 +22,7 @@ pub(crate) async fn watch(context: &mut Context<'_>, call: Call<'_>) -> CommandR
     Ok(())
 }
 
-/// The caller must have the turn at all keys.
+/// True if no watched key has changed. The caller must hold the locks on all of them.
 pub(crate) async fn are_unchanged(
     context: &mut Context<'_>,
     watched: &[WatchedKey],
@@ -33,8 +35,9 @@ pub(crate) async fn are_unchanged(
     Ok(true)
 }
 
-/// Returns the watched keys for an owner that runs their transaction, and checks only their states.
-/// A token fits no state if its stamp has gone. The caller must have the turn at all keys.
+/// Returns the watched keys for an owner that runs their transaction. That owner checks only their
+/// states, so the stamps are taken out of the tokens. If a stamp has gone, its token fits no state.
+/// The caller must hold the locks on all keys.
 pub(crate) fn for_owner(context: &Context) -> Vec<WatchedKey> {
     let mut watched = context.watches.to_vec();
     for WatchedKey { key, token } in &mut watched {
@@ -43,7 +46,8 @@ pub(crate) fn for_owner(context: &Context) -> Vec<WatchedKey> {
     watched
 }
 
-/// Returns `None` if the key has no stamp, unless the caller `watches` it.
+/// Returns the present token of `key`. With `watches`, a key without a stamp gets one; otherwise
+/// the result is then `None`.
 async fn token_of(
     context: &mut Context<'_>,
     key: &Key,
@@ -70,7 +74,9 @@ fn foreign_stamp(context: &Context, key: &Key, watches: bool) -> Option<u64> {
     site.foreign_watches.stamp(key, watches, tenure)
 }
 
-/// A touch keeps the read token, so the deadline counts too. Below level 4, a read lacks it.
+/// Returns a number for the key's state: its read token combined with its deadline, because a
+/// change of the deadline alone keeps the read token. Below level 4, a read does not report the
+/// deadline.
 async fn state_of(context: &mut Context<'_>, key: &Key) -> CommandResult<u64> {
     context.counts_lookups = false;
     if !context.store.has_strings().await? {

@@ -14,7 +14,8 @@ use crate::core::store::Selection;
 use crate::redis::commands::context::Context;
 use crate::redis::resp::error::{CommandError, CommandResult, DAMAGED};
 
-/// Returns `None` if the key is absent. Only the answer to a query for a page can be cut.
+/// Answers one query, or returns `None` if the key is absent. Only the answer to a query for a page
+/// can be incomplete.
 pub(crate) async fn one(
     context: &mut Context<'_>,
     key: &Key,
@@ -91,7 +92,7 @@ pub(crate) async fn together(
         .map(Some)
 }
 
-/// Answers the same query for each key. Small answers stem from one snapshot.
+/// Answers the same query for each key. Small answers come from one snapshot.
 pub(crate) async fn each(
     context: &mut Context<'_>,
     keys: &[Key],

@@ -1,5 +1,6 @@
-//! The commands that change a hash, a set or a sorted set. Each is one edit, for which the key's
-//! owner chooses the write (ADR 47). A command beyond the limits of a patch is made in pieces.
+//! The commands that change a hash, a set or a sorted set. Each is one *edit*, for which the key's
+//! owner chooses the write (ADR 47). A command beyond the limits of a patch is split into several
+//! edits, its *pieces*.
 
 use std::ops::Range;
 
@@ -21,11 +22,12 @@ use crate::redis::state::usage::Usage;
 /// No name or value grows by more than this factor when it is stored.
 const EXPANSION_MAX: usize = 8;
 
-/// The number of small parts that fit into a push. A peer fetches any larger write by a call.
+/// The most parts in one piece: the number of small parts that fit into a push to a peer. A peer
+/// fetches any larger write by a separate call.
 pub(crate) const PIECE_PARTS: usize = 500;
 const SCORE_OPTIONS: [&str; 6] = ["NX", "XX", "GT", "LT", "CH", "INCR"];
 
-/// A command that names the parts which it changes.
+/// A command that names the fields or members (its *parts*) that it changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum EditCommand {
     Hset,
@@ -136,7 +138,8 @@ impl<'a> NamedParts<'a> {
         context.pin_time().await?;
         let mut progress = WriteProgress::default();
         for piece in self.pieces() {
-            // If the key is evicted meanwhile, the later pieces must not pass for all of it.
+            // The later pieces require the key, so that an eviction in between leaves no fragment
+            // that looks like the whole value.
             let must_exist =
                 progress.has_written() && context.port.roles.is_evictable(self.call.key());
             let count = piece.len() as u64;
@@ -195,8 +198,8 @@ impl EditCommand {
     }
 }
 
-/// Makes an edit that a read has decided. If that read has found a part, and the key has gone
-/// since, as by an eviction, the command starts again.
+/// Makes an edit that depends on an earlier read. If that read has found a part, and the key has
+/// gone since, as by an eviction, the command is retried.
 pub(crate) async fn write_after_read(
     context: &mut Context<'_>,
     key: &Key,

@@ -2,9 +2,10 @@
 //!
 //! Such a node knows no queries or edits, so the port reads the whole value, and does their work.
 //!
-//! A string with a deadline lies in a box, so that a save can be a touch or an `if-exists` patch,
-//! neither of which undoes a concurrent logout. Each PUT names the box's field at random, and only
-//! the first field counts, so a patch of an earlier box stays invisible.
+//! A string with a deadline is stored in a *box*, a JSON object with one field, so that a save can
+//! be a touch or an `if-exists` patch, neither of which undoes a concurrent delete, such as a
+//! logout. Each PUT names the box's field at random, and only the first field counts, so a patch of
+//! an earlier box stays invisible.
 
 use super::assignment::Assignment;
 use super::lifetime::Lifetime;
@@ -48,13 +49,13 @@ impl Assignment<'_> {
         self.must_exist.is_some() || self.replies_with_old || self.lifetime.is_none()
     }
 
-    /// True if an existing key may stay. In a cache, the latest SET must win, so it is always a
-    /// PUT.
+    /// True if the SET may update an existing key in place. In a cache, the latest SET must win, so
+    /// it is always a PUT.
     fn keeps_key(self, lifetime: Lifetime, port: &PortState) -> bool {
         matches!(lifetime, Lifetime::Millis(_)) && !port.roles.is_evictable(self.key)
     }
 
-    /// Returns false if NX or XX has prevented the write.
+    /// Executes the SET. Returns false if NX or XX has prevented the write.
     pub(crate) async fn run_at_level_3(self, context: &mut Context<'_>) -> CommandResult<bool> {
         let port = context.port;
         if self.lifetime.is_none() {
@@ -105,7 +106,7 @@ impl Assignment<'_> {
         })
     }
 
-    /// Returns `None` if only a PUT can turn `old` into these bytes.
+    /// Returns a touch or a patch that turns `old` into these bytes, or `None` if only a PUT can.
     fn write_into(self, old: &Value, lifetime: Lifetime, limit: usize) -> Option<ClientWrite> {
         let Some(field) = box_field(old) else {
             return (stored::string(old).ok()? == self.bytes).then(|| lifetime.write_for(self.key));
@@ -129,13 +130,14 @@ impl Assignment<'_> {
     }
 }
 
-/// Returns the encoded answer, unless the key is absent.
+/// Answers `query` from the key's whole value. Returns the encoded answer, or `None` if the key is
+/// absent.
 pub(crate) async fn query(
     context: &mut Context<'_>,
     key: &Key,
     query: KeyQuery,
 ) -> CommandResult<Option<Value>> {
-    // A response has the time that is left, which a pinned time turns into the exact deadline.
+    // A read returns only the time to live. With a pinned time, that gives the exact deadline.
     if query == KeyQuery::Outline {
         context.pin_time().await?;
     }
@@ -179,7 +181,7 @@ pub(crate) async fn query_together(
     Ok(Some(answers))
 }
 
-/// Makes the write for `edit`. The command must have its key to itself.
+/// Makes the write for `edit`. The command must hold the key's lock exclusively.
 pub(crate) async fn edit(
     context: &mut Context<'_>,
     key: &Key,
@@ -210,8 +212,8 @@ pub(crate) async fn edit(
     Ok(KeyOutcome::Edited(resolved.count))
 }
 
-/// A key that patches have created ends with its last part, but one from RENAME or an import stays.
-/// A whole value does not tell which of the two it is.
+/// Deletes `key` if it has no parts left. A key that patches have created ends with its last part,
+/// but one from RENAME or an import would stay, and the value does not show which kind it is.
 async fn delete_if_empty(context: &mut Context<'_>, key: &Key) -> CommandResult {
     let state = context.read(key).await?;
     if state

@@ -1,8 +1,8 @@
 //! A field or member on which a write depends (ADR 48).
 //!
-//! A command reads its part, and then makes an ordinary edit. That is atomic only because it has
-//! its key to itself at a home. The time stands still meanwhile, or the edit could continue an
-//! expired count in a new key without a deadline.
+//! A command reads its part, and then makes an ordinary edit. That is atomic only because it holds
+//! the key's lock exclusively at a home. The time is pinned meanwhile, or the edit could continue
+//! an expired count in a new key without a deadline.
 
 use std::sync::Arc;
 

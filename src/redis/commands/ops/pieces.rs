@@ -10,7 +10,7 @@ use crate::core::write::Value;
 use crate::redis::commands::context::Context;
 use crate::redis::resp::error::{CommandError, CommandResult, DAMAGED};
 
-/// Returns the owner's answer, which may be cut, and from level 4 on the key's read token.
+/// Returns the owner's answer, which may be incomplete, and from level 4 on the key's read token.
 pub(super) async fn piece(
     context: &mut Context<'_>,
     key: &Key,

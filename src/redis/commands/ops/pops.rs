@@ -14,7 +14,8 @@ use crate::redis::resp::error::{CommandResult, SYNTAX};
 use crate::redis::resp::output::Aggregate;
 use crate::redis::resp::request::{Request, is_word};
 
-/// Fewer keys cost less one by one.
+/// From this number of keys on, a pop finds the existing ones in one read. Fewer cost less one by
+/// one.
 const SHARED_READS_MIN: usize = 4;
 
 /// Parses the number of members that may follow the key.
@@ -33,8 +34,8 @@ pub(crate) fn has_count(request: &Request, _: usize) -> bool {
     request.count() > 2
 }
 
-/// Parses the arguments of LMPOP or ZMPOP from the number of keys on, which has `index`. Returns
-/// true for the second of the two `ends`, and the count.
+/// Parses the arguments of LMPOP or ZMPOP, beginning with the number of keys at `index`. Returns
+/// whether the command names the second of the two `ends`, and its count.
 pub(crate) fn end_and_count(
     call: Call,
     index: usize,
@@ -68,8 +69,8 @@ pub(crate) fn extremes(count: usize, is_last: bool) -> KeyQuery {
     }
 }
 
-/// Pops from the first of the command's keys that exists, whose names begin at `index`. The reply
-/// is an array of `length` items: the name, and those of `reply`.
+/// Pops from the first of the command's keys that exists. Their names begin at argument `index`.
+/// The reply is an array of `length` items: the key's name, followed by the items of `reply`.
 pub(crate) async fn first_of(
     context: &mut Context<'_>,
     call: Call<'_>,
@@ -108,8 +109,8 @@ async fn find_keys(context: &mut Context<'_>, call: Call<'_>) -> CommandResult<V
         let outlines = answers::each(context, call.keys, &KeyQuery::Outline).await?;
         return Ok(outlines.iter().map(Option::is_some).collect());
     }
-    // The read of the first key has waited for the dependencies. An element that a repair brings to
-    // another key only afterwards wakes the command.
+    // The local store suffices, because the read of the first key has already waited for the
+    // dependencies. If a repair brings an element to another key later, that wakes the command.
     let mut found = Vec::with_capacity(call.keys.len());
     for keys in call.keys.chunks(BATCH_MAX) {
         found.extend(node.find_keys(keys.to_vec()).await?);
@@ -139,7 +140,8 @@ pub(crate) async fn trim(
     Ok(())
 }
 
-/// The caller writes its reply first, because a command that finds no room for it starts again.
+/// Removes the parts in `answer` from `key`. The caller must write its reply first, because a
+/// command that finds no memory for its reply is retried.
 pub(crate) async fn remove(
     context: &mut Context<'_>,
     key: &Key,

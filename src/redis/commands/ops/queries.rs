@@ -14,14 +14,14 @@ use crate::redis::resp::error::{CommandError, CommandResult, DAMAGED, SYNTAX};
 use crate::redis::resp::output::{Aggregate, Output};
 use crate::redis::resp::request::is_word;
 
-/// A parsed command.
+/// A parsed read command: the query for the key's owner, and the form of the reply.
 #[derive(Debug)]
 pub(crate) struct Query {
     pub(crate) request: KeyQuery,
     pub(crate) reply: ReplyForm,
 }
 
-/// The reply that an answer becomes. A form with a type takes no key of another.
+/// How an answer is turned into a reply. A form that names a type fails for a key of another type.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum ReplyForm {
     Fact(KeyFact),
@@ -39,7 +39,7 @@ pub(crate) enum ReplyForm {
 pub(crate) enum KeyFact {
     Exists,
     Type,
-    /// The value is the unit in milliseconds, as in the next variant.
+    /// The time to live. Here and in `Deadline`, the value is the reply's unit in milliseconds.
     TimeLeft(u64),
     Deadline(u64),
     Memory,
@@ -50,7 +50,7 @@ pub(crate) enum KeyFact {
     },
 }
 
-/// The facts about each part that a reply has.
+/// What a reply shows of each field or member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Shown {
     Presence,

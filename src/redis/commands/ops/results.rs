@@ -1,7 +1,8 @@
 //! Stores the result of SUNIONSTORE, ZRANGESTORE and the like.
 //!
-//! A large result outlasts its span, so a crash can interrupt it. If the target is also a source,
-//! no repetition could restore it after a deletion. It is therefore changed in place.
+//! A large result outlasts its span, so a crash can interrupt it. If the target is also a source
+//! and was deleted first, repeating the command could not restore it. Such a target is therefore
+//! changed in place.
 
 use std::collections::HashSet;
 use std::ops::Range;
@@ -14,7 +15,8 @@ use crate::redis::commands::call::Call;
 use crate::redis::commands::context::{Context, WriteProgress, deletion};
 use crate::redis::resp::error::{CommandError, CommandResult};
 
-/// Gives the command's first key exactly `count` members. `edit` adds some of them.
+/// Replaces the content of the command's first key by `count` members. `label` names each member,
+/// and `edit` returns the edit that adds a range of them.
 pub(crate) async fn store<'m>(
     context: &mut Context<'_>,
     call: Call<'_>,
@@ -39,7 +41,8 @@ pub(crate) async fn store<'m>(
         |it| label(it).len(),
         context.port.limits.body_max_bytes / 4,
     ) {
-        // If the key is evicted meanwhile, the later pieces must not pass for all of it.
+        // The later pieces require the key, so that an eviction in between leaves no fragment that
+        // looks like the whole result.
         let must_exist = piece.start > 0 && context.port.roles.is_evictable(key);
         let outcome = edits::write(context, key, edit(piece), must_exist).await;
         progress.record(outcome.map_err(|it| progress.explain(it))?);

@@ -22,7 +22,7 @@ pub(crate) struct StringEdit<'a> {
     token: u64,
 }
 
-/// Returns a key's value in a form whose bytes take no further work.
+/// Decompresses a value, and accounts for its memory.
 pub(crate) async fn expanded(context: &mut Context<'_>, mut value: Value) -> CommandResult<Value> {
     context.hold(value.expanded_size()).await?;
     conversion::convert(vec![&mut value], Value::expanded).await;
@@ -83,14 +83,15 @@ impl<'a> StringEdit<'a> {
         } else if length > limit {
             return Err(CommandError::too_large(limit));
         }
-        // The new value is a second copy.
+        // The value that is written back is a second copy of the bytes.
         context.out.pin(2 * length)?;
         self.bytes.reserve_exact(length - self.bytes.len());
         self.bytes.resize(length, 0);
         Ok(())
     }
 
-    /// Saves the bytes under the key's deadline. If the key has changed, the command starts again.
+    /// Saves the bytes, and keeps the key's deadline. If the key has changed since the read, the
+    /// command is retried.
     pub(crate) async fn write(self, context: &mut Context<'_>) -> CommandResult {
         let value = stored::encode_string(
             &self.bytes,

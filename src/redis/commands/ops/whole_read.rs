@@ -1,4 +1,5 @@
-//! Completes an answer that its owner has cut, up to the limit of a whole read.
+//! Completes an answer that the key's owner has cut short, up to the size limit for reading a whole
+//! key.
 //!
 //! That limit follows `--bodies-max-bytes` at the node that runs the command. If this node owns the
 //! key, a range comes from one snapshot, and is cut only at that limit. Any other owner cuts its
@@ -18,7 +19,8 @@ use crate::redis::resp::error::{CommandError, CommandResult, DAMAGED};
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct WholeRead<'a> {
     pub(crate) key: &'a Key,
-    /// The read token that came with the first answer. `None` lets the key change meanwhile.
+    /// The read token that came with the first answer. With `None`, the key may change during the
+    /// read.
     pub(crate) token: Option<u64>,
     pub(crate) bytes_max: usize,
 }
@@ -60,7 +62,8 @@ impl WholeRead<'_> {
         }
     }
 
-    /// Takes the parts of `piece` from the limit as an owner would, and returns their number.
+    /// Subtracts the parts of `piece` from the remaining size limit, as an owner would, and returns
+    /// their number.
     async fn admit(&mut self, context: &mut Context<'_>, piece: &Answer) -> CommandResult<usize> {
         let mut count = 0;
         for part in piece.parts() {
@@ -124,7 +127,7 @@ fn rest_of(query: &KeyQuery, piece: &Answer, count: usize) -> CommandResult<KeyQ
                  bytes, whatever --bodies-max-bytes is; ask for fewer at a time"
             )));
         }
-        // Their answers have at most one part, and are never cut.
+        // The answers to these queries have at most one part, and are never cut.
         KeyQuery::Outline
         | KeyQuery::Memory
         | KeyQuery::String

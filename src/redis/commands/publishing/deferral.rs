@@ -14,18 +14,19 @@ use crate::redis::pubsub::deferred::DeferredMessages;
 use crate::redis::pubsub::publisher::{COUNT_TIME, Message};
 use crate::redis::resp::error::CommandResult;
 
-/// A group that has written waits no longer for a count, which would otherwise cost it its span.
+/// A group that has written waits at most this long for a count of subscribers. A longer wait could
+/// use up the time of its span.
 const COUNT_TIME_IN_SPAN: Duration = Duration::from_millis(40);
 
-/// True if the running command's messages wait for its end. An earlier release cannot count
-/// subscribers without a message.
+/// True if the running command's messages are deferred until its group ends. All nodes must support
+/// that: an earlier release cannot count subscribers without getting the message.
 pub(crate) fn applies(context: &Context) -> bool {
     context.home.is_some()
         || context.caller.group.is_some()
             && compat::all_know_groups(&context.store.handle().topology())
 }
 
-/// Keeps a message back, and returns the number of its recipients.
+/// Defers a message, and returns the number of its recipients.
 pub(super) async fn defer(context: &mut Context<'_>, message: Message<'_>) -> CommandResult<usize> {
     let count = count_once(context, message.channel).await?;
     let bytes_max = context.site()?.publisher.message_max_bytes();
@@ -36,7 +37,7 @@ pub(super) async fn defer(context: &mut Context<'_>, message: Message<'_>) -> Co
     Ok(count)
 }
 
-/// Counts the site's subscriptions to `channel`, unless the group already has.
+/// Counts the site's subscriptions to `channel`. A group counts each channel only once.
 pub(crate) async fn count_once(context: &mut Context<'_>, channel: &[u8]) -> CommandResult<usize> {
     if let Some(count) = deferred(context).counts.get(channel) {
         return Ok(*count);
@@ -68,13 +69,14 @@ pub(crate) async fn count_once(context: &mut Context<'_>, channel: &[u8]) -> Com
     Ok(count)
 }
 
-/// Publishes the messages that were kept back.
+/// Publishes the deferred messages.
 pub(crate) async fn flush(context: &mut Context<'_>) -> CommandResult {
     let messages = deferred(context).take();
     let Some(home) = &context.home else {
         return publish_all(context, &messages).await;
     };
-    // Subscribers learn of the loss of a home, and so of these messages.
+    // A failure can be ignored: subscribers learn when a home is lost, and thus that they may have
+    // missed messages.
     home.call::<bool>(&Callback::Publish(
         context.store.history().export(None),
         messages,
@@ -83,8 +85,8 @@ pub(crate) async fn flush(context: &mut Context<'_>) -> CommandResult {
     Ok(())
 }
 
-/// Publishes payloads on channels, in order. The group still holds its keys, so a slow node delays
-/// it only if its messages could fill that node's queue.
+/// Publishes payloads on channels, in order. The group still holds its key locks, so a slow node
+/// delays it only if its messages could fill that node's queue.
 pub(crate) async fn publish_all(
     context: &mut Context<'_>,
     mut messages: &[(Bytes, Bytes)],

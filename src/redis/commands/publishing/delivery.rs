@@ -12,8 +12,8 @@ use crate::redis::state::pace::STEP_WORK;
 const BURST_BYTES: usize = 16 << 10;
 const BURST_MESSAGES: usize = 64;
 
-/// Publishes the first of `all` in one step, so that each subscriber gets them in one write.
-/// Returns the number of recipients of each. After an error, nothing was published.
+/// Publishes the first messages of `all` in one step, so that each subscriber gets them in one
+/// write. Returns the number of recipients of each. After an error, nothing was published.
 pub(super) async fn send_burst<'m>(
     context: &mut Context<'_>,
     all: impl Iterator<Item = Message<'m>>,

@@ -14,7 +14,8 @@ use crate::redis::pubsub::channels::Topic;
 use crate::redis::resp::error::{CommandError, CommandResult, shown};
 use crate::redis::resp::output::Aggregate;
 
-/// The most channels in one question, so that it displaces no message from its queue.
+/// The most channels in one question to a peer, so that the question displaces no message from that
+/// peer's queue.
 const NAMES_AT_ONCE: usize = 64;
 const HELP: [&str; 3] = [
     "CHANNELS [PATTERN] lists the channels that have a subscriber in this site.",

@@ -19,8 +19,8 @@ use crate::redis::resp::request::is_word;
 use crate::redis::state::command_totals::CommandTotals;
 use crate::time::SystemClock;
 
-/// INFO does without the keys after this time, so that a silent shard keeps no client from
-/// connecting.
+/// INFO leaves out the section `Keyspace` after this time, so that a silent shard keeps no client
+/// from connecting.
 const KEYSPACE_TIME_MS: u64 = 1_000;
 
 type Section = fn(&Context, &mut InfoText);
@@ -127,8 +127,9 @@ fn server(context: &Context, text: &mut InfoText) {
     text.field("uptime_in_days", uptime_s / 86_400);
 }
 
-/// StackExchange.Redis 2 requires one mode of a sentinel, and the other of its master. At the data
-/// port, it lists the masters on both connections, but gives only that to the master a name.
+/// Returns the value of `redis_mode`. StackExchange.Redis 2 requires `sentinel` of a sentinel, and
+/// `standalone` of its master. At the data port, it lists the masters on both connections, but
+/// gives a name only to its connection to the master.
 fn mode(context: &Context) -> &'static str {
     if context.client.is_at_sentinel
         || context.client.has_listed_masters && context.client.name.is_empty()
@@ -258,7 +259,8 @@ fn errors_by_code(context: &Context) -> BTreeMap<String, u64> {
     sums
 }
 
-/// No node is a replica in Redis' sense, to which a client could send only its reads.
+/// Every node reports itself as a master. None is a replica in Redis' sense, to which a client
+/// could send only its reads.
 fn replication(_: &Context, text: &mut InfoText) {
     text.field("role", "master");
     text.field("connected_slaves", 0);

@@ -2,7 +2,8 @@
 //!
 //! Every node is a sentinel, and names the home as the master of any service. Every node also takes
 //! the role of a master, because it relays its commands, so an outdated answer is harmless. At the
-//! sentinel's own port, the node is nothing else, and names only such ports as its fellows.
+//! sentinel's own port, the node is only a sentinel, and names only such ports as the other
+//! sentinels.
 //!
 //! No node is listed as a replica: Predis and Ruby would require its ROLE to be `slave`.
 
@@ -48,7 +49,8 @@ pub(crate) fn sentinel(context: &mut Context, call: Call) -> CommandResult {
             others.dedup();
             out.begin(Aggregate::Array, others.len());
             for other in &others {
-                // Older releases of go-redis connect to a sentinel's name.
+                // The name is the address, because older releases of go-redis connect to a
+                // sentinel's name.
                 describe(out, joined(other).as_bytes(), other, "sentinel", &[])?;
             }
         }

@@ -23,6 +23,7 @@ use crate::redis::resp::request::{ARGUMENT_WEIGHT, is_word};
 /// Names with their scores.
 type Members = Vec<(Vec<u8>, f64)>;
 
+/// One input key of a combination, with its size and its weight.
 #[derive(Debug, Clone, Copy)]
 struct Source<'a> {
     key: &'a Key,
@@ -32,7 +33,8 @@ struct Source<'a> {
 }
 
 impl<'a> Source<'a> {
-    /// Fails unless each key is absent, a set or of the type `kind`.
+    /// Reads the type and size of each key. Fails unless each is absent, a set or of the type
+    /// `kind`.
     async fn all(
         context: &mut Context<'_>,
         keys: &'a [Key],
@@ -74,7 +76,8 @@ impl<'a> Source<'a> {
         Ok(answer)
     }
 
-    /// Returns the members beyond the label `after`, and moves that on. It is `None` at both ends.
+    /// Returns the page of members after the label `after`, and advances `after`. That is `None`
+    /// before the first page and after the last.
     async fn page(
         self,
         context: &mut Context<'_>,
@@ -166,14 +169,14 @@ enum Purpose {
     Count,
 }
 
-/// A parsed command.
+/// A parsed union, intersection or difference, with its sources and options.
 #[derive(Debug)]
 struct Combiner<'a> {
     combination: Combination,
     sources: Vec<Source<'a>>,
     aggregation: Aggregation,
     shows_scores: bool,
-    /// Zero if there is none.
+    /// The LIMIT of ZINTERCARD or SINTERCARD; zero if there is none.
     limit: usize,
 }
 
@@ -245,13 +248,14 @@ impl<'a> Combiner<'a> {
         Ok(())
     }
 
-    /// Passes the members to `take` page by page, until it returns false. Those of a union repeat.
+    /// Passes the members to `take` page by page, until it returns false. In a union, a member
+    /// comes once for each source that has it.
     async fn visit(
         mut self,
         context: &mut Context<'_>,
         mut take: impl FnMut(Members) -> CommandResult<bool>,
     ) -> CommandResult {
-        // Redis adds the scores in this order too, on which their rounding depends.
+        // Redis adds the scores in this order too, and their rounding depends on the order.
         if self.combination != Combination::Difference {
             self.sources.sort_by_key(|it| it.len);
         }
@@ -334,7 +338,7 @@ pub(crate) async fn combine(
     let combiner = Combiner::parse(context, call, combination, Purpose::Reply).await?;
     let shows_scores = combiner.shows_scores;
     let room = context.port.bodies.reservation();
-    // Unlike a sort, the insertions can give way to other connections.
+    // The members are inserted one by one, because a sort could not yield to other connections.
     let mut ranked = BTreeSet::new();
     for (name, score) in combiner.collect(context, &room).await? {
         context.pace.spend(name.len()).await;

@@ -151,7 +151,8 @@ impl ReadOptions {
     }
 }
 
-/// If it finds nothing and may block, its reply is a status with the IDs after which it waits.
+/// XREAD. If it finds nothing and may block, it replies with a status that lists the IDs after
+/// which it waits. The connection takes that reply, and the client never sees it.
 pub(crate) async fn xread(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
     let options = ReadOptions::parse(call.request)?;
     let names = call.request.arguments(options.keys_at);

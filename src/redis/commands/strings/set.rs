@@ -16,9 +16,10 @@ use crate::redis::resp::request::{Request, is_word};
 use crate::redis::state::usage::Usage;
 
 impl Assignment<'_> {
-    /// Returns false if NX or XX has prevented the write.
+    /// Executes the SET. Returns false if NX or XX has prevented the write.
     async fn run(self, context: &mut Context<'_>) -> CommandResult<bool> {
-        // A script that creates a counter means SET NX, whose value erases no other site's counts.
+        // A script that sets a key to an integer after finding it absent is creating a counter.
+        // That runs as SET NX, whose initial value erases no other site's counts.
         if context
             .script
             .as_ref()

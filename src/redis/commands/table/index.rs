@@ -26,7 +26,7 @@ static BY_NAME: LazyLock<HashTable<Row>> = LazyLock::new(|| {
     table
 });
 
-/// Iterates over all rows, beginning with that for unknown names.
+/// Iterates over all rows, beginning with the row for unknown names.
 pub(crate) fn rows() -> impl Iterator<Item = Row> {
     let specs = std::iter::once(&UNKNOWN).chain(GROUPS.iter().flat_map(|(_, specs)| *specs));
     specs.enumerate().map(|(number, spec)| Row { number, spec })

@@ -1,8 +1,8 @@
 //! Isolates a script at the keys that it has not declared (protocol §28, ADR 57).
 //!
 //! One script at a time has the *right to claim*. It claims each such key as it reaches it, and
-//! waits only for the commands that are running there. Any other command takes its turn, and then
-//! waits while one of its keys is claimed.
+//! waits only for the commands that are running there. Any other command takes its key locks, and
+//! then waits while one of its keys is claimed.
 //!
 //! Invariant: a command that waits for the claims, for that right or for a thread does not count as
 //! running. The claiming script therefore never waits for a command that waits for it.
@@ -19,14 +19,15 @@ use tokio::time::{Instant, sleep};
 use super::{Activity, KeyHash, KeyLockGuard, KeyLocks, Prehashed, Table};
 use crate::core::id::Key;
 
-/// A script loses older claims once another command waits for them, and goes on without.
+/// Once a script has had the right to claim for this long, a waiting command ends its claims. The
+/// script goes on without them.
 const CONTENDED_TENURE_MAX: Duration = Duration::from_secs(2);
 const CONTEST_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A script also loses its claims beyond this number, at which they take 5 MB.
 const CLAIMS_MAX: usize = 400_000;
 
-/// The time for which one script has the right to claim.
+/// The period in which one script has the right to claim.
 #[derive(Debug)]
 pub(super) struct Tenure {
     began_at: Instant,
@@ -46,17 +47,19 @@ impl Tenure {
     }
 }
 
+/// The undeclared keys that the script with the right to claim has claimed so far.
 #[derive(Debug)]
 pub(super) struct Claims {
     tenure: Arc<Tenure>,
     keys: HashSet<KeyHash, BuildHasherDefault<Prehashed>>,
-    /// For any key, the number of its active holders that these claims block.
+    /// For each key, the number of its active holders that wait for these claims to end.
     blocked: HashMap<KeyHash, usize, BuildHasherDefault<Prehashed>>,
     _right: OwnedSemaphorePermit,
 }
 
 impl Table {
-    /// Counts a command that has the turn at `keys` as running, or as blocked.
+    /// Counts a command that holds the locks on `keys` as running, or as blocked if a script has
+    /// claimed one of them.
     pub(super) fn activate(&mut self, keys: &[KeyHash]) -> Activity {
         for key in keys {
             if let Some(queue) = self.queues.get_mut(key) {
@@ -122,7 +125,7 @@ impl Claims {
 }
 
 impl KeyLocks {
-    /// Ends each tenure that lasts too long while the caller awaits `goal`.
+    /// Awaits `goal`, and meanwhile ends the claims of any script that has held them for too long.
     async fn contest_until<T>(&self, goal: impl Future<Output = T>) -> T {
         tokio::select! {
             biased;
@@ -133,7 +136,8 @@ impl KeyLocks {
 
     async fn contest(&self) -> Infallible {
         loop {
-            // The interval lies between the finding and the end, so a script outlasts a pause.
+            // The sleep comes between finding a tenure overdue and ending it, so that a script gets
+            // time to finish after a pause of the process.
             let tenure = self.lock().claims.as_ref().map(|it| it.tenure.clone());
             let overdue = tenure.filter(|it| it.began_at.elapsed() >= CONTENDED_TENURE_MAX);
             sleep(CONTEST_INTERVAL).await;
@@ -144,7 +148,7 @@ impl KeyLocks {
     }
 }
 
-/// The turn must have started.
+/// Claims, and waits for them. The key locks must have been granted.
 impl KeyLockGuard<'_> {
     /// Lets the claiming script use the keys, while the command waits for something else.
     pub(crate) fn park(&self) {
@@ -171,14 +175,15 @@ impl KeyLockGuard<'_> {
         }
     }
 
-    /// Returns those of `keys` that the turn does not cover.
+    /// Returns the hashes of the `keys` that this guard has not locked.
     pub(crate) fn undeclared(&self, keys: &[Key]) -> Vec<KeyHash> {
         let mut hashes = self.key_locks.hashes(keys);
         hashes.retain(|it| self.keys.binary_search(it).is_err());
         hashes
     }
 
-    /// Takes the right to claim if it is free. Also true if the command has had it.
+    /// Takes the right to claim if it is free. Returns true if the command has the right, or had it
+    /// earlier.
     pub(crate) fn try_take_right(&self) -> bool {
         if self.tenure.get().is_none()
             && let Ok(right) = self.key_locks.right.clone().try_acquire_owned()
@@ -203,7 +208,7 @@ impl KeyLockGuard<'_> {
         }
     }
 
-    /// Goes on as if the command had lost its claims.
+    /// Continues without the right to claim, like a script that has lost its claims.
     pub(crate) async fn forgo_right(&self) {
         self.tenure.get_or_init(Tenure::new);
         self.resume().await;

@@ -20,7 +20,7 @@ pub(crate) enum Aggregate {
     Map,
     /// Its length counts pairs, which are arrays of their own in RESP 3.
     Pairs,
-    /// It concerns a subscription.
+    /// An out-of-band message about a subscription.
     Push,
 }
 

@@ -1,7 +1,9 @@
-//! The blocked commands of this node's clients, and the owners at which they are listed.
+//! The blocked commands of this node's clients, and the owners at which they are listed (registered
+//! for a wake-up).
 //!
 //! Invariant: every key of a command is listed over the present connection to its owner, or the
-//! command is about to move there. If no owner takes a key, this node's own room polls the command.
+//! command is about to be listed there. If no owner takes a key, this node wakes the command
+//! periodically, so that it polls.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -16,17 +18,17 @@ use crate::redis::site::site_of;
 use crate::redis::state::tickets::Wait;
 use crate::service::site::RelayChannel;
 
-/// After a change of an owner, the commands of this many keys move at each tick.
+/// After a change of an owner, each tick lists commands again for up to this many keys.
 const MOVED_KEYS_MAX: usize = 2_000;
 
 /// The most bytes that a key takes in a message, beyond its text.
 const ENCODED_KEY_BYTES: usize = 24;
 
-/// The place at which the keys of one home and one shard are listed.
+/// The owner at which blocked commands are listed for the keys of one home and one shard.
 struct Choice {
     /// `None` if no owner has a Redis port.
     owner: Option<Address>,
-    /// `None` for this node itself.
+    /// The connection to the owner; `None` if the owner is this node.
     channel: Option<Arc<RelayChannel>>,
     /// True while the keys are in a queue that is out of reach, so that a pop would be in vain.
     bars_pops: bool,
@@ -41,18 +43,19 @@ impl PartialEq for Choice {
 
 struct BlockedCommand {
     wait: Wait,
-    /// The owners, each with a message that ends one listing.
+    /// The owners at which the command is listed, each with the message that ends that listing.
     listings: Vec<(Address, WaiterMessage)>,
 }
 
+/// Keeps this node's blocked commands listed at the owners of their keys.
 pub(super) struct Blocked<'a> {
     executor: &'a Executor,
     outbox: &'a Outbox,
     commands: BTreeMap<TicketId, BlockedCommand>,
-    /// The choices under which the commands are listed, for `shard_count` shards.
+    /// The chosen owner for each home and shard, valid for a map of `shard_count` shards.
     choices: BTreeMap<(KeyHome, ShardId), Choice>,
     shard_count: u32,
-    /// The commands that may still be listed under earlier choices, the oldest first.
+    /// The commands that may still be listed at previously chosen owners, the oldest first.
     moving: VecDeque<TicketId>,
 }
 
@@ -72,7 +75,7 @@ impl<'a> Blocked<'a> {
         self.commands.is_empty()
     }
 
-    /// Lists a command, or lists it again in its old place.
+    /// Lists a command at the owners of its keys. One that is listed already keeps its place.
     pub(super) fn add(&mut self, ticket: TicketId, wait: Wait) {
         if self.is_empty() {
             self.choices.clear();
@@ -110,7 +113,8 @@ impl<'a> Blocked<'a> {
         }
     }
 
-    /// Begins to move all commands if a choice has changed, and moves some of them.
+    /// Checks whether a chosen owner has changed, in which case all commands must be listed again.
+    /// Then lists the next batch of those.
     pub(super) fn review(&mut self) {
         let shard_count = self.executor.store.handle().topology().map.shard_count();
         let mut choices = self.choices.iter();
@@ -182,8 +186,9 @@ impl<'a> Blocked<'a> {
         &self.choices[&(home, shard)]
     }
 
-    /// Chooses the home if it is an owner, and otherwise the first owner in its site. All nodes
-    /// thus choose the same, which gives their waiters one order.
+    /// Chooses the owner of `shard` at which commands are listed: the home if it is an owner, and
+    /// otherwise the first owner in the home's site. All nodes thus choose the same owner, which
+    /// gives their waiters one order.
     fn choose(&self, home: KeyHome, shard: ShardId) -> Choice {
         let site = site_of(self.executor);
         let topology = self.executor.store.handle().topology();

@@ -1,6 +1,7 @@
-//! Holds the blocking pops of a site while one of its nodes closes connections (ADR 61).
+//! Suspends (*holds*) the blocking pops of a site while one of its nodes closes connections
+//! (ADR 61).
 //!
-//! A worker with a subscription has several connections, possibly at several nodes. When any of
+//! A job worker with a subscription has several connections, possibly at several nodes. When any of
 //! them closes, it puts back the jobs that it has not acknowledged, even those that have begun.
 
 use std::time::Duration;
@@ -20,17 +21,19 @@ const LEAD_TIME: Duration = Duration::from_millis(500);
 /// The hold ends after this time if the closing node fails to shorten it.
 const LONGEST_MS: u16 = 5_000;
 
-/// A worker that is reconnecting still runs the job of its last pop, which waits for 1 s.
+/// The hold lasts this long after the connections have closed. A worker that is reconnecting would
+/// still run the job of its last pop, which waits for 1 s.
 const TRAIL_MS: u16 = 1_100;
 
 /// A frozen peer delays each step by at most this long.
 const PEER_TIME: Duration = Duration::from_millis(200);
 
-/// A hold that this node has begun.
+/// A suspension of the site's blocking pops, which this node has begun.
 pub(crate) struct PopHold<'a>(&'a SiteState);
 
 impl<'a> PopHold<'a> {
-    /// Returns once connections may close. Returns `None` if the site can have no such worker.
+    /// Begins the hold, and returns once connections may close. Returns `None` if no hold is
+    /// needed, because the site can have no job worker with a subscription.
     pub(crate) async fn begin(site: &'a SiteState, store: &NodeSession) -> Option<Self> {
         let is_needed = async {
             !(site.roles.assignments.is_empty() && site.roles.global.is_empty())
@@ -44,7 +47,7 @@ impl<'a> PopHold<'a> {
         Some(hold)
     }
 
-    /// Lets the pops go on shortly, because the connections have closed.
+    /// Makes the hold end soon. Call it once the connections have closed.
     pub(crate) async fn end(self) {
         self.announce(TRAIL_MS).await;
     }

@@ -1,4 +1,5 @@
-//! Sends the messages of waiters in order, so that a frozen peer holds up no other.
+//! Sends the messages about blocked commands in order. Each peer has its own queue, so that a
+//! frozen peer holds up no other.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -18,6 +19,7 @@ use crate::service::site::RelayChannel;
 /// The messages for one connection. They pile up only until a frozen peer's link breaks.
 type Queue = (Arc<RelayChannel>, UnboundedSender<WaiterMessage>);
 
+/// The outgoing messages about blocked commands, with one queue for each peer.
 pub(super) struct Outbox {
     executor: Rc<Executor>,
     pub(super) own_address: Address,
@@ -41,7 +43,8 @@ impl Outbox {
         site.read(|view, _| view.channels.get(&peer).cloned())
     }
 
-    /// Drops the message if there is no connection. The next one begins without any waiter.
+    /// Queues a message for `node`, or drops it if there is no connection. That is safe, because a
+    /// new connection begins without any listed waiter.
     pub(super) fn send(&self, node: Address, message: WaiterMessage) {
         if node == self.own_address {
             let _ = self.own.send(WaiterNews::Message(node, message));

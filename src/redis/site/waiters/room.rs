@@ -34,13 +34,15 @@ const LAST_ENTRY: KeyQuery = KeyQuery::Range {
 
 type Read = (Key, Result<Option<Supply>, ServiceError>);
 
-/// The shell around a [`BlockedClients`].
+/// The commands that wait for this owner's keys. It does the I/O for a [`BlockedClients`], which
+/// decides what to read and whom to wake.
 pub(super) struct WaiterLimits<'a> {
     executor: &'a Executor,
     outbox: &'a Outbox,
     waiting: BlockedClients,
     reads: FuturesUnordered<LocalBoxFuture<'a, Read>>,
-    /// The store sends a key once after each request, which bounds the channel.
+    /// The channel on which the store reports changed keys. It reports a key at most once for each
+    /// request, which bounds the channel.
     changes: (UnboundedSender<Key>, UnboundedReceiver<Key>),
     memory: Reservation<'a>,
     opened_at: Instant,
@@ -86,7 +88,8 @@ impl<'a> WaiterLimits<'a> {
         self.wake(effects.woken);
         self.follow(Vec::new(), effects.dropped);
         let bytes = self.waiting.bytes();
-        // The room's own limit holds even while large requests fill the budget.
+        // A failure is ignored: the waiters have a limit of their own, and stay even while large
+        // requests fill the budget for bodies.
         let _ = self.memory.resize(bytes);
         let gauges = &self.executor.store.handle().metrics().redis_waiter_bytes;
         gauges.with_label_values(&["owner"]).set(as_gauge(bytes));
@@ -97,7 +100,7 @@ impl<'a> WaiterLimits<'a> {
         let count = READS_MAX - self.reads.len();
         let due = std::iter::from_fn(|| self.waiting.begin_read()).take(count);
         let due: Vec<_> = due.collect();
-        // The request precedes the reads, so no change falls between them.
+        // The request for changes precedes the reads, so that no change is missed.
         self.follow(due.clone(), Vec::new());
         let executor = self.executor;
         self.reads.extend(due.into_iter().map(|key| {
@@ -140,7 +143,9 @@ impl<'a> WaiterLimits<'a> {
     }
 }
 
-/// Reads without a history, so it neither waits for a write nor makes any client depend on one.
+/// Reads what `key` offers to blocked commands: its type, its length and a stream's last ID. The
+/// read has an empty causal history, so it neither waits for a write nor makes any client depend on
+/// one.
 async fn supply(executor: &Executor, key: &Key) -> Result<Option<Supply>, ServiceError> {
     let store = executor.store.with_history(SharedMetadata::default());
     let ask = async |query: KeyQuery| {
