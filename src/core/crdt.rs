@@ -187,7 +187,7 @@ impl KeyCells {
         };
         let incarnation = overridden.or(cell.name.string_origin().map(Incarnation::begun_by));
         let ttl_override_count = self.incarnations.ttl_overrides().len();
-        let before = self.incarnations.term();
+        let before = self.incarnations.lifetime();
         let value_id = self.incarnations.value_id();
         self.incarnations.insert(cell);
         if ttl_override_count == 1 {
@@ -199,7 +199,7 @@ impl KeyCells {
             self.recount();
             return Timestamp::ZERO;
         }
-        let after = self.incarnations.term();
+        let after = self.incarnations.lifetime();
         let mut visible_from = Timestamp::MAX;
         if before != after {
             visible_from = before.live_until().min(after.live_until());
@@ -222,10 +222,10 @@ impl KeyCells {
                 self.recount();
             }
         } else if let Some(origin) = name.string_origin() {
-            let before = (self.incarnations.value_id(), self.incarnations.term());
+            let before = (self.incarnations.value_id(), self.incarnations.lifetime());
             self.incarnations.remove(name);
             self.review_ttl_override(Some(Incarnation::begun_by(origin)));
-            if before != (self.incarnations.value_id(), self.incarnations.term()) {
+            if before != (self.incarnations.value_id(), self.incarnations.lifetime()) {
                 self.follow_value();
             }
         } else if let Some(parts) = &mut self.parts {
@@ -300,7 +300,7 @@ impl KeyCells {
     /// Removes the values whose deadline is at most `upto`. The cells stay whole, because a
     /// concurrent touch or PUT may still move their deadline, but count as tombstones.
     pub(crate) fn expire(&mut self, upto: Timestamp) {
-        let before = self.incarnations.term();
+        let before = self.incarnations.lifetime();
         self.incarnations.expire(upto);
         if let Some(parts) = &mut self.parts {
             let parts = Arc::make_mut(parts);
@@ -434,7 +434,7 @@ impl KeyCells {
     /// True if a value that is not removed yet has a deadline beyond `after` and up to `upto`.
     pub(crate) fn expires_between(&self, after: Timestamp, upto: Timestamp) -> bool {
         let deadlines = after.next()..=upto.min(Timestamp::MAX.previous());
-        deadlines.contains(&self.incarnations.term().live_until())
+        deadlines.contains(&self.incarnations.lifetime().live_until())
             || self
                 .buckets()
                 .is_some_and(|it| it.ending_in(deadlines).next().is_some())
@@ -444,7 +444,7 @@ impl KeyCells {
     /// Values that are already removed do not count.
     fn ends(&self) -> TimeBounds {
         let mut ends = self.buckets().map(ExpiryBuckets::ends).unwrap_or_default();
-        let until = self.incarnations.term().live_until();
+        let until = self.incarnations.lifetime().live_until();
         if until > Timestamp::ZERO {
             ends.include(until);
         }
@@ -466,7 +466,7 @@ impl KeyCells {
         let version = self
             .incarnations
             .leading_incarnation()
-            .zip(Some(self.incarnations.term().live_until()));
+            .zip(Some(self.incarnations.lifetime().live_until()));
         let buckets = self.buckets().into_iter().flat_map(|it| it.expiring(upto));
         let ends = buckets
             .filter(|it| !it.follows_version)
@@ -515,7 +515,7 @@ impl KeyCells {
         };
         let is_selected = |end| end > Timestamp::ZERO && ends.contains(&end);
         let mut sum = parts.buckets().hash_of(&ends);
-        if is_selected(self.incarnations.term().live_until()) {
+        if is_selected(self.incarnations.lifetime().live_until()) {
             sum = sum.wrapping_add(parts.hidden().hash);
         }
         // Of the parts that expire with a string, readers see only the shares of the string's

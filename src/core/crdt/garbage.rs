@@ -240,7 +240,7 @@ impl<'a> KeyGarbage<'a> {
                 let incarnations =
                     IncarnationFilter::of(self.followers().map(|it| it.key.incarnation));
                 cells.extend(self.parts_where(incarnations, |_, cell| {
-                    self.incarnations.ruler(cell) == DeadlineSource::VersionByBasis
+                    self.incarnations.source(cell) == DeadlineSource::VersionByBasis
                 }));
                 let rewrite = self
                     .incarnations
@@ -320,13 +320,13 @@ impl<'a> KeyGarbage<'a> {
         let mut summary = StoreSummary::default();
         if let Some(strings) = self.incarnations.strings() {
             summary.deletes = strings.ended().count as u64;
-            summary.tombstones = if self.incarnations.term().has_value {
+            summary.tombstones = if self.incarnations.lifetime().has_value {
                 summary.deletes
             } else {
                 strings.len() as u64
             };
         }
-        if self.incarnations.term().has_value && self.awaits_version() {
+        if self.incarnations.lifetime().has_value && self.awaits_version() {
             return summary;
         }
         if let Some(sums) = self.parts.map(Parts::tombstones) {
@@ -372,7 +372,7 @@ impl<'a> KeyGarbage<'a> {
 
     /// True if no part or TTL override may be collected before the version is.
     fn awaits_version(self) -> bool {
-        self.incarnations.term().is_removed()
+        self.incarnations.lifetime().is_removed()
             || self.incarnations.is_version_outvoted()
                 && self.incarnations.version_incarnation().is_some()
     }
@@ -422,14 +422,14 @@ impl<'a> KeyGarbage<'a> {
     }
 
     fn ended_value(self) -> Option<(Cleanup, Timestamp, Garbage)> {
-        let term = self.incarnations.term();
-        if term.has_value {
+        let lifetime = self.incarnations.lifetime();
+        if lifetime.has_value {
             return None;
         }
         let followed_upto = last_time(self.followers());
         let (cleanup, due_at) = match (self.incarnations.leader(), self.incarnations.version_id()) {
             (Some(leader), _) => (Cleanup::CollectExpired, leader.due_at),
-            _ if term.is_removed() => {
+            _ if lifetime.is_removed() => {
                 (Cleanup::CollectExpired, self.incarnations.version_due_at()?)
             }
             (None, Some(id)) => (Cleanup::CollectDeleted, id.timestamp),

@@ -292,16 +292,16 @@ impl Incarnations {
 
     /// Like [`Incarnations::value`], unless the value has expired at `now`.
     pub(super) fn value_at(&self, now: Timestamp) -> Option<&Value> {
-        self.value().filter(|_| now < self.term().deadline)
+        self.value().filter(|_| now < self.lifetime().deadline)
     }
 
-    pub(super) fn term(&self) -> ValueLifetime {
+    pub(super) fn lifetime(&self) -> ValueLifetime {
         match self.leader() {
             Some(leader) => ValueLifetime {
                 deadline: leader.deadline,
                 has_value: !leader.is_removed,
             },
-            None => self.version_term(),
+            None => self.version_lifetime(),
         }
     }
 
@@ -313,12 +313,12 @@ impl Incarnations {
         let written = self
             .ttl_override(Incarnation::begun_by(id))
             .map_or(id, |ttl_override| ttl_override.id);
-        let own = written.timestamp.max(self.version_term().deadline);
+        let own = written.timestamp.max(self.version_lifetime().deadline);
         let rewrite = self.string_incarnations().find(|it| it.is_rewrite());
         Some(rewrite.map_or(own, StringIncarnation::due_at))
     }
 
-    fn version_term(&self) -> ValueLifetime {
+    fn version_lifetime(&self) -> ValueLifetime {
         let (deadline, has_value) = match (self.version_ttl_override(), &self.version) {
             (Some(ttl_override), _) => (ttl_override.deadline, ttl_override.held().is_some()),
             (None, Some(version)) => (version.deadline, version.value.get().is_some()),
@@ -334,7 +334,7 @@ impl Incarnations {
     /// unless the version is a PUT. A missing value means that it has expired.
     pub(super) fn record_content(&self) -> Option<(Option<&Value>, Timestamp)> {
         self.version_incarnation()
-            .map(|_| (self.value(), self.term().deadline))
+            .map(|_| (self.value(), self.lifetime().deadline))
     }
 
     /// Returns the version's own content, if a TTL override or a string overrides it.
@@ -352,10 +352,10 @@ impl Incarnations {
     }
 
     /// Returns the source of the deadline of a cell that is no tombstone.
-    pub(super) fn ruler(&self, cell: &StoredCell) -> DeadlineSource {
+    pub(super) fn source(&self, cell: &StoredCell) -> DeadlineSource {
         match cell.tag() {
             Some(tag) if tag.basis.binds_to(self.version_id()) => DeadlineSource::VersionByBasis,
-            Some(_) if cell.first_id().timestamp < self.term().deadline => {
+            Some(_) if cell.first_id().timestamp < self.lifetime().deadline => {
                 DeadlineSource::VersionByDate
             }
             _ => DeadlineSource::Incarnation,
@@ -371,7 +371,7 @@ impl Incarnations {
         own: Timestamp,
     ) -> Timestamp {
         if follows_version {
-            self.term().deadline
+            self.lifetime().deadline
         } else {
             self.ttl_override(incarnation)
                 .map_or(own, |ttl_override| ttl_override.deadline)

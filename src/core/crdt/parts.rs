@@ -88,14 +88,14 @@ impl Default for Tombstones {
 /// The range in which the version's deadline can move without changing any cell's
 /// [`DeadlineSource`]. A deadline outside it forces a recount.
 #[derive(Debug, Clone, Copy)]
-struct RulerBounds {
+struct SourceBounds {
     /// An upper bound on the first timestamps of the cells whose source is `VersionByDate`.
     above: Timestamp,
     /// A lower bound on the first timestamps of the tagged cells whose source is `Incarnation`.
     upto: Timestamp,
 }
 
-impl Default for RulerBounds {
+impl Default for SourceBounds {
     fn default() -> Self {
         Self {
             above: Timestamp::ZERO,
@@ -115,7 +115,7 @@ pub(super) struct Parts {
     tally: Option<Box<TallySlot>>,
     hidden: Hidden,
     tombstones: Tombstones,
-    bounds: RulerBounds,
+    bounds: SourceBounds,
     /// The size of all cells in a message.
     bytes: usize,
     /// The memory of all cells.
@@ -277,18 +277,18 @@ impl Parts {
         overridden: Option<Incarnation>,
         incarnations: &Incarnations,
     ) -> Timestamp {
-        let term = incarnations.term();
-        let RulerBounds { above, upto } = self.bounds;
-        let keeps_rulers =
-            term.deadline == before.deadline || above < term.deadline && term.deadline <= upto;
+        let lifetime = incarnations.lifetime();
+        let SourceBounds { above, upto } = self.bounds;
+        let keeps_sources = lifetime.deadline == before.deadline
+            || above < lifetime.deadline && lifetime.deadline <= upto;
         // The cells that expired with a removed value are recognized by that value's deadline, so
         // they need a recount if the deadline changes.
-        let keeps_base = term == before || term.has_value && before.has_value;
+        let keeps_base = lifetime == before || lifetime.has_value && before.has_value;
         // To avoid a recount, a large key keeps the `Base` of a value that has expired. That is
         // safe, because no cell is collected before the expired version is.
         let outlasts_value =
-            self.is_large() && term.is_removed() && term.deadline == before.deadline;
-        if !(keeps_rulers && keeps_base || outlasts_value) {
+            self.is_large() && lifetime.is_removed() && lifetime.deadline == before.deadline;
+        if !(keeps_sources && keeps_base || outlasts_value) {
             *self = self.recounted(incarnations);
             return Timestamp::ZERO;
         }
@@ -300,7 +300,7 @@ impl Parts {
         if keeps_base {
             return visible_from;
         }
-        self.buckets.expire_at(term.deadline);
+        self.buckets.expire_at(lifetime.deadline);
         self.review_tally(incarnations);
         Timestamp::ZERO
     }
@@ -356,14 +356,14 @@ impl Parts {
         incarnations: &Incarnations,
         is_added: bool,
     ) {
-        let ruler = incarnations.ruler(cell);
-        let key = bucket_key(cell, ruler, hides, incarnations);
+        let source = incarnations.source(cell);
+        let key = bucket_key(cell, source, hides, incarnations);
         if !is_added {
             return self.buckets.subtract(key, cell);
         }
-        self.buckets.add(key, cell, incarnations.term());
+        self.buckets.add(key, cell, incarnations.lifetime());
         let date = cell.first_id().timestamp;
-        match ruler {
+        match source {
             DeadlineSource::VersionByDate => self.bounds.above = self.bounds.above.max(date),
             DeadlineSource::Incarnation if cell.tag().is_some() => {
                 self.bounds.upto = self.bounds.upto.min(date)
@@ -436,11 +436,11 @@ impl Parts {
 
 fn bucket_key(
     cell: &StoredCell,
-    ruler: DeadlineSource,
+    source: DeadlineSource,
     hides: bool,
     incarnations: &Incarnations,
 ) -> BucketKey {
-    let follows_version = ruler != DeadlineSource::Incarnation;
+    let follows_version = source != DeadlineSource::Incarnation;
     let incarnation = cell.incarnation();
     let own_deadline = cell.deadline().unwrap_or(Timestamp::MAX);
     BucketKey {
@@ -551,7 +551,7 @@ impl Parts {
     pub(super) fn surplus_copies(&self, incarnations: &Incarnations, now: Timestamp) -> usize {
         let is_live = |holder| match holder {
             Holder::Version => incarnations.value_at(now).is_some(),
-            Holder::Group(key) => self
+            Holder::Bucket(key) => self
                 .buckets
                 .get(key)
                 .is_some_and(|it| now < it.live_until()),
@@ -613,7 +613,7 @@ impl Parts {
             .copies_of(label, filter)
             .filter(|it| filter.passes(it) && !it.is_share())
             .filter_map(|it| self.bucket_of(it, incarnations));
-        let buckets = buckets.map(|it| Holder::Group(it.key));
+        let buckets = buckets.map(|it| Holder::Bucket(it.key));
         buckets
             .chain(is_visible.then_some(Holder::Version))
             .collect()
@@ -672,7 +672,7 @@ impl Parts {
         let hides = self.base.part(cell.name()).is_some();
         (self.buckets).get(bucket_key(
             cell,
-            incarnations.ruler(cell),
+            incarnations.source(cell),
             hides,
             incarnations,
         ))

@@ -249,9 +249,9 @@ impl<'a> Planner<'a> {
             .version_id()
             .into_iter()
             .for_each(add_cause);
-        let term = self.incarnations.term();
-        if term.live_until() <= now && term.deadline < Timestamp::MAX {
-            plan.after = term.deadline;
+        let lifetime = self.incarnations.lifetime();
+        if lifetime.live_until() <= now && lifetime.deadline < Timestamp::MAX {
+            plan.after = lifetime.deadline;
         }
         let Some(lead) = lead else {
             plan.incarnation = PlannedIncarnation::New;

@@ -69,7 +69,7 @@ impl KeyCells {
     /// Returns what determines the key's type and deadline at `now`, or `None` if the key is
     /// absent.
     pub(super) fn lead(&self, now: Timestamp) -> Option<Lead> {
-        let until = self.incarnations.term().live_until();
+        let until = self.incarnations.lifetime().live_until();
         if now < until {
             return Some(Lead {
                 cell_type: None,
@@ -166,8 +166,8 @@ impl KeyCells {
 
     /// Returns the latest deadline of a part that a reader at `now` does not see, or zero.
     fn expired_upto(&self, now: Timestamp) -> Timestamp {
-        let term = self.incarnations.term();
-        let of_version = (term.live_until() <= now).then_some(term.deadline);
+        let lifetime = self.incarnations.lifetime();
+        let of_version = (lifetime.live_until() <= now).then_some(lifetime.deadline);
         let of_parts = self
             .parts
             .as_ref()
@@ -178,7 +178,7 @@ impl KeyCells {
     /// Returns the bounds of the deadlines of the parts that a reader at `now` sees.
     fn ends_after(&self, now: Timestamp) -> TimeBounds {
         let mut ends = TimeBounds::default();
-        let of_version = Some(self.incarnations.term().live_until()).filter(|end| now < *end);
+        let of_version = Some(self.incarnations.lifetime().live_until()).filter(|end| now < *end);
         for end in self
             .live_buckets(now)
             .map(ExpiryBucket::live_until)

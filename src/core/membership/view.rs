@@ -128,7 +128,7 @@ pub struct Membership {
     /// The earliest end of a grace period or a suspicion, if any is running.
     next_deadline: Option<Millis>,
     /// True if the reports or the member table have changed since the reports were last evaluated.
-    hearsay_outdated: bool,
+    indirect_evidence_outdated: bool,
     /// The report in the last [`MembershipEffect::Announce`]; `None` before the first one.
     announced: Option<Arc<LivenessReport>>,
     /// The snapshot in the last [`MembershipEffect::Changed`]; `None` before the first one.
@@ -174,7 +174,7 @@ impl Membership {
             last_probed: None,
             round_due: now,
             next_deadline: None,
-            hearsay_outdated: true,
+            indirect_evidence_outdated: true,
             announced: None,
             published: None,
             rng,
@@ -211,13 +211,13 @@ impl Membership {
             return Vec::new();
         };
         let mut effects = Vec::new();
-        if self.hearsay_outdated {
-            self.evaluate_hearsay();
+        if self.indirect_evidence_outdated {
+            self.evaluate_indirect_evidence();
         }
         let was_paused = now > due + PAUSE_MS;
         let has_expiry = self.next_deadline.is_some_and(|deadline| deadline <= now);
         let has_new_map = self.confirm_initial_map();
-        if self.hearsay_outdated || has_expiry || was_paused || has_new_map {
+        if self.indirect_evidence_outdated || has_expiry || was_paused || has_new_map {
             for peer in self.peers.values_mut() {
                 if was_paused {
                     peer.prolong_suspicion(now + self.config.suspicion_ms);
@@ -225,7 +225,7 @@ impl Membership {
                 peer.expire(now);
             }
             effects = self.reconcile(now);
-            self.hearsay_outdated = false;
+            self.indirect_evidence_outdated = false;
         }
         if self.round_due <= now {
             self.round_due = now + ROUND_MS;
@@ -364,7 +364,7 @@ impl Membership {
     /// Updates the member table from the cluster state and the evidence, and returns the resulting
     /// effects. It reads the whole table, so callers skip it if nothing has changed.
     fn reconcile(&mut self, now: Millis) -> Vec<MembershipEffect> {
-        self.hearsay_outdated = true;
+        self.indirect_evidence_outdated = true;
         for member in self.cluster.members() {
             if member.address() != self.own_address {
                 let peer = self.peers.entry(member.address()).or_default();

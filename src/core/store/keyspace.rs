@@ -2,8 +2,8 @@
 //!
 //! [`Keyspace`] owns the slots and all records that must change with them. Its fields are private,
 //! and no method returns a mutable reference to a slot, the ledger or the index. The compiler
-//! therefore rejects a change of a key from outside this module. A child module could see the
-//! fields: the only one, `staging`, does not use them.
+//! therefore rejects a change of a key from outside this module. It must get no child modules,
+//! because those could see the fields.
 //!
 //! Every change updates the ledger, and the index if a key appears or goes. The other records are:
 //!
@@ -21,12 +21,9 @@
 //! Counts, digests and lists therefore treat it like any other record. The cells keep the version's
 //! own content, for repairs and the log.
 
-pub(super) mod staging;
-
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use self::staging::{Staging, StagingStep};
 use super::ApplyOutcome;
 use super::layout::activity::busy_keys::{self, BusyKeys};
 use super::layout::activity::changed_keys::ChangedKeys;
@@ -38,6 +35,7 @@ use super::layout::list::KeyIndex;
 use super::layout::patched_key::PatchedKey;
 use super::layout::slot::{ErasedCells, ReleasedSlots, SlotData};
 use super::layout::sorted_keys::{KeySource, SortedKeys};
+use super::layout::staging::{Staging, StagingStep};
 use super::layout::table::{KeyHash, SharedParts, VersionTable};
 use super::log::changes::compaction::LogUsage;
 use super::log::changes::{ChangeLog, StoreChanges};

@@ -15,6 +15,7 @@
 //!   `digest` hashes the values, so that replicas can compare them.
 //! - `list` and `sorted_keys` are the index of keys in byte order.
 //! - `merge_cache` keeps the merged values of large keys, and `activity` records recent use.
+//! - `staging` holds the copies of large keys that a repair is still filling.
 //! - `estimate` predicts the memory of a key that has not been written yet.
 
 pub(super) mod activity;
@@ -28,4 +29,5 @@ pub(super) mod patched_key;
 mod patched_keys;
 pub(super) mod slot;
 pub(super) mod sorted_keys;
+pub(super) mod staging;
 pub(super) mod table;

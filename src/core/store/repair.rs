@@ -9,7 +9,7 @@
 //! a version that the page omits only if the sender's clock covers it.
 //!
 //! - `page` reads and applies pages. Start here.
-//! - `fragments` sends the keys that are too large for a page. `keyspace::staging` receives them.
+//! - `fragments` sends the keys that are too large for a page. `layout::staging` receives them.
 //! - `conflicts` finds cache entries that were written concurrently, and has them evicted.
 
 pub(super) mod conflicts;

@@ -31,14 +31,14 @@ const ROOM_WAIT: Duration = Duration::from_secs(3);
 /// otherwise all wait for each other.
 #[derive(Debug)]
 pub(crate) struct Overdraft {
-    key_lock: Mutex<()>,
+    turn: Mutex<()>,
     weight_max: usize,
 }
 
 impl Overdraft {
     pub(crate) fn new(weight_max: usize) -> Self {
         Self {
-            key_lock: Mutex::new(()),
+            turn: Mutex::new(()),
             weight_max,
         }
     }
@@ -110,9 +110,7 @@ impl<'a> Input<'a> {
     /// Waits for permission to exceed the budget (the [`Overdraft`]), and refuses the last request
     /// if that takes too long.
     pub(crate) async fn await_room(&mut self) {
-        self.overdraft_turn = timeout(ROOM_WAIT, self.overdraft.key_lock.lock())
-            .await
-            .ok();
+        self.overdraft_turn = timeout(ROOM_WAIT, self.overdraft.turn.lock()).await.ok();
         self.reserve_parsed(self.ready_weight());
         if self.lacks_room {
             self.refuse_last();

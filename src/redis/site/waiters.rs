@@ -1,7 +1,7 @@
 //! Wakes blocked commands, such as BLPOP (protocol §30). All of it runs on the actors' thread.
 //!
 //! A command waits at its client's node. For each of its keys, that node's [`Blocked`] *lists*
-//! (registers) it in the [`WaiterLimits`] of one owner, which learns of every write from its own
+//! (registers) it in the [`WaiterTable`] of one owner, which learns of every write from its own
 //! store. No home keeps any state for the command, so the wait survives a change of the home.
 
 mod blocked;
@@ -16,7 +16,7 @@ use tokio::time::{MissedTickBehavior, interval};
 
 use self::blocked::Blocked;
 use self::outbox::Outbox;
-use self::room::WaiterLimits;
+use self::room::WaiterTable;
 use super::{TICK, site_of};
 use crate::core::id::{Address, Key};
 use crate::core::sharding::placement::key_hash;
@@ -43,7 +43,7 @@ pub(super) async fn serve(
         return;
     };
     let outbox = Outbox::new(executor.clone(), own);
-    let mut room = WaiterLimits::new(&executor, &outbox);
+    let mut room = WaiterTable::new(&executor, &outbox);
     let mut blocked = Blocked::new(&executor, &outbox);
     let mut ticks = interval(TICK);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -73,7 +73,7 @@ fn receive(
     executor: &Executor,
     node: Address,
     message: WaiterMessage,
-    room: &mut WaiterLimits,
+    room: &mut WaiterTable,
     blocked: &Blocked,
 ) {
     // A release before 0.7.0 lists each key by itself.

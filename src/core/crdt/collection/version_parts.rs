@@ -48,7 +48,7 @@ impl TextRange {
 #[derive(Debug)]
 pub(crate) struct PartRanges {
     /// In the order of the labels. If a label repeats, only its last occurrence is listed.
-    spans: Box<[TextRange]>,
+    ranges: Box<[TextRange]>,
     has_scores: bool,
 }
 
@@ -60,23 +60,23 @@ impl PartRanges {
         let mut parts = Vec::new();
         while let Some(label) = tokens.next() {
             let content = text.starts_with('{').then(|| tokens.next()).flatten();
-            let span = TextRange {
+            let range = TextRange {
                 label,
                 content: content.unwrap_or_default(),
             };
-            parts.push((span.part_in(text.as_bytes()), span));
+            parts.push((range.part_in(text.as_bytes()), range));
         }
         parts.reverse();
         parts.sort_by(|one, other| one.0.label.cmp(&other.0.label));
         parts.dedup_by(|earlier, later| earlier.0.label == later.0.label);
         Self {
             has_scores: parts.iter().any(|(part, _)| part.score().is_some()),
-            spans: parts.into_iter().map(|(_, span)| span).collect(),
+            ranges: parts.into_iter().map(|(_, range)| range).collect(),
         }
     }
 
     pub(crate) fn weight(&self) -> usize {
-        size_of_val(&*self.spans)
+        size_of_val(&*self.ranges)
     }
 }
 
@@ -96,7 +96,7 @@ impl VersionParts {
     }
 
     pub(crate) fn len(&self) -> usize {
-        self.places.spans.len()
+        self.places.ranges.len()
     }
 
     pub(crate) fn has_scores(&self) -> bool {
@@ -104,7 +104,7 @@ impl VersionParts {
     }
 
     pub(crate) fn nth(&self, index: usize) -> Option<PartRef<'_>> {
-        Some(self.places.spans.get(index)?.part_in(self.value.as_ref()))
+        Some(self.places.ranges.get(index)?.part_in(self.value.as_ref()))
     }
 
     pub(crate) fn get(&self, label: &str) -> Option<PartRef<'_>> {
@@ -122,7 +122,7 @@ impl VersionParts {
     fn count_upto(&self, label: &str) -> usize {
         let text = self.value.as_ref();
         self.places
-            .spans
+            .ranges
             .partition_point(|it| *it.part_in(text).label <= *label)
     }
 }

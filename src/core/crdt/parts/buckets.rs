@@ -138,8 +138,8 @@ impl ExpiryBucket {
 
 /// True if cells with this deadline have expired with the version. Without the version's value,
 /// they would show only a fragment of the key.
-fn ends_with(term: ValueLifetime, deadline: Timestamp) -> bool {
-    !term.has_value && deadline == term.deadline || deadline == Timestamp::ZERO
+fn ends_with(lifetime: ValueLifetime, deadline: Timestamp) -> bool {
+    !lifetime.has_value && deadline == lifetime.deadline || deadline == Timestamp::ZERO
 }
 
 /// Returns the latest write or deadline of the buckets, or zero if there are none.
@@ -205,14 +205,14 @@ pub(crate) struct ExpiryBuckets(Sequence<ExpiryBucket, BucketSummary>);
 
 /// Changes.
 impl ExpiryBuckets {
-    pub(crate) fn add(&mut self, key: BucketKey, cell: &StoredCell, term: ValueLifetime) {
+    pub(crate) fn add(&mut self, key: BucketKey, cell: &StoredCell, lifetime: ValueLifetime) {
         let found = self.search(key);
         let at = found.unwrap_or_else(|at| {
             let bucket = ExpiryBucket {
                 key,
                 sums: Sums::default(),
                 latest: Timestamp::ZERO,
-                is_expired: ends_with(term, key.deadline),
+                is_expired: ends_with(lifetime, key.deadline),
                 due_at: Timestamp::MAX,
                 scores: None,
             };
@@ -238,7 +238,7 @@ impl ExpiryBuckets {
     pub(super) fn subtract(&mut self, key: BucketKey, cell: &StoredCell) {
         let at = self
             .search(key)
-            .expect("every cell with a value has its group");
+            .expect("every cell with a value has its bucket");
         if self.0[at].sums.count == 1 {
             self.0.remove(at, &());
             return self.review(key.incarnation);
@@ -291,7 +291,7 @@ impl ExpiryBuckets {
                 self.0.update(at, |bucket| {
                     visible_from = visible_from.min(bucket.live_until()).min(deadline);
                     bucket.key.deadline = deadline;
-                    bucket.is_expired = ends_with(incarnations.term(), deadline);
+                    bucket.is_expired = ends_with(incarnations.lifetime(), deadline);
                 });
             }
         }
@@ -380,7 +380,7 @@ impl ExpiryBuckets {
         let wanted = ends.clone();
         let buckets = self
             .0
-            .search(move |it| it.ends.share_in(&wanted) != Portion::Nothing);
+            .search(move |it| it.ends.portion_in(&wanted) != Portion::Nothing);
         buckets.filter(move |it| !it.is_expired && ends.contains(&it.key.deadline))
     }
 
@@ -438,19 +438,21 @@ impl ExpiryBuckets {
 
     /// Sums the hashes of the buckets that [end](Self::ending_in) at these times.
     pub(crate) fn hash_of(&self, ends: &RangeInclusive<Timestamp>) -> u64 {
-        self.0.sum_where(|it| it.ends.share_in(ends)).hash
+        self.0.sum_where(|it| it.ends.portion_in(ends)).hash
     }
 
     /// Returns the latest deadline of a bucket that has no value at `now`, or zero.
     pub(crate) fn expired_upto(&self, now: Timestamp) -> Timestamp {
-        let hidden = self.0.sum_where(|it| it.ends.share_where(|end| end <= now));
+        let hidden = self
+            .0
+            .sum_where(|it| it.ends.portion_where(|end| end <= now));
         hidden.ends.last.max(self.total().passed.last)
     }
 
     /// Returns the sums of the ended incarnations whose beginning satisfies `includes`.
     pub(crate) fn ended(&self, includes: impl Fn(Timestamp) -> bool) -> EndedIncarnations {
         self.0
-            .sum_where(|it| it.ended.began.share_where(&includes))
+            .sum_where(|it| it.ended.began.portion_where(&includes))
             .ended
     }
 
@@ -462,7 +464,7 @@ impl ExpiryBuckets {
         includes: impl Fn(Timestamp) -> bool + Copy,
     ) -> impl Iterator<Item = (Timestamp, Incarnation)> {
         let buckets = self.0.search(move |it| {
-            it.ended.due.first <= upto && it.ended.began.share_where(includes) != Portion::Nothing
+            it.ended.due.first <= upto && it.ended.began.portion_where(includes) != Portion::Nothing
         });
         let mut previous = None;
         buckets

@@ -147,7 +147,9 @@ impl<'a> LiveParts<'a> {
 
     /// Returns the next time at which the version or a cell expires.
     pub(in crate::core::crdt) fn next_end(self) -> Option<Timestamp> {
-        let version = self.version().map(|_| self.incarnations.term().deadline);
+        let version = self
+            .version()
+            .map(|_| self.incarnations.lifetime().deadline);
         self.buckets()
             .map(ExpiryBucket::live_until)
             .chain(version)

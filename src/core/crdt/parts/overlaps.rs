@@ -24,7 +24,7 @@ pub(crate) enum OverlapState {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Holder {
     Version,
-    Group(BucketKey),
+    Bucket(BucketKey),
 }
 
 /// For each combination of two or more holders, the number of fields that exactly those have.
@@ -52,7 +52,7 @@ impl Overlaps {
     /// buckets themselves.
     pub(super) fn retime(&mut self, incarnations: &Incarnations) {
         for holder in self.0.iter_mut().flat_map(|(holders, _)| holders) {
-            if let Holder::Group(key) = holder {
+            if let Holder::Bucket(key) = holder {
                 key.deadline = key.deadline_under(incarnations);
             }
         }

@@ -41,7 +41,7 @@ impl TimeBounds {
     }
 
     /// Returns whether none, all or an unknown portion of the times lie in `range`.
-    pub(crate) fn share_in(self, range: &RangeInclusive<Timestamp>) -> Portion {
+    pub(crate) fn portion_in(self, range: &RangeInclusive<Timestamp>) -> Portion {
         if self.is_empty() || self.last < *range.start() || self.first > *range.end() {
             Portion::Nothing
         } else if range.contains(&self.first) && range.contains(&self.last) {
@@ -53,7 +53,7 @@ impl TimeBounds {
 
     /// Returns whether none, all or an unknown portion of the times meet a condition, which must
     /// change at most once as the time grows.
-    pub(crate) fn share_where(self, condition: impl Fn(Timestamp) -> bool) -> Portion {
+    pub(crate) fn portion_where(self, condition: impl Fn(Timestamp) -> bool) -> Portion {
         match (condition(self.first), condition(self.last)) {
             _ if self.is_empty() => Portion::Nothing,
             (false, false) => Portion::Nothing,

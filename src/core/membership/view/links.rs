@@ -53,7 +53,7 @@ impl Membership {
     pub fn set_report(&mut self, address: Address, report: Arc<LivenessReport>) {
         if !self.left && address != self.own_address {
             self.peers.entry(address).or_default().set_report(report);
-            self.hearsay_outdated = true;
+            self.indirect_evidence_outdated = true;
         }
     }
 
@@ -112,7 +112,7 @@ impl Membership {
     }
 
     /// Applies the reports of the heard peers to the peers that this node does not hear.
-    pub(super) fn evaluate_hearsay(&mut self) {
+    pub(super) fn evaluate_indirect_evidence(&mut self) {
         let valid = self.known_peers().filter_map(|(_, it)| it.valid_report());
         let reports: Vec<Arc<LivenessReport>> = valid.collect();
         for (address, peer) in &mut self.peers {
@@ -120,7 +120,7 @@ impl Membership {
                 let member = Member::new(*address);
                 let is_heard = reports.iter().any(|it| it.heard.contains(&member));
                 let is_down = || reports.iter().any(|it| it.down.contains(&member));
-                peer.set_hearsay(is_heard, is_down);
+                peer.set_indirect_evidence(is_heard, is_down);
             }
         }
     }

@@ -75,7 +75,7 @@ pub(super) struct PeerRecord {
     /// The generation and the membership state of the last accepted heartbeat; `None` if there was
     /// none since the peer last went down.
     merged: Option<(Generation, Arc<ClusterState>)>,
-    hearsay: IndirectEvidence,
+    indirect_evidence: IndirectEvidence,
     liveness: Liveness,
     /// When the peer's current downtime began. `None` while the peer is up, and before the first
     /// call of [`PeerRecord::update`].
@@ -109,8 +109,8 @@ impl PeerRecord {
         if generation > self.generation {
             self.generation = generation;
             self.down_since = None;
-            if self.hearsay == IndirectEvidence::Outdated {
-                self.hearsay = IndirectEvidence::Unheard;
+            if self.indirect_evidence == IndirectEvidence::Outdated {
+                self.indirect_evidence = IndirectEvidence::Unheard;
             }
         }
     }
@@ -161,9 +161,9 @@ impl PeerRecord {
             self.report = None;
         }
         if contact.is_heard() {
-            self.hearsay = IndirectEvidence::Unheard;
+            self.indirect_evidence = IndirectEvidence::Unheard;
         } else if contact == Contact::Left && before != Contact::Left && !self.is_stranger() {
-            self.hearsay = IndirectEvidence::Outdated;
+            self.indirect_evidence = IndirectEvidence::Outdated;
             self.go_down();
         }
     }
@@ -185,8 +185,8 @@ impl PeerRecord {
     ///
     /// A report that the peer is down ends only the grace period of the start-up. It does not end
     /// that of an added address, which an operator adds in spite of such reports.
-    pub(super) fn set_hearsay(&mut self, is_heard: bool, is_down: impl FnOnce() -> bool) {
-        self.hearsay = match self.hearsay {
+    pub(super) fn set_indirect_evidence(&mut self, is_heard: bool, is_down: impl FnOnce() -> bool) {
+        self.indirect_evidence = match self.indirect_evidence {
             IndirectEvidence::Outdated => IndirectEvidence::Outdated,
             _ if is_heard => IndirectEvidence::Heard,
             _ => IndirectEvidence::Unheard,
@@ -221,7 +221,7 @@ impl PeerRecord {
 
     /// Applies the evidence: the peer is up while there is any, and suspected once it has ended.
     pub(super) fn update(&mut self, now: Millis, suspicion_ms: u64) {
-        if self.contact().is_heard() || self.hearsay == IndirectEvidence::Heard {
+        if self.contact().is_heard() || self.indirect_evidence == IndirectEvidence::Heard {
             self.liveness = Liveness::Up;
         } else if self.liveness == Liveness::Up {
             let until = now + suspicion_ms;
@@ -243,7 +243,7 @@ impl PeerRecord {
     /// Takes the peer down if its deadline has passed and no report lists it as heard.
     pub(super) fn expire(&mut self, now: Millis) {
         if self.deadline().is_some_and(|until| until <= now)
-            && self.hearsay != IndirectEvidence::Heard
+            && self.indirect_evidence != IndirectEvidence::Heard
         {
             self.go_down();
         }

@@ -55,7 +55,7 @@ struct PeerProgress {
     /// When the peer was last able to supply writes; `None` if it never was.
     heard_at: Option<Millis>,
     /// `None` until the peer's current generation has acknowledged this node's.
-    goal: Option<CatchUpTarget>,
+    target: Option<CatchUpTarget>,
     is_caught_up: bool,
 }
 
@@ -167,16 +167,16 @@ impl PeerProgress {
             return;
         };
         // A peer that has restarted may have lost the writes that it reported.
-        (self.goal).take_if(|goal| goal.generation != reports.latest.from.generation);
-        let goal = self
-            .goal
+        (self.target).take_if(|target| target.generation != reports.latest.from.generation);
+        let target = self
+            .target
             .get_or_insert_with(|| CatchUpTarget::new(reports, now));
-        goal.choose_report(replica, reports, now);
-        let is_usable = contact == Contact::Steady || goal.is_overdue(now);
-        if is_usable && goal.is_reached(replica) && goal.renew(now) {
-            goal.choose_report(replica, reports, now);
+        target.choose_report(replica, reports, now);
+        let is_usable = contact == Contact::Steady || target.is_overdue(now);
+        if is_usable && target.is_reached(replica) && target.renew(now) {
+            target.choose_report(replica, reports, now);
         }
-        self.is_caught_up = is_usable && goal.is_reached(replica);
+        self.is_caught_up = is_usable && target.is_reached(replica);
     }
 }
 

@@ -25,7 +25,7 @@ use crate::core::sharding::slots::SlotSet;
 /// A loss is reported for three days, which outlasts a weekend.
 const REPORT_MS: Millis = 3 * 86_400_000;
 /// Beyond this number of final reports, the oldest is dropped.
-const LEGACIES_MAX: usize = 256;
+const FINAL_REPORTS_MAX: usize = 256;
 
 /// The writes that an ended generation of a peer last reported, and that may be lost.
 #[derive(Debug)]
@@ -60,7 +60,7 @@ pub struct ShardLoss {
 /// Tracks the final reports of ended generations, and which of their writes are lost.
 #[derive(Debug, Default)]
 pub(crate) struct DataLosses {
-    legacies: VecDeque<FinalReport>,
+    final_reports: VecDeque<FinalReport>,
     /// The final reports whose writes were lost at the last review, in the form for checkpoints.
     lost: Arc<[LostWriteReport]>,
 }
@@ -77,8 +77,11 @@ impl DataLosses {
                 is_restored: true,
             }),
         };
-        let legacies = lost.iter().map(restore).collect();
-        Self { legacies, lost }
+        let final_reports = lost.iter().map(restore).collect();
+        Self {
+            final_reports,
+            lost,
+        }
     }
 
     pub(crate) fn lost(&self) -> &Arc<[LostWriteReport]> {
@@ -88,7 +91,7 @@ impl DataLosses {
     /// Stops reporting the known losses. A final report that is still undecided may cause a new
     /// one.
     pub(crate) fn dismiss(&mut self) {
-        self.legacies.retain(|it| it.lost_at.is_none());
+        self.final_reports.retain(|it| it.lost_at.is_none());
         self.lost = Arc::default();
     }
 
@@ -98,10 +101,10 @@ impl DataLosses {
         let ended = reports.filter(|it| next.has_ended(it.latest.from));
         let states = ended.flat_map(|it| &it.latest.report.range_states);
         for state in states.filter(|it| !it.coverage.clock.is_empty()) {
-            if self.legacies.len() == LEGACIES_MAX {
-                self.legacies.pop_front();
+            if self.final_reports.len() == FINAL_REPORTS_MAX {
+                self.final_reports.pop_front();
             }
-            self.legacies.push_back(FinalReport {
+            self.final_reports.push_back(FinalReport {
                 slots: state.slots.clone(),
                 clock: state.coverage.clock.clone(),
                 lost_at: None,
@@ -124,10 +127,10 @@ impl DataLosses {
             reported.chain(own.iter())
         };
         let knows_all = || peers.have_all_reported() && peers.cluster().away_members().count() == 0;
-        self.legacies.retain_mut(|legacy| {
-            states().for_each(|state| legacy.find_in(state));
-            if knows_all() && states().any(|state| legacy.is_given_up_by(state)) {
-                legacy.lost_at.get_or_insert(Discovery {
+        self.final_reports.retain_mut(|final_report| {
+            states().for_each(|state| final_report.find_in(state));
+            if knows_all() && states().any(|state| final_report.is_given_up_by(state)) {
+                final_report.lost_at.get_or_insert(Discovery {
                     wall_ms,
                     known_since: now,
                     is_restored: false,
@@ -137,10 +140,10 @@ impl DataLosses {
             // reporting of a loss.
             let is_over =
                 |at: Discovery| at.report(now, wall_ms).is_none() && peers.have_all_reported();
-            !legacy.slots.is_empty() && !legacy.lost_at.is_some_and(is_over)
+            !final_report.slots.is_empty() && !final_report.lost_at.is_some_and(is_over)
         });
         let lost: Vec<_> = self
-            .legacies
+            .final_reports
             .iter()
             .filter_map(FinalReport::lost_writes)
             .collect();
@@ -160,9 +163,9 @@ impl DataLosses {
     ) -> BTreeMap<ShardId, ShardLoss> {
         let latest = |shard| {
             let range = ShardRange::new(shard, map.shard_count())?;
-            let legacies = self.legacies.iter();
+            let final_reports = self.final_reports.iter();
             let own =
-                legacies.filter(|it| it.lost_at.is_some() && it.slots.intersects_range(range));
+                final_reports.filter(|it| it.lost_at.is_some() && it.slots.intersects_range(range));
             let losses = own.filter_map(|it| it.lost_at?.report(now, wall_ms));
             Some((shard, losses.min_by_key(|it| it.age_ms)?))
         };

@@ -15,7 +15,7 @@ use crate::core::crdt::CellQuery;
 use crate::core::id::Key;
 use crate::core::id::writer::WriteId;
 use crate::core::store::Store;
-use crate::core::store::keyspace::staging::Fragment;
+use crate::core::store::layout::staging::Fragment;
 use crate::core::write::cell::CellName;
 
 /// Beyond this number of open pages, the least recently read one ends, and its repair starts again.

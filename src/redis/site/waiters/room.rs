@@ -36,7 +36,7 @@ type Read = (Key, Result<Option<Supply>, ServiceError>);
 
 /// The commands that wait for this owner's keys. It does the I/O for a [`BlockedClients`], which
 /// decides what to read and whom to wake.
-pub(super) struct WaiterLimits<'a> {
+pub(super) struct WaiterTable<'a> {
     executor: &'a Executor,
     outbox: &'a Outbox,
     waiting: BlockedClients,
@@ -48,7 +48,7 @@ pub(super) struct WaiterLimits<'a> {
     opened_at: Instant,
 }
 
-impl<'a> WaiterLimits<'a> {
+impl<'a> WaiterTable<'a> {
     pub(super) fn new(executor: &'a Executor, outbox: &'a Outbox) -> Self {
         Self {
             executor,

@@ -10,11 +10,11 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::contents::Contents;
 use crate::core::clock::range_state::RangeState;
 use crate::core::crdt::{KeyCells, ListedCells};
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
-use crate::core::store::layout::contents::Contents;
 use crate::core::write::cell::{CellChange, CellName};
 use crate::core::write::{Content, Write};
 
@@ -79,9 +79,9 @@ pub(crate) struct StagedKey {
     /// all cells of these two kinds.
     has_incarnations: bool,
     /// True if a fragment has brought a cell.
-    pub(super) has_additions: bool,
+    pub(crate) has_additions: bool,
     /// True if the copy may lack a cell that the key has.
-    pub(super) has_removals: bool,
+    pub(crate) has_removals: bool,
 }
 
 impl StagedKey {
@@ -164,7 +164,7 @@ impl StagedKey {
 pub(crate) struct Staging(Vec<StagedKey>);
 
 impl Staging {
-    pub(super) fn perform(&mut self, step: StagingStep, contents: &Contents) {
+    pub(crate) fn perform(&mut self, step: StagingStep, contents: &Contents) {
         match step {
             StagingStep::Begin {
                 number,
@@ -212,7 +212,7 @@ impl Staging {
     }
 
     /// Removes a cell that the store is about to remove, unless a fragment has replaced it.
-    pub(super) fn follow_removal(&mut self, key: &Key, name: &CellName, contents: &Contents) {
+    pub(crate) fn follow_removal(&mut self, key: &Key, name: &CellName, contents: &Contents) {
         for staged in self.0.iter_mut().filter(|it| it.key == *key) {
             let first_id = |cells: &KeyCells| cells.get(name).map(|it| it.first_id());
             if first_id(&staged.cells) == first_id(&contents.cells_or_none(key)) {
