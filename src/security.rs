@@ -69,7 +69,8 @@ impl Security {
                 let sources = [FileSource::new("--cluster-secret-file", path)];
                 reloader.follow(sources, move |[file]| SecretList::parse(file, !has_tokens))?
             }
-            // A single node needs no secret for its tokens. With an unknown one, it has no peers.
+            // Tokens require authenticated peers. Without a secret file, the node makes up a secret
+            // that no other node has, so it runs alone.
             None if has_tokens => Reloaded::fixed(SecretList::unshared()),
             None => Reloaded::fixed(SecretList::plain()),
         };

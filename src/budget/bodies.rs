@@ -43,7 +43,7 @@ impl BodyBudget {
     }
 }
 
-/// One request's share of a [`BodyBudget`]. Dropping it releases the bytes.
+/// The bytes that one request has reserved in a [`BodyBudget`]. Dropping it releases them.
 #[derive(Debug)]
 pub(crate) struct Reservation<'a> {
     budget: &'a BodyBudget,
@@ -72,7 +72,7 @@ impl Reservation<'_> {
         Ok(())
     }
 
-    /// Releases all but `bytes`.
+    /// Shrinks the reservation to `bytes`, if it is larger.
     pub(crate) fn shrink(&self, bytes: usize) {
         let present = self.bytes.get();
         if bytes < present {
@@ -88,7 +88,7 @@ impl Reservation<'_> {
         self.budget.limit
     }
 
-    /// Returns the most that the request could reserve further if it were the only one.
+    /// Returns how many more bytes this request could reserve if no other request held any.
     pub(crate) fn growth_max(&self) -> usize {
         self.budget.limit.saturating_sub(self.bytes.get())
     }

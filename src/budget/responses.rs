@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 /// The address and the length of a buffer, which identify it while a response refers to it.
 type BufferId = (usize, usize);
 
+/// The buffers and the total bytes that count against a [`ResponseBudget`].
 #[derive(Debug, Default)]
 struct Usage {
     /// The number of references to each buffer.
@@ -41,8 +42,9 @@ impl ResponseBudget {
         self.used() < self.limit - self.limit / 8
     }
 
-    /// Counts `buffers` until the result is dropped. Returns `None` if they exceed the limit beside
-    /// those of other responses. One response alone may have any size.
+    /// Counts `buffers` against the budget until the result is dropped. Returns `None` if they and
+    /// the buffers of other responses together exceed the limit. A response that is alone in the
+    /// budget may have any size.
     pub(crate) fn hold<'a>(&self, buffers: impl Iterator<Item = &'a [u8]>) -> Option<Hold> {
         let buffers: Vec<BufferId> = buffers.map(|it| (it.as_ptr().addr(), it.len())).collect();
         let mut usage = self.usage();
@@ -60,7 +62,7 @@ impl ResponseBudget {
         Some(Hold { budget, buffers }).filter(|_| fits)
     }
 
-    /// Returns an empty share for a buffer that changes its size.
+    /// Returns a [`Charge`] of 0 bytes, which counts a growing or shrinking buffer in this budget.
     pub(crate) fn charge(&self) -> Charge {
         let budget = self.clone();
         Charge { budget, bytes: 0 }
@@ -71,7 +73,7 @@ impl ResponseBudget {
     }
 }
 
-/// The share of a [`ResponseBudget`] for bytes that no other response refers to.
+/// The bytes that one unshared buffer counts against a [`ResponseBudget`], until this is dropped.
 #[derive(Debug)]
 pub(crate) struct Charge {
     budget: ResponseBudget,
@@ -79,8 +81,8 @@ pub(crate) struct Charge {
 }
 
 impl Charge {
-    /// Sets the share to `bytes`. Returns false if they exceed the limit beside other responses.
-    /// They count even then, so the caller must not let them grow further.
+    /// Sets the charge to `bytes`. Returns false if it and the other responses together exceed the
+    /// limit. The bytes are counted even then, so the caller must not let its buffer grow further.
     pub(crate) fn set(&mut self, bytes: usize) -> bool {
         if bytes == 0 && self.bytes == 0 {
             return true;
@@ -98,7 +100,8 @@ impl Drop for Charge {
     }
 }
 
-/// One response's share of a [`ResponseBudget`].
+/// A guard that counts the buffers of one response against a [`ResponseBudget`] until it is
+/// dropped.
 #[derive(Debug)]
 pub(crate) struct Hold {
     budget: ResponseBudget,

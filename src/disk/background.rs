@@ -1,29 +1,33 @@
-//! The thread that syncs the log while the writer goes on appending (ADR 55).
+//! The thread that syncs the log while the writer thread goes on appending (ADR 55).
 //!
 //! Invariants: jobs run in order, and none runs after one has failed. The writer makes no sync of
 //! its own while a job is left, because Linux reports a failure to only one of two syncs.
 //!
-//! A change of the segment takes several syncs. A request that meets one is deferred at the end of
-//! the next, so that its sender does not mistake them for a single slow sync.
+//! A rotation (the switch to a new log segment) takes several syncs. A sync request that arrives
+//! during a rotation is deferred: when the rotation's next sync ends, the sender is told to ask
+//! again. The sender thus does not mistake several syncs for a single slow one.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
 use std::{io, thread};
 
 use tokio::sync::oneshot;
 
-/// A piece of work with at most one sync.
+/// A task for the sync thread. It makes at most one fsync.
 pub(super) type Job = Box<dyn FnOnce() -> io::Result<()> + Send>;
 
-/// The latest change of the segment.
+/// The progress of the latest rotation, which is the switch to a new log segment.
 #[derive(Debug, Default)]
 struct Rotation {
     steps_left: usize,
-    /// The request that the end of the next step defers.
+    /// The signal of a sync request that arrived during the rotation. It is dropped when the next
+    /// step ends, which tells the requester to ask again.
     waiting: Option<oneshot::Sender<()>>,
-    /// True from a deferral until its request is repeated. No further change begins meanwhile.
+    /// True from the deferral of a sync request until the request is repeated. No further rotation
+    /// begins meanwhile.
     owes_sync: bool,
 }
 
+/// The handle of the thread that syncs the log in the background.
 #[derive(Debug)]
 pub(super) struct BackgroundSyncer {
     jobs: mpsc::Sender<Job>,
@@ -50,7 +54,8 @@ impl BackgroundSyncer {
         self.jobs.send(Box::new(job)).map_err(|_| earlier_failure())
     }
 
-    /// Sends `signal` after the success of `sync`, or drops it to defer the request.
+    /// Queues `sync`, and sends `signal` once it has succeeded. During a segment rotation, skips
+    /// `sync` and drops `signal` after the rotation's next step, so that the caller asks again.
     pub(super) fn submit_sync(&self, sync: Job, signal: oneshot::Sender<()>) -> io::Result<()> {
         let mut rotation = lock(&self.rotation);
         rotation.owes_sync = rotation.steps_left > 0;

@@ -157,13 +157,13 @@ impl LogError {
     }
 }
 
-/// The reason why a log can take no more records.
+/// The reason why the log can no longer be appended to.
 #[derive(Debug)]
 pub(super) enum WriteError {
     Io(io::Error),
-    /// The path of a file that a restart needs leads to no file.
+    /// A file that a restart needs no longer exists at this path.
     Removed(PathBuf),
-    /// The path of a file that a restart needs leads to other contents.
+    /// A file that a restart needs was replaced, truncated or overwritten.
     Changed(PathBuf),
 }
 

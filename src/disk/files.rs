@@ -26,7 +26,8 @@ pub(super) fn sync_ancestors(path: &Path) -> io::Result<()> {
     loop {
         path.push("..");
         let parent = match File::open(&path) {
-            // This user can read every directory that it has created.
+            // A directory that this user cannot read was not created by causet, so neither it nor
+            // its ancestors need a sync.
             Err(error) if error.kind() == ErrorKind::PermissionDenied => return Ok(()),
             parent => parent?,
         };

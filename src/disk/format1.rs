@@ -100,8 +100,8 @@ impl CheckpointV1 {
         let (cluster, losses) = self.cluster.zip(self.losses)?;
         let ranges = self.report.ranges.into_iter();
         let range_states: Vec<RangeState> = ranges.map(|it| it.migrate(&losses, store)).collect();
-        // Format 1 did not record collected tombstones, so any write up to the GC horizon may be
-        // one.
+        // Format 1 did not record which tombstones were collected, so assume that any write up to
+        // the GC horizon may have been a collected tombstone.
         for range_state in &range_states {
             let entries = range_state.coverage.clock.recent().iter();
             let horizon = range_state.gc_horizon.highest();

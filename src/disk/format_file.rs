@@ -11,9 +11,10 @@ use super::log_end::{self, LogEnd};
 use super::segment::segment_numbers;
 use crate::core::wire::Level;
 
-/// The format of a directory at the lowest level. Each further level has the next format.
+/// The format number of a directory at the lowest level (the set of write kinds in use). Each
+/// higher level adds one to the number.
 const PLAIN_FORMAT: u32 = 2;
-/// The format whose log may hold shares. This version reads all earlier ones too.
+/// The newest format number, that of [`Level::Shares`]. This version reads all earlier formats too.
 const FORMAT: u32 = 6;
 pub(super) const FILE_NAME: &str = "causet-format";
 /// File systems, storage appliances and desktops put these entries on a new volume. They, and all
@@ -101,7 +102,7 @@ impl FormatFile {
         updated.written(path)
     }
 
-    /// Returns the level of the node that the directory belongs to.
+    /// Returns the level (the set of write kinds in use) that the format number stands for.
     pub(super) fn level(&self) -> Level {
         Level::from_number((self.format + 1 - PLAIN_FORMAT).into()).unwrap_or_default()
     }
@@ -133,7 +134,7 @@ impl FormatFile {
             .open(&temporary);
         created.and_then(|mut file| {
             if let Ok(replaced) = fs::metadata(&target) {
-                // Some file systems have no modes to set.
+                // A failure is ignored, because some file systems do not support permissions.
                 let _ = file.set_permissions(replaced.permissions());
             }
             writeln!(file, "{format}\n{}", self.id)?;
@@ -147,8 +148,9 @@ impl FormatFile {
     }
 }
 
-/// Prepares an empty directory for its `causet-format` file. The file is then never found without a
-/// [`LogEnd`], which tells a log that was not created yet from one that was deleted.
+/// Prepares an empty directory before its `causet-format` file is written. The [`LogEnd`] file is
+/// created first, because recovery needs it to tell a log that was not created yet from a log that
+/// was deleted.
 fn prepare(path: &Path) -> io::Result<()> {
     files::sync_ancestors(path)?;
     LogEnd::default().write(&LogEnd::open(path)?)?;
@@ -173,13 +175,15 @@ fn check_empty(path: &Path) -> Result<(), DiskError> {
     }
 }
 
-/// True for the entries of a new volume, and for those of an interrupted initialization.
+/// True if an entry of this name does not keep a directory from counting as empty: it is normal on
+/// a new volume, or an interrupted initialization has left it behind.
 fn counts_as_empty(name: &str) -> bool {
     let is_ours = name.starts_with(FILE_NAME) || name == log_end::FILE_NAME;
     is_ours || is_volume_entry(name)
 }
 
-/// True if a new volume may hold an entry of this name, which is then no sign of a user's data.
+/// True if a freshly created volume may hold an entry of this name, such as `lost+found`. Such an
+/// entry is not user data.
 pub fn is_volume_entry(name: &str) -> bool {
     name.starts_with('.') || VOLUME_ENTRIES.contains(&name)
 }

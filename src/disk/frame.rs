@@ -17,7 +17,7 @@ pub(super) const HEADER_BYTES: usize = 24;
 /// Encodes a record with its header, reusing the allocation of `buffer`.
 pub(super) fn encode(record: &Record, synced: u64, mut buffer: Vec<u8>) -> io::Result<Vec<u8>> {
     buffer.clear();
-    // Growing the buffer after the changes would copy them once more.
+    // Reserve the whole size now. Growing the buffer later would copy the encoded changes again.
     buffer.reserve(record.change_bytes() + record.change_bytes() / 8);
     buffer.extend(MAGIC);
     buffer.extend([0; HEADER_BYTES - MAGIC.len()]);

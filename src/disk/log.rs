@@ -42,7 +42,7 @@ const SEGMENTS_PER_RUN_MAX: usize = 8;
 /// space if it syncs, if its record is large, or if this time has passed since the last such check.
 const CHECK_EVERY: Duration = Duration::from_millis(10);
 const LARGE_RECORD_BYTES: u64 = 64 << 10;
-/// The buffer of a larger record is freed.
+/// The encoding buffer is kept for the next record only up to this size, in bytes.
 const REUSED_BUFFER_MAX: usize = 4 << 20;
 
 /// A write-ahead log that is open for appending.
@@ -53,7 +53,8 @@ pub(super) struct Log {
     directory_file: Arc<File>,
     /// The `log-end` file; `None` while the disk has no room to create it.
     end_file: Option<Arc<File>>,
-    /// `None` until the first sync in the background. From then on, it also changes the segments.
+    /// The thread that syncs the log, or `None` until the first background sync is requested. Once
+    /// it exists, it also does the syncs for the switch to a new segment.
     pub(super) syncer: Option<BackgroundSyncer>,
     /// The segments before the current one, oldest first.
     finished: Vec<Segment>,
@@ -69,8 +70,8 @@ pub(super) struct Log {
 }
 
 impl Log {
-    /// Continues a log after its scan. Makes its last records durable, because this run builds on
-    /// them, and cuts off any incomplete ones.
+    /// Opens a scanned log for appending. Syncs its last records, because this run builds on them,
+    /// and cuts off any incomplete record.
     pub(super) fn resume(scanned: ScannedLog) -> io::Result<Self> {
         let directory = scanned.directory;
         let mut finished = scanned.segments;
@@ -118,7 +119,8 @@ impl Log {
         self.rewritten_in.iter().min().copied().unwrap_or(0)
     }
 
-    /// Returns the number of finished segments that no slot needs.
+    /// Returns how many of the oldest segments can be deleted, because later segments hold a
+    /// complete copy of every slot.
     fn obsolete_count(&self) -> usize {
         let oldest = self.oldest_needed();
         self.finished.partition_point(|it| it.number < oldest)
@@ -156,8 +158,8 @@ impl Log {
         LogUsage { segments, room }
     }
 
-    /// Appends a record, and uses the reserve if the disk is full. The record is not safe until it
-    /// has been [committed](Self::commit).
+    /// Appends a record. If the disk is full, frees preallocated reserve space to make it fit. The
+    /// record is not safe until it has been [committed](Self::commit).
     ///
     /// After an error for lack of space, the log is unchanged and the call may be repeated.
     pub(super) fn append(&mut self, record: &Record) -> io::Result<()> {
@@ -180,8 +182,8 @@ impl Log {
         Ok(())
     }
 
-    /// Runs a step that creates a small file. If the disk is full, the step gets the reserve's
-    /// blocks and its inode.
+    /// Runs a step that creates a small file. If the disk is full, deletes the preallocated reserve
+    /// file to free its blocks and its inode, and runs the step again.
     pub(super) fn with_reserve(
         &mut self,
         mut step: impl FnMut() -> io::Result<()>,
@@ -206,7 +208,8 @@ impl Log {
         let is_due = self.checked_at.elapsed() >= CHECK_EVERY;
         let checks_all = sync || is_large || is_due || bytes >= target;
         if let Err(error) = self.check_files(checks_all) {
-            // A later start must notice if the segment has lost committed records.
+            // Record the end of the log before failing, so that the next start notices if the
+            // segment has lost committed records.
             let _ = self.sync().and_then(|()| self.record_end());
             return Err(error);
         }
@@ -225,7 +228,8 @@ impl Log {
         self.current.prepare_sync()()
     }
 
-    /// Has the syncer [sync](BackgroundSyncer::submit_sync) the committed records.
+    /// Syncs the committed records, on the [sync thread](BackgroundSyncer::submit_sync) if there is
+    /// one. Sends `signal` after a successful sync.
     pub(super) fn sync_in_background(&self, signal: oneshot::Sender<()>) -> io::Result<()> {
         let sync = self.current.prepare_sync();
         match &self.syncer {
@@ -251,7 +255,8 @@ impl Log {
         Ok(())
     }
 
-    /// Records how far the committed records reach. They must have been synced.
+    /// Writes the end position of the committed records to the `log-end` file. The caller must have
+    /// synced these records.
     pub(super) fn record_end(&self) -> io::Result<()> {
         write_end(self.end(), self.end_file.as_deref())
     }
@@ -277,7 +282,8 @@ impl Log {
     /// Starts a new segment and deletes the segments that are no longer needed. If no file can be
     /// created at present, the log continues the current segment.
     fn rotate(&mut self) -> io::Result<()> {
-        // A disk that is short of room needs the obsolete segments gone before the next record.
+        // When disk space is short, rotate on this thread, so that the obsolete segments are
+        // deleted before the next record is written.
         if !self.space.is_short() && self.rotate_in_background()? {
             return Ok(());
         }
@@ -288,7 +294,8 @@ impl Log {
         run_all(self.switch_to(next)?)
     }
 
-    /// Returns false if the writer must change the segment itself.
+    /// Starts a new segment and leaves the syncs to the sync thread. Does nothing while an earlier
+    /// rotation is unfinished. Returns false if the caller must rotate on its own thread instead.
     fn rotate_in_background(&mut self) -> io::Result<bool> {
         if self
             .syncer
@@ -315,8 +322,8 @@ impl Log {
         Ok(true)
     }
 
-    /// Appends to `next` from now on. Returns the steps that publish it, and then delete the
-    /// obsolete segments.
+    /// Makes `next` the current segment. Returns the steps that make it durable, record it as the
+    /// end of the log, and then delete the obsolete segments.
     fn switch_to(&mut self, next: OpenSegment) -> io::Result<Vec<Job>> {
         let mut previous = std::mem::replace(&mut self.current, next);
         previous.segment.stamp(&previous.file.metadata()?);
@@ -340,11 +347,13 @@ impl Log {
                 Err(error) if is_temporary(&error) => error,
                 created => return created.map(Some),
             };
-            // Only the last file of the log may have an unsynced end.
+            // Remove the half-created file. The current segment stays in use, and only the last
+            // file of the log may have an unsynced end.
             if remove_if_exists(&next.path)? {
                 self.directory_file.sync_all()?;
             }
-            // If some blocks of the reserve do not help, its inode may.
+            // First free a few blocks of the reserve file. If that does not help, delete the whole
+            // file, which also frees an inode.
             let may_retry = is_out_of_space(&error)
                 && (!has_released && self.space.release_step() || self.space.release_all());
             if !may_retry {
@@ -381,7 +390,8 @@ fn run_all(steps: Vec<Job>) -> io::Result<()> {
 
 fn write_end(end: LogEnd, file: Option<&File>) -> io::Result<()> {
     match file.map(|file| end.write(file)) {
-        // The file then keeps an earlier position, which is still true.
+        // A full disk is no error here. The `log-end` file keeps an earlier position, which is
+        // still a valid lower bound.
         Some(Err(error)) if is_out_of_space(&error) => Ok(()),
         written => written.unwrap_or(Ok(())),
     }
@@ -395,7 +405,7 @@ fn require(path: &Path, is_intact: io::Result<bool>) -> Result<(), WriteError> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             Err(WriteError::Removed(path.to_owned()))
         }
-        // The next commit repeats the check.
+        // A temporary error is ignored, because the next commit repeats the check.
         Err(error) if is_temporary(&error) => Ok(()),
         Err(error) => Err(error.into()),
     }

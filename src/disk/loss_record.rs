@@ -1,4 +1,5 @@
-//! The stored form of the reports of losses, which format 5 adds to a checkpoint.
+//! The stored form of a node's reports of lost writes and dropped deletes. Format 5 adds these
+//! reports to a checkpoint.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,19 +10,22 @@ use crate::core::clock::Clock;
 use crate::core::clock::vector_clock::StableClock;
 use crate::core::replica::{DroppedTombstones, LossReports, LostWriteReport};
 
-/// The order of the fields is part of the stored format.
+/// The stored form of [`LossReports`]. The order of the fields is part of the stored format.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct LossRecord {
     dropped: DroppedTombstones,
-    /// `None` if unchanged since the previous checkpoint of the segment.
+    /// The reports of lost writes. `None` if unchanged since the previous checkpoint of the
+    /// segment.
     lost: Option<Vec<LostWriteReport>>,
-    /// The stable parts of the clocks in `lost`, as far as the node knows more than their IDs. It
-    /// needs them to see that the writes have returned.
+    /// The stable parts (the entries of ended writers) of the clocks in `lost`. A part is omitted
+    /// if the node knows only its ID. The node needs the entries to notice that lost writes are
+    /// back.
     stable_clocks: Vec<Arc<Clock>>,
 }
 
 impl LossRecord {
-    /// Builds the record that follows a checkpoint with the reports `previous` in its segment.
+    /// Builds the record for `reports`. `previous` holds the reports of the segment's previous
+    /// checkpoint; the list of lost writes is omitted if it has not changed since.
     pub(super) fn new(reports: &LossReports, previous: Option<&LossReports>) -> Self {
         let is_new = previous.is_none_or(|it| !Arc::ptr_eq(&it.lost, &reports.lost));
         let lost = is_new.then(|| reports.lost.to_vec());
@@ -39,7 +43,8 @@ impl LossRecord {
         self.stable_clocks.iter().map(|clock| clock.len()).sum()
     }
 
-    /// Returns the reports, given those of the previous checkpoint.
+    /// Decodes the loss reports. Takes an omitted list of lost writes from `previous`, the reports
+    /// of the previous checkpoint.
     pub(super) fn into_reports(self, previous: Option<LossReports>) -> LossReports {
         let mut reports = previous.unwrap_or_default();
         reports.dropped = self.dropped;

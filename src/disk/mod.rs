@@ -58,7 +58,8 @@ pub enum PersistOutcome {
     Persisted {
         /// The room that the disk has for further values.
         room: DiskRoom,
-        /// The log's segments, if they should be compacted without waiting for further writes.
+        /// The sizes of the log's segments, if the log should be compacted now, without waiting for
+        /// further writes.
         usage: Option<LogUsage>,
     },
     /// The batch could not be persisted, and no later one will be. The node must stop.
@@ -70,12 +71,13 @@ pub trait Disk: fmt::Debug {
     /// Submits a batch. The future resolves when the batch is persisted or has failed.
     fn persist(&self, batch: PersistBatch) -> LocalBoxFuture<'static, PersistOutcome>;
 
-    /// Syncs the batches so far, without holding up later ones. The result is false if that has
-    /// failed, or if the disk has made another sync instead, and the caller must ask again.
+    /// Syncs all batches submitted so far, without holding up later ones. The result is false if
+    /// the sync has failed, or was deferred because the disk was busy with another sync. The caller
+    /// must then ask again.
     fn sync(&self) -> LocalBoxFuture<'static, bool>;
 
-    /// True while the disk has no room for clients' values. The result is also current before the
-    /// first batch, and while a batch waits for room.
+    /// True while the disk has no room for clients' values. The result is up to date even before
+    /// the first batch is persisted, and while a batch is waiting for free space.
     fn is_full(&self) -> bool;
 
     /// Syncs all submitted batches before a clean shutdown. The future resolves when the sync has

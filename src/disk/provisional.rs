@@ -18,8 +18,9 @@ pub(super) fn path_after(previous: &Segment) -> PathBuf {
     previous.path.with_file_name(name)
 }
 
-/// Makes a provisional segment part of the log if the previous one is whole, as after a crash of
-/// the process. Otherwise its records follow some that a power failure has lost, and it goes.
+/// Resolves a segment that a crash has left under its provisional name. If the previous segment is
+/// complete, renames the file to make it part of the log. Otherwise deletes the file, because a
+/// power failure has lost records that come before it.
 pub(super) fn settle(directory: &Path) -> io::Result<()> {
     for entry in fs::read_dir(directory)? {
         let path = entry?.path();
@@ -51,7 +52,8 @@ fn parse(path: &Path) -> Option<(u64, u64)> {
     ))
 }
 
-/// Returns false unless the file has exactly the segment's length in intact records.
+/// Syncs the segment's file and returns true, if the file consists of exactly `segment.bytes` bytes
+/// of intact records. Otherwise returns false.
 fn sync_if_whole(segment: &Segment) -> io::Result<bool> {
     let contents = fs::read(&segment.path)?;
     let mut intact = 0;

@@ -38,7 +38,7 @@ pub(super) enum Record {
     },
     /// Changed keys, and the replica's state after these changes.
     Checkpoint(CheckpointRecord),
-    /// From format 5 on, the checkpoint of a node that has losses to report.
+    /// A checkpoint with the node's reports of lost writes and dropped deletes. Since format 5.
     CheckpointWithLosses(CheckpointRecord, LossRecord),
 }
 
@@ -173,7 +173,7 @@ pub(super) struct Recovery {
     pool: ReplayPool,
     /// The latest checkpoint so far, with its omitted parts filled in from earlier ones.
     last: Option<CheckpointRecord>,
-    /// The reports of that checkpoint.
+    /// The loss reports of the checkpoint in `last`.
     losses: Option<LossReports>,
     last_of_format1: Option<format1::CheckpointV1>,
 }
@@ -218,7 +218,8 @@ impl Recovery {
     }
 
     /// Finishes recovery. Returns the latest generation in the log, the last checkpoint if there is
-    /// one, and the rebuilt store. The checkpoint lacks the level, which the format number tells.
+    /// one, and the rebuilt store. The caller must set the checkpoint's `level` from the
+    /// directory's format number.
     ///
     /// # Errors
     /// Fails if the changes cannot be decoded. Also fails if the log lacks the membership state or
@@ -232,7 +233,8 @@ impl Recovery {
             (None, old) => old.and_then(|old| old.migrate(&mut store)),
         };
         let checkpoint = checkpoint.map(|checkpoint| ReplicaCheckpoint {
-            // Peers may know of a generation that ended before it wrote its first checkpoint.
+            // Use the latest generation in the log, not the checkpoint's. Peers may know of a run
+            // that ended before it wrote its first checkpoint.
             generation: self.generation,
             losses: self.losses,
             ..checkpoint

@@ -59,7 +59,8 @@ pub(super) fn scan(
                 mark_rewritten(&mut scanned.rewritten_in, complete, number);
                 superseded = superseded_stack.pop().unwrap_or_default();
             }
-            // Only the last segment's number counts: earlier ones may name deleted segments.
+            // Only the last `SegmentStart` counts, because earlier ones may name segments that have
+            // been deleted since.
             if let Record::SegmentStart { first } = record {
                 oldest_needed = Some(first);
             }
@@ -170,7 +171,8 @@ impl<'a> SegmentFiles<'a> {
         Ok(stack.collect())
     }
 
-    /// Checks that a segment may end after its first `read` bytes, which hold intact records.
+    /// Fails if synced data is missing from a segment whose intact records end at byte `read`. Only
+    /// the last segment may have an incomplete, unsynced end.
     fn check_length(&self, number: u64, contents: &[u8], read: usize) -> Result<(), LogError> {
         let path = segment_path(self.directory, number);
         let lacks_synced_data = if self.is_last(number) {

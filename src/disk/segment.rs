@@ -33,15 +33,15 @@ impl Segment {
         }
     }
 
-    /// Records that the file with this metadata is intact.
+    /// Remembers the inode and modification time in `metadata` as those of the intact file.
     pub(super) fn stamp(&mut self, metadata: &Metadata) {
         self.stamp = stamp_of(metadata);
     }
 
-    /// True if the path of this finished segment still leads to all of its records.
+    /// True if the file at this finished segment's path still holds all of its records.
     ///
-    /// A new stamp alone is no damage: backup tools touch files, and some network file systems
-    /// renumber inodes. The contents decide in that case.
+    /// A changed inode or modification time alone is no damage: backup tools touch files, and some
+    /// network file systems renumber inodes. In that case the records' hashes are checked.
     pub(super) fn is_intact(&mut self) -> io::Result<bool> {
         let metadata = fs::metadata(&self.path)?;
         if metadata.len() != self.bytes {
@@ -58,8 +58,8 @@ impl Segment {
         Ok(true)
     }
 
-    /// Writes `tail` over the last bytes of the segment's records, which equal it. Then cuts off
-    /// anything after it, and syncs the file.
+    /// Writes `tail`, a copy of the segment's last record bytes, to the same position again. Then
+    /// cuts off anything after it, and syncs the file.
     ///
     /// After a failed sync, Linux keeps the unwritten pages in its cache and marks them clean. A
     /// later process can read them and a later sync succeeds, but they never reach the disk unless
@@ -78,7 +78,8 @@ impl Segment {
 pub(super) struct OpenSegment {
     pub(super) segment: Segment,
     pub(super) file: Arc<File>,
-    /// The path that the file has until the previous segment is synced, if it has another.
+    /// The temporary path of the file until the previous segment is synced. `None` if the file has
+    /// its final path.
     provisional_path: Option<PathBuf>,
     /// The metadata of `file` when it was opened, which identifies the file.
     identity: Metadata,
@@ -115,7 +116,7 @@ impl OpenSegment {
         Self::create_at(Segment::new(directory, number), None, first)
     }
 
-    /// Like [`OpenSegment::create`], perhaps under a provisional path.
+    /// Like [`OpenSegment::create`], but creates the file at `provisional_path` if one is given.
     pub(super) fn create_at(
         segment: Segment,
         provisional_path: Option<PathBuf>,
@@ -135,7 +136,8 @@ impl OpenSegment {
             Ok(()) => self.segment.bytes += bytes.len() as u64,
             Err(error) if is_out_of_space(error) => {
                 let length = self.file.metadata()?.len().min(self.segment.bytes);
-                // The caller must not retry after a partial record, so this error has another kind.
+                // Cut off the partial record. If that fails, change the error's kind so that the
+                // caller does not take it for a full disk and retry.
                 self.file.set_len(length).map_err(io::Error::other)?;
             }
             Err(_) => {}
@@ -145,7 +147,8 @@ impl OpenSegment {
 
     /// True if the segment's path still leads to the open file, and that file has all records.
     pub(super) fn is_intact(&mut self) -> io::Result<bool> {
-        // In this order, a concurrent rename cannot hide the file.
+        // Check the provisional path before the final one. The sync thread may rename the file at
+        // any time, and the other order could miss it at both paths.
         let found = match self.provisional_path.as_ref().map(fs::metadata) {
             Some(Err(error)) if error.kind() == io::ErrorKind::NotFound => {
                 self.provisional_path = None;

@@ -19,14 +19,16 @@ use rustix::process::Resource;
 use super::files::is_out_of_space;
 use crate::core::replica::durability::persistence::DiskRoom;
 
-/// The size of the margin. On a small file system it is a quarter of the whole.
+/// The free space that clients' values may not use. On a small file system the margin is a quarter
+/// of the file system instead.
 const MARGIN_BYTES: u64 = 64 << 20;
-/// The size of the reserve for an empty log, which holds a few values of the largest default size.
-/// The reserve grows by a sixteenth of the log, because compaction must copy about that much before
-/// it can delete a segment. It never exceeds an eighth of the file system.
+/// The base size of the reserve, the preallocated file that is freed when the disk is full. It is
+/// enough for a few values of the default maximum size. A sixteenth of the log's size is added,
+/// because compaction must copy about that much before it can delete a segment. The reserve never
+/// exceeds an eighth of the file system.
 const RESERVE_BYTES: u64 = 24 << 20;
-/// The reserve grows and shrinks in steps of this size, so that another program that is filling the
-/// disk gets little of it.
+/// The reserve file grows and shrinks in steps of this size. The steps are small, so that another
+/// program that is filling the disk can take little of the freed space.
 const STEP_BYTES: u64 = 256 << 10;
 
 /// The sizes that a file system reports.
@@ -64,7 +66,8 @@ pub fn margin_bytes(directory: &Path) -> u64 {
 /// Extends a file of `length` bytes by one step of allocated blocks.
 fn allocate_step(mut file: &File, length: u64) -> io::Result<()> {
     if cfg!(target_vendor = "apple") {
-        // There, `fallocate` would add blocks for the whole new length to those that the file has.
+        // Write zeros, because on Apple systems `fallocate` would allocate the whole new length in
+        // addition to the blocks that the file already has.
         file.seek(SeekFrom::Start(length))?;
         io::copy(&mut io::repeat(0).take(STEP_BYTES), &mut file)?;
     } else {
@@ -73,7 +76,8 @@ fn allocate_step(mut file: &File, length: u64) -> io::Result<()> {
     Ok(())
 }
 
-/// The room on the file system of a data directory.
+/// Tracks the free space on a data directory's file system. Owns the reserve, a preallocated file
+/// that shrinks when the disk is full.
 #[derive(Debug)]
 pub(super) struct Space {
     directory: PathBuf,
@@ -88,7 +92,7 @@ pub(super) struct Space {
 }
 
 impl Space {
-    /// Returns a tracker that holds no reserve until it has [measured](Self::measure).
+    /// Returns a tracker without a reserve file. The first [`Self::measure`] creates that file.
     pub(super) fn new(directory: &Path) -> Self {
         Self {
             directory: directory.to_owned(),
@@ -103,7 +107,8 @@ impl Space {
     /// Measures the free space, and adjusts the reserve to a log of `log_bytes`.
     pub(super) fn measure(&mut self, log_bytes: u64) {
         self.sizes = Sizes::of(&self.directory);
-        // A file beyond the limit on file sizes would end the process with a signal.
+        // Keep the reserve within `RLIMIT_FSIZE`. A larger file would end the process with a
+        // signal.
         let file_max = rustix::process::getrlimit(Resource::Fsize).current;
         let target = (RESERVE_BYTES + log_bytes / 16).min(self.sizes.total / 8);
         self.target = target.min(file_max.unwrap_or(u64::MAX)) / STEP_BYTES * STEP_BYTES;
@@ -112,7 +117,8 @@ impl Space {
             self.sizes = Sizes::of(&self.directory);
         }
         self.lacks_inode = self.create_reserve().is_err_and(|it| is_out_of_space(&it));
-        // Other errors mean that the file system cannot allocate in advance. The margin remains.
+        // Any other error means that the file system cannot preallocate. The log then works without
+        // a reserve, and relies on its margin of free space.
         if self.grow_reserve().is_err_and(|it| is_out_of_space(&it)) {
             self.sizes.free = 0;
         }
@@ -132,7 +138,7 @@ impl Space {
         // The last free blocks stay free, because a sync may need some for metadata.
         while self.reserved < self.target && self.sizes.free > STEP_BYTES + self.margin() / 16 {
             allocate_step(file, self.reserved)
-                // A failed call may keep the blocks that it has found.
+                // A failed allocation may keep some blocks, so truncate the file to free them.
                 .inspect_err(|_| drop(file.set_len(self.reserved)))?;
             self.reserved += STEP_BYTES;
             self.sizes.free -= STEP_BYTES;
@@ -178,8 +184,8 @@ impl Space {
         available.saturating_sub(floor)
     }
 
-    /// Returns the room for new values. Peers' values may use most of the margin, because the
-    /// cluster has already accepted them.
+    /// Returns the bytes available for new values from clients and from peers. Peers' values may
+    /// also use most of the free-space margin, because the cluster has already accepted them.
     pub(super) fn room(&self) -> DiskRoom {
         let for_clients = self.above(self.target + self.margin());
         DiskRoom {
@@ -188,7 +194,7 @@ impl Space {
         }
     }
 
-    /// Returns the room for compaction, which leaves a part of the reserve to deletes.
+    /// Returns the bytes that compaction may write. An eighth of the reserve is kept for deletes.
     pub(super) fn room_for_compaction(&self) -> u64 {
         self.above(self.target / 8)
     }

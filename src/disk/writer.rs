@@ -31,12 +31,13 @@ const RETRY_EVERY: Duration = Duration::from_millis(100);
 #[derive(Debug)]
 enum Command {
     Persist(Box<PersistBatch>),
-    /// Begins a sync in the background. The signal follows its success.
+    /// Starts a sync in the background. The sender is signalled once the sync has succeeded.
     Sync(oneshot::Sender<()>),
     Finish,
 }
 
-/// The state that both threads need while a command is still in progress.
+/// The state that the writer thread shares with its [`DataDirectory`] handle. Both can read it
+/// while a command is still in progress.
 #[derive(Debug, Default)]
 struct Flags {
     /// The writer thread sets this while the disk has no room for clients' values.
@@ -45,7 +46,7 @@ struct Flags {
     is_stopping: AtomicBool,
 }
 
-/// Reports the first failure of the writer or the syncer.
+/// Reports the first failure of the writer thread or the sync thread.
 #[derive(Debug)]
 struct FailureReport {
     directory: PathBuf,
@@ -138,6 +139,7 @@ impl Disk for DataDirectory {
     }
 }
 
+/// The state of the writer thread, which appends batches to the log.
 struct LogWriter {
     log: Log,
     format_file: FormatFile,
@@ -190,7 +192,7 @@ impl LogWriter {
     fn begin_sync(&mut self, signal: oneshot::Sender<()>) -> io::Result<()> {
         if self.log.syncer.is_none() {
             let failure = self.failure.clone();
-            // Without a thread, the writer makes this sync itself.
+            // If the sync thread cannot be started, the writer thread makes this sync itself.
             self.log.syncer = BackgroundSyncer::start(move |error| failure.send(error.into())).ok();
         }
         self.log.sync_in_background(signal)
@@ -209,7 +211,8 @@ impl LogWriter {
         self.log.commit(true)
     }
 
-    /// Runs a step that changes nothing if it fails, and repeats it while its error `may_pass`.
+    /// Runs `step`, and retries it while `may_pass` says that its error is temporary, unless the
+    /// node is stopping. A failed `step` must have changed nothing.
     fn repeat(
         &mut self,
         may_pass: fn(&io::Error) -> bool,

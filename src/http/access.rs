@@ -19,10 +19,10 @@ use super::target;
 use crate::security::Security;
 use crate::security::tokens::{self, Grants, Token, TokenCache, Tokens};
 
-/// The condition on which a route is served.
+/// The access rule of a route: what the sender of a request must have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Rule {
-    /// No condition, not even HTTPS.
+    /// Anybody may use the route, even without HTTPS.
     Open,
     /// HTTPS if the node requires it, but no token. The response is the same on every node.
     Static,
@@ -41,11 +41,12 @@ enum Right {
     WriteKey,
     /// Reading all keys with the prefix in the query.
     List,
-    /// Reading some keys. The handler checks those in the body.
+    /// Reading at least one key. The handler checks each key that the body names.
     ReadSome,
-    /// Writing some keys. The handler checks those in the body.
+    /// Writing at least one key. The handler checks each key that the body names.
     WriteSome,
-    /// Monitoring, or writing some keys. A writer must know the level so as not to raise it.
+    /// Reading the cluster's level, which a monitor grant or any write grant allows. A client that
+    /// writes must know the level, to avoid writes that would raise it.
     ReadLevel,
     Monitor,
     Admin,
@@ -173,10 +174,10 @@ fn is_peer(channel: Channel, security: &Security) -> bool {
 
 impl Right {
     fn is_granted(self, grants: &Grants, request: &HttpRequest) -> bool {
-        // The handlers refuse a key that is not UTF-8, so a replaced byte grants nothing.
+        // Lossy decoding is safe here, because the handlers refuse any key that is not UTF-8.
         let key = || target::key(request.uri()).decode_utf8_lossy();
         match self {
-            // A grant for the empty start covers all keys, so the key need not be decoded.
+            // A grant for the empty prefix covers all keys, so the key need not be decoded.
             Self::ReadKey => grants.may_read("") || grants.may_read(&key()),
             Self::WriteKey => grants.may_write("") || grants.may_write(&key()),
             Self::List => {
@@ -192,7 +193,7 @@ impl Right {
         }
     }
 
-    /// Returns the words that complete "the token lacks".
+    /// Describes the right for the error message "the token lacks ...".
     fn description(self) -> &'static str {
         match self {
             Self::ReadKey => "a read grant for this key",
@@ -228,7 +229,8 @@ fn bearer_token(headers: &HeaderMap) -> Result<&[u8], &'static str> {
     let line = match (lines.next(), lines.next()) {
         (None, _) => return Err("the request has no Authorization header"),
         (Some(line), None) => line.as_bytes(),
-        // A proxy may have checked another one than this node would use.
+        // Several headers are refused, because a proxy may have checked a different one than this
+        // node would use.
         (Some(_), Some(_)) => return Err("the request has several Authorization headers"),
     };
     match line.split_at_checked(SCHEME.len()) {

@@ -24,8 +24,8 @@ pub(super) async fn record<T>(
     result
 }
 
-/// Writes its line when it is dropped. A client that disconnects cancels the handler, but not an
-/// action that has begun, and must not escape the log that way.
+/// A guard that logs one admin action when it is dropped. The action is thus logged even if the
+/// client disconnects, which cancels the handler but not an action that has begun.
 struct AuditRecord<'a> {
     request: &'a Request<'a>,
     action: String,

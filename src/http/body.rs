@@ -15,8 +15,9 @@ use super::error::ApiError;
 use crate::budget::Reservation;
 use crate::transport::http::declared_length;
 
-/// A buffer gets the declared size of its body once this fraction of the body has arrived. Growing
-/// it step by step would copy the body again, and the declaration alone must not take memory.
+/// The buffer grows to the body's declared length once `1 / PRESIZE_FACTOR` of the body has
+/// arrived. Growing in many steps would copy the body repeatedly. Growing at once would let a
+/// client take memory with a `Content-Length` header alone.
 const PRESIZE_FACTOR: usize = 8;
 
 /// The limits for reading one body.
@@ -104,8 +105,8 @@ async fn collect(
     })
 }
 
-/// A large value keeps the buffer of its request for as long as it is stored. A buffer that has
-/// grown in steps, as for a chunked body, is therefore replaced with one that fits.
+/// Returns `body` without much unused capacity, and copies it if necessary. A large stored value
+/// keeps its request's buffer alive, so the unused capacity would stay allocated with it.
 fn without_spare_room(body: BytesMut) -> Bytes {
     if body.capacity() - body.len() > body.len() / 8 {
         return Bytes::copy_from_slice(&body);

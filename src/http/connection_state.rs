@@ -9,7 +9,7 @@ use std::rc::Rc;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
-/// The protection of a connection.
+/// Whether a connection is encrypted, and whether its other end is an authenticated peer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) enum Channel {
     /// Plain HTTP, from a client or from a peer without a secret.
@@ -29,7 +29,8 @@ pub(crate) struct ConnectionState(Rc<Shared>);
 struct Shared {
     channel: Channel,
     phase: Cell<(Phase, Instant)>,
-    /// Set once the client may pause. The permit limits the number of such connections.
+    /// Set once the client may stop reading its response without a timeout. The permit limits the
+    /// number of such connections.
     pause_permit: OnceCell<Rc<OwnedSemaphorePermit>>,
 }
 
@@ -101,9 +102,10 @@ impl ConnectionState {
         self.0.phase.set((Phase::Draining { remaining }, since));
     }
 
-    /// Lets the client stop reading for as long as it is alive, until the connection ends.
+    /// Lets the client stop reading for any length of time, provided that its machine still
+    /// responds. This lasts until the connection ends.
     pub(crate) fn allow_pauses(&self, permit: impl Into<Rc<OwnedSemaphorePermit>>) {
-        // A connection that already has a permit returns the second one.
+        // If the connection already has a permit, the new one is dropped and thus released.
         let _ = self.0.pause_permit.set(permit.into());
     }
 

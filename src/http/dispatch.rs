@@ -40,7 +40,7 @@ pub(crate) fn configure_lazily(
     let worker = Rc::new(Worker::new(new_router, shared));
     let served = Route::ALL.map(|route| (Guard::new(route, Some(route.methods())), handler(route)));
     let paths = Route::ALL.chunk_by(|a, b| a.pattern() == b.pattern());
-    // For every request but a browser's, `/` is an unknown path.
+    // `/` serves only browsers. Any other request for it gets 404, not 405.
     let paths = paths.filter(|routes| routes[0] != Route::Console);
     let refused = paths.map(|routes| (Guard::new(routes[0], None), wrong_method(routes)));
     let table: Rc<[_]> = served.into_iter().chain(refused).collect();
@@ -108,7 +108,7 @@ fn wrong_method(routes: &[Route]) -> RouteService {
     let methods: Vec<&str> = methods.map(Method::as_str).collect();
     let allow = HeaderValue::try_from(methods.join(", ")).expect("method names are ASCII");
     let error = match routes[0] {
-        // The routes for the other methods on `/kvs` need a key in the path.
+        // A PUT or DELETE on `/kvs` has no key in its path, so it gets 404, not 405.
         Route::ListKeys => ApiError::NoSuchRoute,
         _ => ApiError::MethodNotAllowed { allow },
     };
@@ -120,10 +120,10 @@ async fn no_such_route(_: &Request<'_>) -> Result<HttpResponse, ApiError> {
     Err(ApiError::NoSuchRoute)
 }
 
-/// Selects the requests for the path of a route.
+/// Matches requests against the path and the methods of one route.
 struct Guard {
     pattern: PathPattern,
-    /// `None` stands for any method.
+    /// The methods that match. `None` matches any method.
     methods: Option<&'static [Method]>,
     needs_html: bool,
 }
@@ -147,9 +147,9 @@ impl Guard {
 /// A parsed [`Route::pattern`]. Each variant holds the part before the parameter.
 enum PathPattern {
     Exact(String),
-    /// A key follows, which cannot be empty.
+    /// A path that ends with a key. The key cannot be empty.
     Key(String),
-    /// An ID follows. The handler treats an empty one like any other unknown ID.
+    /// A path that ends with an ID. The handler treats an empty ID like any other unknown ID.
     Id(String),
 }
 

@@ -43,17 +43,17 @@ pub(super) enum ApiError {
     BodyTimeout,
     /// The connection or the chunked framing broke in the middle of the body.
     BodyIncomplete(String),
-    /// The condition in a write's headers is false.
+    /// The `If-Match` or `If-None-Match` condition of a write is false.
     PreconditionFailed(&'static str),
-    /// The condition in a write's headers is one that the store cannot evaluate.
+    /// The store cannot evaluate the `If-Match` or `If-None-Match` condition of a write.
     UnsupportedPrecondition,
     MalformedQuery(String),
-    /// Holds the entry and its defect.
+    /// The body of a batch is invalid. The text names the entry and what is wrong with it.
     MalformedBatch(String),
     MalformedPatch(String),
-    /// The `force` of a DELETE is no boolean.
+    /// The `force` field of a DELETE is not a boolean.
     MalformedForce(String),
-    /// Holds the entry of a batch whose key the token does not grant.
+    /// The token lacks a grant for a key in a batch. The text names the entry.
     EntryNotGranted(String),
     MalformedCursor(#[from] MalformedCursor),
     /// The body has no valid node address. Holds an explanation only if the body is not a JSON
@@ -67,15 +67,16 @@ pub(super) enum ApiError {
     MalformedLevel,
     LevelNotLowered,
     MalformedPeerMessage(String),
-    /// The store has no room for an evictable key, and may still have some for others.
+    /// The store has no room for an evictable key. It may still have room for other keys.
     NoRoomForEvictable,
-    /// The replica is starting, and this is what holds it up. Only `/ready` may use this variant,
-    /// because clients take a `"detail"` in a 503 to mean that their write may have been applied.
+    /// The replica is starting; the text says what it is waiting for. Only `/ready` may use this
+    /// variant, because clients take a `"detail"` in a 503 to mean that their write may have been
+    /// applied.
     CannotStart(String),
     /// The replica serves, but has not caught up since its start. Only `/ready?caught-up` uses
     /// this.
     CatchingUp(Option<String>),
-    /// The replica serves, but lacks links. Only `/ready?linked` uses this.
+    /// The replica serves, but is cut off from its peers. Only `/ready?linked` uses this.
     CutOff,
     Service(#[from] ServiceError),
 }
@@ -91,7 +92,7 @@ pub(super) enum AccessRefusal {
     PeersOnly,
     #[error("{0}")]
     Unauthenticated(&'static str),
-    /// `token` is the token's name.
+    /// The token lacks a grant. `token` is the token's name, not its secret text.
     #[error("the token {token} lacks {needed}")]
     NotGranted { token: String, needed: &'static str },
 }
@@ -166,7 +167,8 @@ impl ApiError {
         )
     }
 
-    /// `node` is absent while the data directory is loading.
+    /// Builds the HTTP response for this error. `node` is `None` while the data directory is
+    /// loading.
     pub(super) fn into_response(self, node: Option<&NodeHandle>) -> HttpResponse {
         let (status, error) = self.status_and_text();
         let mut body = ErrorBody {
@@ -361,8 +363,8 @@ fn client_refusal_status_and_text(refusal: &ClientRefusal) -> (StatusCode, &'sta
     }
 }
 
-/// Returns the status for a patch that its key does not take, and the `"error"` and `"detail"`
-/// members of the response. They do not tell the key's value, which the token may not grant.
+/// Returns the status and the `"error"` and `"detail"` JSON fields for a rejected patch. The texts
+/// do not reveal the key's value, because the token may not be allowed to read it.
 pub(super) fn rejection(error: PatchError) -> (StatusCode, &'static str) {
     match error {
         PatchError::WrongType => (

@@ -36,7 +36,8 @@ use crate::service::Router;
 /// Some clients read the response only after sending the whole body.
 const DRAIN_FACTOR: usize = 4;
 
-/// A body above this size takes milliseconds to parse, so it waits for a turn of its own.
+/// A body above this size takes milliseconds to parse, so its request first lets the thread's other
+/// tasks run.
 const LARGE_BODY_BYTES: usize = 256 << 10;
 
 /// An async function that answers a [`Request`].
@@ -94,8 +95,8 @@ pub(super) struct HandlerWrapper {
     /// The `route` label in the request metrics.
     label: String,
     body: BodyKind,
-    /// The series that this handler has used, by method and status. Finding a series by its labels
-    /// takes a hash and a lock.
+    /// A cache of this handler's request counters, by method and status. It avoids the hash and the
+    /// lock that finding a counter by its labels takes.
     counters: RefCell<Vec<((&'static str, StatusCode), IntCounter)>>,
     latency: OnceCell<Histogram>,
 }
@@ -121,8 +122,9 @@ impl HandlerWrapper {
         self.around_hot(async move |request: &Request<'_>| handler.answer(request).await)
     }
 
-    /// Like [`Self::around`], for the most frequent requests. It saves them an allocation, but
-    /// compiles all steps again for `handler`.
+    /// Like [`Self::around`], but does not box the handler, which saves one allocation for each
+    /// request. Only the most frequent routes use it, because the wrapper is compiled again for
+    /// each handler.
     pub(super) fn around_hot(self, handler: impl Handler) -> RouteService {
         let parts = Rc::new((self, handler));
         Rc::new(move |request, worker| {
@@ -153,7 +155,8 @@ impl HandlerWrapper {
         if has_undeclared_body(http) {
             return Err(ApiError::BodyWithoutLength);
         }
-        // The reservation lasts until the handler returns, so it covers parked requests.
+        // The reservation lasts until the handler returns, so the body also counts while the
+        // request waits for its dependencies.
         let reservation = self.budget(&worker.shared).reservation();
         let limits = self.body_limits(&worker.shared);
         let body = body::read(http.headers(), payload, limits, &reservation).await?;
@@ -211,19 +214,21 @@ impl HandlerWrapper {
             error.is_some_and(ApiError::may_have_applied) && !http.method().is_safe();
         let mut response =
             result.unwrap_or_else(|it| it.into_response(worker.router().map(Router::handle)));
-        // Many HTTP libraries repeat a request automatically when they see this header.
+        // Omit `Retry-After` if a write may have been applied, because many HTTP libraries repeat a
+        // request automatically when they see this header.
         if response.status() == StatusCode::SERVICE_UNAVAILABLE && !may_have_written {
             response
                 .headers_mut()
                 .insert(RETRY_AFTER, HeaderValue::from_static("1"));
         }
-        // actix-web would send chunks even to an HTTP/1.0 client, which does not know them.
+        // actix-web would use chunked encoding even for an HTTP/1.0 client, which cannot decode it.
         let ends_by_close =
             http.version() < Version::HTTP_11 && response.body().size() == BodySize::Stream;
         if ends_by_close {
             response.head_mut().no_chunking(true);
         }
-        // actix-web closes the connection after an upgrade offer, but would not announce that.
+        // actix-web closes the connection after a request with `Upgrade`, but would not send
+        // `Connection: close` by itself.
         if is_body_unread
             || ends_by_close
             || http.head().connection_type() == ConnectionType::Upgrade
@@ -280,7 +285,8 @@ fn has_undeclared_body(http: &HttpRequest) -> bool {
     connection.is_some_and(ConnectionState::has_undeclared_body)
 }
 
-/// A client can invent methods. These share one label, so that the number of series is bounded.
+/// Returns the metric label for `method`. All unknown methods share one label, so that clients
+/// cannot create any number of series.
 fn method_label(method: &Method) -> &'static str {
     let known = ["GET", "PUT", "DELETE", "POST", "HEAD", "OPTIONS", "PATCH"];
     let method = known.into_iter().find(|it| *it == method.as_str());

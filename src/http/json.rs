@@ -36,7 +36,8 @@ impl<const N: usize> Members<'_, N> {
 }
 
 impl<'a, const N: usize> Members<'a, N> {
-    /// Returns the requested fields, or an explanation if there is another. `names` lists them.
+    /// Returns the requested fields, or an error message if the object has any other field. `names`
+    /// lists the requested fields for that message.
     pub(super) fn only_known(
         &self,
         names: &[&str; N],
@@ -52,7 +53,7 @@ impl<'a, const N: usize> Members<'a, N> {
     }
 }
 
-/// Quotes the start of a client's text for an error.
+/// Returns the first 50 characters of a client's text in quotes, for an error message.
 pub(super) fn quoted(text: &str) -> String {
     format!("{:?}", text.chars().take(50).collect::<String>())
 }
@@ -187,7 +188,8 @@ impl<'de, const N: usize> Visitor<'de> for MembersVisitor<N> {
                 Some(index) if members.known[index].is_none() => {
                     members.known[index] = Some(map.next_value()?);
                 }
-                // Choosing either value could silently drop a dependency or a write.
+                // A repeated field is an error, because choosing either value could silently drop a
+                // dependency or a write.
                 Some(index) => return Err(A::Error::duplicate_field(self.names[index])),
             }
         }
@@ -195,7 +197,7 @@ impl<'de, const N: usize> Visitor<'de> for MembersVisitor<N> {
     }
 }
 
-/// Parses the member `name`. Returns `None` if it is missing or `null`.
+/// Parses the boolean field `name`. Returns `None` if it is missing or `null`.
 pub(super) fn boolean(name: &str, json: Option<&RawValue>) -> Result<Option<bool>, String> {
     let parsed = json.map_or(Ok(None), |json| serde_json::from_str(json.get()));
     parsed.map_err(|_| format!("{name} must be true or false"))

@@ -15,14 +15,16 @@ pub(super) enum Precondition {
 }
 
 impl Precondition {
-    /// Fails if the condition is false for every key, or if the store cannot evaluate it.
+    /// Parses the precondition headers of a write. Fails if the condition is false for every key,
+    /// or if the store cannot evaluate it.
     pub(super) fn of(headers: &HeaderMap, method: &Method) -> Result<Self, ApiError> {
         if headers.contains_key(IF_MATCH) {
             if !has_wildcard(headers, IF_MATCH) {
                 let detail = "values have no entity tags; use \"if-unchanged\" in the body";
                 return Err(ApiError::PreconditionFailed(detail));
             }
-            // A DELETE needs an existing key anyway.
+            // `If-Match: *` requires that the key exists. Only a DELETE supports that, because it
+            // checks for existence anyway.
             if method != Method::DELETE {
                 return Err(ApiError::UnsupportedPrecondition);
             }

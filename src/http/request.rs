@@ -34,11 +34,11 @@ pub(super) struct Request<'a> {
     pub(super) http: &'a HttpRequest,
     pub(super) caller: Caller,
     pub(super) body: Bytes,
-    /// Counts the body and its parsed form, until the handler returns.
+    /// Counts the body and its parsed form against the memory budget, until the handler returns.
     pub(super) reservation: Reservation<'a>,
     pub(super) router: &'a Router,
     pub(super) shared: &'a SharedState,
-    /// Describes a member of the body that was ignored, but looks like a known one.
+    /// A warning for the response, if the body has an unknown field that looks like a misspelling.
     pub(super) warning: OnceCell<Box<str>>,
 }
 
@@ -70,10 +70,11 @@ impl Request<'_> {
         self.http.headers().contains_key(CAUSAL_METADATA)
     }
 
-    /// Splits the body into its members. The error explains why it is not a JSON object.
+    /// Splits the body into its JSON fields. The error explains why the body is not a JSON object.
     ///
-    /// A client that misspells a name loses a guarantee without an error. Contract §2 ignores
-    /// unknown members, so the log and the response only warn.
+    /// A misspelled field name would silently cost the client a guarantee. Contract §2 requires
+    /// that unknown fields are ignored, so a likely typo only causes a warning in the log and the
+    /// response.
     pub(super) fn client_body(&self) -> Result<ClientBody<'_>, String> {
         let body = ClientBody::parse(&self.body)?;
         if !body.unknown_names.is_empty()
@@ -91,7 +92,7 @@ impl Request<'_> {
         Ok(body)
     }
 
-    /// Appends the member `warning` to an open JSON object, if the request has caused one.
+    /// Appends the field `warning` to the unfinished JSON object in `body`, if there is a warning.
     pub(super) fn push_warning(&self, body: &mut String) {
         if let Some(warning) = self.warning.get() {
             body.push_str(r#","warning":"#);
@@ -99,7 +100,7 @@ impl Request<'_> {
         }
     }
 
-    /// Gives `response` a `Causal-Metadata` header with this text, if the request has one.
+    /// Sets the response's `Causal-Metadata` header to `metadata`, if the request had that header.
     pub(super) fn echo_metadata(&self, mut response: HttpResponse, metadata: &str) -> HttpResponse {
         if self.has_metadata_header() {
             response::set_metadata_header(&mut response, metadata);
@@ -107,8 +108,9 @@ impl Request<'_> {
         response
     }
 
-    /// Returns the response with `body`, which has `metadata`. A large one needs room in the budget
-    /// for responses, so it must not report a write.
+    /// Builds the response from `body`, and echoes `metadata` in a header if the request had one.
+    /// Fails as overloaded if a large body does not fit into the response budget. Do not use this
+    /// for the result of a write, because the client would take the applied write for refused.
     pub(super) fn respond(
         &self,
         status: StatusCode,
@@ -146,7 +148,8 @@ impl Request<'_> {
         preference(self.http.headers(), "replicas")?.try_into().ok()
     }
 
-    /// Returns `metadata` with the request's wait, and its waiver if it prefers availability.
+    /// Combines `metadata` with the request's `Prefer` options: how long to wait and, with
+    /// `available`, which unreachable dependencies to skip.
     pub(super) async fn context(&self, metadata: Metadata) -> Result<RequestContext, ServiceError> {
         let mut waiver = None;
         if self.prefers_available() {
@@ -219,13 +222,14 @@ fn preference(headers: &HeaderMap, wanted: &str) -> Option<u64> {
 
 pub(super) const METADATA_MEMBER: &str = "causal-metadata";
 
-/// A misspelled name has at most one edit for this many characters.
+/// An unknown name counts as a typo of a known name if it differs by at most one edit for this many
+/// characters.
 const CHARS_PER_TYPO: usize = 6;
 
 /// The fields of a `/kvs` request body, as unparsed JSON text. A missing field is `None`.
 #[derive(Debug)]
 pub(super) struct ClientBody<'a> {
-    /// The buffer in which the fields lie.
+    /// The request body, from which the other fields are borrowed.
     pub(super) buffer: &'a Bytes,
     pub(super) value: Option<&'a RawValue>,
     pub(super) metadata: Option<&'a RawValue>,
@@ -254,7 +258,8 @@ impl<'a> ClientBody<'a> {
         })
     }
 
-    /// Returns an unknown name that is probably a typo for an absent member, and that member.
+    /// Returns an unknown field name that is probably a typo for a missing field, and the correct
+    /// name.
     fn misspelling(&self, has_metadata_header: bool) -> Option<(&str, &'static str)> {
         let members = [
             (

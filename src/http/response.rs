@@ -69,7 +69,8 @@ pub(super) fn push_string(body: &mut String, text: &str) {
     }
 }
 
-/// Appends the count of replicas, if the write waited for others. `wanted` is the write concern.
+/// Appends the number of replicas that have the write, if the write waited for other replicas. Also
+/// appends `wanted`, the requested number, if it was not reached.
 pub(super) fn push_replicas(body: &mut String, replicas: Option<usize>, wanted: usize) {
     if let Some(replicas) = replicas {
         body.extend([r#","replicas":"#, itoa::Buffer::new().format(replicas)]);
@@ -79,7 +80,8 @@ pub(super) fn push_replicas(body: &mut String, replicas: Option<usize>, wanted: 
     }
 }
 
-/// Appends the members for the client's metadata, and for the writes that it skipped.
+/// Appends the field `causal-metadata`. Also appends `missing` and `lost`, if the request was
+/// served without some of the writes that it depends on.
 pub(super) fn push_causality(
     body: &mut String,
     metadata: &str,
@@ -95,7 +97,8 @@ pub(super) fn push_causality(
     }
 }
 
-/// Completes the JSON object that `body` begins. Returns the text of the metadata.
+/// Appends the causal metadata to the JSON object in `body`, and closes the object. Returns the
+/// metadata as JSON text.
 pub(super) fn end_with_causality(
     body: &mut String,
     metadata: &Metadata,

@@ -7,7 +7,7 @@ use actix_web::http::Method;
 
 use crate::transport::{Call, http};
 
-/// A path, with those of its methods that share a handler and a rule for access.
+/// An HTTP route: a path, and those methods on it that share a handler and an access rule.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Route {
     /// Reads a key.
@@ -26,17 +26,17 @@ pub enum Route {
     BatchWrite,
     /// Follows the changes of keys.
     Watch,
-    /// Returns keys and bytes by prefix.
+    /// Returns the number of keys and bytes for each key prefix.
     Usage,
     /// Lists the nodes that are up.
     ReadView,
     /// Adds a node to the view.
     AddToView,
-    /// Removes a node from the view, or forgets it.
+    /// Removes a node from the view, or makes the cluster stop waiting for it ("forget").
     RemoveFromView,
-    /// Returns the level.
+    /// Returns the level, which says which kinds of write the cluster uses.
     ReadLevel,
-    /// Raises the level.
+    /// Raises the level, which enables further kinds of write.
     RaiseLevel,
     /// Dismisses the reports of lost data and dropped deletes at all members.
     DismissLosses,
@@ -66,11 +66,11 @@ pub enum Route {
     KeyCount,
     /// Adds an owner to a shard.
     AddMember,
-    /// Returns the state of all members, and the verdict on it.
+    /// Returns the state of all members, and an assessment of the cluster's health.
     Status,
     /// Returns the commands and clients of this node's Redis port.
     Redis,
-    /// Lets this node's site stand in for the queues of another.
+    /// Lets this node's Redis site take over the queues of a lost site.
     TakeOver,
     /// Returns the console's page, if the request accepts HTML.
     Console,

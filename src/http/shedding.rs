@@ -10,26 +10,30 @@
 
 use crate::core::Millis;
 
-/// The number of requests from the return of one probe to the start of the next.
+/// The number of requests that a thread serves between two probes. A probe is a round trip to the
+/// actors that measures the queueing delay.
 const PROBE_INTERVAL: u32 = 128;
 
-/// The decision on one request.
+/// Whether to serve a request or to refuse it because of overload.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum LoadDecision {
     Serve,
-    /// The caller must also send a probe, and call [`Shedder::end_probe`] when it returns.
+    /// Serve the request. The caller must also send a probe to measure the queueing delay, and call
+    /// [`Shedder::end_probe`] when the probe returns.
     ServeAndProbe,
     Refuse,
 }
 
-/// The state of one thread.
+/// The load shedder of one thread. It refuses requests while its probe, a round trip to the actors,
+/// has been in flight for longer than `delay_max_ms`.
 #[derive(Debug)]
 pub(super) struct Shedder {
-    /// 0 if requests may wait for any time.
+    /// The longest queueing delay before requests are refused. 0 turns load shedding off.
     delay_max_ms: Millis,
     probe: Probe,
 }
 
+/// The state of the probe, a round trip to the actors that measures the queueing delay.
 #[derive(Debug, Clone, Copy)]
 enum Probe {
     Due { after_requests: u32 },
@@ -50,7 +54,7 @@ impl Shedder {
         }
     }
 
-    /// Decides on the request at the front of the queue.
+    /// Decides whether to serve the next request, and whether a probe of the delay is due.
     pub(super) fn admit(&mut self, now: Millis) -> LoadDecision {
         match &mut self.probe {
             Probe::Due { after_requests: 0 } => {

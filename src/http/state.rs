@@ -19,16 +19,16 @@ use crate::service::site::SiteHandle;
 use crate::service::{LogLimiter, Router, ServiceError, SharedPoll, admin};
 use crate::time::Uptime;
 
-/// The number of requests for the usage that run at once.
+/// The most `GET /usage` requests that run at once.
 const USAGE_REQUESTS_MAX: usize = 2;
 
 /// The source of the metrics about a server's connections.
 pub(crate) trait ConnectionGauges: Debug + Send + Sync + 'static {
-    /// Brings those metrics up to date.
+    /// Updates the connection metrics in `metrics`.
     fn report(&self, metrics: &Metrics);
 }
 
-/// The source of `GET /redis`.
+/// Supplies the report on the Redis port that `GET /redis` returns.
 pub(crate) trait RedisActivity: Debug + Send + Sync + 'static {
     /// Describes the port's commands and clients, without the keys that fail `may_see`.
     fn report(&self, metrics: &Metrics, may_see: &dyn Fn(&str) -> bool) -> serde_json::Value;
@@ -46,13 +46,14 @@ pub struct SharedState {
     pub(crate) client_bodies: BodyBudget,
     pub(super) peer_bodies: BodyBudget,
     pub(crate) responses: ResponseBudget,
-    /// A watcher may pause for any time, so its events must not take the room of responses.
+    /// The memory budget for unsent watch events. It is separate from `responses`, because a
+    /// watcher may stop reading for any length of time.
     pub(super) events: ResponseBudget,
-    /// `None` if requests arrive without a server.
+    /// The source of the connection metrics. `None` if the routes are used without causet's server.
     pub(super) connections: Option<Arc<dyn ConnectionGauges>>,
-    /// `None` without a Redis port.
+    /// The source of the `GET /redis` report. `None` if the Redis port is off.
     pub(crate) redis: Option<Arc<dyn RedisActivity>>,
-    /// `None` without a site.
+    /// This node's Redis site. `None` if the node belongs to no site.
     pub(crate) site: Option<SiteHandle>,
     pub(super) status_poll: SharedPoll,
     pub(super) usage_turns: Arc<Semaphore>,
@@ -130,14 +131,15 @@ impl Worker {
         }
     }
 
-    /// Waits until the thread's other tasks have run since the previous caller went on. Long steps
-    /// of several requests then cannot add up and delay the actors' heartbeats.
+    /// Lets one caller continue at a time, and runs the thread's other tasks between two callers.
+    /// The long steps of several requests thus cannot run back to back and delay the actors'
+    /// heartbeats.
     pub(super) async fn await_turn(&self) {
         let _turn = self.turn.lock().await;
         tokio::task::yield_now().await;
     }
 
-    /// Fails if the current request has waited for longer than `queue_max_ms`.
+    /// Sheds load: fails as overloaded if this thread's queueing delay exceeds `queue_max_ms`.
     pub(super) fn shed(self: &Rc<Self>, router: &Router) -> Result<(), ServiceError> {
         let now = self.shared.uptime.now();
         let admission = self.shedder.borrow_mut().admit(now);
@@ -154,7 +156,7 @@ impl Worker {
 
     async fn probe(self: Rc<Self>) {
         if let Some(router) = self.router() {
-            // Only the time until the response matters.
+            // The result is ignored. The call only measures the round trip to the actors.
             let _ = admin::check_ready(router.handle()).await;
             let now = self.shared.uptime.now();
             let delay = Duration::from_millis(self.shedder.borrow_mut().end_probe(now));

@@ -79,10 +79,10 @@ impl Certificate {
         self.chain[0].hosts()
     }
 
-    /// Checks that this certificate may replace the one in use at the Unix time `now`.
+    /// Checks that this certificate may replace `in_use` at the Unix time `now`.
     ///
     /// # Errors
-    /// [`FileError`] if clients would refuse it, while they accept the one in use.
+    /// [`FileError`] if clients would refuse this certificate, but accept `in_use`.
     pub fn check_replaces(&self, in_use: &Self, now: u64) -> Result<(), FileError> {
         match self.defects(now).into_iter().next() {
             Some((line, cause)) if in_use.defects(now).is_empty() => {
@@ -138,7 +138,8 @@ fn server_config(chain: &[ChainEntry], key: Arc<dyn SigningKey>) -> Arc<ServerCo
         .expect("the provider supports TLS 1.2 and 1.3")
         .with_no_client_auth()
         .with_cert_resolver(Arc::new(certified));
-    // rustls refuses a client that offers only other protocols, as `curl --http1.0` would.
+    // List HTTP/1.0 too, because rustls refuses a client that offers no listed protocol, such as
+    // `curl --http1.0`.
     config.alpn_protocols = vec![b"http/1.1".to_vec(), b"http/1.0".to_vec()];
     Arc::new(config)
 }

@@ -17,7 +17,7 @@ pub fn provider() -> Arc<CryptoProvider> {
     PROVIDER.clone()
 }
 
-/// True if both have the same bytes. The time does not reveal where they differ.
+/// Compares two byte strings in constant time, so the duration does not reveal where they differ.
 pub fn are_equal(one: &[u8], other: &[u8]) -> bool {
     aws_lc_rs::constant_time::verify_slices_are_equal(one, other).is_ok()
 }

@@ -25,7 +25,7 @@ const LOCAL_HOSTS: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 const PRIVATE: u32 = 0o600;
 const PUBLIC: u32 = 0o644;
 
-/// The files of one directory.
+/// The paths of the files in a directory of cluster credentials.
 #[derive(Debug)]
 pub struct CredentialsDirectory {
     path: PathBuf,
@@ -100,7 +100,8 @@ impl CredentialsDirectory {
         if is_missing(&self.secret) {
             self.write(&self.secret, &(secret::generate() + "\n"), PRIVATE)?;
         }
-        // A new authority beside any of these files would not match the clients' copies.
+        // Create an authority only if none of the TLS files exists. Otherwise clients may already
+        // trust an earlier authority, which a new one would not match.
         let tls = [
             &self.authority,
             &self.authority_key,
@@ -115,7 +116,8 @@ impl CredentialsDirectory {
         if is_missing(&self.certificate) {
             self.issue(hosts)?;
         }
-        // The admin token may have been revoked or moved away on purpose.
+        // Check only the tokens file. A missing admin token may have been revoked or moved away on
+        // purpose.
         if is_missing(&self.tokens) {
             self.create_tokens()?;
         }
@@ -152,11 +154,13 @@ impl CredentialsDirectory {
     fn create_tokens(&self) -> Result<(), FileError> {
         let token = tokens::add(&self.tokens, "admin", Grants::all())?;
         let written = self.write(&self.admin_token, &(token + "\n"), PRIVATE);
-        // Without the file of tokens, the next run starts again instead of keeping a lost token.
+        // If the admin token was not saved, remove the tokens file. The next run then creates a new
+        // token, instead of keeping the entry of a lost one.
         written.inspect_err(|_| drop(fs::remove_file(self.tokens.path())))
     }
 
-    /// A new file gets `mode`. A replaced one keeps its owner and mode, so its readers keep access.
+    /// Writes `file` atomically. A new file gets `mode`. A replaced file keeps its owner and mode,
+    /// so its readers keep access.
     fn write(&self, file: &FileSource, text: &str, mode: u32) -> Result<(), FileError> {
         let write = || {
             let mut next = NamedTempFile::new_in(&self.path)?;
@@ -177,7 +181,7 @@ impl CredentialsDirectory {
     }
 }
 
-/// False also for a file that exists but is out of reach, such as a link with a missing target.
+/// True only if nothing exists at the path. False for an unreadable file or a dangling link.
 fn is_missing(file: &FileSource) -> bool {
     let metadata = file.path().symlink_metadata();
     metadata.is_err_and(|error| error.kind() == io::ErrorKind::NotFound)

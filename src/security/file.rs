@@ -70,7 +70,7 @@ impl FileSource {
         if (self.path.metadata()).is_ok_and(|it| !it.is_file() && !it.is_dir()) {
             return Err(self.error("this is not a regular file"));
         }
-        // The path can still become a pipe after the check.
+        // Open without blocking, because the path can still become a pipe after the check above.
         let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::CLOEXEC;
         let opened = rustix::fs::open(&self.path, flags, Mode::empty());
         self.read_from(opened.map(File::from).map_err(io::Error::from))
@@ -108,7 +108,8 @@ impl FileSource {
     }
 }
 
-/// Recognizes the binary forms of certificates and keys by the start of their ASN.1 sequence.
+/// Explains why a file is not text. Recognizes binary certificates and keys (DER, PKCS#12) by their
+/// first bytes.
 fn why_not_text(bytes: &[u8]) -> &'static str {
     match bytes {
         [0x30, 0x82, _, _, 2, 1, 3, ..] | [0x30, 0x80, 2, 1, 3, ..] => {

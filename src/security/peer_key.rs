@@ -31,7 +31,8 @@ use super::crypto;
 const HKDF_SALT: &[u8] = b"causet cluster secret";
 const HKDF_INFO: &[u8] = b"peer key v1";
 
-/// The first bytes of the SHA-256 hash of a public key. It selects a key, and proves nothing.
+/// The ID of a peer key: the first 8 bytes of the SHA-256 hash of its public key. The ID only
+/// selects a key, and does not prove that the sender has it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct KeyId([u8; 8]);
 
@@ -44,9 +45,9 @@ impl fmt::Display for KeyId {
 /// The traffic that a connection between two nodes carries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Purpose {
-    /// The frames of a link.
+    /// The frames of a link, the persistent connection between two nodes.
     Link,
-    /// Calls in HTTP.
+    /// HTTP requests from one node to another.
     Calls,
 }
 
@@ -64,7 +65,8 @@ impl Purpose {
         format!("{}{id}", self.prefix()).into_bytes()
     }
 
-    /// Returns the purpose and the key that an ALPN protocol names, or `None` if it is no peer's.
+    /// Parses an ALPN protocol name into its purpose and key ID. Returns `None` for a protocol that
+    /// peers do not use, such as `http/1.1`.
     pub fn of_protocol(protocol: &[u8]) -> Option<(Self, KeyId)> {
         Self::ALL.into_iter().find_map(|purpose| {
             let digits = protocol.strip_prefix(purpose.prefix().as_bytes())?;

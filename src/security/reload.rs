@@ -19,7 +19,8 @@ use super::file::{FileError, FileSource, TextFile};
 /// A change takes effect within twice this time.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The last good value of some files. Clones follow the same files.
+/// A value that is parsed from files, and replaced whenever they change to valid contents. Clones
+/// see the same updates.
 #[derive(Debug)]
 pub struct Reloaded<T> {
     value: watch::Receiver<Arc<T>>,
@@ -44,7 +45,8 @@ impl<T> Reloaded<T> {
         self.value.borrow().clone()
     }
 
-    /// Waits for a value that this clone has not waited for yet, and returns it.
+    /// Waits until the value has been replaced since this clone's last call, and returns the new
+    /// value.
     pub async fn changed(&mut self) -> Arc<T> {
         if self.value.changed().await.is_err() {
             std::future::pending::<()>().await;
@@ -137,7 +139,7 @@ impl Reloader {
         Ok(reloaded)
     }
 
-    /// Runs `task` at each poll, after the files that are already followed.
+    /// Runs `task` at each poll, after the checks of the files that were registered earlier.
     pub fn on_poll(&mut self, task: impl FnMut() + Send + 'static) {
         self.polls.push(Box::new(task));
     }
@@ -195,7 +197,8 @@ impl<T: Clone + PartialEq> Changes<T> {
         }
     }
 
-    /// Returns `polled` if it is such a change.
+    /// Returns `polled` if it equals the previous poll's value and differs from the last one
+    /// returned.
     fn settled(&mut self, polled: T) -> Option<T> {
         let is_settled = polled == self.previous && polled != self.reported;
         self.previous = polled;

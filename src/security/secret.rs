@@ -18,11 +18,12 @@ use crate::core::collect::CollectTree;
 
 const SECRET_BYTES: usize = 32;
 
-/// A rotation needs two entries. A much longer list is another kind of file.
+/// The most entries in a secret file. A rotation needs only two, so a much longer list suggests
+/// that the wrong file was given.
 const ENTRIES_MAX: usize = 16;
 
-/// Random bytes, and the steps between them, have fewer distinct values than this with a
-/// probability below 10^-20.
+/// A secret is refused as not random if its bytes, or the differences between adjacent bytes, have
+/// fewer distinct values than this. A random secret fails with a probability below 10^-20.
 const DISTINCT_MIN: usize = 12;
 
 /// Returns a new secret as 64 hexadecimal digits.
@@ -33,7 +34,7 @@ pub fn generate() -> String {
 /// The entries of a secret file.
 #[derive(Debug)]
 pub struct SecretList {
-    /// Never empty. `None` is the entry `none`.
+    /// The keys in file order; never empty. `None` is the entry `none`, which stands for plaintext.
     entries: Vec<Option<PeerKey>>,
     is_from_file: bool,
 }
@@ -124,7 +125,7 @@ impl SecretList {
     }
 }
 
-/// Returns the entry, or a cause that does not quote `text`.
+/// Parses one entry of a secret file. The error does not quote `text`, which may be a secret.
 fn parse_entry(text: &str, allows_none: bool) -> Result<Option<PeerKey>, String> {
     if text.eq_ignore_ascii_case("none") {
         let cause = "the entry `none` cannot be combined with --tokens-file, because any client \
@@ -158,7 +159,7 @@ fn decode(text: &str) -> Result<[u8; SECRET_BYTES], String> {
     Ok(secret)
 }
 
-/// True for repetitions, for sequences, and for an encoded password.
+/// True if `secret` is clearly not random: it repeats few bytes, is a sequence, or is ASCII text.
 fn is_obviously_chosen(secret: &[u8]) -> bool {
     let values = secret.iter().copied().collect_set();
     let steps = secret.windows(2).map(|pair| pair[1].wrapping_sub(pair[0]));

@@ -45,16 +45,18 @@ const CLIENT_IDLE_TIMEOUT: Duration = Duration::from_secs(75);
 /// connection earlier, so no call meets a connection that is just being closed.
 const PEER_IDLE_TIMEOUT: Duration = POOL_IDLE_TIMEOUT.saturating_add(Duration::from_secs(30));
 
-/// The number of further connections that a full server accepts to see whether they are peers'.
+/// The number of extra connections that a full server still accepts, to see whether they come from
+/// peers.
 const OVERFLOW_MAX: usize = 256;
 
-/// The time that such a connection has to send its first bytes. A peer sends them at once.
+/// The time that a connection accepted by a full server has to send its first bytes. A peer sends
+/// them at once.
 const OVERFLOW_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The lower bound of [`ConnectionLimits::overflow_timeout`].
 const OVERFLOW_TIMEOUT_MIN: Duration = Duration::from_millis(50);
 
-/// The start of every call. A peer sends it in one segment.
+/// The first bytes of every HTTP request from a peer. A peer sends them in one TCP segment.
 const CALL_PREFIX: &[u8] = b"POST /internal/";
 
 /// The traffic that a connection carries.
@@ -71,7 +73,8 @@ enum Start {
     Tls,
 }
 
-/// The place that a connection holds until its kind is known.
+/// The capacity that a new connection occupies until it is known to be a client's or a peer's: a
+/// client slot, a place in the queue for client slots, or neither if both are full.
 #[derive(Debug)]
 enum Place {
     ClientSlot(OwnedSemaphorePermit),
@@ -88,7 +91,7 @@ pub struct ConnectionLimits {
     pub peers: usize,
     /// The connections that wait for a client slot.
     pub waiting: usize,
-    /// The further connections that a full server accepts to see whether they are peers'.
+    /// The extra connections that a full server still accepts, to see whether they come from peers.
     pub overflow: usize,
     /// The number of threads that share the connections.
     pub workers: usize,
@@ -97,7 +100,7 @@ pub struct ConnectionLimits {
 }
 
 impl ConnectionLimits {
-    /// Returns the limits of a server that may open enough files.
+    /// Returns the default limits, which assume that the process has enough file descriptors.
     pub fn new(clients: usize, workers: usize) -> Self {
         Self {
             clients,
@@ -114,8 +117,9 @@ impl ConnectionLimits {
         self.clients + self.peers + self.waiting + self.overflow
     }
 
-    /// Fewer overflow places must become free sooner, or silent connections ahead of a peer in the
-    /// kernel's queue would delay it for longer.
+    /// Returns the time that a connection accepted by a full server has to identify itself. The
+    /// time shrinks with `overflow`. Otherwise silent connections would hold the few overflow
+    /// places, and delay a peer that is behind them in the kernel's accept queue.
     fn overflow_timeout(&self) -> Duration {
         let places = |count| u32::try_from(count).unwrap_or(u32::MAX);
         let timeout = OVERFLOW_TIMEOUT * places(self.overflow) / places(OVERFLOW_MAX);
@@ -139,7 +143,7 @@ pub(super) struct Admitted {
     channel: Channel,
     pub(super) timeouts: Timeouts,
     slot: OwnedSemaphorePermit,
-    /// `None` at the HTTP port.
+    /// Delays the shutdown of the Redis port while it is held. `None` at the HTTP port.
     pub(super) stop_delay: Option<redis::StopDelay>,
 }
 
@@ -165,8 +169,8 @@ pub struct Acceptor {
 }
 
 impl Acceptor {
-    /// Returns an acceptor that sends the connections of links to `links`, before their hello. It
-    /// closes such a connection if the channel is full.
+    /// Returns an acceptor that passes each incoming peer link to `links`, before the link's own
+    /// handshake. It closes the link's connection if that channel is full.
     pub fn new(
         limits: ConnectionLimits,
         request_timeout: Duration,
@@ -210,8 +214,9 @@ impl Acceptor {
         self.seat(stream, kind, place).await
     }
 
-    /// Like [`Acceptor::admit`], at the Redis port. Its clients keep idle connections for any time,
-    /// so they do not queue for a slot, and leave some slots to HTTP.
+    /// Like [`Acceptor::admit`], for the Redis port. A Redis client is refused instead of queued if
+    /// no slot is free, because Redis clients keep idle connections indefinitely. For the same
+    /// reason they may not take all client slots; some are left for HTTP.
     pub(super) async fn admit_redis(&self, socket: TcpStream, sender: IpAddr) -> Option<Admitted> {
         let has_room = self.limits.clients - self.client_slots.available_permits()
             < redis_connections_max(self.limits.clients);
@@ -272,8 +277,8 @@ impl Acceptor {
             .unwrap_or(Place::Overflow)
     }
 
-    /// Returns the time that a connection in `place` gets for a step that may normally take
-    /// `usual`.
+    /// Returns the timeout for one step of a new connection: `usual`, or the overflow timeout if
+    /// the server is full.
     fn patience(&self, place: &Place, usual: Duration) -> Duration {
         match place {
             Place::ClientSlot(_) | Place::WaitingRoom(_) => usual,
@@ -298,7 +303,8 @@ impl Acceptor {
                 self.refuse(stream, SECRET_REQUIRED_RESPONSE).await;
                 Err(HandshakeRefusal::SecretRequired)
             }
-            // The route refuses the call. Until then, it counts against the clients' limits.
+            // Treat this unauthenticated peer as a client. Its connection then counts against the
+            // clients' limits, and the route's access check refuses the call.
             Kind::Peer(Purpose::Calls) => {
                 self.refusals
                     .record(HandshakeRefusal::SecretRequired, sender);
@@ -317,12 +323,13 @@ impl Acceptor {
         {
             *place = Place::WaitingRoom(seat);
         }
-        // A handshake is several small writes, of which none must wait for an acknowledgement.
+        // Turn off Nagle's algorithm, which would delay the small writes of the TLS handshake.
         socket
             .set_nodelay(true)
             .map_err(|_| HandshakeRefusal::Abandoned)?;
         let certificate = self.security.certificate.as_ref();
-        // Without a certificate, only a peer can succeed, and its `ClientHello` is one segment.
+        // Without a certificate, only a peer's handshake can succeed. A short timeout is then
+        // enough, because a peer sends its `ClientHello` in one TCP segment.
         let usual = certificate.map_or(OVERFLOW_TIMEOUT, |_| self.request_timeout);
         let deadline = Instant::now() + self.patience(place, usual);
         let offered = before(deadline, OfferedTls::read(socket)).await?;
@@ -330,13 +337,15 @@ impl Acceptor {
             let stream = before(deadline, offered.accept_client(certificate)).await?;
             return Ok((stream, Kind::Client));
         };
-        // A distant peer needs this time even at a full server. An unknown key fails at once.
+        // A peer gets the whole handshake timeout even at a full server, because a distant peer
+        // needs it. A sender that names an unknown key fails at once.
         let deadline = Instant::now() + STEP_TIMEOUT;
         let stream = before(deadline, offered.accept_peer(&self.security.secrets, key)).await?;
         Ok((stream, Kind::Peer(purpose)))
     }
 
-    /// Hands a link over, or exchanges the `place` of any other connection for a slot.
+    /// Passes a peer link to the actors and returns `None`. For any other connection, exchanges its
+    /// temporary `place` for a connection slot, or refuses the connection if the server is full.
     async fn seat(&self, stream: Stream, kind: Kind, place: Place) -> Option<Admitted> {
         let (reserved_slot, idle) = match kind {
             Kind::Peer(Purpose::Link) => {
@@ -378,7 +387,8 @@ impl Acceptor {
     }
 
     fn hand_over_link(&self, stream: Stream) {
-        // A link has its own deadlines, which follow the round trip.
+        // No TCP timeout is set, because a link has its own deadlines, based on its round-trip
+        // time.
         let configured = tcp::configure(stream.socket(), None);
         if configured.is_err() || self.links.try_send(stream).is_err() {
             log::debug!("closed a new link: the node is overloaded or stopping");

@@ -22,7 +22,7 @@ use super::head::bare_head_length;
 use crate::http::{Channel, ConnectionState, Phase};
 use crate::transport::stream::Stream;
 
-/// The kernel starts to probe a client that may pause after this much silence.
+/// TCP keepalive starts after this much silence, for a client that is allowed to stop reading.
 const KEEPALIVE_AFTER: Duration = Duration::from_secs(60);
 
 /// The timeouts of a connection.
@@ -98,7 +98,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientSocket<S> {
     fn record_read(&mut self, bytes: &[u8]) -> usize {
         let follows_bare_head = std::mem::take(&mut self.ends_with_bare_head);
         match self.state.phase() {
-            // The previous request has had its response, and this is its undeclared body.
+            // These bytes are the undeclared body of the previous request, which has already been
+            // answered. Close the connection.
             Phase::Idle if follows_bare_head && bytes.starts_with(b"{") => return 0,
             // Empty lines may precede a request (RFC 9112 §2.2), and do not begin one.
             Phase::Idle if bytes.iter().all(|byte| b"\r\n".contains(byte)) => {}
@@ -126,8 +127,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientSocket<S> {
         match self.state.phase() {
             Phase::Request | Phase::BodyWithoutLength => None,
             _ if self.is_write_blocked => None,
-            // The end of the response may still be in the kernel, which soon discards it after a
-            // close.
+            // A client that may pause gets no idle timeout. The end of its response may still be in
+            // the kernel's buffer, and would be discarded soon after a close.
             Phase::Idle if self.state.allows_pauses() => None,
             Phase::Idle => Some(since + self.timeouts.idle),
             Phase::Head | Phase::Draining { .. } => Some(since + self.timeouts.request),
@@ -165,7 +166,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for ClientSocket<S> {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         if self.state.phase() == Phase::BodyWithoutLength {
-            // The error response is written without delay, and that wakes the reader.
+            // No waker is registered here. The error response is written at once, and that wakes
+            // the reading task.
             return Poll::Pending;
         }
         let before = buffer.filled().len();
@@ -205,7 +207,8 @@ impl<S: AsyncWrite + Socket + Unpin> AsyncWrite for ClientSocket<S> {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        // TLS reports a write as complete once it has buffered the bytes.
+        // The flush shows whether the client is still receiving, because TLS reports a write as
+        // complete once it has buffered the bytes.
         let flushed = Pin::new(&mut self.stream).poll_flush(context);
         if self.is_write_blocked != flushed.is_pending() {
             self.is_write_blocked = flushed.is_pending();

@@ -1,6 +1,6 @@
 //! The responses for overload and timeouts that bypass actix-web and go directly to a socket.
 
-/// Refuses a connection that finds the waiting room full.
+/// The response to a new connection when all client slots and the queue for them are full.
 pub(super) const CONNECTION_REFUSED: &[u8] = b"HTTP/1.1 503 Service Unavailable\r\n\
     content-length: 39\r\ncontent-type: application/json\r\nretry-after: 1\r\n\
     connection: close\r\n\r\n{\"error\":\"Overloaded; try again later\"}";

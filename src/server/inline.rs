@@ -11,11 +11,13 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 
 use super::acceptor::Admitted;
 
-/// The workers' access to the actors' thread. Clones share its places.
+/// The handle through which workers pass connections to the actors' thread. A semaphore, which
+/// clones share, limits the number of these connections.
 #[derive(Debug, Clone)]
 pub(super) struct InlineThread {
     places: Arc<Semaphore>,
-    /// The places bound the length of this channel.
+    /// Each queued connection holds a permit of `places`, so this channel cannot grow without
+    /// limit.
     connections: mpsc::UnboundedSender<Transfer>,
 }
 
@@ -23,16 +25,18 @@ pub(super) struct InlineThread {
 #[derive(Debug)]
 pub(super) struct Transfers(mpsc::UnboundedReceiver<Transfer>);
 
+/// A connection on its way from a worker to the actors' thread.
 #[derive(Debug)]
 struct Transfer {
     admitted: Admitted,
     peer: SocketAddr,
-    /// Dropped when the connection ends.
+    /// Dropped when the connection ends, which frees its permit and wakes the waiting worker.
     guard: (OwnedSemaphorePermit, oneshot::Sender<()>),
 }
 
 impl InlineThread {
-    /// Returns a thread with room for `places` connections, and its end of the channel.
+    /// Returns a handle that passes at most `places` connections at a time to the actors' thread,
+    /// and the receiver for that thread.
     pub(super) fn with_places(places: usize) -> (Self, Transfers) {
         let (connections, received) = mpsc::unbounded_channel();
         let places = Arc::new(Semaphore::new(places));
@@ -45,13 +49,15 @@ impl InlineThread {
         )
     }
 
-    /// Returns the places, for other work that counts like a connection.
+    /// Returns the semaphore that limits the connections on the actors' thread. Relayed Redis
+    /// commands take its permits too.
     pub(super) fn places(&self) -> Arc<Semaphore> {
         self.places.clone()
     }
 
-    /// Has the actors' thread serve `admitted`, and waits until the connection has ended, so that
-    /// the worker goes on counting it. Returns the connection at once if no place is free.
+    /// Passes `admitted` to the actors' thread, and waits until the connection has ended, so that
+    /// the worker goes on counting it. Returns the connection at once if that thread is at its
+    /// limit.
     pub(super) async fn offer(&self, admitted: Admitted, peer: SocketAddr) -> Option<Admitted> {
         let Ok(place) = self.places.clone().try_acquire_owned() else {
             return Some(admitted);
@@ -84,16 +90,17 @@ impl Transfers {
             guard,
         }) = self.0.recv().await
         {
-            // After a failure, the worker's runtime goes on polling the socket, which is only
-            // slower.
+            // If the move fails, the worker's runtime keeps polling the socket. That works too, but
+            // is slower.
             if let Err(error) = admitted.stream.move_to_this_thread() {
                 log::debug!("cannot move a connection to the actors' thread: {error}");
             }
             let serve = serve.clone();
             actix_rt::spawn(async move {
-                // A write to a newly registered socket would wait. TLS may have a malformed request
-                // in its buffer, and actix-web then closes without waiting for its response to
-                // leave.
+                // Wait until the newly registered socket is known to be writable, so that the first
+                // write does not return `Pending`. If TLS has already buffered a malformed request,
+                // actix-web closes the connection without waiting for its error response to be
+                // written.
                 let _ = admitted.stream.socket().writable().await;
                 serve(admitted, peer).await;
                 drop(guard);

@@ -72,15 +72,16 @@ pub struct Listeners {
     pub http: TcpListener,
     /// The port for Redis clients, unless it is off.
     pub redis: Option<TcpListener>,
-    /// The port that is only a sentinel, unless it is off.
+    /// The port that acts only as a Redis Sentinel, unless it is off.
     pub sentinel: Option<TcpListener>,
 }
 
-/// The Redis port of a running server. It stops first, while the node still serves.
+/// The Redis port of a running server. At a shutdown it stops before the rest of the node.
 #[derive(Debug)]
 pub struct RedisServer {
     port: Arc<redis::Port>,
-    /// Second descriptors, because `actix-server` closes only all of its listeners together.
+    /// Duplicates of the listening sockets, for shutting down only these. `actix-server` can only
+    /// close all of its listeners together.
     listeners: Vec<TcpListener>,
 }
 
@@ -92,7 +93,8 @@ impl RedisServer {
     /// Refuses new connections, and closes the others once their running commands have finished.
     /// Returns the time that this has taken, without the wait for long commands.
     pub async fn stop(self, router: Router) -> Duration {
-        // Outside Linux this fails, and new connections are served and closed like the others.
+        // Outside Linux, shutting down a listener fails. New connections are then still accepted,
+        // and are closed like the existing ones.
         let refuse = || {
             for listener in &self.listeners {
                 drop(SockRef::from(listener).shutdown(Shutdown::Read));
@@ -102,7 +104,8 @@ impl RedisServer {
     }
 }
 
-/// True for the complaint of `actix-server` about a listener that [`RedisServer::stop`] has ended.
+/// True if `record` is the error that `actix-server` logs after [`RedisServer::stop`] has shut down
+/// a listener.
 pub fn is_stopped_listener(record: &log::Record) -> bool {
     let cause = || io::Error::from(rustix::io::Errno::INVAL).to_string();
     record.target() == "actix_server::accept" && record.args().to_string().ends_with(&cause())
@@ -199,7 +202,7 @@ pub fn serve(
 /// The state with which a worker thread takes new connections.
 struct WorkerThread {
     interface: Interface,
-    /// `None` for the HTTP port.
+    /// The Redis port whose connections this worker takes. `None` if it takes HTTP connections.
     redis: Option<Arc<redis::Port>>,
     acceptor: Acceptor,
     inline: InlineThread,
@@ -231,7 +234,8 @@ impl WorkerThread {
         Ok(())
     }
 
-    /// A planned stop waits for the handshake, but not for a client that stays silent.
+    /// Admits a connection to the Redis port. A graceful shutdown waits for a handshake in
+    /// progress, but not for a client that stays silent.
     async fn admit_redis(
         &self,
         port: &redis::Port,
@@ -251,7 +255,8 @@ impl WorkerThread {
 }
 
 impl<R: Fn() -> Option<Router> + Clone + 'static> ServiceParts<R> {
-    /// With `takes_relays`, the thread also runs Redis commands that peers relay.
+    /// Builds the connection service of the current thread. With `takes_relays`, the thread also
+    /// runs the Redis commands that peers relay to this node.
     async fn build(self, takes_relays: bool) -> Result<ConnectionService, ()> {
         let origins = &self.allowed_origins;
         let stopping = self.stopping;
@@ -283,7 +288,8 @@ impl<R: Fn() -> Option<Router> + Clone + 'static> ServiceParts<R> {
             .client_request_timeout(Duration::ZERO)
             // A rejected client may keep writing for this long before it reads the response.
             .client_disconnect_timeout(self.client_timeout)
-            // Cancel the request of a client that has disconnected, even if it is parked.
+            // Cancel the request of a client that has disconnected, even while the request waits
+            // for its dependencies.
             .h1_allow_half_closed(false)
             .on_connect_ext(|connection: &ClientSocket<Stream>, data| {
                 data.insert(connection.state());
@@ -333,7 +339,8 @@ fn redis_service(worker: Rc<redis::Worker>, stopping: GracefulShutdownSignal) ->
             is_at_sentinel: admitted.interface == Interface::Sentinel,
             delay: admitted.stop_delay.take().unwrap_or_default(),
         };
-        // With a task of its own, a command does not poll the signals that all connections share.
+        // The connection runs in its own task. Otherwise every command would also poll the shutdown
+        // signals, which all connections share.
         let mut connection = actix_rt::spawn({
             let worker = worker.clone();
             async move {

@@ -11,7 +11,8 @@ use std::sync::Arc;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// The slots for the connections of calls. Clones share them, also across threads.
+/// Limits the number of connections that this node opens for calls (HTTP requests to peers). Each
+/// connection needs a slot, which is a semaphore permit. Clones share the slots across threads.
 #[derive(Debug, Clone)]
 pub struct CallSlots {
     pooled: Arc<Semaphore>,
@@ -19,7 +20,7 @@ pub struct CallSlots {
 }
 
 impl CallSlots {
-    /// Returns slots for `connections` in all, of which pools may keep half.
+    /// Returns a limit of `connections` in all. Connection pools may keep half of them.
     pub fn new(connections: usize) -> Self {
         let connections = connections.min(Semaphore::MAX_PERMITS);
         Self {
@@ -28,20 +29,20 @@ impl CallSlots {
         }
     }
 
-    /// Waits for the slot of a connection that carries one call.
+    /// Waits for a permit to open an unpooled connection, which is closed after one call.
     pub(super) async fn transient(self) -> Option<OwnedSemaphorePermit> {
         self.transient.acquire_owned().await.ok()
     }
 }
 
-/// The slots of one pool: one for each connection that the pool may hold.
+/// The permits that one connection pool has taken: one for each connection that it may hold.
 #[derive(Debug, Default)]
 pub(super) struct PoolSlots {
     held: RefCell<Vec<OwnedSemaphorePermit>>,
     in_use: Cell<usize>,
 }
 
-/// One call's use of a pool's slot.
+/// A guard that marks one of a pool's connection permits as in use by a call.
 #[derive(Debug)]
 pub(super) struct PooledCall(Rc<PoolSlots>);
 

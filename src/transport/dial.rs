@@ -24,7 +24,7 @@ use crate::security::peer_key::Purpose;
 use crate::security::reload::Reloaded;
 use crate::security::secret::SecretList;
 
-/// The head start of one address over the next. An attempt that fails ends its head start early.
+/// The delay before a dial also tries the next address. A failed attempt ends the delay early.
 const STAGGER: Duration = Duration::from_millis(100);
 
 /// Beyond this many peers, the dialer drops the state of those that no transport is using.
@@ -91,7 +91,8 @@ impl PeerState {
         let Some(last) = self.last_connected else {
             return;
         };
-        // Name servers shuffle their answers. A fixed cycle gives every address its turn.
+        // Sort the addresses, because name servers shuffle their answers. With a fixed order,
+        // successive dials rotate through all of them.
         sockets.sort_unstable();
         if let Ok(index) = sockets.binary_search(&last) {
             sockets.rotate_left(index + usize::from(self.is_suspect));

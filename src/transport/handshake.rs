@@ -17,36 +17,38 @@ use crate::core::wire::WireError;
 use crate::core::wire::envelope::EnvelopeIdentity;
 use crate::core::wire::link::{CONFIRMATION, CONTINUATION, Hello, HelloError, VersionRange};
 
-/// The time for each step of a handshake: a round trip of 600 ms and two retransmissions.
+/// The timeout of each step of a handshake. It allows for a round trip of 600 ms and two
+/// retransmissions.
 pub const STEP_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The response to a link in plaintext at a node that requires a secret. It is HTTP, so that a
-/// release without secrets takes the node for incompatible, and does not start empty beside it.
+/// The response to a plaintext link at a node that requires a secret. It is HTTP so that an older
+/// release, which knows no secrets, treats this node as incompatible. That release then does not
+/// start with an empty store while this node may have data.
 pub const SECRET_REQUIRED_RESPONSE: &[u8] =
     b"HTTP/1.1 403 Forbidden\r\ncontent-length: 0\r\nconnection: close\r\n\r\n";
 
 /// The reason why a dialled node and this one have no secret in common. No data was exchanged.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SecretMismatch {
-    /// It has refused plaintext.
+    /// The dialled node has refused a plaintext connection.
     #[error("it requires a secret, and this node connects without one (--cluster-secret-file)")]
     Required,
-    /// It has no secret.
+    /// The dialled node has no secret.
     #[error("this node connects with a secret, and it has none (--cluster-secret-file)")]
     Missing,
-    /// It has other secrets.
+    /// The dialled node has only other secrets.
     #[error("this node's first secret is not in its --cluster-secret-file")]
     Unknown,
-    /// It has answered the TLS handshake in another protocol.
+    /// The dialled node has answered the TLS handshake in another protocol.
     #[error("it does not answer in TLS, like a release without --cluster-secret-file")]
     NoTls,
-    /// Its TLS handshake was invalid.
+    /// The dialled node's TLS handshake was invalid.
     #[error("it cannot prove that it has this node's secret: {0}")]
     Unproven(String),
 }
 
 impl SecretMismatch {
-    /// True if only a causet node gives this answer.
+    /// True if this answer can only come from a causet node, and not from an unrelated server.
     pub fn identifies_node(&self) -> bool {
         matches!(self, Self::Missing | Self::Unknown)
     }
@@ -66,7 +68,8 @@ pub enum HandshakeError {
     Secret(#[from] SecretMismatch),
 }
 
-/// A connection whose hello this node has read and accepted, but not answered yet.
+/// An incoming link whose first handshake message, the hello, this node has accepted but not
+/// answered yet.
 #[derive(Debug)]
 pub struct OfferedLink {
     /// The node that has dialled.
@@ -89,7 +92,8 @@ pub struct Established {
     pub round_trip: Duration,
     /// True if this node has dialled. It must then send the confirmation as its first byte.
     pub has_dialled: bool,
-    /// True if the peer has dialled, and continues the session of its current connection.
+    /// True if the peer has dialled this connection to replace the one of an existing link, which
+    /// continues on it.
     pub is_continuation: bool,
 }
 
@@ -137,7 +141,8 @@ impl OfferedLink {
                 stream,
             }),
             Err(error) => {
-                // The reason matters more than a failure to report it.
+                // A failure to send the refusal is ignored, so that the caller gets the original
+                // error.
                 let _ = timeout(STEP_TIMEOUT, send(&mut stream, &hello.refusal(own))).await;
                 Err(error.into())
             }

@@ -44,7 +44,8 @@ const CONNECTION_LIFETIME: Duration = Duration::from_secs(600);
 /// The default limit on the time to connect for a call.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A response's buffer gets its declared size at once, up to this. Growing it would copy the body.
+/// The most bytes that are allocated in advance for a response's declared length. Allocating in
+/// advance avoids copying the body as its buffer grows.
 const PRESIZE_MAX_BYTES: usize = 16 << 20;
 
 /// The time that a server has to answer `GET /health`.
@@ -53,8 +54,8 @@ const HEALTH_TIMEOUT: Duration = Duration::from_secs(5);
 /// The body with which every release answers `GET /health`.
 pub const HEALTH_BODY: &[u8] = br#"{"status":"up"}"#;
 
-/// In a `GET /health`, the ID of a data directory. In the response, `true` if the node uses that
-/// directory, and otherwise `false`.
+/// A header of `GET /health`. In the request it holds the ID of a data directory. In the response
+/// it is `true` if the node's directory has that ID, and otherwise `false`.
 pub const DIRECTORY_HEADER: &str = "causet-directory";
 
 /// The transport of one thread.
@@ -165,15 +166,16 @@ fn client_over(open: impl AsyncFn() -> io::Result<Stream> + 'static) -> awc::Cli
     });
     let connector = awc::Connector::new()
         .connector(dial)
-        // `open` enforces the timeout, which changes with the round trip.
+        // No timeout here: `open` enforces its own, which depends on the peer's round-trip time.
         .timeout(Duration::MAX)
         .conn_keep_alive(POOL_IDLE_TIMEOUT)
         .conn_lifetime(CONNECTION_LIFETIME)
-        // A call that had to wait for a free connection would take the peer for silent.
+        // No limit on connections. A call that waited for a free one could time out, as if the peer
+        // were silent.
         .limit(0);
     awc::Client::builder()
         .connector(connector)
-        // `CallTimeout` limits a call.
+        // No timeout here, because each call has its own `CallTimeout`.
         .disable_timeout()
         .disable_redirects()
         .no_default_headers()
@@ -209,7 +211,8 @@ impl Pool {
         max_bytes: usize,
         progress: &Progress,
     ) -> Result<Bytes, CallError> {
-        // The runtime polls the network first, so the pool skips connections that the peer closed.
+        // Yield, so that the runtime polls the sockets first. The pool then notices and skips
+        // connections that the peer has closed.
         tokio::task::yield_now().await;
         let request = self.client.post(url);
         let mut response = request.send_body(progress.upload(body)).await?;
@@ -226,7 +229,8 @@ impl Pool {
             }
             bytes.extend_from_slice(&chunk);
             let now = progress.record_received();
-            // Any other status may come from a server that is not the peer.
+            // Only a 200 shows that the peer is alive. Any other status may come from another
+            // server.
             if status == StatusCode::OK && bytes.len() >= BULK_RESPONSE_BYTES {
                 self.peer.lock().last_response_bytes = Some(now);
             }
@@ -267,14 +271,16 @@ impl PeerTransport for HttpTransport {
     ) -> LocalBoxFuture<'static, Result<Bytes, CallError>> {
         let mut pool = self.pool(to);
         let url = format!("http://{to}{}", path(call));
-        // A repair page holds at least one slot, however large that is, and a report whole clocks.
+        // These responses have no size limit. A repair page holds at least one slot, however large
+        // that is, and a report holds whole vector clocks.
         let max_bytes = match call {
             Call::Join | Call::Report | Call::Inspect => usize::MAX,
             _ => self.response_max_bytes,
         };
         let pooled = pool.slots.take(&self.slots);
         let transient = pooled.is_none().then(|| {
-            // This pool ends with the call, and closes its connection.
+            // No pooled connection is available. Use a temporary pool, which closes its connection
+            // when the call ends.
             pool.client = self.new_client(to);
             pool.slots = Rc::default();
             tokio::time::timeout((self.connect_timeout)(to), self.slots.clone().transient())
@@ -287,7 +293,8 @@ impl PeerTransport for HttpTransport {
             let exchange = pool.post(url, body, max_bytes, &progress);
             let result = timeout.watch(|| progress.last(), exchange).await;
             if matches!(result, Err(CallError::TimedOut(_))) {
-                // If the host has vanished, each pooled connection would cost another timeout.
+                // Discard all pooled connections to the peer. If its host has vanished, each of
+                // them would cost another timeout.
                 pool.peer.lock().pool_epoch += 1;
             }
             result

@@ -28,7 +28,7 @@ const NAMES_MAX: usize = 4_096;
 /// While this many lookups are in flight, no other lookup starts. Callers retry.
 const LOOKUPS_MAX: usize = 256;
 
-/// Further addresses of one name are ignored.
+/// The most addresses that are kept for one name. Further ones are ignored.
 const ADDRESSES_MAX: usize = 16;
 
 /// A blocking function that returns the addresses of a host name, with any port.

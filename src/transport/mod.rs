@@ -33,27 +33,28 @@ use crate::core::id::Address;
 use crate::core::wire::envelope::Rejection;
 pub use crate::core::wire::link::LINK_FIRST_BYTE;
 
-/// What a call asks of a peer; names the route below `/internal/v1/`.
+/// The kind of a call, which is an HTTP request to a peer. Each kind has a route below
+/// `/internal/v1/`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Call {
-    /// A large write that was announced on the link.
+    /// Fetches a large write that the peer has announced on the link.
     Write,
-    /// A page of a repair.
+    /// Fetches one page of a repair: writes that this node is missing.
     Join,
-    /// A client's request for a key of the peer's shard.
+    /// Forwards a client's request for a key of the peer's shard.
     Forward,
-    /// The writes that the peer has, for an export.
+    /// Asks which writes the peer has, for an export.
     Report,
-    /// The updates of the feeds that the peer holds for this node's watches.
+    /// Polls the peer for the changes that this node's watches are waiting for.
     Feeds,
-    /// The peer's description of itself, for the status of the cluster.
+    /// Asks for the peer's status report, for the status of the cluster.
     Inspect,
-    /// The end of the peer's reports of losses. Protocol 11 adds it.
+    /// Tells the peer to dismiss its reports of lost data and dropped deletes. Since protocol 11.
     Dismiss,
 }
 
 impl Call {
-    /// All of them.
+    /// All kinds of call.
     pub const ALL: [Self; 7] = [
         Self::Write,
         Self::Join,
@@ -64,7 +65,7 @@ impl Call {
         Self::Dismiss,
     ];
 
-    /// Its route's last segment, also its metric label.
+    /// Returns the last segment of the call's route, which is also its metric label.
     pub fn name(self) -> &'static str {
         match self {
             Self::Write => "write",
@@ -78,16 +79,16 @@ impl Call {
     }
 }
 
-/// A call that brought no answer. The peer may or may not have acted on it.
+/// The reason why a call to a peer failed. The peer may or may not have acted on the call.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CallError {
-    /// Nobody was reached: the peer has not acted on the call.
+    /// No connection was made, so the peer has not acted on the call.
     #[error("unreachable: {0}")]
     Unreachable(String),
     /// The connection broke.
     #[error("broken off: {0}")]
     BrokenOff(String),
-    /// No answer in time.
+    /// The call made no progress for this long.
     #[error("no answer within {0:?}")]
     TimedOut(Duration),
     /// The peer answered with this HTTP status; it has not acted on the call.
@@ -102,7 +103,7 @@ impl CallError {
     /// The peer is overloaded or stopping, and has not acted on the call.
     pub const UNAVAILABLE: Self = Self::Refused(503);
 
-    /// Whether the peer may have acted on the call all the same.
+    /// True if the peer may have acted on the call despite the error.
     pub fn may_have_acted(&self) -> bool {
         match self {
             Self::Unreachable(_) | Self::Refused(_) | Self::Rejected(_) => false,
@@ -122,8 +123,8 @@ pub trait LinkStream: AsyncRead + AsyncWrite + Unpin + Send + fmt::Debug {
     /// would deliver them once a partition heals.
     fn reset(self: Box<Self>);
 
-    /// Returns `Pending`, and arranges a wake-up, only if a read would do the same. `Ready` does
-    /// not promise any bytes.
+    /// A cheap check before a read. Returns `Pending`, and arranges a wake-up, only if a read would
+    /// also be pending. `Ready` does not promise any bytes.
     fn poll_readable(&self, _: &mut Context<'_>) -> Poll<io::Result<()>> {
         Poll::Ready(Ok(()))
     }
@@ -133,7 +134,8 @@ pub trait LinkStream: AsyncRead + AsyncWrite + Unpin + Send + fmt::Debug {
         false
     }
 
-    /// True if this node would now open a connection with another entry of its secret list.
+    /// True if the first entry of this node's secret list is not the entry that this connection
+    /// uses.
     fn is_outdated(&self) -> bool {
         false
     }
@@ -157,7 +159,8 @@ impl LinkStream for Box<dyn LinkStream> {
     }
 }
 
-/// The gate to the network, used in one thread (so it need not be `Send`).
+/// The interface through which a node reaches its peers. Each thread has its own, so it need not be
+/// `Send`.
 pub trait PeerTransport: fmt::Debug {
     /// Sends a request to `to` and returns the response. Fails once the call has made no progress
     /// for `timeout`, however long it takes in total.
@@ -172,8 +175,9 @@ pub trait PeerTransport: fmt::Debug {
     /// Opens a connection for a link to `to`. The future has no deadline; drop it to give up.
     fn connect(&self, to: Address) -> LocalBoxFuture<'static, io::Result<Box<dyn LinkStream>>>;
 
-    /// Applies this node's first secret, if it has one, to a connection from [`Self::connect`]. The
-    /// future has no deadline.
+    /// Runs the TLS handshake on a connection from [`Self::connect`], with the first entry of this
+    /// node's secret list. Without a secret, the connection stays in plaintext. The future has no
+    /// deadline.
     fn secure(
         &self,
         stream: Box<dyn LinkStream>,
@@ -185,10 +189,10 @@ pub trait PeerTransport: fmt::Debug {
     /// do not count, so they cannot hide that the link's own connection is dead.
     fn last_response_bytes(&self, from: Address) -> Option<Instant>;
 
-    /// True if the HTTP server at `address` is a causet node. Tells a release that has no links
-    /// from an unrelated server.
+    /// True if the HTTP server at `address` is a causet node. This distinguishes an old release,
+    /// which does not support links, from an unrelated server.
     fn is_causet_node(&self, address: Address) -> LocalBoxFuture<'static, bool>;
 
-    /// Closes what is open towards `to`, so that the next call is a fresh attempt.
+    /// Discards the pooled connections to `to`, so that the next call opens a new one.
     fn disconnect(&self, to: Address);
 }

@@ -24,7 +24,7 @@ const QUEUED_MAX_BYTES: usize = 2 << 20;
 /// The time that one byte takes on the slowest supported link, which has 2 Mbit/s.
 const BYTE_TIME: Duration = Duration::from_micros(4);
 
-/// The time from which a call counts as stalled. Clones share it.
+/// The time of a call's last progress, from which its timeout counts. Clones share the time.
 #[derive(Debug, Clone)]
 pub(super) struct Progress(Rc<Cell<Instant>>);
 

@@ -1,4 +1,5 @@
-//! A transport that puts every outgoing call into an envelope.
+//! A transport that adds an envelope to every outgoing call. The envelope is a header by which the
+//! receiver checks that the call has reached the right node and cluster.
 
 use std::rc::Rc;
 use std::{fmt, io};
@@ -16,14 +17,15 @@ use crate::core::wire::envelope::{EnvelopeIdentity, Rejection};
 
 /// The node on whose behalf a [`SealedTransport`] sends.
 pub trait Sender: fmt::Debug {
-    /// The identity that its envelopes carry.
+    /// Returns the node's identity, which goes into the envelope (the header) of each call.
     fn identity(&self) -> &EnvelopeIdentity;
 
-    /// Reports that one of its messages was rejected.
+    /// Records that a receiver has rejected a call as meant for another node or cluster.
     fn note_returned(&self, rejection: &Rejection);
 }
 
-/// Seals messages and passes them to another transport. Clones share that transport.
+/// Adds an envelope, a header that names the intended node and cluster, to each call, and passes
+/// the call to another transport. Clones share that transport.
 #[derive(Debug, Clone)]
 pub struct SealedTransport {
     inner: Rc<dyn PeerTransport>,

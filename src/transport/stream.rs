@@ -25,7 +25,8 @@ use crate::security::secret::SecretList;
 #[derive(Debug)]
 pub struct Stream<S = TcpStream> {
     io: Io<S>,
-    /// `None` for a client's connection, and if the secret list cannot change.
+    /// The cluster secret that the connection depends on. `None` for a client's connection, and if
+    /// the secret list cannot change.
     entry: Option<UsedEntry>,
 }
 
@@ -39,10 +40,10 @@ enum Io<S> {
 #[derive(Debug)]
 struct UsedEntry {
     secrets: Reloaded<SecretList>,
-    /// `None` is the entry `none`.
+    /// The ID of the secret's key. `None` is the entry `none`, which stands for plaintext.
     id: Option<KeyId>,
-    /// One future, which ends when the entry is removed. The set polls it only after a wake-up, so
-    /// that reads and writes take no lock.
+    /// Holds one future, which ends when the entry is removed. `FuturesUnordered` polls the future
+    /// only after a wake-up, so that reads and writes take no lock.
     removal: FuturesUnordered<BoxFuture<'static, ()>>,
 }
 
@@ -60,7 +61,8 @@ impl<S> Stream<S> {
         Self { io, entry }
     }
 
-    /// Makes the connection fail once `secrets` lacks the key `id`, or `none` if `id` is `None`.
+    /// Makes the connection fail once the key `id` is removed from `secrets`. An `id` of `None`
+    /// stands for the plaintext entry `none`.
     #[must_use]
     pub fn depending_on(mut self, secrets: &Reloaded<SecretList>, id: Option<KeyId>) -> Self {
         if secrets.current().is_from_file() {
@@ -131,14 +133,15 @@ impl<S: LinkStream> AsyncRead for Stream<S> {
             Io::Plain(socket) => return Pin::new(socket).poll_read(context, buffer),
             Io::Tls(stream) => stream,
         };
-        // Most polls find nothing, which the socket reports far more cheaply than rustls does.
+        // Most polls find no data. Asking the socket first is far cheaper than asking rustls.
         let (socket, session) = stream.get_ref();
         if session.wants_read() {
             ready!(socket.poll_readable(context))?;
         }
         match ready!(Pin::new(stream).poll_read(context, buffer)) {
-            // Many programs close without TLS's notification. HTTP and the frames of a link state
-            // their lengths, so they detect a truncation by themselves.
+            // Treat a close without TLS's `close_notify` as a normal end, because many programs
+            // omit it. HTTP messages and link frames state their lengths, so a truncation is still
+            // detected.
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Poll::Ready(Ok(())),
             read => Poll::Ready(read),
         }

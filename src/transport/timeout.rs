@@ -17,7 +17,7 @@ use super::CallError;
 pub enum CallTimeout {
     /// The timeout does not change.
     Fixed(Duration),
-    /// The latest value applies, also to a call in progress.
+    /// The timeout is the channel's latest value. A change also applies to a call in progress.
     Following(watch::Receiver<Duration>),
 }
 
@@ -47,7 +47,8 @@ impl CallTimeout {
     ) -> Result<T, CallError> {
         let stalled = async {
             while last_progress() + self.current() > Instant::now() {
-                // The start of a response can move a future time backwards, hence the minimum.
+                // During an upload `last_progress` may be in the future, and it jumps back when the
+                // response starts. The minimum keeps this check from coming too late.
                 let check = last_progress().min(Instant::now()) + self.current();
                 let _ = timeout_at(check, self.changed()).await;
             }

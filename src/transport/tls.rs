@@ -21,10 +21,11 @@ use crate::security::secret::SecretList;
 /// The first byte of a TLS connection: the record type of a handshake.
 pub const TLS_FIRST_BYTE: u8 = 0x16;
 
-/// The alert of a node that has no secret. Other servers do not answer a `ClientHello` with it.
+/// The TLS alert by which a node says that it has no cluster secret. Other servers do not answer a
+/// `ClientHello` with this alert.
 const NO_SECRET: AlertDescription = AlertDescription::AccessDenied;
 
-/// The alert of a node whose secrets do not include the named one.
+/// The TLS alert by which a node says that it does not have the secret that the peer has named.
 const UNKNOWN_SECRET: AlertDescription = AlertDescription::UnknownCA;
 
 /// The response to a TLS client at a node without a certificate. TLS libraries report it as they do
@@ -163,7 +164,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> OfferedTls<S> {
     }
 
     async fn answer(mut self, bytes: &[u8]) {
-        // The refusal matters more than a failure to report it.
+        // A failure to send the refusal is ignored, so that the caller gets the original error.
         let _ = self.0.io.write_all(bytes).await;
     }
 }

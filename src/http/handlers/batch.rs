@@ -95,7 +95,7 @@ pub(in crate::http) async fn write(request: &Request<'_>) -> Result<HttpResponse
     Ok(request.echo_metadata(response::json_text(StatusCode::OK, body), &metadata))
 }
 
-/// Leaves the object open.
+/// Appends the result for one key of a batch read, as a JSON object without its closing brace.
 fn push_read(parts: &mut JsonParts, key: &Key, snapshot: &Snapshot, has_values: bool) {
     parts.text.push_str(r#"{"key":"#);
     push_string(&mut parts.text, key.as_str());
@@ -175,13 +175,14 @@ fn push_written(
 fn push_status(body: &mut String, outcome: KeyOutcome) {
     let (status, members) = describe(outcome);
     body.extend([r#","status":"#, status.as_str()]);
-    // In the other cases the status tells the outcome.
+    // Any other outcome is clear from the status code alone.
     if outcome.is_conflict() || outcome == KeyOutcome::DeletedAbsent {
         body.extend([",", members]);
     }
 }
 
-/// Appends the metadata for `if-unchanged`. It has no clocks, because the response's metadata does.
+/// Appends the `"version"` field, which a client can send back as `if-unchanged`. Its clocks are
+/// empty, because the response's causal metadata already has them.
 fn push_version(body: &mut String, version: VersionTag) {
     let mut digits = itoa::Buffer::new();
     body.extend([

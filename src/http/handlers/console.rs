@@ -10,8 +10,9 @@ use crate::http::error::ApiError;
 use crate::http::request::Request;
 use crate::http::target;
 
-/// The console may load its own files and call its own node. The browser refuses inline code and
-/// every conversion of a string to markup, so a stored key or value cannot become either.
+/// The console's content security policy: it may only load its own files and call its own node. The
+/// browser refuses inline code and every conversion of a string to markup, so a stored key or value
+/// cannot become code or markup.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
                       connect-src 'self'; base-uri 'none'; form-action 'none'; \
                       frame-ancestors 'none'; require-trusted-types-for 'script'";
@@ -97,7 +98,7 @@ pub(in crate::http) async fn openapi(_: &Request<'_>) -> Result<HttpResponse, Ap
 fn embedded(name: &str, contents: &'static str) -> HttpResponse {
     HttpResponse::Ok()
         .content_type(media_type(name))
-        // A cached module could be from another release than the page that imports it.
+        // Caching is off, because a cached script could be from another release than the page.
         .insert_header((CACHE_CONTROL, "no-store"))
         .insert_header((CONTENT_SECURITY_POLICY, POLICY))
         .insert_header((X_CONTENT_TYPE_OPTIONS, "nosniff"))

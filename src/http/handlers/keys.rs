@@ -85,7 +85,8 @@ async fn change(request: &Request<'_>, mut parsed: KvsRequest) -> Result<HttpRes
     if response.outcome == KeyOutcome::Conflict && precondition == Precondition::KeyIsAbsent {
         return Err(ApiError::PreconditionFailed("the key exists"));
     }
-    // The key's owner does not know the token, so the value and its time are withheld here.
+    // Hide the value and its TTL if the client may not read the key. This node must do that,
+    // because the key's owner does not see the client's token.
     let key = || target::key(request.http.uri()).decode_utf8_lossy();
     let tells_state = response.value.is_some() || response.ttl_ms.is_some();
     if tells_state && !request.caller.may(|grants| grants.may_read(&key())) {
@@ -113,7 +114,8 @@ async fn execute(
 
 /// Parses a request. A malformed request becomes [`KvsOperation::Invalid`] and does not fail here.
 /// The service layer may find another error, such as an unavailable shard, that takes precedence.
-/// Only a malformed `force` fails at once, because older owners know no such error.
+/// Only a malformed `force` fails at once, because an owner that runs an older version does not
+/// know that error.
 fn parse(request: &Request<'_>, method: KvsMethod) -> Result<KvsRequest, ApiError> {
     let key = parse_key(request.http.uri(), request.shared().limits.key_max_chars);
     let invalid = |error| KvsOperation::Invalid {
@@ -150,7 +152,7 @@ fn parse(request: &Request<'_>, method: KvsMethod) -> Result<KvsRequest, ApiErro
     Ok(with_preferences(request, parsed))
 }
 
-/// Parses a PATCH. Like a batch, it may have no unknown member, and a malformed one fails at once.
+/// Parses a PATCH. Unlike a PUT, it fails at once if its body is malformed or has an unknown field.
 fn parse_patch(request: &Request<'_>) -> Result<KvsRequest, ApiError> {
     let members = json::members(&request.body, PATCH_MEMBERS);
     let members = members.map_err(InvalidRequest::UnreadableBody)?;
@@ -257,7 +259,8 @@ fn parse_ttl(json: Option<&RawValue>) -> Result<Option<u64>, InvalidRequest> {
 
 /// Builds the HTTP response for the result of a key operation. Assembles the JSON without a
 /// serializer, which would copy the value for every response. The server can thus send a large
-/// value straight from the store's buffer. `wanted` is the write concern.
+/// value straight from the store's buffer. `wanted` is the number of replicas that a write should
+/// reach.
 fn print(
     request: &Request<'_>,
     served: &Served<KvsResponse>,
@@ -280,7 +283,8 @@ fn print(
     request.push_warning(&mut body.text);
     push_tail(&mut body.text, served, wanted, ttl_ms, &metadata);
     if result.outcome.is_write() {
-        // Its only value is a counter, which lies in the text.
+        // The only value that a write returns is a counter. A counter is small, so `body.text`
+        // holds the whole response.
         return Ok(request.echo_metadata(response::json_text(status, body.text), &metadata));
     }
     request.respond(status, body, &metadata)

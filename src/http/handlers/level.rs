@@ -10,7 +10,7 @@ use crate::http::request::Request;
 use crate::http::{audit, json, response};
 use crate::service::admin;
 
-/// `GET /level`: returns this node's level.
+/// `GET /level`: returns this node's level, which says which kinds of write are in use.
 pub(in crate::http) async fn read(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
     let level = request.handle().level().await?.number();
     Ok(response::json(StatusCode::OK, &json!({ "level": level })))

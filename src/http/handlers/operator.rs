@@ -24,7 +24,8 @@ use crate::transport::http::DIRECTORY_HEADER;
 /// `GET /health`: succeeds whenever the process is running.
 pub(in crate::http) async fn health(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
     let mut response = up();
-    // A starting node asks whether its data directory is a copy of this node's.
+    // A starting node sends this header to find out whether its data directory is a copy of this
+    // node's.
     if let Some(asked) = request.http.headers().get(DIRECTORY_HEADER) {
         let is_own = (request.handle().directory_id()).is_some_and(|own| *asked == *own);
         let answer = HeaderValue::from_static(if is_own { "true" } else { "false" });
@@ -58,7 +59,7 @@ pub(in crate::http) async fn metrics(request: &Request<'_>) -> Result<HttpRespon
         .body(request.handle().metrics_text()))
 }
 
-/// Updates the gauges that are measured only when they are read.
+/// Updates the gauges that are computed on demand, just before the metrics are read.
 pub(super) async fn measure(request: &Request<'_>) {
     let metrics = request.handle().metrics();
     let shared = request.shared();
@@ -78,8 +79,8 @@ pub(super) async fn measure(request: &Request<'_>) {
     metrics.response_bytes.set(as_gauge(unsent));
 }
 
-/// `GET /status`: the state of all members, and the verdict on it. With the query `reports`, the
-/// members' own reports instead, for `causet status`.
+/// `GET /status`: the state of all members, and an assessment of the cluster's health. With the
+/// query `reports`, returns the members' raw reports instead, for `causet status`.
 pub(in crate::http) async fn status(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
     measure(request).await;
     let poll = &request.shared().status_poll;
@@ -136,7 +137,7 @@ pub(in crate::http) async fn digest(request: &Request<'_>) -> Result<HttpRespons
     Ok(response::json(StatusCode::OK, &body))
 }
 
-/// `GET /internal/v1/survey`: the writes that this node and the members within its reach have.
+/// `GET /internal/v1/survey`: reports which writes this node and each reachable member have.
 pub(in crate::http) async fn survey(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
     let survey = request.router().survey().await?;
     Ok(response::json(StatusCode::OK, &survey))
@@ -163,7 +164,8 @@ pub(in crate::http) async fn export(request: &Request<'_>) -> Result<HttpRespons
     });
     let lines = report.into_iter().chain(snapshot.lines(CHUNK_BYTES));
     let chunks = request.handle().running_exports().add(lines.chain(end));
-    // For a fast reader, actix-web would otherwise build chunk after chunk without a pause.
+    // Yield before each chunk. For a fast reader, actix-web would otherwise keep the thread busy
+    // building one chunk after another.
     let chunks = stream::iter(while_granted(request, chunks)).then(|chunk| async {
         tokio::task::yield_now().await;
         chunk
@@ -173,8 +175,9 @@ pub(in crate::http) async fn export(request: &Request<'_>) -> Result<HttpRespons
         .streaming(chunks))
 }
 
-/// Passes `chunks` on while the request's token keeps its grant, because an export can last for
-/// hours. The error makes actix-web break the connection off, so the export cannot seem complete.
+/// Yields `chunks` while the request's token still has the admin grant, and then an error. The
+/// grant is checked for each chunk, because an export can last for hours. The error makes actix-web
+/// break the connection off, so that the export cannot seem complete.
 fn while_granted<I: Iterator<Item = Result<String, &'static str>>>(
     request: &Request<'_>,
     chunks: I,

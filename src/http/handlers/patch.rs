@@ -1,4 +1,4 @@
-//! Parses the members that make up a patch, in the body of a PATCH or in an entry of a batch.
+//! Parses the JSON fields that make up a patch, in the body of a PATCH or in an entry of a batch.
 
 mod elements;
 
@@ -19,15 +19,16 @@ use crate::http::json;
 const TTL_MAX_S: f64 = Duration::from_millis(Expire::MAX_MS).as_secs_f64();
 /// The longest `id` of an increment.
 const ID_BYTES_MAX: usize = 256;
-/// The memory of a parsed field or member, apart from its text.
+/// The bytes of memory that one parsed field or set member takes, apart from its text.
 const PARSED_PART_BYTES: usize = 64;
 
 /// The JSON text of `expire`, `if-exists`, `increment`, `id`, `fields`, `add`, `remove`, `list` and
 /// `stream`, in that order.
 pub(super) type PatchMembers<'a> = [Option<&'a RawValue>; 9];
 
-/// Returns the patch or touch with its options, or `None` if no member asks for one. `ttl` is that
-/// member of the same object. The error is an explanation for the client.
+/// Parses a patch, or a touch (a change of the TTL alone), with its options. Returns `None` if
+/// `members` has neither. `ttl` is the `ttl` field of the same JSON object. The error is an
+/// explanation for the client.
 pub(super) fn parse(
     members: PatchMembers<'_>,
     ttl: Option<&RawValue>,
@@ -93,8 +94,8 @@ pub(super) fn parsed_bytes(patch: &Patch) -> usize {
     patch.cell_count() * PARSED_PART_BYTES
 }
 
-/// Reserves memory for the only patch of a request, and for its cells on their way to the store.
-/// However small the budget is, it takes one such patch.
+/// Reserves memory for the patch of a single PATCH request, in its parsed form and as a write. The
+/// amount is capped at the size of the budget, so even a small budget admits one patch at a time.
 pub(super) fn reserve_alone(reservation: &Reservation<'_>, patch: &Patch) -> Result<(), ApiError> {
     if patch.is_increment() {
         return Ok(());
@@ -103,7 +104,7 @@ pub(super) fn reserve_alone(reservation: &Reservation<'_>, patch: &Patch) -> Res
     Ok(reservation.grow(bytes.min(reservation.growth_max()))?)
 }
 
-/// Names the kinds of patch in an error.
+/// The list of the kinds of patch, for error messages.
 pub(super) const KINDS: &str = r#""increment", "fields", or "add" and "remove""#;
 
 fn increment(amount: &RawValue, id: Option<&RawValue>) -> Result<Patch, String> {

@@ -12,9 +12,11 @@ use crate::security::tokens::Grants;
 use crate::service::{ServiceError, admin, catch_up, site};
 
 /// `GET /ready`: succeeds if the node is currently serving clients. With the query parameter
-/// `caught-up`, the node must also have caught up since its start. The reason for a delay names
-/// other members, so it needs the grant that `GET /view` needs. With `linked`, it must not be cut
-/// off from its peers.
+/// `caught-up`, the node must also have caught up with its peers since its start. With `linked`, it
+/// must not be cut off from its peers.
+///
+/// Only a caller with the monitor grant is told why the node is not ready, because the reason names
+/// other members.
 pub(in crate::http) async fn ready(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
     let readiness = admin::check_ready(request.handle()).await;
     if readiness == Err(ServiceError::Refused(ClientRefusal::Starting))

@@ -22,7 +22,8 @@ pub(in crate::http) async fn activity(request: &Request<'_>) -> Result<HttpRespo
     Ok(response::json(StatusCode::OK, &body))
 }
 
-/// `PUT /redis/take-over`: lets this node's site stand in for the site in the body.
+/// `PUT /redis/take-over`: lets this node's site take over the queues of the lost site that the
+/// body names.
 pub(in crate::http) async fn take_over(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
     let lost = parse_site(&request.body).ok_or(ApiError::MalformedSite)?;
     let work = site::take_over(request.shared().site.as_ref(), &lost);

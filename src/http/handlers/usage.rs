@@ -15,7 +15,8 @@ use crate::service::examination;
 pub(in crate::http) async fn usage(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
     let (prefix, slots) =
         parse_query(request.http.query_string()).map_err(ApiError::MalformedQuery)?;
-    // Each tally holds memory and takes steps of the store, so further requests queue.
+    // Counting the usage takes memory and the store's time, so only a few of these requests run at
+    // once. The others wait here.
     let _turn = request.shared().usage_turns.acquire().await;
     let tally = examination::usage(request.router(), &prefix, slots).await?;
     Ok(response::json(StatusCode::OK, &UsageReport::from(tally)))

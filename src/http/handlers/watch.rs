@@ -35,7 +35,8 @@ pub(in crate::http) async fn watch(request: &Request<'_>) -> Result<HttpResponse
     let budget = request.shared().events.clone();
     let pieces = updates
         .take_while(move |_| ready(is_granted()))
-        // Without room the watch ends, and its client resumes it from its cursor.
+        // If the update does not fit into the memory budget, the watch ends. The client then
+        // resumes from its cursor.
         .scan((), move |(), update| {
             ready(events::render_within(update, &budget))
         })
@@ -70,7 +71,8 @@ fn parse(request: &Request<'_>) -> Result<WatchRequest, ApiError> {
     let metadata = request.metadata(body.metadata)?;
     let parsed = parse_query(request.http.query_string());
     let (query, parameter) = parsed.map_err(ApiError::MalformedQuery)?;
-    // A browser reconnects to the same URL, so the header is newer than the parameter.
+    // `Last-Event-ID` takes precedence over the `cursor` parameter. A browser reconnects to the
+    // same URL, so only the header has its latest cursor.
     let header = request.http.headers().get(LAST_EVENT_ID);
     let header = header.map(|value| value.to_str().map_err(|_| MalformedCursor));
     let texts = [header.transpose()?.unwrap_or_default(), &parameter];

@@ -23,7 +23,7 @@ const PEER_CHUNK_BYTES: usize = 120 << 10;
 pub(in crate::http) struct SharedBody {
     parts: VecDeque<Bytes>,
     chunk_bytes: usize,
-    /// Counts the parts until the last one is sent.
+    /// Counts `parts` against the response budget until the last one is sent.
     hold: Option<Hold>,
 }
 

@@ -15,7 +15,7 @@ use crate::service::conversion;
 /// A comment, which tells the client that the watch is alive.
 const KEEP_ALIVE: &str = ":\n\n";
 
-/// Gives the update's raw strings their JSON form, which rendering needs.
+/// Converts the raw Redis strings in `update` to their JSON form. Call this before rendering.
 pub(in crate::http) async fn print_strings(update: &mut WatchUpdate) {
     if let WatchEvent::Changes(changes) = &mut update.event {
         let values = changes

@@ -12,10 +12,12 @@ use crate::core::request::ClientRefusal;
 use crate::core::write::Value;
 use crate::service::ServiceError;
 
-/// A smaller value is copied, because a part of its own would cost more.
+/// A value below this size is copied into the response text, which is cheaper than sending it as a
+/// separate buffer.
 const SHARED_MIN_BYTES: usize = 8 << 10;
 
-/// The body of a response: finished parts, and the text that follows them.
+/// A JSON response body under construction: a list of finished buffers, followed by `text`. A large
+/// value is a buffer of its own, shared with the store.
 #[derive(Debug, Default)]
 pub(in crate::http) struct JsonParts {
     earlier: Vec<Bytes>,
@@ -59,8 +61,8 @@ impl JsonParts {
         self.earlier.push(Bytes::from_owner(value.clone()));
     }
 
-    /// Returns the response to a request that has written nothing, or a refusal if it is large and
-    /// `budget` has no room for it.
+    /// Builds the response. Fails as overloaded if the body is large and `budget` has no room for
+    /// it, so use this only for a request that has written nothing.
     pub(in crate::http) fn into_response(
         self,
         status: StatusCode,

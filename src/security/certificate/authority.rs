@@ -97,7 +97,8 @@ fn authority_params(key: &KeyPair) -> CertificateParams {
     params
 }
 
-/// The name derives from the key, so that a client can trust the authorities of several clusters.
+/// Returns the authority's common name. It includes a hash of the key, so that a client can trust
+/// the authorities of several clusters without a clash of names.
 fn authority_name(key: &KeyPair) -> String {
     let hash = crypto::sha256(key.public_key_raw());
     format!("causet CA {}", hex::encode(&hash[..4]))

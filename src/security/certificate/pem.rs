@@ -15,7 +15,7 @@ use crate::security::file::{FileError, TextFile};
 const DASHES: &str = "-----";
 const BEGIN: &str = "-----BEGIN ";
 
-/// One block. It has no `Debug`, because it may hold a private key.
+/// One block of a PEM file. It has no `Debug`, because it may hold a private key.
 pub(super) struct Block<'a> {
     file: &'a TextFile,
     /// The number of the block's first line.
@@ -33,7 +33,8 @@ impl Block<'_> {
 
     /// Returns the bytes that the block encodes.
     pub(super) fn decode(&self) -> Result<Vec<u8>, FileError> {
-        // This label selects rustls' constant-time decoder, which does not inspect the bytes.
+        // Wrap the body as a private key, whatever it is. That label selects rustls' constant-time
+        // base64 decoder, and rustls does not parse the decoded bytes.
         let body = &self.body;
         let pem = format!("-----BEGIN PRIVATE KEY-----\n{body}\n-----END PRIVATE KEY-----\n");
         let decoded = PrivatePkcs8KeyDer::from_pem_slice(pem.as_bytes());
@@ -57,7 +58,7 @@ enum Piece<'a> {
     Text(&'a str),
 }
 
-/// Splits a line into boundaries and the text around them.
+/// Splits a line into `BEGIN` and `END` markers and the text around them.
 fn pieces(line: &str) -> impl Iterator<Item = Piece<'_>> {
     let last = line.matches(DASHES).count();
     line.split(DASHES).enumerate().map(move |(index, text)| {

@@ -37,15 +37,15 @@ use super::{chain, key, pem};
 use crate::security::crypto;
 use crate::security::file::{FileError, TextFile};
 
-/// A longer chain has no trusted issuer.
+/// The most intermediate certificates in a chain. A longer chain is refused as untrusted.
 const INTERMEDIATES_MAX: u8 = 6;
 
-/// The demands on a server's certificate.
+/// The checks that a TLS client makes of a server's certificate.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum ServerCheck<'a> {
     /// The certificate or its issuer is in this file, and it names the server.
     IssuerAndName(&'a TextFile),
-    /// Likewise with any name, as for `redis-cli`.
+    /// The certificate or its issuer is in this file. As in `redis-cli`, the name is not checked.
     Issuer(&'a TextFile),
     /// Any certificate is accepted.
     Nothing,
@@ -81,11 +81,12 @@ pub(crate) fn client_config(
     ))
 }
 
+/// Verifies a server's certificate with rustls, or by OpenSSL's rules if it has an irregular form.
 #[derive(Debug)]
 struct Verifier {
-    /// `None` accepts any certificate.
+    /// The trusted root certificates. With `None`, any certificate is accepted.
     roots: Option<RootCertStore>,
-    /// The same certificates as in `roots`.
+    /// The certificates of `roots`, parsed for this module's own checks.
     trusted: Vec<Certificate>,
     checks_name: bool,
     algorithms: WebPkiSupportedAlgorithms,
@@ -111,7 +112,8 @@ impl Verifier {
         Ok(verifier)
     }
 
-    /// True if rustls may refuse the certificate for its form alone.
+    /// True if rustls may refuse the certificate although OpenSSL accepts it: it has version 1, is
+    /// marked as an authority, or is itself a trusted root.
     fn is_irregular(&self, certificate: &Certificate) -> bool {
         certificate.tbs_certificate.version == Version::V1
             || constraints::of_authority(certificate).is_some()
@@ -145,7 +147,8 @@ impl Verifier {
         Err(CertificateError::UnknownIssuer)
     }
 
-    /// An issuer with name constraints does not count, because only rustls enforces those.
+    /// True if `issuer` has signed `subject`. Always false for an issuer with name constraints,
+    /// because this module does not enforce them; only rustls does.
     fn has_issued(&self, issuer: &Certificate, subject: &Certificate) -> bool {
         let fields = &subject.tbs_certificate;
         if fields.issuer != issuer.tbs_certificate.subject
@@ -163,7 +166,8 @@ impl Verifier {
         })
     }
 
-    /// True if the certificate names the server in the way that preceded `subjectAltName`.
+    /// True if the certificate has no `subjectAltName`, and its subject's common name is `name`.
+    /// Always false if any issuer has name constraints.
     fn has_common_name(
         &self,
         own: &Certificate,
@@ -295,7 +299,8 @@ fn has_signed(
             .is_some_and(|key| algorithm.verify_signature(key, message, signature).is_ok())
 }
 
-/// rustls spells an algorithm without the tag and the length of its sequence.
+/// True if `spelled` is rustls' encoding of `algorithm`: its DER without the leading tag and
+/// length.
 fn is_algorithm(algorithm: &AlgorithmIdentifierOwned, spelled: &[u8]) -> bool {
     algorithm
         .to_der()

@@ -17,7 +17,8 @@ pub struct TokenCache(RefCell<Option<Accepted>>);
 struct Accepted {
     text: Box<[u8]>,
     token: Arc<Token>,
-    /// The tokens that had `token`. The reference keeps later ones from getting the same address.
+    /// The version of the tokens file in which `token` was found. It is compared by address, and
+    /// the weak reference keeps a later version from reusing that address.
     source: Weak<Tokens>,
 }
 
@@ -25,7 +26,8 @@ impl TokenCache {
     /// Returns the same entry as [`Tokens::find`].
     pub fn find(&self, tokens: &Arc<Tokens>, presented: &[u8]) -> Option<Arc<Token>> {
         let mut last = self.0.borrow_mut();
-        // A proxy may send several clients' requests on one connection.
+        // Compare in constant time, because a proxy may send several clients' tokens on one
+        // connection.
         if let Some(accepted) = &*last
             && accepted.source.as_ptr() == Arc::as_ptr(tokens)
             && crypto::are_equal(&accepted.text, presented)

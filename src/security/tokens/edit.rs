@@ -37,7 +37,7 @@ pub fn add(file: &FileSource, name: &str, grants: Grants) -> Result<String, File
 /// Like [`add`], but passes the token to `deliver` once its entry is durable.
 ///
 /// # Errors
-/// Also if `deliver` fails. The entry is then taken out again, because its token is lost.
+/// As for [`add`], and if `deliver` fails. The entry is then removed, because its token is lost.
 pub fn add_and_deliver<T>(
     file: &FileSource,
     name: &str,
@@ -81,7 +81,7 @@ pub fn remove(file: &FileSource, name: &str) -> Result<(), FileError> {
         .map_err(|error| file.error(write_failure(&error)))
 }
 
-/// Returns the line for `token`, if a node can read it back.
+/// Formats the line for `token`, and checks that a node can parse it.
 fn checked_line(token: &Token) -> Result<String, String> {
     check_name(&token.name)?;
     let line = line::format(token);
@@ -115,7 +115,8 @@ impl LockedFile {
         lock(&file)
             .and_then(|()| (&file).take(FILE_MAX_BYTES).read_to_end(&mut bytes))
             .map_err(failure)?;
-        // Reading as a node does gives the same errors, and also accepts UTF-16.
+        // Validate the file the way a node reads it. That gives the node's error messages, also for
+        // a file in UTF-16.
         Tokens::parse(&source.read()?)?;
         let text = String::from_utf8(bytes)
             .ok()

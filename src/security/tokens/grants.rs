@@ -34,7 +34,7 @@ impl Grants {
         Self(vec![Grant::ReadAll, Grant::WriteAll, Grant::Admin])
     }
 
-    /// Returns the single grants.
+    /// Returns the individual grants.
     pub fn as_slice(&self) -> &[Grant] {
         &self.0
     }
@@ -75,7 +75,8 @@ impl Grants {
         self.0.contains(&Grant::Admin)
     }
 
-    /// True if reports on other clients may name `key`, which can be a session's secret.
+    /// True if reports on other clients' activity may show `key` to this token. A key's name can be
+    /// a secret, such as a session ID.
     pub fn may_see(&self, key: &str) -> bool {
         self.may_administer() || self.may_read(key)
     }

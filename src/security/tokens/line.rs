@@ -29,7 +29,7 @@ pub(super) fn format(token: &Token) -> String {
     format!("{name}: {grants} {HASH_LABEL}{}", hex::encode(hash))
 }
 
-/// Parses a trimmed line that is not a comment. The error is the cause.
+/// Parses a trimmed line that is not a comment. The error says what is wrong with the line.
 pub(super) fn parse(line: &str) -> Result<Token, String> {
     if contains_token(line) {
         let cause = "the line contains a token in clear text, but this file holds only hashes; \

@@ -11,7 +11,8 @@ use crate::service::LogLimiter;
 use crate::time::Uptime;
 use crate::transport::tls::HandshakeRefusal;
 
-/// Each counted refusal, its `reason` label, and whether it deserves a warning.
+/// The refusals that are counted, each with its `reason` label and whether it is logged as a
+/// warning.
 const REASONS: [(HandshakeRefusal, &str, bool); 7] = [
     (HandshakeRefusal::SecretRequired, "secret_required", true),
     (HandshakeRefusal::NoSecret, "no_secret", true),

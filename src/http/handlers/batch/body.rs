@@ -42,14 +42,17 @@ const WRITE_MEMBERS: [&str; 16] = [
 /// The parser lets the thread's other tasks run after this many bytes.
 const PARSED_AT_ONCE_BYTES: usize = 256 << 10;
 
+/// The parsed body of `POST /batch/get`.
 pub(super) struct BatchRead {
     pub(super) keys: Vec<Key>,
-    /// True if each result must tell whether its value is patched.
+    /// True if the result for a value that was built by patches must include a `"patched"` field.
     pub(super) wants_forms: bool,
-    /// The fields or members to look for. `None` if the values are read.
+    /// The fields or members of a collection whose existence the client asks about. `None` if the
+    /// client reads whole values.
     pub(super) labels: Option<Vec<Arc<str>>>,
 }
 
+/// Parses the body of a batch request, and checks the grants for its keys.
 pub(super) struct BatchParser<'a>(pub(super) &'a Request<'a>);
 
 impl BatchParser<'_> {
@@ -74,7 +77,8 @@ impl BatchParser<'_> {
         Ok((read, metadata))
     }
 
-    /// The metadata includes that of the conditions.
+    /// Parses the body of a batch write. The returned metadata is the request's, merged with that
+    /// of every `if-unchanged` condition.
     pub(super) async fn writes(&self) -> Result<(Batch, Metadata), ApiError> {
         let ([writes, ordered, _], mut metadata) =
             self.members(["writes", "ordered", METADATA_MEMBER])?;
@@ -100,7 +104,8 @@ impl BatchParser<'_> {
         Ok((batch, metadata))
     }
 
-    /// Stops at the first patch for which the budget of bodies has no room.
+    /// Parses the entries of `writes`. Fails at the first patch that does not fit into the memory
+    /// budget for request bodies.
     async fn parse_writes(
         &self,
         array: Option<&RawValue>,
@@ -125,7 +130,8 @@ impl BatchParser<'_> {
         Ok(writes)
     }
 
-    /// A batch that would not fit even alone is too large, and a retry would not help.
+    /// Reserves `bytes` more in the budget for request bodies. A batch that would not fit even into
+    /// an empty budget fails as too large, not as overload, because a retry would not help.
     fn reserve(&self, bytes: usize) -> Result<(), ApiError> {
         let reservation = &self.0.reservation;
         if bytes > reservation.growth_max() {
@@ -136,7 +142,8 @@ impl BatchParser<'_> {
         Ok(reservation.grow(bytes)?)
     }
 
-    /// Splits the body. The last of `names` is that of the metadata.
+    /// Returns the body's fields with these `names`, and the request's causal metadata. The last of
+    /// `names` must be the name of the metadata field.
     fn members<const N: usize>(
         &self,
         names: [&'static str; N],
@@ -226,7 +233,7 @@ impl BatchParser<'_> {
     }
 }
 
-/// Splits the array that is the member `name`.
+/// Splits `array` into at most `max` entries. `name` is its field name, for error messages.
 fn entries<'a>(
     name: &str,
     array: Option<&'a RawValue>,

@@ -1,4 +1,5 @@
-//! A batch read with `parts`: tells which of them a collection has, without building its value.
+//! A batch read with `parts`, a list of field or member names. The response tells which of these
+//! names a collection contains, without building the collection's whole value.
 
 use std::sync::Arc;
 
@@ -13,7 +14,8 @@ use crate::core::write::Value;
 use crate::http::error::ApiError;
 use crate::http::request::Request;
 
-/// Returns the selection that asks the only key for `labels`.
+/// Builds the query that asks which of `labels` (field or member names) a collection contains.
+/// `keys` must be exactly one key of the Redis port.
 pub(super) async fn selection(
     request: &Request<'_>,
     keys: &[Key],
@@ -34,7 +36,7 @@ pub(super) async fn selection(
     Ok(Selection::Queries([(key, vec![query])].into()))
 }
 
-/// Appends the member `collection`, unless the key is a string.
+/// Appends the JSON field `collection`, unless the key holds a string.
 pub(super) fn push_collection(body: &mut String, answers: &Value) {
     if let Some(answer) = Answer::split(answers).find(|it| it.head.kind != RedisType::String) {
         let has: Vec<bool> = answer.parts().map(|it| it.is_some()).collect();

@@ -1,7 +1,7 @@
 //! Parses the patches by which an import writes lists and streams.
 //!
-//! An element's label follows from its index, or from its ID and content, so a repeated patch
-//! changes nothing.
+//! A list element is identified by its index, and a stream entry by its ID and content. Applying
+//! the same patch twice therefore changes nothing.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use crate::core::write::element::{ElementKind, StreamId, imported_label};
 use crate::core::write::patch::{PARTS_MAX, Patch, part_tokens};
 use crate::http::json;
 
-/// Returns the one stored form of a string, by which searches compare elements.
+/// Returns the canonical stored form of a string. Searches compare elements in this form.
 fn stored_form(json: &str) -> Value {
     JsonForm::of_content(&boxes::decode(json)).to_value()
 }

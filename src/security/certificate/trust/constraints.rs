@@ -14,11 +14,12 @@ use x509_cert::ext::pkix::{
 };
 use x509_cert::{Certificate, Version};
 
-/// The extension that preceded the extended key usage, and its bit for servers.
+/// The Netscape certificate type, a predecessor of the extended key usage, and its bit for servers.
 const NETSCAPE_TYPE: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.16.840.1.113730.1.1");
 const NETSCAPE_SERVER: u8 = 0x40;
 
-/// Any other extension that is marked as critical makes a certificate invalid.
+/// The extensions that may be marked as critical. Any other critical extension makes a certificate
+/// invalid.
 const KNOWN_EXTENSIONS: [ObjectIdentifier; 6] = [
     ID_CE_BASIC_CONSTRAINTS,
     ID_CE_CERTIFICATE_POLICIES,
@@ -47,7 +48,8 @@ pub(super) fn check_server(certificate: &Certificate, now: UnixTime) -> Verdict 
     }))
 }
 
-/// Checks an authority that has `depth` others between itself and the server.
+/// Checks the certificate of an issuer. `depth` is the number of intermediate certificates between
+/// it and the server's certificate.
 pub(super) fn check_issuer(certificate: &Certificate, depth: u8, now: UnixTime) -> Verdict {
     let fields = &certificate.tbs_certificate;
     // Version 1 has no extension that could mark a root as an authority.
@@ -84,7 +86,7 @@ fn require_purpose(is_allowed: bool) -> Verdict {
         .ok_or(CertificateError::InvalidPurpose)
 }
 
-/// Returns `None` unless the certificate is marked as an authority.
+/// Returns the basic constraints of a certificate that is marked as an authority, or else `None`.
 pub(super) fn of_authority(certificate: &Certificate) -> Option<BasicConstraints> {
     let fields = &certificate.tbs_certificate;
     let (_, constraints) = fields.get::<BasicConstraints>().ok()??;
