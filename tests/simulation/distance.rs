@@ -41,36 +41,6 @@ fn a_write_arrives_after_the_one_way_delay() {
 }
 
 #[test]
-fn a_large_value_and_the_write_behind_it_arrive_without_a_repair_or_a_broken_link() {
-    for (round_trip_ms, kbit_per_s, bytes) in [(50, 16_000, 7_000_000), (600, 2_000, 2_000_000)] {
-        run(async move {
-            let cluster = Cluster::steady(3, round_trip_ms, 2).await;
-            cluster.set_routes(Route {
-                kbit_per_s: Some(kbit_per_s),
-                ..Route::with_round_trip_ms(round_trip_ms)
-            });
-            sleep(Duration::from_secs(5)).await;
-            let before = (repairs(&cluster), cluster.network.stats());
-            put(&cluster, A, "large", &"x".repeat(bytes)).await;
-            put(&cluster, A, "small", "1").await;
-            let transfer_ms = bytes as u64 * 8 / kbit_per_s;
-            let timeout_ms = transfer_ms * 11 / 10 + 3 * round_trip_ms;
-            until(timeout_ms, "the small write", async || {
-                assert!(cluster.links_are_steady());
-                cluster.has(B, "small").await && cluster.has(C, "small").await
-            })
-            .await;
-            assert!(cluster.has(B, "large").await && cluster.has(C, "large").await);
-            sleep(Duration::from_secs(5)).await;
-            let stats = cluster.network.stats();
-            assert_eq!(repairs(&cluster), before.0);
-            assert_eq!(stats.connections, before.1.connections);
-            assert!(stats.bytes - before.1.bytes < bytes as u64 * 22 / 10);
-        });
-    }
-}
-
-#[test]
 fn jitter_and_one_percent_loss_neither_shrink_a_view_nor_stop_the_writes() {
     for round_trip_ms in ROUND_TRIPS_MS {
         run(async move {
@@ -163,5 +133,41 @@ fn an_isolated_node_leaves_the_views_and_converges_in_time_once_its_links_have_s
             });
             futures::join!(back, converged);
         });
+    }
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    #[ignore = "second tier"]
+    fn a_large_value_and_the_write_behind_it_arrive_without_a_repair_or_a_broken_link() {
+        for (round_trip_ms, kbit_per_s, bytes) in [(50, 16_000, 7_000_000), (600, 2_000, 2_000_000)]
+        {
+            run(async move {
+                let cluster = Cluster::steady(3, round_trip_ms, 2).await;
+                cluster.set_routes(Route {
+                    kbit_per_s: Some(kbit_per_s),
+                    ..Route::with_round_trip_ms(round_trip_ms)
+                });
+                sleep(Duration::from_secs(5)).await;
+                let before = (repairs(&cluster), cluster.network.stats());
+                put(&cluster, A, "large", &"x".repeat(bytes)).await;
+                put(&cluster, A, "small", "1").await;
+                let transfer_ms = bytes as u64 * 8 / kbit_per_s;
+                let timeout_ms = transfer_ms * 11 / 10 + 3 * round_trip_ms;
+                until(timeout_ms, "the small write", async || {
+                    assert!(cluster.links_are_steady());
+                    cluster.has(B, "small").await && cluster.has(C, "small").await
+                })
+                .await;
+                assert!(cluster.has(B, "large").await && cluster.has(C, "large").await);
+                sleep(Duration::from_secs(5)).await;
+                let stats = cluster.network.stats();
+                assert_eq!(repairs(&cluster), before.0);
+                assert_eq!(stats.connections, before.1.connections);
+                assert!(stats.bytes - before.1.bytes < bytes as u64 * 22 / 10);
+            });
+        }
     }
 }

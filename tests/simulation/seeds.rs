@@ -80,35 +80,6 @@ fn a_merge_with_four_distant_owners_settles_in_time_with_pages_of_the_usual_size
 }
 
 #[test]
-fn a_merge_with_many_distant_owners_settles_in_time_and_holds_up_no_reshard() {
-    for seed in [9_908_126, 9_908_017] {
-        let batch = run_all(seed..seed + 1, |seed| {
-            let plan = Plan::with_reshards_and_lifecycle_faults(seed)
-                .with_accidents()
-                .at_distance();
-            let plan = plan
-                .with_batches()
-                .with_available_clients()
-                .with_watchers()
-                .with_tiny_budgets();
-            plan.with_patches().with_touches().with_increment_bursts()
-        });
-        assert_occur(&batch, &["merges"]);
-    }
-}
-
-#[test]
-fn digests_agree_after_a_lone_node_with_a_fast_clock_has_removed_values_that_it_dated_ahead() {
-    let batch = run_all(10_001_017..10_001_018, |seed| {
-        let plan = Plan::with_lifecycle_faults(seed)
-            .with_accidents()
-            .with_available_clients();
-        plan.with_watchers().with_tiny_budgets()
-    });
-    assert_occur(&batch, &["backdated writes"]);
-}
-
-#[test]
 fn a_touch_counts_from_the_corrected_time_if_the_clock_goes_back_during_its_check() {
     let batch = run_all(10_004_041..10_004_042, |seed| {
         let plan = Plan::with_reshards_and_lifecycle_faults(seed)
@@ -132,19 +103,6 @@ fn the_judge_waits_for_a_slow_save_and_for_the_deadline_of_a_slowed_link() {
 fn the_judge_waits_for_reports_that_cross_both_slow_links_and_checkpoints() {
     let batch = run_watched(16_000_884..16_000_885, reshards_and_accidents);
     assert_occur(&batch, &["SlowHeartbeats", "tombstones_collected"]);
-}
-
-#[test]
-fn watches_are_reset_when_a_directory_returns_to_a_shard_whose_owners_have_changed() {
-    let batch = run_watched(18_000_952..18_000_953, reshards_and_accidents);
-    assert_occur(
-        &batch,
-        &[
-            "writes out of reach: Offline",
-            "reshards completed",
-            MERGE_RESET,
-        ],
-    );
 }
 
 #[test]
@@ -181,15 +139,6 @@ fn a_minority_on_slow_links_removes_expired_values_in_time() {
 }
 
 #[test]
-fn the_judge_knows_the_room_and_the_map_of_a_node_that_has_just_started() {
-    let plan = |seed| Plan::with_reshards(seed).on_disks().with_outages();
-    let batch = run_watched(61_100_581..61_100_582, plan);
-    assert_occur(&batch, &["ZoneOutage", "refusals for lack of room"]);
-    let batch = run_watched(61_100_820..61_100_823, plan);
-    assert_occur(&batch, &["PowerCut", "reshards completed"]);
-}
-
-#[test]
 fn a_reshard_is_judged_by_the_maps_on_its_own_side_of_a_partition() {
     let batch = run_watched(62_100_652..62_100_653, Plan::with_reshards);
     assert_occur(&batch, &["Partition", "reshards completed"]);
@@ -212,13 +161,6 @@ fn a_watch_is_reset_at_a_replica_whose_copy_lost_its_source() {
         &batch,
         &["LastCopy", "ClockJump", "watch resumes with a reset"],
     );
-}
-
-#[test]
-fn a_write_concern_counts_no_replica_that_lacks_the_slot_under_another_map() {
-    let plan = |seed| Plan::with_reshards(seed).on_disks().with_outages();
-    let batch = run_watched(64_010_417..64_010_418, plan);
-    assert_occur(&batch, &["Reshard", "write concerns answered"]);
 }
 
 #[test]
@@ -443,6 +385,69 @@ mod long {
                 "HungDisk",
                 "ZoneOutage",
                 "Replacement",
+            ],
+        );
+    }
+
+    #[test]
+    #[ignore = "second tier"]
+    fn a_merge_with_many_distant_owners_settles_in_time_and_holds_up_no_reshard() {
+        for seed in [9_908_126, 9_908_017] {
+            let batch = run_all(seed..seed + 1, |seed| {
+                let plan = Plan::with_reshards_and_lifecycle_faults(seed)
+                    .with_accidents()
+                    .at_distance();
+                let plan = plan
+                    .with_batches()
+                    .with_available_clients()
+                    .with_watchers()
+                    .with_tiny_budgets();
+                plan.with_patches().with_touches().with_increment_bursts()
+            });
+            assert_occur(&batch, &["merges"]);
+        }
+    }
+
+    #[test]
+    #[ignore = "second tier"]
+    fn the_judge_knows_the_room_and_the_map_of_a_node_that_has_just_started() {
+        let plan = |seed| Plan::with_reshards(seed).on_disks().with_outages();
+        let batch = run_watched(61_100_581..61_100_582, plan);
+        assert_occur(&batch, &["ZoneOutage", "refusals for lack of room"]);
+        let batch = run_watched(61_100_820..61_100_823, plan);
+        assert_occur(&batch, &["PowerCut", "reshards completed"]);
+    }
+
+    #[test]
+    #[ignore = "second tier"]
+    fn a_write_concern_counts_no_replica_that_lacks_the_slot_under_another_map() {
+        let plan = |seed| Plan::with_reshards(seed).on_disks().with_outages();
+        let batch = run_watched(64_010_417..64_010_418, plan);
+        assert_occur(&batch, &["Reshard", "write concerns answered"]);
+    }
+
+    #[test]
+    #[ignore = "second tier"]
+    fn digests_agree_after_a_lone_node_with_a_fast_clock_has_removed_values_that_it_dated_ahead() {
+        let batch = run_all(10_001_017..10_001_018, |seed| {
+            let plan = Plan::with_lifecycle_faults(seed)
+                .with_accidents()
+                .with_available_clients();
+            plan.with_watchers().with_tiny_budgets()
+        });
+        assert_occur(&batch, &["backdated writes"]);
+    }
+
+    #[test]
+    #[ignore = "second tier"]
+    fn watches_are_reset_when_a_directory_returns_to_a_shard_whose_owners_have_changed() {
+        let batch = run_watched(18_000_952..18_000_953, reshards_and_accidents);
+        assert_occur(
+            &batch,
+            &[
+                "writes out of reach: Offline",
+                "reshards completed",
+                MERGE_RESET,
             ],
         );
     }

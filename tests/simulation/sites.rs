@@ -22,20 +22,23 @@ fn a_site_meets_the_expectations_of_its_users() {
     assert!(run_all(4..12).counts["merges"] > 0);
 }
 
-#[test]
-fn a_site_whose_logins_are_strings_meets_the_expectations_of_its_users() {
-    let mut batch = BatchSummary::default();
-    for seed in 4..8 {
-        batch.add_report(seed, SitePlan::from_seed(seed).with_strings().run());
-    }
-    assert!(batch.failures.is_empty(), "{:#?}", batch.failures);
-    assert_occur(&batch, &["merges", "stray logins", "contested logouts"]);
-}
-
 mod long {
+    use super::*;
+
     #[test]
     #[ignore = "second tier"]
     fn more_sites_meet_the_expectations_of_their_users() {
-        assert_eq!(super::run_all(12..24).site_coverage_gaps(), [""; 0]);
+        assert_eq!(run_all(12..24).site_coverage_gaps(), [""; 0]);
+    }
+
+    #[test]
+    #[ignore = "second tier"]
+    fn a_site_whose_logins_are_strings_meets_the_expectations_of_its_users() {
+        let mut batch = BatchSummary::default();
+        for seed in 4..8 {
+            batch.add_report(seed, SitePlan::from_seed(seed).with_strings().run());
+        }
+        assert!(batch.failures.is_empty(), "{:#?}", batch.failures);
+        assert_occur(&batch, &["merges", "stray logins", "contested logouts"]);
     }
 }

@@ -49,12 +49,6 @@ fn strings_pass_with_basic_faults_and_the_rise_of_the_level() {
 }
 
 #[test]
-fn strings_pass_with_reshards_forgetting_and_eviction() {
-    let plan = |seed| Plan::with_reshards_and_lifecycle_faults(seed).with_eviction();
-    assert_pass(1..3, plan, &["reshards completed", "evictions"]);
-}
-
-#[test]
 fn sets_of_a_cache_entry_on_both_sides_of_a_cut_evict_it() {
     Script::new(3)
         .inject([Fault::CutOff(vec![2])])
@@ -150,5 +144,12 @@ mod long {
                 .with_available_clients()
         };
         assert_pass(1..4, plan, &["writes that returned"]);
+    }
+
+    #[test]
+    #[ignore = "second tier"]
+    fn strings_pass_with_reshards_forgetting_and_eviction() {
+        let plan = |seed| Plan::with_reshards_and_lifecycle_faults(seed).with_eviction();
+        assert_pass(1..3, plan, &["reshards completed", "evictions"]);
     }
 }

@@ -83,17 +83,6 @@ fn writes_and_a_watch_go_on_while_one_node_is_killed_and_another_frozen() {
 }
 
 #[test]
-fn writes_and_a_watch_also_survive_over_https_with_a_token() {
-    let Some(mut node) = node_js() else {
-        return;
-    };
-    let credentials = Credentials::new();
-    node.env("NODE_EXTRA_CA_CERTS", &credentials.ca_file);
-    node.env("TOKEN", credentials.token());
-    assert_survives_failures(node, "https", &credentials.settings());
-}
-
-#[test]
 fn the_example_reads_question_and_answer_while_a_node_is_frozen() {
     let Some(mut node) = node_js() else {
         return;
@@ -127,4 +116,20 @@ fn the_guide_s_examples_print_what_their_comments_say() {
     let stdout = output.expect_code(0).stdout;
     assert!(!expected.is_empty());
     assert_eq!(stdout.lines().collect::<Vec<_>>(), expected);
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    #[ignore = "second tier"]
+    fn writes_and_a_watch_also_survive_over_https_with_a_token() {
+        let Some(mut node) = node_js() else {
+            return;
+        };
+        let credentials = Credentials::new();
+        node.env("NODE_EXTRA_CA_CERTS", &credentials.ca_file);
+        node.env("TOKEN", credentials.token());
+        assert_survives_failures(node, "https", &credentials.settings());
+    }
 }

@@ -197,95 +197,6 @@ fn keys_survive_when_the_founding_replica_returns_first_with_a_new_disk() {
     session.assert_served_by(&cluster);
 }
 
-#[test]
-fn a_shard_whose_owners_were_both_forgotten_serves_its_keys_again() {
-    timeouts::detect_silence();
-    let dir = temp_dir();
-    let settings = [("shard-count", "3"), ("tombstones-max", "10")];
-    let mut cluster = start((0..6).map(|node| on_volume(&dir, node).settings(&settings)));
-    let mut session = Session::new();
-    session.create_all(&cluster[0], "key", 0..45);
-    // About 30 of these keys fall into each of the other two shards.
-    let mut expiring = keys("expiring", 0..90);
-    expiring.retain(|key| {
-        cluster[0]
-            .get(key, &Metadata::none())
-            .expect_status(404)
-            .json()["shard-id"]
-            != "s2"
-    });
-    cluster.await_watermarks();
-
-    let (owners, others): (Vec<usize>, Vec<usize>) =
-        (0..6).partition(|&node| shard_of_node(&cluster[node]) == "s2");
-    for &node in &owners {
-        cluster[node].stop();
-    }
-    await_cut(&cluster, &others);
-    let running: Vec<&Replica> = others.iter().map(|&node| &cluster[node]).collect();
-    for key in &expiring {
-        create(
-            running[0],
-            key,
-            &json!({"value": 1, "ttl": 0.1}),
-            &Metadata::none(),
-        );
-    }
-    await_forgotten(&running, 2);
-    for &node in &owners {
-        cluster[node].restart();
-    }
-
-    await_settled(&cluster, &session.contents);
-    session.assert_served_by(&cluster);
-}
-
-#[cfg(target_os = "linux")]
-#[test]
-fn writes_of_a_partitioned_and_forgotten_replica_merge_and_deleted_keys_stay_deleted() {
-    use crate::support::contents::assert_absent;
-    use crate::support::timeouts::QUICK_RECOVERY;
-
-    if tools::require_program("ss", &["--version"]).is_none() {
-        return;
-    }
-
-    timeouts::detect_silence();
-    // This budget keeps no delete for the absent replica, so the merge must do without tombstones.
-    let settings = [("forget-after-ms", "2000"), ("tombstones-max", "1")];
-    let (cluster, proxy) =
-        Cluster::with_proxy_and_settings(3, &[&settings, QUICK_RECOVERY].concat());
-    let mut majority = Session::new();
-    majority.create_all(&cluster[0], "shared", 0..20);
-    majority.create_all(&cluster[2], "shared", 20..40);
-    cluster.await_watermarks();
-
-    proxy.isolate(&cluster[2]);
-    let mut minority = Session::new();
-    minority.create_all(&cluster[2], "partitioned", 0..40);
-    // Each side of the partition wrote half of these keys.
-    let deleted = keys("shared", 10..30);
-    for key in &deleted {
-        majority.metadata = cluster[0]
-            .delete(key, &majority.metadata)
-            .expect_status(200)
-            .metadata();
-        majority.contents.remove(key);
-    }
-    majority.create_all(&cluster[1], "majority", 0..10);
-    await_forgotten(&[&cluster[0], &cluster[1]], 1);
-    assert_lists(&cluster[0], &majority.contents, &majority.metadata);
-    proxy.heal();
-
-    majority.contents.append(&mut minority.contents);
-    await_settled(&cluster, &majority.contents);
-    let metadata = majority.metadata.merged_with(&minority.metadata);
-    for replica in cluster.iter() {
-        assert_serves(replica, &majority.contents, &metadata);
-        assert_absent(replica, &deleted, &metadata);
-    }
-}
-
 /// Starts three replicas, the last of which uses `clock`, and writes 30 keys with a one-hour TTL.
 fn start_with_expiring_keys(clock: &FakeClock) -> (Cluster, Session) {
     let cluster = start([
@@ -372,4 +283,99 @@ fn replicas_agree_after_one_clock_was_a_day_ahead_without_a_write() {
     assert_new_keys_expire(&cluster);
     // libfaketime removes its shared memory only at a regular exit.
     cluster[2].stop();
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    #[ignore = "second tier"]
+    fn a_shard_whose_owners_were_both_forgotten_serves_its_keys_again() {
+        timeouts::detect_silence();
+        let dir = temp_dir();
+        let settings = [("shard-count", "3"), ("tombstones-max", "10")];
+        let mut cluster = start((0..6).map(|node| on_volume(&dir, node).settings(&settings)));
+        let mut session = Session::new();
+        session.create_all(&cluster[0], "key", 0..45);
+        // About 30 of these keys fall into each of the other two shards.
+        let mut expiring = keys("expiring", 0..90);
+        expiring.retain(|key| {
+            cluster[0]
+                .get(key, &Metadata::none())
+                .expect_status(404)
+                .json()["shard-id"]
+                != "s2"
+        });
+        cluster.await_watermarks();
+
+        let (owners, others): (Vec<usize>, Vec<usize>) =
+            (0..6).partition(|&node| shard_of_node(&cluster[node]) == "s2");
+        for &node in &owners {
+            cluster[node].stop();
+        }
+        await_cut(&cluster, &others);
+        let running: Vec<&Replica> = others.iter().map(|&node| &cluster[node]).collect();
+        for key in &expiring {
+            create(
+                running[0],
+                key,
+                &json!({"value": 1, "ttl": 0.1}),
+                &Metadata::none(),
+            );
+        }
+        await_forgotten(&running, 2);
+        for &node in &owners {
+            cluster[node].restart();
+        }
+
+        await_settled(&cluster, &session.contents);
+        session.assert_served_by(&cluster);
+    }
+
+    #[cfg(target_os = "linux")]
+    #[test]
+    #[ignore = "second tier"]
+    fn writes_of_a_partitioned_and_forgotten_replica_merge_and_deleted_keys_stay_deleted() {
+        use crate::support::contents::assert_absent;
+        use crate::support::timeouts::QUICK_RECOVERY;
+
+        if tools::require_program("ss", &["--version"]).is_none() {
+            return;
+        }
+
+        timeouts::detect_silence();
+        // This budget keeps no delete for the absent replica, so the merge must do without tombstones.
+        let settings = [("forget-after-ms", "2000"), ("tombstones-max", "1")];
+        let (cluster, proxy) =
+            Cluster::with_proxy_and_settings(3, &[&settings, QUICK_RECOVERY].concat());
+        let mut majority = Session::new();
+        majority.create_all(&cluster[0], "shared", 0..20);
+        majority.create_all(&cluster[2], "shared", 20..40);
+        cluster.await_watermarks();
+
+        proxy.isolate(&cluster[2]);
+        let mut minority = Session::new();
+        minority.create_all(&cluster[2], "partitioned", 0..40);
+        // Each side of the partition wrote half of these keys.
+        let deleted = keys("shared", 10..30);
+        for key in &deleted {
+            majority.metadata = cluster[0]
+                .delete(key, &majority.metadata)
+                .expect_status(200)
+                .metadata();
+            majority.contents.remove(key);
+        }
+        majority.create_all(&cluster[1], "majority", 0..10);
+        await_forgotten(&[&cluster[0], &cluster[1]], 1);
+        assert_lists(&cluster[0], &majority.contents, &majority.metadata);
+        proxy.heal();
+
+        majority.contents.append(&mut minority.contents);
+        await_settled(&cluster, &majority.contents);
+        let metadata = majority.metadata.merged_with(&minority.metadata);
+        for replica in cluster.iter() {
+            assert_serves(replica, &majority.contents, &metadata);
+            assert_absent(replica, &deleted, &metadata);
+        }
+    }
 }

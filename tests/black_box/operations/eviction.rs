@@ -104,11 +104,6 @@ fn a_cache_that_two_sites_fill_refuses_and_loses_no_login() {
 }
 
 #[test]
-fn neither_does_one_that_they_fill_during_a_cut() {
-    logins_survive_a_cache_of_five_times_the_limit(true);
-}
-
-#[test]
 fn keys_that_are_read_stay_and_a_watch_sees_the_others_go_also_after_a_restart() {
     let dir = temp_dir();
     let mut node = persistent(&path_in(&dir, "data"))
@@ -191,4 +186,14 @@ fn a_node_of_an_earlier_release_follows_the_evictions() {
             new == old && counts("causet_tombstones") == [Some(0.0); 2]
         },
     );
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    #[ignore = "second tier"]
+    fn neither_does_one_that_they_fill_during_a_cut() {
+        logins_survive_a_cache_of_five_times_the_limit(true);
+    }
 }

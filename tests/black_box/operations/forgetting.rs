@@ -160,32 +160,6 @@ fn delete_six(replica: &Replica) -> Metadata {
 }
 
 #[test]
-fn a_down_replica_is_forgotten_when_tombstones_exceed_the_limit() {
-    let mut cluster = with_last_replica_down(&[FEW_TOMBSTONES]);
-    let metadata = delete_six(&cluster[0]);
-    until(LONG_TIMEOUT, "the killed replica is forgotten", || {
-        forget_decisions(&cluster, &[0, 1]) > 0.5
-    });
-    for i in [0, 1] {
-        // The newest deletes keep half of the budget while the member is away.
-        cluster[i].await_gauge("causet_deletes_dropped", 1);
-        cluster[i].await_gauge("causet_tombstones", 2);
-    }
-    let decided = forget_decisions(&cluster, &[0, 1]);
-    assert!(
-        (0.5..1.5).contains(&decided),
-        "{decided} replicas made the decision"
-    );
-    cluster[2].rejoin();
-    cluster.await_ready();
-    for replica in cluster.iter() {
-        replica.get_waiting("f", &metadata).expect_status(404);
-        replica.await_gauge("causet_tombstones_crowded", 0);
-        replica.await_gauge("causet_tombstones", 0);
-    }
-}
-
-#[test]
 fn a_replica_that_sees_a_minority_forgets_no_member_and_still_accepts_deletes() {
     let mut cluster = Cluster::with_settings(3, &[FEW_TOMBSTONES]);
     for i in [0, 1] {
@@ -216,5 +190,36 @@ fn a_replica_that_sees_a_minority_forgets_no_member_and_still_accepts_deletes() 
             replica.gauge("causet_tombstones") < 0.5
         });
         replica.await_gauge("causet_tombstones_crowded", 0);
+    }
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    #[ignore = "second tier"]
+    fn a_down_replica_is_forgotten_when_tombstones_exceed_the_limit() {
+        let mut cluster = with_last_replica_down(&[FEW_TOMBSTONES]);
+        let metadata = delete_six(&cluster[0]);
+        until(LONG_TIMEOUT, "the killed replica is forgotten", || {
+            forget_decisions(&cluster, &[0, 1]) > 0.5
+        });
+        for i in [0, 1] {
+            // The newest deletes keep half of the budget while the member is away.
+            cluster[i].await_gauge("causet_deletes_dropped", 1);
+            cluster[i].await_gauge("causet_tombstones", 2);
+        }
+        let decided = forget_decisions(&cluster, &[0, 1]);
+        assert!(
+            (0.5..1.5).contains(&decided),
+            "{decided} replicas made the decision"
+        );
+        cluster[2].rejoin();
+        cluster.await_ready();
+        for replica in cluster.iter() {
+            replica.get_waiting("f", &metadata).expect_status(404);
+            replica.await_gauge("causet_tombstones_crowded", 0);
+            replica.await_gauge("causet_tombstones", 0);
+        }
     }
 }

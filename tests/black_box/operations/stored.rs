@@ -385,12 +385,17 @@ fn resharded_directories_open_with_exactly_their_keys_without_the_forgotten_node
     expected.assert_served_by(&cluster);
 }
 
-#[test]
-fn resharded_directories_open_with_exactly_their_keys_when_the_forgotten_node_returns() {
-    let _port = ports::reserve(RESHARDED_PORT);
-    let dir = temp_dir();
-    let cluster = start_resharded(&dir, 6);
-    let expected = Expected::read();
-    await_settled(&cluster, &expected.contents);
-    expected.assert_served_by(&cluster);
+mod long {
+    use super::*;
+
+    #[test]
+    #[ignore = "second tier"]
+    fn resharded_directories_open_with_exactly_their_keys_when_the_forgotten_node_returns() {
+        let _port = ports::reserve(RESHARDED_PORT);
+        let dir = temp_dir();
+        let cluster = start_resharded(&dir, 6);
+        let expected = Expected::read();
+        await_settled(&cluster, &expected.contents);
+        expected.assert_served_by(&cluster);
+    }
 }

@@ -70,30 +70,35 @@ fn other_keys_displace_only_as_many_tiny_entries_as_they_need() {
     assert!(after > before * 3 / 4, "{after} of {before}");
 }
 
-#[test]
-fn full_caches_shrink_before_their_shards_unite() {
-    slots::HEAVY.take_slot();
-    let nodes = (0..12).map(|_| node("2000000").settings(&[("shard-count", "6")]));
-    let cluster = Cluster::spawn(nodes.collect());
-    cluster.await_connected();
-    let mut sessions = Client::of(&cluster[0]);
-    let mut cache = Client::of(&cluster[0]).select(1);
-    sessions.fill("login", 100, 100);
-    cache.fill("page", 1_000, 10_000);
-    let is_over = AtomicBool::new(false);
-    thread::scope(|scope| {
-        let _guard = SetOnDrop(&is_over);
-        scope.spawn(|| {
-            while !is_over.load(Ordering::SeqCst) {
-                let bytes = cluster[1].gauge("causet_store_bytes");
-                assert!(bytes < 2_500_000.0, "{bytes}");
-                pause();
-            }
+mod long {
+    use super::*;
+
+    #[test]
+    #[ignore = "second tier"]
+    fn full_caches_shrink_before_their_shards_unite() {
+        slots::HEAVY.take_slot();
+        let nodes = (0..12).map(|_| node("2000000").settings(&[("shard-count", "6")]));
+        let cluster = Cluster::spawn(nodes.collect());
+        cluster.await_connected();
+        let mut sessions = Client::of(&cluster[0]);
+        let mut cache = Client::of(&cluster[0]).select(1);
+        sessions.fill("login", 100, 100);
+        cache.fill("page", 1_000, 10_000);
+        let is_over = AtomicBool::new(false);
+        thread::scope(|scope| {
+            let _guard = SetOnDrop(&is_over);
+            scope.spawn(|| {
+                while !is_over.load(Ordering::SeqCst) {
+                    let bytes = cluster[1].gauge("causet_store_bytes");
+                    assert!(bytes < 2_500_000.0, "{bytes}");
+                    pause();
+                }
+            });
+            let request = Request::new("PUT", "/shard/reshard").body(r#"{"shard-count":1}"#);
+            cluster[0].request(&request).expect_status(200);
         });
-        let request = Request::new("PUT", "/shard/reshard").body(r#"{"shard-count":1}"#);
-        cluster[0].request(&request).expect_status(200);
-    });
-    sessions.expect("DBSIZE", "100");
-    let pages = cache.call("DBSIZE").number();
-    assert!(pages > Some(100), "{pages:?}");
+        sessions.expect("DBSIZE", "100");
+        let pages = cache.call("DBSIZE").number();
+        assert!(pages > Some(100), "{pages:?}");
+    }
 }

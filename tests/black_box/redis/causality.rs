@@ -97,11 +97,6 @@ fn check_histories(keys: &[&str], depth: usize) {
 }
 
 #[test]
-fn histories_across_shards_pass_the_causal_checker() {
-    check_histories(&STRINGS, 1);
-}
-
-#[test]
 fn pipelined_histories_across_shards_pass_the_causal_checker() {
     check_histories(&MIXED, 12);
 }
@@ -273,4 +268,14 @@ fn the_clients_of_one_node_see_no_part_of_each_others_commands() {
             .sum()
     });
     assert_eq!(wins, 100);
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    #[ignore = "second tier"]
+    fn histories_across_shards_pass_the_causal_checker() {
+        check_histories(&STRINGS, 1);
+    }
 }

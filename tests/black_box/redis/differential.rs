@@ -2,7 +2,8 @@
 //! replies with their types.
 //!
 //! ```sh
-//! CAUSET_REDIS_REPLIES=100000 CAUSET_REDIS_SEED=7 cargo test --test black_box redis::differential
+//! CAUSET_REDIS_REPLIES=100000 CAUSET_REDIS_SEED=7 cargo test --test black_box \
+//!   redis::differential -- --include-ignored
 //! ```
 
 mod commands;
@@ -429,33 +430,11 @@ pub(crate) fn compare_relayed(cluster: &Cluster, protocol: u64) {
     publishing::compare_at(cluster, protocol);
 }
 
-#[test]
-fn a_site_replies_like_redis_from_its_worker_threads() {
-    slots::HEAVY.take_slot();
-    compare_relayed(&redis::site(2, &[("inline-connections", "0")]), 3);
-}
-
-#[test]
-fn a_site_replies_like_redis_through_a_rolling_restart() {
-    compare_in_site(3, 3, &[]);
-}
-
-#[test]
-fn a_site_with_shards_and_global_keys_replies_like_redis_through_a_rolling_restart() {
-    let settings = [("shard-count", "2"), ("redis-global", "redis/")];
-    compare_in_site(2, 4, &settings);
-}
-
 fn compare_queues(protocol: u64, nodes: usize, settings: &[(&str, &str)]) {
     slots::HEAVY.take_slot();
     let cluster = redis::site(nodes, settings);
     let [_, node] = home_first(&cluster).map(|it| &cluster[it]);
     compare_at(node, protocol, &commands_with_queues(node));
-}
-
-#[test]
-fn assigned_queues_reply_like_redis_from_two_shards() {
-    compare_queues(2, 4, &[("shard-count", "2"), ("redis-home", "east=redis/")]);
 }
 
 #[test]
@@ -527,12 +506,44 @@ fn every_command_replies_like_redis_in_resp_2() {
     compare_in(2, 5);
 }
 
-#[test]
-fn every_command_replies_like_redis_in_resp_3() {
-    compare_in(3, 5);
-}
+mod long {
+    use super::*;
 
-#[test]
-fn every_command_replies_like_redis_at_level_3_and_none_raises_the_level() {
-    compare_in(2, 3);
+    #[test]
+    #[ignore = "second tier"]
+    fn a_site_with_shards_and_global_keys_replies_like_redis_through_a_rolling_restart() {
+        let settings = [("shard-count", "2"), ("redis-global", "redis/")];
+        compare_in_site(2, 4, &settings);
+    }
+
+    #[test]
+    #[ignore = "second tier"]
+    fn every_command_replies_like_redis_at_level_3_and_none_raises_the_level() {
+        compare_in(2, 3);
+    }
+
+    #[test]
+    #[ignore = "second tier"]
+    fn assigned_queues_reply_like_redis_from_two_shards() {
+        compare_queues(2, 4, &[("shard-count", "2"), ("redis-home", "east=redis/")]);
+    }
+
+    #[test]
+    #[ignore = "second tier"]
+    fn a_site_replies_like_redis_from_its_worker_threads() {
+        slots::HEAVY.take_slot();
+        compare_relayed(&redis::site(2, &[("inline-connections", "0")]), 3);
+    }
+
+    #[test]
+    #[ignore = "second tier"]
+    fn every_command_replies_like_redis_in_resp_3() {
+        compare_in(3, 5);
+    }
+
+    #[test]
+    #[ignore = "second tier"]
+    fn a_site_replies_like_redis_through_a_rolling_restart() {
+        compare_in_site(3, 3, &[]);
+    }
 }

@@ -5,7 +5,8 @@
 //! No key expires here; `strings.rs` and `parts.rs` cover that.
 //!
 //! ```sh
-//! CAUSET_REDIS_CASES=10000 CAUSET_REDIS_SEED=7 cargo test --test black_box redis::interleavings
+//! CAUSET_REDIS_CASES=10000 CAUSET_REDIS_SEED=7 cargo test --test black_box \
+//!   redis::interleavings -- --include-ignored
 //! ```
 
 mod cases;
@@ -79,31 +80,6 @@ fn run_in_a_cut(cases: &mut [Case]) {
 }
 
 #[test]
-fn each_merge_is_an_interleaving_on_redis_or_belongs_to_a_class_of_the_guide() {
-    slots::HEAVY.take_slot();
-    let Some((_server, redis)) = start_redis() else {
-        return;
-    };
-    let mut oracle = Oracle(redis);
-    let mut cases = cases::generate(
-        number_from("CAUSET_REDIS_SEED", 0),
-        number_from("CAUSET_REDIS_CASES", 1_800),
-    );
-    run_in_a_cut(&mut cases);
-    let mut counts = BTreeMap::<_, usize>::new();
-    let mut unexplained = Vec::new();
-    for case in &cases {
-        match oracle.classify(case) {
-            Some(classes) => *counts.entry(classes).or_default() += 1,
-            None => unexplained.push(case.to_string()),
-        }
-    }
-    println!("cases by their classes: {counts:?}");
-    unexplained.sort_by_key(String::len);
-    assert!(unexplained.is_empty(), "{}", unexplained.join("\n"));
-}
-
-#[test]
 fn the_guide_has_a_true_example_for_each_class() {
     let Some((_server, redis)) = start_redis() else {
         return;
@@ -122,5 +98,35 @@ fn the_guide_has_a_true_example_for_each_class() {
     for ((class, row), case) in Class::ALL.into_iter().zip(rows).zip(cases) {
         assert_eq!(case.result.to_string(), row[2], "{case}");
         assert_eq!(oracle.classify(&case), Some(vec![class]), "{case}");
+    }
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    #[ignore = "second tier"]
+    fn each_merge_is_an_interleaving_on_redis_or_belongs_to_a_class_of_the_guide() {
+        slots::HEAVY.take_slot();
+        let Some((_server, redis)) = start_redis() else {
+            return;
+        };
+        let mut oracle = Oracle(redis);
+        let mut cases = cases::generate(
+            number_from("CAUSET_REDIS_SEED", 0),
+            number_from("CAUSET_REDIS_CASES", 1_800),
+        );
+        run_in_a_cut(&mut cases);
+        let mut counts = BTreeMap::<_, usize>::new();
+        let mut unexplained = Vec::new();
+        for case in &cases {
+            match oracle.classify(case) {
+                Some(classes) => *counts.entry(classes).or_default() += 1,
+                None => unexplained.push(case.to_string()),
+            }
+        }
+        println!("cases by their classes: {counts:?}");
+        unexplained.sort_by_key(String::len);
+        assert!(unexplained.is_empty(), "{}", unexplained.join("\n"));
     }
 }

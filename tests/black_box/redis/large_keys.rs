@@ -336,40 +336,6 @@ fn intersections_and_differences_of_large_sets_have_the_right_members() {
 }
 
 #[test]
-fn a_hash_beyond_8_mib_is_replicated_read_whole_exported_and_imported() {
-    slots::HEAVY.take_slot();
-    let cluster = redis::sharded(&[]);
-    let mut client = Client::of(&cluster[0]).select(2);
-    let key = name_in(&cluster[0], "s1", "k");
-    let value = incompressible(10_000);
-    client.run_all((0..1_000).map(|it| format!("HSET {key} p{it} {value}")));
-    client.expect(&format!("EXPIRE {key} 1000"), "1");
-    cluster.await_convergence(TIMEOUT);
-
-    let dir = temp_dir();
-    let file = path_in(&dir, "export.jsonl");
-    cluster[0]
-        .cli(&["export", "--output", &file])
-        .expect_code(0);
-    let restored = redis::node(&[]).start();
-    restored.cli(&["import", &file]).expect_code(0);
-    for node in [&cluster[0], &restored] {
-        let mut client = Client::of(node).select(2);
-        let values = client.call(&format!("HVALS {key}"));
-        assert_eq!(values.items().len(), 1_000);
-        assert!(
-            values
-                .items()
-                .iter()
-                .all(|it| it.bytes() == value.as_bytes())
-        );
-        client.expect_ttl(&key, 1_000);
-        client.expect(&format!("DEL {key}"), "1");
-        client.expect(&format!("HLEN {key}"), "0");
-    }
-}
-
-#[test]
 fn a_large_object_from_http_is_changed_and_scanned_by_field() {
     let node = redis::node(&[]).start();
     let fields = numbered(r#""p#":"v#""#, 0..2_000).join(",");
@@ -388,4 +354,43 @@ fn a_scan_of_a_small_sorted_set_has_the_order_of_its_scores() {
     client.run_all((0..128).map(|it| format!("ZADD ranks {} m{it}", (200 - it) / 2)));
     let ranked = client.call("ZRANGE ranks 0 -1 WITHSCORES");
     client.expect("ZSCAN ranks 0 COUNT 5", &format!("[0 {ranked}]"));
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    #[ignore = "second tier"]
+    fn a_hash_beyond_8_mib_is_replicated_read_whole_exported_and_imported() {
+        slots::HEAVY.take_slot();
+        let cluster = redis::sharded(&[]);
+        let mut client = Client::of(&cluster[0]).select(2);
+        let key = name_in(&cluster[0], "s1", "k");
+        let value = incompressible(10_000);
+        client.run_all((0..1_000).map(|it| format!("HSET {key} p{it} {value}")));
+        client.expect(&format!("EXPIRE {key} 1000"), "1");
+        cluster.await_convergence(TIMEOUT);
+
+        let dir = temp_dir();
+        let file = path_in(&dir, "export.jsonl");
+        cluster[0]
+            .cli(&["export", "--output", &file])
+            .expect_code(0);
+        let restored = redis::node(&[]).start();
+        restored.cli(&["import", &file]).expect_code(0);
+        for node in [&cluster[0], &restored] {
+            let mut client = Client::of(node).select(2);
+            let values = client.call(&format!("HVALS {key}"));
+            assert_eq!(values.items().len(), 1_000);
+            assert!(
+                values
+                    .items()
+                    .iter()
+                    .all(|it| it.bytes() == value.as_bytes())
+            );
+            client.expect_ttl(&key, 1_000);
+            client.expect(&format!("DEL {key}"), "1");
+            client.expect(&format!("HLEN {key}"), "0");
+        }
+    }
 }

@@ -41,44 +41,6 @@ fn a_node_that_starts_empty_frees_its_expired_keys() {
     outlast_short_lived_keys(&cluster[0]);
 }
 
-/// The node cannot tell a long stop from a clock that is ahead.
-#[test]
-fn a_node_that_starts_a_day_later_frees_its_new_keys_and_erases_no_old_one() {
-    timeouts::use_defaults();
-    let Some(clock) = FakeClock::new() else {
-        return;
-    };
-    let dir = temp_dir();
-    let node = |name| {
-        redis::node(SMALL).settings(&[
-            ("data-dir", &path_in(&dir, name)),
-            ("startup-grace-ms", "1000"),
-        ])
-    };
-    let mut cluster = Cluster::spawn(vec![clock.attach(node("a")), node("b")]);
-    cluster.await_connected();
-    Client::of(&cluster[0]).run_all(["SETEX login 3600 ada", "INCR n", "EXPIRE n 3600"]);
-    cluster.await_convergence(TIMEOUT);
-    cluster.await_gc_horizon();
-    cluster.stop_all();
-    clock.set_offset(86_400);
-    cluster[0].restart();
-    cluster[0].await_ready();
-    outlast_short_lived_keys(&cluster[0]);
-
-    cluster[1].restart();
-    cluster.await_connected();
-    until(TIMEOUT, "the sites have merged", || {
-        cluster[0].digest()["clock"] == cluster[1].digest()["clock"]
-    });
-    clock.set_offset(0);
-    for node in cluster.iter() {
-        until(TIMEOUT, "the old keys are back", || {
-            Client::of(node).call("MGET login n").to_string() == "[ada 1]"
-        });
-    }
-}
-
 #[test]
 fn a_restarted_node_waives_the_writes_of_a_member_that_it_cannot_dial() {
     let mut cluster = Cluster::with_settings(2, &[("startup-grace-ms", timeouts::NEVER_MS)]);
@@ -108,4 +70,47 @@ fn after_a_pause_of_the_process_only_the_writes_of_clients_that_still_wait_are_m
     assert_eq!(patient.receive().unwrap().to_string(), "OK");
     node.await_gauge("causet_redis_connections", 1);
     patient.expect("GET abandoned", "old");
+}
+
+mod long {
+    use super::*;
+
+    /// The node cannot tell a long stop from a clock that is ahead.
+    #[test]
+    #[ignore = "second tier"]
+    fn a_node_that_starts_a_day_later_frees_its_new_keys_and_erases_no_old_one() {
+        timeouts::use_defaults();
+        let Some(clock) = FakeClock::new() else {
+            return;
+        };
+        let dir = temp_dir();
+        let node = |name| {
+            redis::node(SMALL).settings(&[
+                ("data-dir", &path_in(&dir, name)),
+                ("startup-grace-ms", "1000"),
+            ])
+        };
+        let mut cluster = Cluster::spawn(vec![clock.attach(node("a")), node("b")]);
+        cluster.await_connected();
+        Client::of(&cluster[0]).run_all(["SETEX login 3600 ada", "INCR n", "EXPIRE n 3600"]);
+        cluster.await_convergence(TIMEOUT);
+        cluster.await_gc_horizon();
+        cluster.stop_all();
+        clock.set_offset(86_400);
+        cluster[0].restart();
+        cluster[0].await_ready();
+        outlast_short_lived_keys(&cluster[0]);
+
+        cluster[1].restart();
+        cluster.await_connected();
+        until(TIMEOUT, "the sites have merged", || {
+            cluster[0].digest()["clock"] == cluster[1].digest()["clock"]
+        });
+        clock.set_offset(0);
+        for node in cluster.iter() {
+            until(TIMEOUT, "the old keys are back", || {
+                Client::of(node).call("MGET login n").to_string() == "[ada 1]"
+            });
+        }
+    }
 }

@@ -69,30 +69,6 @@ fn a_range_beyond_32_mib_is_read_and_removed_alone_in_a_transaction_and_in_a_scr
 }
 
 #[test]
-fn sets_streams_and_fields_beyond_32_mib_are_read_stored_and_removed() {
-    let cluster = redis::site(1, &[QUEUES]);
-    let mut client = Client::of(&cluster[0]).select(2);
-    let count = JOBS.to_string();
-    add_jobs(&mut client, "SADD set JOB");
-    assert_jobs(&client.call("SUNION set absent"), 0..JOBS);
-    client.expect("SUNIONSTORE copy set absent", &count);
-    assert_eq!(client.call("SPOP copy 9999").items().len(), JOBS);
-
-    client.expect("ZUNIONSTORE ranked 1 set", &count);
-    client.expect("ZRANGESTORE copy ranked 0 -1", &count);
-    assert_eq!(client.call("ZPOPMIN copy 9999").items().len(), 2 * JOBS);
-    client.expect("ZREMRANGEBYSCORE ranked -inf +inf", &count);
-
-    add_jobs(&mut client, "XADD stream 1-# job JOB");
-    assert_eq!(client.call("XRANGE stream - +").items().len(), JOBS);
-    client.expect("XTRIM stream MAXLEN 0", &count);
-
-    client.expect(&format!("HSET hash f {}", job(0)), "1");
-    let fields = client.call(&format!("HMGET hash{}", " f".repeat(JOBS)));
-    assert_jobs(&fields, std::iter::repeat_n(0, JOBS));
-}
-
-#[test]
 fn a_read_beyond_the_limit_names_the_setting_and_removes_nothing() {
     let small = [
         ("bodies-max-bytes", "16777216"),
@@ -107,24 +83,6 @@ fn a_read_beyond_the_limit_names_the_setting_and_removes_nothing() {
     client.expect("LLEN ready", &JOBS.to_string());
     client.expect("LTRIM ready 1 0", "OK");
     client.expect("EXISTS ready", "0");
-}
-
-#[test]
-fn a_range_in_another_shard_follows_the_limit_of_the_node_that_reads_it() {
-    let nodes = ["50331648", "33554432", "33554432", "33554432"]
-        .map(|limit| redis::node(&[("shard-count", "2"), ("bodies-max-bytes", limit)]));
-    let cluster = Cluster::spawn(nodes.into());
-    cluster.await_connected();
-    cluster.await_highest_level();
-    let [mut large, mut small] = [0, 1].map(|it| Client::of(&cluster[it]).select(2));
-    for shard in ["s0", "s1"] {
-        let key = name_in(&cluster[0], shard, "due");
-        add_jobs(&mut large, &format!("ZADD {key} # JOB"));
-        let range = format!("ZREVRANGEBYSCORE {key} +inf -inf LIMIT 1 {}", JOBS - 2);
-        assert_jobs(&large.call(&range), (1..JOBS - 1).rev());
-        assert_names_setting(&small.call(&range));
-    }
-    assert_no_link_broke(&cluster);
 }
 
 /// Writes, and then returns the error of the call in its arguments, or `ran`.
@@ -293,5 +251,53 @@ fn a_script_without_keys_runs_at_the_global_home_if_its_database_is_global() {
                 ("EXEC", &format!("[OK {third}]")),
             ]);
         }
+    }
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    #[ignore = "second tier"]
+    fn a_range_in_another_shard_follows_the_limit_of_the_node_that_reads_it() {
+        let nodes = ["50331648", "33554432", "33554432", "33554432"]
+            .map(|limit| redis::node(&[("shard-count", "2"), ("bodies-max-bytes", limit)]));
+        let cluster = Cluster::spawn(nodes.into());
+        cluster.await_connected();
+        cluster.await_highest_level();
+        let [mut large, mut small] = [0, 1].map(|it| Client::of(&cluster[it]).select(2));
+        for shard in ["s0", "s1"] {
+            let key = name_in(&cluster[0], shard, "due");
+            add_jobs(&mut large, &format!("ZADD {key} # JOB"));
+            let range = format!("ZREVRANGEBYSCORE {key} +inf -inf LIMIT 1 {}", JOBS - 2);
+            assert_jobs(&large.call(&range), (1..JOBS - 1).rev());
+            assert_names_setting(&small.call(&range));
+        }
+        assert_no_link_broke(&cluster);
+    }
+
+    #[test]
+    #[ignore = "second tier"]
+    fn sets_streams_and_fields_beyond_32_mib_are_read_stored_and_removed() {
+        let cluster = redis::site(1, &[QUEUES]);
+        let mut client = Client::of(&cluster[0]).select(2);
+        let count = JOBS.to_string();
+        add_jobs(&mut client, "SADD set JOB");
+        assert_jobs(&client.call("SUNION set absent"), 0..JOBS);
+        client.expect("SUNIONSTORE copy set absent", &count);
+        assert_eq!(client.call("SPOP copy 9999").items().len(), JOBS);
+
+        client.expect("ZUNIONSTORE ranked 1 set", &count);
+        client.expect("ZRANGESTORE copy ranked 0 -1", &count);
+        assert_eq!(client.call("ZPOPMIN copy 9999").items().len(), 2 * JOBS);
+        client.expect("ZREMRANGEBYSCORE ranked -inf +inf", &count);
+
+        add_jobs(&mut client, "XADD stream 1-# job JOB");
+        assert_eq!(client.call("XRANGE stream - +").items().len(), JOBS);
+        client.expect("XTRIM stream MAXLEN 0", &count);
+
+        client.expect(&format!("HSET hash f {}", job(0)), "1");
+        let fields = client.call(&format!("HMGET hash{}", " f".repeat(JOBS)));
+        assert_jobs(&fields, std::iter::repeat_n(0, JOBS));
     }
 }

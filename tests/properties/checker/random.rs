@@ -46,35 +46,6 @@ fn count(caught: &[Vec<Report>]) -> usize {
 }
 
 #[test]
-fn every_observable_bug_is_caught_by_many_seeds() {
-    let bugs = [
-        (Bug::ReadsUnchecked, 35, 35),
-        (Bug::ReadForgotten, 20, 10),
-        (Bug::WriteForgotten, 35, 35),
-        (Bug::OlderVersion, 35, 35),
-        (Bug::WriteLost, 28, 25),
-        (Bug::TimeIgnoresPast, 35, 35),
-        (Bug::ArrivalWins, 35, 35),
-        (Bug::TombstoneDropped, 35, 20),
-        (Bug::DeleteSkipped, 35, 35),
-    ];
-    for (bug, at_least, at_least_without_identities) in bugs {
-        let identified = count(&caught(bug, true));
-        let unspecified = count(&caught(bug, false));
-        println!(
-            "{bug:?}: caught by {identified} of {SEEDS} seeds, {unspecified} without delete IDs"
-        );
-        assert!(
-            identified >= at_least && unspecified >= at_least_without_identities,
-            "{bug:?}: {identified}, {unspecified}"
-        );
-    }
-    assert_eq!(count(&caught(Bug::None, true)), 0);
-    // Clients cannot observe this bug, so it is not a violation; see `Bug::DeliveryUnchecked`.
-    assert_eq!(count(&caught(Bug::DeliveryUnchecked, true)), 0);
-}
-
-#[test]
 fn each_bug_is_reported_as_the_expected_kind_of_violation() {
     let has = |bug, kind: Kind| {
         let reports = caught(bug, true);
@@ -88,4 +59,38 @@ fn each_bug_is_reported_as_the_expected_kind_of_violation() {
     has(Bug::WriteLost, Kind::LostWrite);
     has(Bug::OlderVersion, Kind::WriteCoRead);
     has(Bug::ReadsUnchecked, Kind::WriteCoInitRead);
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    #[ignore = "second tier"]
+    fn every_observable_bug_is_caught_by_many_seeds() {
+        let bugs = [
+            (Bug::ReadsUnchecked, 35, 35),
+            (Bug::ReadForgotten, 20, 10),
+            (Bug::WriteForgotten, 35, 35),
+            (Bug::OlderVersion, 35, 35),
+            (Bug::WriteLost, 28, 25),
+            (Bug::TimeIgnoresPast, 35, 35),
+            (Bug::ArrivalWins, 35, 35),
+            (Bug::TombstoneDropped, 35, 20),
+            (Bug::DeleteSkipped, 35, 35),
+        ];
+        for (bug, at_least, at_least_without_identities) in bugs {
+            let identified = count(&caught(bug, true));
+            let unspecified = count(&caught(bug, false));
+            println!(
+                "{bug:?}: caught by {identified} of {SEEDS} seeds, {unspecified} without delete IDs"
+            );
+            assert!(
+                identified >= at_least && unspecified >= at_least_without_identities,
+                "{bug:?}: {identified}, {unspecified}"
+            );
+        }
+        assert_eq!(count(&caught(Bug::None, true)), 0);
+        // Clients cannot observe this bug, so it is not a violation; see `Bug::DeliveryUnchecked`.
+        assert_eq!(count(&caught(Bug::DeliveryUnchecked, true)), 0);
+    }
 }

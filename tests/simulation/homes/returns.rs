@@ -235,11 +235,6 @@ impl Traffic<'_> {
     }
 }
 
-#[test]
-fn a_site_that_returns_beside_a_nearby_one_counts_exactly() {
-    Outage::NEARBY.check();
-}
-
 /// Only one node of the west has clients. The other is the home, and stops.
 #[test]
 fn a_node_that_has_caught_up_after_a_long_repair_can_take_the_home_over() {
@@ -252,24 +247,6 @@ fn a_node_that_has_caught_up_after_a_long_repair_can_take_the_home_over() {
         ..Outage::NEARBY
     }
     .check();
-}
-
-/// The home forwards to the east until the west's owner of the other shard has repaired a slot.
-#[test]
-fn a_site_with_shards_keeps_reading_the_writes_that_it_has_made_at_the_other() {
-    for (is_forgotten, stagger_ms) in [(true, 0), (false, 1_576)] {
-        Outage {
-            seed: 2_048,
-            round_trip_ms: 2,
-            shards: Some(2),
-            stagger_ms,
-            is_forgotten,
-            unsent_keys: 40,
-            repair_bytes_per_s: 35_000,
-            ..Outage::NEARBY
-        }
-        .check();
-    }
 }
 
 /// The site reads an absent key in a repaired slot, and so depends on the east's GC horizon.
@@ -288,11 +265,38 @@ fn a_forgotten_site_with_shards_refuses_no_plain_command() {
 }
 
 mod long {
+    use super::*;
+
     #[test]
     #[ignore = "second tier"]
     fn more_sites_read_their_writes_after_an_outage() {
         for seed in crate::seeds::chosen_or(0..20) {
-            super::Outage::from_seed(seed).check();
+            Outage::from_seed(seed).check();
+        }
+    }
+
+    #[test]
+    #[ignore = "second tier"]
+    fn a_site_that_returns_beside_a_nearby_one_counts_exactly() {
+        Outage::NEARBY.check();
+    }
+
+    /// The home forwards to the east until the west's owner of the other shard has repaired a slot.
+    #[test]
+    #[ignore = "second tier"]
+    fn a_site_with_shards_keeps_reading_the_writes_that_it_has_made_at_the_other() {
+        for (is_forgotten, stagger_ms) in [(true, 0), (false, 1_576)] {
+            Outage {
+                seed: 2_048,
+                round_trip_ms: 2,
+                shards: Some(2),
+                stagger_ms,
+                is_forgotten,
+                unsent_keys: 40,
+                repair_bytes_per_s: 35_000,
+                ..Outage::NEARBY
+            }
+            .check();
         }
     }
 }

@@ -78,30 +78,10 @@ fn counts_add_up_across_sites() {
     );
 }
 
-#[test]
-fn each_job_is_handed_out_once_unless_a_fault_excuses_it() {
-    assert_occur(
-        &run_plans(HomesPlan::with_queues, 9..15),
-        &["recovered: jobs", "audit: jobs"],
-    );
-}
-
 /// The pop waits at a starting home, and another node of the site catches up first.
 #[test]
 fn a_waiting_pop_follows_its_home_to_the_successor() {
     run_plans(HomesPlan::with_queues, [47_000_872]);
-}
-
-/// A move and a pop reach their home after the crash of their node, and take a job pushed since.
-#[test]
-fn the_job_of_a_pop_that_outlives_its_node_is_traced() {
-    assert_occur(
-        &run_plans(|it| HomesPlan::with_queues(it).varied(), [11, 33]),
-        &[
-            "audit: jobs moved without an answer",
-            "audit: jobs in a reply that did not arrive",
-        ],
-    );
 }
 
 #[test]
@@ -110,26 +90,10 @@ fn a_planned_stop_in_a_backlog_hides_no_write_of_its_site() {
     assert_occur(&batch, &["stop in a backlog: site numbers"]);
 }
 
-#[test]
-fn a_short_break_of_the_link_does_not_end_the_wait_of_a_planned_stop() {
-    let batch = run_plans(|it| HomesPlan::from_seed(it).varied(), [47, 53]);
-    assert_occur(&batch, &["stop in a backlog: breaks within a stop"]);
-}
-
 /// The sites are 5 ms apart, and the link between their homes is broken.
 #[test]
 fn no_command_waits_for_a_write_of_a_near_site_that_a_broken_link_withholds() {
     run_plans(|it| HomesPlan::from_seed(it).varied(), [129]);
-}
-
-/// An owner of the site has a broken link. In turn: both owners count as slow, a global write has
-/// gone to the other one, the link leads to the other site, and only the lacking owner is fit.
-#[test]
-fn a_group_goes_to_the_owner_that_has_its_dependencies() {
-    run_plans(
-        |it| HomesPlan::from_seed(it).varied(),
-        [124_500_007, 124_500_426, 124_600_303, 124_600_631],
-    );
 }
 
 /// A backlog holds up the handover, and afterwards the node's last writes.
@@ -181,20 +145,14 @@ fn a_write_that_has_waited_through_a_pause_goes_to_the_new_home() {
     run_plans(HomesPlan::with_long_groups, [700_709]);
 }
 
-#[test]
-fn a_seed_of_long_groups_replays_exactly() {
-    let [first, second] = [(); 2].map(|()| HomesPlan::with_long_groups(3).run());
-    assert_eq!(first.events, second.events);
-    assert_eq!(first.transcript, second.transcript);
-}
-
 mod long {
+    use super::*;
+
     #[test]
     #[ignore = "second tier"]
     fn more_long_groups_stay_whole() {
         assert_eq!(
-            super::run_plans(super::HomesPlan::with_long_groups, 15..130)
-                .long_group_coverage_gaps(),
+            run_plans(HomesPlan::with_long_groups, 15..130).long_group_coverage_gaps(),
             [""; 0]
         );
     }
@@ -203,7 +161,7 @@ mod long {
     #[ignore = "second tier"]
     fn more_queues_keep_their_promise() {
         assert_eq!(
-            super::run_plans(super::HomesPlan::with_queues, 15..45).queue_coverage_gaps(),
+            run_plans(HomesPlan::with_queues, 15..45).queue_coverage_gaps(),
             [""; 0]
         );
     }
@@ -212,7 +170,7 @@ mod long {
     #[ignore = "second tier"]
     fn more_counts_add_up() {
         assert_eq!(
-            super::run_plans(super::HomesPlan::with_counts, 15..45).count_coverage_gaps(),
+            run_plans(HomesPlan::with_counts, 15..45).count_coverage_gaps(),
             [""; 0]
         );
     }
@@ -221,7 +179,7 @@ mod long {
     #[ignore = "second tier"]
     fn more_groups_stay_whole() {
         assert_eq!(
-            super::run_plans(super::HomesPlan::with_groups, 9..60).group_coverage_gaps(),
+            run_plans(HomesPlan::with_groups, 9..60).group_coverage_gaps(),
             [""; 0]
         );
     }
@@ -229,6 +187,54 @@ mod long {
     #[test]
     #[ignore = "second tier"]
     fn more_sites_behave_like_one_redis() {
-        assert_eq!(super::run_all(9..90).home_coverage_gaps(), [""; 0]);
+        assert_eq!(run_all(9..90).home_coverage_gaps(), [""; 0]);
+    }
+
+    /// A move and a pop reach their home after the crash of their node, and take a job pushed since.
+    #[test]
+    #[ignore = "second tier"]
+    fn the_job_of_a_pop_that_outlives_its_node_is_traced() {
+        assert_occur(
+            &run_plans(|it| HomesPlan::with_queues(it).varied(), [11, 33]),
+            &[
+                "audit: jobs moved without an answer",
+                "audit: jobs in a reply that did not arrive",
+            ],
+        );
+    }
+
+    #[test]
+    #[ignore = "second tier"]
+    fn a_seed_of_long_groups_replays_exactly() {
+        let [first, second] = [(); 2].map(|()| HomesPlan::with_long_groups(3).run());
+        assert_eq!(first.events, second.events);
+        assert_eq!(first.transcript, second.transcript);
+    }
+
+    /// An owner of the site has a broken link. In turn: both owners count as slow, a global write has
+    /// gone to the other one, the link leads to the other site, and only the lacking owner is fit.
+    #[test]
+    #[ignore = "second tier"]
+    fn a_group_goes_to_the_owner_that_has_its_dependencies() {
+        run_plans(
+            |it| HomesPlan::from_seed(it).varied(),
+            [124_500_007, 124_500_426, 124_600_303, 124_600_631],
+        );
+    }
+
+    #[test]
+    #[ignore = "second tier"]
+    fn a_short_break_of_the_link_does_not_end_the_wait_of_a_planned_stop() {
+        let batch = run_plans(|it| HomesPlan::from_seed(it).varied(), [47, 53]);
+        assert_occur(&batch, &["stop in a backlog: breaks within a stop"]);
+    }
+
+    #[test]
+    #[ignore = "second tier"]
+    fn each_job_is_handed_out_once_unless_a_fault_excuses_it() {
+        assert_occur(
+            &run_plans(HomesPlan::with_queues, 9..15),
+            &["recovered: jobs", "audit: jobs"],
+        );
     }
 }

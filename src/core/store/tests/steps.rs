@@ -104,34 +104,6 @@ fn expiry_and_the_collection_of_its_tombstones() {
 }
 
 #[test]
-fn the_collection_of_deletes_with_and_without_a_member_that_is_away() {
-    let limits = StoreLimits {
-        bytes: u64::MAX,
-        tombstones: 20,
-    };
-    for shape in [deleted, removed_members] {
-        for (retention, kept) in [
-            (DeleteRetention::Unneeded, 0),
-            (DeleteRetention::MemberAway, 10),
-        ] {
-            assert_bounded(|size| {
-                let mut store = filled(shape, size);
-                let largest = largest_step(&mut store, |it| {
-                    _ = it.collect_garbage(&bounds(end(), retention), limits);
-                });
-                assert_eq!(store.summary().tombstones, kept);
-                assert!(
-                    store
-                        .writes()
-                        .all(|it| it.id().timestamp.ms() > size - kept)
-                );
-                largest
-            });
-        }
-    }
-}
-
-#[test]
 fn a_tally_of_the_usage() {
     for shape in [session, rate_limit, deleted, removed_members] {
         assert_bounded(|size| {
@@ -377,4 +349,37 @@ fn a_batch_read_of_sets_stops_at_its_limit() {
         assert_eq!(result, Err(ReadError::TooLarge(2_000)));
         work
     });
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    #[ignore = "second tier"]
+    fn the_collection_of_deletes_with_and_without_a_member_that_is_away() {
+        let limits = StoreLimits {
+            bytes: u64::MAX,
+            tombstones: 20,
+        };
+        for shape in [deleted, removed_members] {
+            for (retention, kept) in [
+                (DeleteRetention::Unneeded, 0),
+                (DeleteRetention::MemberAway, 10),
+            ] {
+                assert_bounded(|size| {
+                    let mut store = filled(shape, size);
+                    let largest = largest_step(&mut store, |it| {
+                        _ = it.collect_garbage(&bounds(end(), retention), limits);
+                    });
+                    assert_eq!(store.summary().tombstones, kept);
+                    assert!(
+                        store
+                            .writes()
+                            .all(|it| it.id().timestamp.ms() > size - kept)
+                    );
+                    largest
+                });
+            }
+        }
+    }
 }

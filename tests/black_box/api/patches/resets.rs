@@ -85,22 +85,6 @@ fn removals_free_room_in_a_set_that_a_put_has_written() {
 }
 
 #[test]
-fn members_pass_through_a_set_while_a_node_is_down_and_the_node_catches_up() {
-    slots::HEAVY.take_slot();
-    let (cluster, proxy) = pair();
-    patch(&cluster[0], "s", r#""add":["kept"]"#).expect_status(201);
-    cut(&cluster, &proxy);
-    for first in (0..72_000).step_by(9_000) {
-        change_members(&cluster[0], "add", first..first + 9_000);
-        change_members(&cluster[0], "remove", first..first + 9_000);
-    }
-    patch(&cluster[0], "s", r#""add":["last"]"#).expect_status(200);
-    proxy.heal();
-    cluster.await_convergence(8 * TIMEOUT);
-    assert_value(&cluster[1], "s", r#"["kept","last"]"#);
-}
-
-#[test]
 fn a_forced_delete_wins_over_a_put_that_has_not_reached_its_replica() {
     let (cluster, proxy) = pair();
     cut(&cluster, &proxy);
@@ -199,4 +183,25 @@ fn an_initial_value_counts_once_and_yields_to_a_concurrent_put() {
         assert_value(replica, "put", "11");
     }
     assert_eq!(patch(&cluster[1], "put", INCREMENT).json()["value"], 12);
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    #[ignore = "second tier"]
+    fn members_pass_through_a_set_while_a_node_is_down_and_the_node_catches_up() {
+        slots::HEAVY.take_slot();
+        let (cluster, proxy) = pair();
+        patch(&cluster[0], "s", r#""add":["kept"]"#).expect_status(201);
+        cut(&cluster, &proxy);
+        for first in (0..72_000).step_by(9_000) {
+            change_members(&cluster[0], "add", first..first + 9_000);
+            change_members(&cluster[0], "remove", first..first + 9_000);
+        }
+        patch(&cluster[0], "s", r#""add":["last"]"#).expect_status(200);
+        proxy.heal();
+        cluster.await_convergence(8 * TIMEOUT);
+        assert_value(&cluster[1], "s", r#"["kept","last"]"#);
+    }
 }

@@ -51,35 +51,6 @@ fn a_cursor_from_before_the_cluster_was_emptied_gives_a_reset() {
     }
 }
 
-#[test]
-fn a_cursor_from_before_a_restore_of_older_directories_gives_a_reset() {
-    let dir = temp_dir();
-    let backup = |node: usize| path_in(&dir, &format!("backup-{node}"));
-    let mut cluster = start((0..2).map(|node| on_volume(&dir, node)));
-    cluster[0].create("k-saved", "1");
-    cluster.await_gc_horizon();
-    cluster.stop_all();
-    for node in 0..2 {
-        fs::create_dir(backup(node)).unwrap();
-        for (name, bytes) in read_files(Path::new(&volume(&dir, node))) {
-            fs::write(Path::new(&backup(node)).join(name), bytes).unwrap();
-        }
-        cluster[node].restart();
-    }
-    cluster.await_ready();
-    let positions = positions_after(&cluster, "k-unsaved");
-
-    cluster.stop_all();
-    for node in 0..2 {
-        cluster[node].restart_with(&[("data-dir", &backup(node))]);
-    }
-    cluster.await_ready();
-    cluster.await_gc_horizon();
-    for replica in cluster.iter() {
-        assert_resets(replica, &positions, &json!({"k-saved": 1}));
-    }
-}
-
 /// The older cluster's history spans the cursor's time, and its key is older than the cursor.
 #[test]
 fn a_cursor_from_another_cluster_gives_a_reset() {
@@ -119,5 +90,39 @@ fn the_returning_data_of_a_forgotten_node_reaches_open_and_resumed_watches() {
         let mut resumed = position.resume(&replica.endpoint());
         resumed.until_synced();
         assert_eq!(resumed.position().copy, expected);
+    }
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    #[ignore = "second tier"]
+    fn a_cursor_from_before_a_restore_of_older_directories_gives_a_reset() {
+        let dir = temp_dir();
+        let backup = |node: usize| path_in(&dir, &format!("backup-{node}"));
+        let mut cluster = start((0..2).map(|node| on_volume(&dir, node)));
+        cluster[0].create("k-saved", "1");
+        cluster.await_gc_horizon();
+        cluster.stop_all();
+        for node in 0..2 {
+            fs::create_dir(backup(node)).unwrap();
+            for (name, bytes) in read_files(Path::new(&volume(&dir, node))) {
+                fs::write(Path::new(&backup(node)).join(name), bytes).unwrap();
+            }
+            cluster[node].restart();
+        }
+        cluster.await_ready();
+        let positions = positions_after(&cluster, "k-unsaved");
+
+        cluster.stop_all();
+        for node in 0..2 {
+            cluster[node].restart_with(&[("data-dir", &backup(node))]);
+        }
+        cluster.await_ready();
+        cluster.await_gc_horizon();
+        for replica in cluster.iter() {
+            assert_resets(replica, &positions, &json!({"k-saved": 1}));
+        }
     }
 }

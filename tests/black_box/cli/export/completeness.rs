@@ -87,15 +87,6 @@ fn an_export_waits_for_a_woken_replica_if_it_reaches_no_other() {
 }
 
 #[test]
-fn an_export_through_a_replica_that_is_cut_off_reads_every_shard_elsewhere() {
-    let Some((cluster, _proxy)) = with_first_cut_off(4, &[("shard-count", "2")]) else {
-        return;
-    };
-    write_many(&cluster[1]);
-    assert_complete(&cluster[0].cli(&["export"]));
-}
-
-#[test]
 fn an_export_waits_while_each_side_of_a_partition_has_writes_of_its_own() {
     let Some((cluster, proxy)) = with_first_cut_off(2, &[]) else {
         return;
@@ -190,4 +181,18 @@ fn an_earlier_version_is_exported_with_a_warning() {
     assert_same(&entries(&export), &[("k".to_owned(), json!(1))].into());
     let warning = format!("{node} runs an earlier version");
     assert!(export.stderr.contains(&warning), "{}", export.stderr);
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    #[ignore = "second tier"]
+    fn an_export_through_a_replica_that_is_cut_off_reads_every_shard_elsewhere() {
+        let Some((cluster, _proxy)) = with_first_cut_off(4, &[("shard-count", "2")]) else {
+            return;
+        };
+        write_many(&cluster[1]);
+        assert_complete(&cluster[0].cli(&["export"]));
+    }
 }

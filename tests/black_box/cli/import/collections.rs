@@ -201,45 +201,6 @@ fn level_3_refuses_sorted_sets_and_large_collections_with_the_remedy() {
 }
 
 #[test]
-fn only_an_export_has_the_contents_of_a_very_large_collection() {
-    let node = redis::node(&[]).start();
-    let entry = wide_hash(520);
-    import(&node, &[], &entry).expect_code(0);
-    assert_says(&node.cli(&["get", "redis/0/wide"]).expect_code(1), "HSCAN");
-    assert!(
-        node.cli(&["usage"])
-            .expect_code(0)
-            .stdout
-            .contains("redis/0/wide")
-    );
-
-    let listed = node
-        .cli(&["list", "--values", "--json"])
-        .expect_code(0)
-        .stdout;
-    assert!(listed.contains(r#"{"$summary":{"type":"hash","parts":520}}"#));
-    assert_says(
-        &import(&node, &[], &listed).expect_code(1),
-        "only the summary",
-    );
-    import(&node, &[], listed.replace("redis/0/", "")).expect_code(0);
-
-    let small = wide_hash(1);
-    let output = import(&node, &["--dry-run"], &small).expect_code(0);
-    assert_says(&output, "dry run: 1 existing key would be overwritten");
-    assert_says(
-        &import(&node, &["--missing"], &small).expect_code(0),
-        "1 exist and are kept",
-    );
-
-    let export = node
-        .cli(&["export", "--prefix", "redis/", "-o", "-"])
-        .expect_code(0);
-    assert_says(&export, "1 keys written, 1 left out");
-    assert!(export.stdout.contains(&entry));
-}
-
-#[test]
 fn a_batch_read_tells_which_parts_a_collection_has() {
     let node = node();
     Client::of(&node).run_all(["ZADD z 1 a 2 b", "SET text 1"]);
@@ -272,4 +233,48 @@ fn a_collection_for_which_the_store_has_no_room_leaves_its_key_unchanged() {
         import(&node, &[], wide_hash(10)).expect_code(0);
     }
     client.expect("HLEN wide", "10");
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    #[ignore = "second tier"]
+    fn only_an_export_has_the_contents_of_a_very_large_collection() {
+        let node = redis::node(&[]).start();
+        let entry = wide_hash(520);
+        import(&node, &[], &entry).expect_code(0);
+        assert_says(&node.cli(&["get", "redis/0/wide"]).expect_code(1), "HSCAN");
+        assert!(
+            node.cli(&["usage"])
+                .expect_code(0)
+                .stdout
+                .contains("redis/0/wide")
+        );
+
+        let listed = node
+            .cli(&["list", "--values", "--json"])
+            .expect_code(0)
+            .stdout;
+        assert!(listed.contains(r#"{"$summary":{"type":"hash","parts":520}}"#));
+        assert_says(
+            &import(&node, &[], &listed).expect_code(1),
+            "only the summary",
+        );
+        import(&node, &[], listed.replace("redis/0/", "")).expect_code(0);
+
+        let small = wide_hash(1);
+        let output = import(&node, &["--dry-run"], &small).expect_code(0);
+        assert_says(&output, "dry run: 1 existing key would be overwritten");
+        assert_says(
+            &import(&node, &["--missing"], &small).expect_code(0),
+            "1 exist and are kept",
+        );
+
+        let export = node
+            .cli(&["export", "--prefix", "redis/", "-o", "-"])
+            .expect_code(0);
+        assert_says(&export, "1 keys written, 1 left out");
+        assert!(export.stdout.contains(&entry));
+    }
 }

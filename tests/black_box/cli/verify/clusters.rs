@@ -83,34 +83,39 @@ fn concurrent_runs_both_pass_and_leave_no_keys_behind() {
     cluster[1].await_gauge("causet_keys", 0);
 }
 
-#[test]
-fn a_cluster_passes_while_a_replica_is_frozen_and_comes_back() {
-    timeouts::detect_silence();
-    slots::HEAVY.take_slot();
-    let cluster = Cluster::start(3);
-    let run = spawn_against(&cluster, &[]);
-    let first_line = run.await_stderr_line("");
-    assert!(
-        first_line.starts_with("the clients are at work; "),
-        "{first_line}"
-    );
-    await_requests(300, || key_requests(cluster.iter()));
-    cluster[1].freeze();
-    cluster.await_views(TIMEOUT, &[0, 2], &[0, 2]);
-    cluster[1].thaw();
-    cluster.await_views(TIMEOUT, &[0, 1, 2], &[0, 1, 2]);
-    let late = cluster[0].put("late", "1", &Metadata::none()).metadata();
-    cluster[1].get_waiting("late", &late).expect_status(200);
-    // The fault is over, so the run can end early.
-    run.signal(Signal::INT);
-    let output = run.finish().expect_code(0);
-    let stderr = &output.stderr;
-    assert!(stderr.contains("stopping the clients\n"), "{stderr}");
-    for count in ["PUTs", "DELETEs", "reads of a value", "refused"] {
+mod long {
+    use super::*;
+
+    #[test]
+    #[ignore = "second tier"]
+    fn a_cluster_passes_while_a_replica_is_frozen_and_comes_back() {
+        timeouts::detect_silence();
+        slots::HEAVY.take_slot();
+        let cluster = Cluster::start(3);
+        let run = spawn_against(&cluster, &[]);
+        let first_line = run.await_stderr_line("");
         assert!(
-            output.number_before(count) > 0,
-            "{count}: {}",
-            output.stdout
+            first_line.starts_with("the clients are at work; "),
+            "{first_line}"
         );
+        await_requests(300, || key_requests(cluster.iter()));
+        cluster[1].freeze();
+        cluster.await_views(TIMEOUT, &[0, 2], &[0, 2]);
+        cluster[1].thaw();
+        cluster.await_views(TIMEOUT, &[0, 1, 2], &[0, 1, 2]);
+        let late = cluster[0].put("late", "1", &Metadata::none()).metadata();
+        cluster[1].get_waiting("late", &late).expect_status(200);
+        // The fault is over, so the run can end early.
+        run.signal(Signal::INT);
+        let output = run.finish().expect_code(0);
+        let stderr = &output.stderr;
+        assert!(stderr.contains("stopping the clients\n"), "{stderr}");
+        for count in ["PUTs", "DELETEs", "reads of a value", "refused"] {
+            assert!(
+                output.number_before(count) > 0,
+                "{count}: {}",
+                output.stdout
+            );
+        }
     }
 }

@@ -96,29 +96,6 @@ fn no_patch_is_sent_beside_a_release_without_levels_or_on_request() {
 }
 
 #[test]
-fn a_sharded_cluster_passes_once_its_level_is_raised_and_keeps_no_key() {
-    slots::HEAVY.take_slot();
-    let dir = temp_dir();
-    let cluster = Cluster::with_settings(4, &[("shard-count", "2")]);
-    let nodes = nodes(&cluster);
-    let path = path_in(&dir, "history");
-    for mode in ["always", "auto"] {
-        let flags = ["--nodes", &nodes, "--patches", mode, "--history", &path];
-        let verify = spawn_verify(&[&flags[..], &VERIFY_FLAGS].concat());
-        let output = finish_verify(verify, 400, || key_requests(cluster.iter())).expect_code(0);
-        assert_broken(&output, &[]);
-        assert!(output.number_before("increments") > 0, "{}", output.stdout);
-    }
-    let history = text::read(&std::fs::read_to_string(&path).unwrap()).unwrap();
-    assert!(check(&history).holds());
-    cluster.await_convergence(TIMEOUT);
-    for replica in cluster.iter() {
-        replica.await_gauge("causet_keys", 0);
-        replica.await_gauge("causet_cells", 0);
-    }
-}
-
-#[test]
 fn a_token_for_the_test_keys_alone_checks_counters_and_sets() {
     let credentials = Credentials::new();
     let token = credentials.add_token("verify", &["--read", "verify-", "--write", "verify-"]);
@@ -136,4 +113,32 @@ fn a_token_that_may_not_read_the_level_sends_no_patch_and_the_report_says_so() {
     let store = MockStore::start(&[Fault::DeniesLevel]);
     let output = store.verify(200, &VERIFY_FLAGS).expect_code(0);
     assert!(verdict(&output, ALL).contains("--monitor"), "{output:?}");
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    #[ignore = "second tier"]
+    fn a_sharded_cluster_passes_once_its_level_is_raised_and_keeps_no_key() {
+        slots::HEAVY.take_slot();
+        let dir = temp_dir();
+        let cluster = Cluster::with_settings(4, &[("shard-count", "2")]);
+        let nodes = nodes(&cluster);
+        let path = path_in(&dir, "history");
+        for mode in ["always", "auto"] {
+            let flags = ["--nodes", &nodes, "--patches", mode, "--history", &path];
+            let verify = spawn_verify(&[&flags[..], &VERIFY_FLAGS].concat());
+            let output = finish_verify(verify, 400, || key_requests(cluster.iter())).expect_code(0);
+            assert_broken(&output, &[]);
+            assert!(output.number_before("increments") > 0, "{}", output.stdout);
+        }
+        let history = text::read(&std::fs::read_to_string(&path).unwrap()).unwrap();
+        assert!(check(&history).holds());
+        cluster.await_convergence(TIMEOUT);
+        for replica in cluster.iter() {
+            replica.await_gauge("causet_keys", 0);
+            replica.await_gauge("causet_cells", 0);
+        }
+    }
 }

@@ -106,13 +106,6 @@ fn four_nodes(zones: [&str; 4]) -> Cluster {
 }
 
 #[test]
-fn writes_go_on_in_both_shards_while_a_node_is_down() {
-    let mut cluster = four_nodes([""; 4]);
-    Survivors::of(&mut cluster, 0..3).write_percent(115, 0);
-    await_problem(&cluster[0], &[&cluster[3].name()]);
-}
-
-#[test]
 fn writes_go_on_in_the_half_that_has_the_lowest_address() {
     let mut cluster = four_nodes(TWO_ZONES);
     let mut survivors = Survivors::of(&mut cluster, 0..2);
@@ -172,43 +165,58 @@ fn write_one_limit(survivors: &mut Survivors<'_>, limit: u64) -> (u64, u64) {
     (store, memory)
 }
 
-/// `CAUSET_TEST_STORE_BYTES` sets the store limit. The check of the memory is meaningful only from
-/// tens of megabytes. `--nocapture` shows the figures.
-#[test]
-fn two_of_three_zones_take_five_times_the_store_limit_and_the_third_catches_up() {
-    const ALLOCATOR_SLACK_BYTES: u64 = 4 << 20;
-    let limit = env::var("CAUSET_TEST_STORE_BYTES");
-    let limit = limit.map_or(STORE_MAX_BYTES, |it| it.parse().expect("a number of bytes"));
-    let dir = temp_dir();
-    let nodes = (0..6)
-        .map(|n| limited_node(limit).settings(&[("data-dir", &path_in(&dir, &n.to_string()))]));
-    let mut cluster = start(nodes, &["east", "east", "west", "west", "south", "south"]);
-    for key in ["kept", "replaced", "deleted"] {
-        cluster[4].create(key, "1");
+mod long {
+    use super::*;
+
+    /// `CAUSET_TEST_STORE_BYTES` sets the store limit. The check of the memory is meaningful only from
+    /// tens of megabytes. `--nocapture` shows the figures.
+    #[test]
+    #[ignore = "second tier"]
+    fn two_of_three_zones_take_five_times_the_store_limit_and_the_third_catches_up() {
+        const ALLOCATOR_SLACK_BYTES: u64 = 4 << 20;
+        let limit = env::var("CAUSET_TEST_STORE_BYTES");
+        let limit = limit.map_or(STORE_MAX_BYTES, |it| it.parse().expect("a number of bytes"));
+        let dir = temp_dir();
+        let nodes = (0..6)
+            .map(|n| limited_node(limit).settings(&[("data-dir", &path_in(&dir, &n.to_string()))]));
+        let mut cluster = start(nodes, &["east", "east", "west", "west", "south", "south"]);
+        for key in ["kept", "replaced", "deleted"] {
+            cluster[4].create(key, "1");
+        }
+        cluster.await_convergence(TIMEOUT);
+
+        let mut survivors = Survivors::of(&mut cluster, 0..4);
+        let node = survivors.nodes[0];
+        let fresh = Metadata::none();
+        node.put_waiting("replaced", "2", &fresh).expect_status(200);
+        node.delete_waiting("deleted", &fresh).expect_status(200);
+        node.create("created", "3");
+        let memory = [1, 2, 3, 4, 5].map(|round| {
+            let (store, memory) = write_one_limit(&mut survivors, limit);
+            let sessions = survivors.sessions;
+            println!(
+                "{round} × {limit} B, {sessions} sessions: store {store} B, memory {memory} B"
+            );
+            memory
+        });
+        // The tombstones reach their budget by the third round.
+        let bound = memory[1].max(memory[2]) + ALLOCATOR_SLACK_BYTES;
+        assert!(memory[3].max(memory[4]) <= bound, "{memory:?}");
+        await_problem(node, &["zone south"]);
+
+        cluster[4].restart();
+        cluster[5].restart();
+        let expected = [("kept", 1), ("replaced", 2), ("created", 3)];
+        let expected = Contents::from(expected.map(|(key, value)| (key.to_owned(), json!(value))));
+        await_settled(&cluster, &expected);
+        await_well(&cluster[0]);
     }
-    cluster.await_convergence(TIMEOUT);
 
-    let mut survivors = Survivors::of(&mut cluster, 0..4);
-    let node = survivors.nodes[0];
-    let fresh = Metadata::none();
-    node.put_waiting("replaced", "2", &fresh).expect_status(200);
-    node.delete_waiting("deleted", &fresh).expect_status(200);
-    node.create("created", "3");
-    let memory = [1, 2, 3, 4, 5].map(|round| {
-        let (store, memory) = write_one_limit(&mut survivors, limit);
-        let sessions = survivors.sessions;
-        println!("{round} × {limit} B, {sessions} sessions: store {store} B, memory {memory} B");
-        memory
-    });
-    // The tombstones reach their budget by the third round.
-    let bound = memory[1].max(memory[2]) + ALLOCATOR_SLACK_BYTES;
-    assert!(memory[3].max(memory[4]) <= bound, "{memory:?}");
-    await_problem(node, &["zone south"]);
-
-    cluster[4].restart();
-    cluster[5].restart();
-    let expected = [("kept", 1), ("replaced", 2), ("created", 3)];
-    let expected = Contents::from(expected.map(|(key, value)| (key.to_owned(), json!(value))));
-    await_settled(&cluster, &expected);
-    await_well(&cluster[0]);
+    #[test]
+    #[ignore = "second tier"]
+    fn writes_go_on_in_both_shards_while_a_node_is_down() {
+        let mut cluster = four_nodes([""; 4]);
+        Survivors::of(&mut cluster, 0..3).write_percent(115, 0);
+        await_problem(&cluster[0], &[&cluster[3].name()]);
+    }
 }

@@ -111,11 +111,6 @@ pub(super) fn compare_at(cluster: &Cluster, protocol: u64) {
 }
 
 #[test]
-fn scripts_reply_like_redis_in_resp_2() {
-    compare_in(2);
-}
-
-#[test]
 fn scripts_reply_like_redis_in_resp_3() {
     compare_in(3);
 }
@@ -139,5 +134,15 @@ fn each_difference_in_the_guide_has_its_two_results() {
             reply.code().map_or_else(|| reply.to_string(), String::from)
         });
         assert_eq!(results, cells[3..5], "{row}");
+    }
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    #[ignore = "second tier"]
+    fn scripts_reply_like_redis_in_resp_2() {
+        compare_in(2);
     }
 }

@@ -301,29 +301,6 @@ fn a_pass_in_a_cut_undoes_no_logout_at_the_other_site() {
 }
 
 #[test]
-fn an_interrupted_copy_can_be_repeated() {
-    let Some(mut it) = Move::start(&[], &[]) else {
-        return;
-    };
-    fill_mixed(&mut it.old, 6_000);
-    fill_large(&mut it.server.client().select(1), 15_000);
-    for (database, progress) in [(0, "DBSIZE"), (1, "HLEN big-hash")] {
-        let mut observer = Client::of(&it.node).select(database);
-        let mut pass = Process::spawn(it.command(&[]));
-        until(8 * TIMEOUT, "the copy begins", || {
-            observer.call(progress).number() > Some(0)
-        });
-        pass.kill();
-        // These logouts concern keys whose results the import may not have recorded.
-        let copied = it.new.call("KEYS key:*7");
-        it.old
-            .run_all(copied.items().iter().map(|name| format!("DEL {name}")));
-    }
-    it.import(LAST_PASS, 0);
-    it.assert_equal();
-}
-
-#[test]
 fn the_records_of_format_1_are_read() {
     assert_records_are_read("redis-import-1");
 }
@@ -348,4 +325,32 @@ fn assert_records_are_read(fixture: &str) {
         &["\"copied\"", "2 keys copied, 1 left out"],
     );
     it.new.expect("MGET copied deleted expired", "[nil 1 1]");
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    #[ignore = "second tier"]
+    fn an_interrupted_copy_can_be_repeated() {
+        let Some(mut it) = Move::start(&[], &[]) else {
+            return;
+        };
+        fill_mixed(&mut it.old, 6_000);
+        fill_large(&mut it.server.client().select(1), 15_000);
+        for (database, progress) in [(0, "DBSIZE"), (1, "HLEN big-hash")] {
+            let mut observer = Client::of(&it.node).select(database);
+            let mut pass = Process::spawn(it.command(&[]));
+            until(8 * TIMEOUT, "the copy begins", || {
+                observer.call(progress).number() > Some(0)
+            });
+            pass.kill();
+            // These logouts concern keys whose results the import may not have recorded.
+            let copied = it.new.call("KEYS key:*7");
+            it.old
+                .run_all(copied.items().iter().map(|name| format!("DEL {name}")));
+        }
+        it.import(LAST_PASS, 0);
+        it.assert_equal();
+    }
 }

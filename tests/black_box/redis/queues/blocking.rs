@@ -293,25 +293,30 @@ fn assert_pops_are_held(mut worker: Client, mut subscriber: Client, event: impl 
     worker.expect("BLPOP jobs 0", "[jobs a]");
 }
 
-#[test]
-fn ten_thousand_relayed_waiters_hold_up_no_command_and_each_gets_one_job() {
-    const WAITERS: usize = 10_000;
-    let Some(_files) = redis::reserve_files_for_clients() else {
-        return;
-    };
-    let cluster = redis::site(2, HOMES);
-    let [_, node] = home_first(&cluster).map(|it| &cluster[it]);
-    let waiters: Vec<_> = (0..WAITERS).map(|_| begin(node, "BLPOP jobs 0")).collect();
-    await_blocked(node, WAITERS);
-    let mut producer = Client::of(node).select(2);
-    producer.run_all((0..WAITERS).map(|it| format!("RPUSH jobs {it}")));
-    let job_of = |mut waiter: Client| {
-        waiter.receive().unwrap().items()[1]
-            .to_string()
-            .parse()
-            .unwrap()
-    };
-    let mut jobs: Vec<usize> = waiters.into_iter().map(job_of).collect();
-    jobs.sort_unstable();
-    assert!(jobs.into_iter().eq(0..WAITERS));
+mod long {
+    use super::*;
+
+    #[test]
+    #[ignore = "second tier"]
+    fn ten_thousand_relayed_waiters_hold_up_no_command_and_each_gets_one_job() {
+        const WAITERS: usize = 10_000;
+        let Some(_files) = redis::reserve_files_for_clients() else {
+            return;
+        };
+        let cluster = redis::site(2, HOMES);
+        let [_, node] = home_first(&cluster).map(|it| &cluster[it]);
+        let waiters: Vec<_> = (0..WAITERS).map(|_| begin(node, "BLPOP jobs 0")).collect();
+        await_blocked(node, WAITERS);
+        let mut producer = Client::of(node).select(2);
+        producer.run_all((0..WAITERS).map(|it| format!("RPUSH jobs {it}")));
+        let job_of = |mut waiter: Client| {
+            waiter.receive().unwrap().items()[1]
+                .to_string()
+                .parse()
+                .unwrap()
+        };
+        let mut jobs: Vec<usize> = waiters.into_iter().map(job_of).collect();
+        jobs.sort_unstable();
+        assert!(jobs.into_iter().eq(0..WAITERS));
+    }
 }

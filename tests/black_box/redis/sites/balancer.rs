@@ -132,12 +132,18 @@ fn pools_read_their_writes_draw_distinct_numbers_and_hold_locks_alone() {
     work_through_a_rolling_restart(3, &[], false);
 }
 
-#[test]
-fn pools_see_one_redis_in_two_nodes_with_disks() {
-    work_through_a_rolling_restart(2, &[], true);
-}
+mod long {
+    use super::*;
 
-#[test]
-fn pools_see_one_redis_in_shards_with_disks() {
-    work_through_a_rolling_restart(4, &[("shard-count", "2")], true);
+    #[test]
+    #[ignore = "second tier"]
+    fn pools_see_one_redis_in_shards_with_disks() {
+        work_through_a_rolling_restart(4, &[("shard-count", "2")], true);
+    }
+
+    #[test]
+    #[ignore = "second tier"]
+    fn pools_see_one_redis_in_two_nodes_with_disks() {
+        work_through_a_rolling_restart(2, &[], true);
+    }
 }

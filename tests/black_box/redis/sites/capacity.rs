@@ -6,30 +6,6 @@ use crate::support::redis::{self, Client};
 use crate::support::waiting::sleep;
 
 #[test]
-fn the_defaults_take_ten_thousand_clients() {
-    let Some(_files) = redis::reserve_files_for_clients() else {
-        return;
-    };
-    let cluster = redis::site(1, &[]);
-    let before = cluster[0].memory();
-    let connect = |_| {
-        let mut client = Client::of(&cluster[0]);
-        client.expect("GET k", "nil");
-        client
-    };
-    let _clients: Vec<_> = (0..10_000).map(connect).collect();
-    println!(
-        "{} bytes for each client",
-        cluster[0].memory().saturating_sub(before) / 10_000
-    );
-    let status = cluster[0].cli(&["status"]).stdout;
-    assert!(
-        status.contains("and refuses Redis clients beyond"),
-        "{status}"
-    );
-}
-
-#[test]
 fn two_thousand_patterns_get_their_messages() {
     let cluster = redis::site(1, &[]);
     let [mut publisher, mut subscriber] = [(); 2].map(|()| Client::of(&cluster[0]));
@@ -57,4 +33,33 @@ fn the_ended_incarnations_of_a_limiter_do_not_multiply_the_cost_of_its_commands(
         cluster[0].cpu_time().saturating_sub(before)
     });
     assert!(old < 8 * new, "{old:?} against {new:?}");
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    #[ignore = "second tier"]
+    fn the_defaults_take_ten_thousand_clients() {
+        let Some(_files) = redis::reserve_files_for_clients() else {
+            return;
+        };
+        let cluster = redis::site(1, &[]);
+        let before = cluster[0].memory();
+        let connect = |_| {
+            let mut client = Client::of(&cluster[0]);
+            client.expect("GET k", "nil");
+            client
+        };
+        let _clients: Vec<_> = (0..10_000).map(connect).collect();
+        println!(
+            "{} bytes for each client",
+            cluster[0].memory().saturating_sub(before) / 10_000
+        );
+        let status = cluster[0].cli(&["status"]).stdout;
+        assert!(
+            status.contains("and refuses Redis clients beyond"),
+            "{status}"
+        );
+    }
 }

@@ -121,31 +121,6 @@ fn a_long_script_gives_up_its_claims_to_others_and_goes_on() {
     assert_eq!(script.finish(node).to_string(), "3");
 }
 
-#[test]
-fn an_honest_script_finishes_beyond_the_bounds_of_a_span() {
-    slots::HEAVY.take_slot();
-    let cluster = redis::site(1, &[]);
-    let mut client = Client::of(&cluster[0]);
-    let items = |chunk: usize, form: fn(usize) -> String| {
-        (chunk * 1_000..).take(1_000).map(form).collect::<String>()
-    };
-    client.run_all((0..100).map(|it| format!("MSET{}", items(it, |it| format!(" group:{it} 1")))));
-    client.run_all((0..30).map(|it| format!("ZADD due{}", items(it, |it| format!(" {it} {it}")))));
-    let flush = "local cursor, count = '0', 0
-        repeat
-            local page = redis.call('SCAN', cursor, 'MATCH', 'group:*', 'COUNT', 1000)
-            cursor = page[1]
-            for _, key in ipairs(page[2]) do count = count + redis.call('DEL', key) end
-        until cursor == '0'
-        return count";
-    assert_eq!(client.eval(flush, "0").to_string(), "100000");
-    let migrate = "local due = redis.call('ZRANGE', KEYS[1], 0, -1)
-        for _, item in ipairs(due) do redis.call('ZREM', KEYS[1], item) end
-        for _, item in ipairs(due) do redis.call('SADD', KEYS[2], item) end";
-    assert_eq!(client.eval(migrate, "2 due ready").to_string(), "nil");
-    client.expect_all(&[("SCARD ready", "30000"), ("DBSIZE", "1")]);
-}
-
 /// A wait in a cycle would end only when a script loses its claims, after 2 s. Those behind it
 /// would then exceed their timeout.
 #[test]
@@ -175,4 +150,38 @@ fn the_first_runs_of_delegated_scripts_do_not_wait_for_each_other() {
         }
     }
     Client::of(home).expect(&format!("MGET {}", keys.join(" ")), "[80 80 80 80 80 80]");
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    #[ignore = "second tier"]
+    fn an_honest_script_finishes_beyond_the_bounds_of_a_span() {
+        slots::HEAVY.take_slot();
+        let cluster = redis::site(1, &[]);
+        let mut client = Client::of(&cluster[0]);
+        let items = |chunk: usize, form: fn(usize) -> String| {
+            (chunk * 1_000..).take(1_000).map(form).collect::<String>()
+        };
+        client.run_all(
+            (0..100).map(|it| format!("MSET{}", items(it, |it| format!(" group:{it} 1")))),
+        );
+        client.run_all(
+            (0..30).map(|it| format!("ZADD due{}", items(it, |it| format!(" {it} {it}")))),
+        );
+        let flush = "local cursor, count = '0', 0
+        repeat
+            local page = redis.call('SCAN', cursor, 'MATCH', 'group:*', 'COUNT', 1000)
+            cursor = page[1]
+            for _, key in ipairs(page[2]) do count = count + redis.call('DEL', key) end
+        until cursor == '0'
+        return count";
+        assert_eq!(client.eval(flush, "0").to_string(), "100000");
+        let migrate = "local due = redis.call('ZRANGE', KEYS[1], 0, -1)
+        for _, item in ipairs(due) do redis.call('ZREM', KEYS[1], item) end
+        for _, item in ipairs(due) do redis.call('SADD', KEYS[2], item) end";
+        assert_eq!(client.eval(migrate, "2 due ready").to_string(), "nil");
+        client.expect_all(&[("SCARD ready", "30000"), ("DBSIZE", "1")]);
+    }
 }

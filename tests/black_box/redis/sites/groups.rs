@@ -58,11 +58,6 @@ fn no_counter_loses_its_ttl_when_the_home_is_killed_frozen_or_stopped() {
 }
 
 #[test]
-fn no_counter_loses_its_ttl_with_shards() {
-    no_counter_loses_its_ttl(4, &[("shard-count", "2")]);
-}
-
-#[test]
 fn another_site_never_reads_half_of_a_transaction_or_a_rename() {
     slots::HEAVY.take_slot();
     let sites = two_sites();
@@ -250,25 +245,36 @@ fn groups_for_one_other_shard_run_there_and_publish_at_their_home() {
     assert_eq!(counted(home, &["stepwise_groups", "shards"]), 1);
 }
 
-#[test]
-fn a_planned_stop_lets_a_long_script_finish_and_serves_other_commands_meanwhile() {
-    slots::HEAVY.take_slot();
-    let mut cluster = redis::site(2, &[]);
-    let [home, other] = home_first(&cluster);
-    let script = HeldScript::start(
-        &cluster[other],
-        "latch",
-        "",
-        "return redis.call('SET', KEYS[1], 'done')",
-    );
-    cluster[home].terminate();
-    let mut client = Client::of(&cluster[other]);
-    // A stop without scripts ends its commands after 6 s.
-    for round in 0..7 {
-        client.expect(&format!("SETNX lock{round} a"), "1");
-        sleep(Duration::from_secs(1));
+mod long {
+    use super::*;
+
+    #[test]
+    #[ignore = "second tier"]
+    fn no_counter_loses_its_ttl_with_shards() {
+        no_counter_loses_its_ttl(4, &[("shard-count", "2")]);
     }
-    assert_eq!(script.finish(&cluster[other]).to_string(), "OK");
-    assert!(cluster[home].await_exit(TIMEOUT).success());
-    client.expect("GET latch", "done");
+
+    #[test]
+    #[ignore = "second tier"]
+    fn a_planned_stop_lets_a_long_script_finish_and_serves_other_commands_meanwhile() {
+        slots::HEAVY.take_slot();
+        let mut cluster = redis::site(2, &[]);
+        let [home, other] = home_first(&cluster);
+        let script = HeldScript::start(
+            &cluster[other],
+            "latch",
+            "",
+            "return redis.call('SET', KEYS[1], 'done')",
+        );
+        cluster[home].terminate();
+        let mut client = Client::of(&cluster[other]);
+        // A stop without scripts ends its commands after 6 s.
+        for round in 0..7 {
+            client.expect(&format!("SETNX lock{round} a"), "1");
+            sleep(Duration::from_secs(1));
+        }
+        assert_eq!(script.finish(&cluster[other]).to_string(), "OK");
+        assert!(cluster[home].await_exit(TIMEOUT).success());
+        client.expect("GET latch", "done");
+    }
 }

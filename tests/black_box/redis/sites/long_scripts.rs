@@ -162,32 +162,6 @@ fn other_writes_wait_for_a_long_script_while_reads_and_links_go_on() {
 }
 
 #[test]
-fn writes_for_another_shard_wait_at_its_owner_for_longer_than_a_forward_may_take() {
-    slots::HEAVY.take_slot();
-    let dir = crate::support::files::temp_dir();
-    let cluster = redis::site_of((0..4).map(|index| {
-        let path = crate::support::files::path_in(&dir, &index.to_string());
-        redis::site_node("east", &[("shard-count", "2"), ("data-dir", &path)])
-    }));
-    let [home] = home_first(&cluster).map(|it| &cluster[it]);
-    let [own, counter] = foreign_names(home);
-    let mut script = Client::of(home);
-    let mut client = Client::of(home);
-    script
-        .send(redis::encode(&["EVAL", ENDLESS_WRITER, "1", &own]))
-        .unwrap();
-    let mut count = 0;
-    until(4 * TIMEOUT, "the script goes on in steps", || {
-        count += 1;
-        client.expect(&format!("INCR {counter}"), &count.to_string());
-        let mut replicated = cluster.iter().map(|it| it.metrics());
-        replicated.any(|it| it.sum(&["causet_writes_delivered_total"]) > f64::from(count) + 10.0)
-    });
-    client.expect("SCRIPT KILL", "OK");
-    assert_eq!(script.receive().unwrap().code(), Some("INDOUBT"));
-}
-
-#[test]
 fn script_kill_ends_an_endless_writer_and_spares_a_script_that_ends_within_its_span() {
     slots::HEAVY.take_slot();
     let cluster = redis::site(2, &[]);
@@ -272,9 +246,39 @@ fn nodes_with_smaller_queues_than_a_span_converge_and_keep_their_links() {
 }
 
 mod long {
+    use super::*;
+
     #[test]
     #[ignore = "second tier"]
     fn nodes_of_256_mib_and_4_gib_converge_after_200_000_writes_and_keep_their_links() {
-        super::nodes_of_different_sizes_converge(200_000, "8MiB");
+        nodes_of_different_sizes_converge(200_000, "8MiB");
+    }
+
+    #[test]
+    #[ignore = "second tier"]
+    fn writes_for_another_shard_wait_at_its_owner_for_longer_than_a_forward_may_take() {
+        slots::HEAVY.take_slot();
+        let dir = crate::support::files::temp_dir();
+        let cluster = redis::site_of((0..4).map(|index| {
+            let path = crate::support::files::path_in(&dir, &index.to_string());
+            redis::site_node("east", &[("shard-count", "2"), ("data-dir", &path)])
+        }));
+        let [home] = home_first(&cluster).map(|it| &cluster[it]);
+        let [own, counter] = foreign_names(home);
+        let mut script = Client::of(home);
+        let mut client = Client::of(home);
+        script
+            .send(redis::encode(&["EVAL", ENDLESS_WRITER, "1", &own]))
+            .unwrap();
+        let mut count = 0;
+        until(4 * TIMEOUT, "the script goes on in steps", || {
+            count += 1;
+            client.expect(&format!("INCR {counter}"), &count.to_string());
+            let mut replicated = cluster.iter().map(|it| it.metrics());
+            replicated
+                .any(|it| it.sum(&["causet_writes_delivered_total"]) > f64::from(count) + 10.0)
+        });
+        client.expect("SCRIPT KILL", "OK");
+        assert_eq!(script.receive().unwrap().code(), Some("INDOUBT"));
     }
 }

@@ -38,13 +38,17 @@ fn the_error_at_the_memory_limit_names_the_setting() {
     assert!(reply.to_string().contains("--bodies-max-bytes"), "{reply}");
 }
 
-/// The script goes by its node's CPU time, so it passes the limit of 5 s on any machine.
-#[test]
-fn a_script_that_has_written_and_keeps_calling_outlasts_the_time_limit() {
-    slots::HEAVY.take_slot();
-    let cluster = redis::site(1, &[]);
-    let mut client = Client::open(&redis::endpoint(&cluster[0]), 10 * TIMEOUT).unwrap();
-    let drain = "local function cpu()
+mod long {
+    use super::*;
+
+    /// The script goes by its node's CPU time, so it passes the limit of 5 s on any machine.
+    #[test]
+    #[ignore = "second tier"]
+    fn a_script_that_has_written_and_keeps_calling_outlasts_the_time_limit() {
+        slots::HEAVY.take_slot();
+        let cluster = redis::site(1, &[]);
+        let mut client = Client::open(&redis::endpoint(&cluster[0]), 10 * TIMEOUT).unwrap();
+        let drain = "local function cpu()
           return tonumber(redis.call('INFO', 'cpu'):match('used_cpu_user:([%d.]+)'))
         end
         local start = cpu()
@@ -53,5 +57,6 @@ fn a_script_that_has_written_and_keeps_calling_outlasts_the_time_limit() {
           for _ = 1, 1e6 do end
         until cpu() > start + 7
         return 'drained'";
-    assert_eq!(client.eval(drain, "1 jobs").to_string(), "drained");
+        assert_eq!(client.eval(drain, "1 jobs").to_string(), "drained");
+    }
 }

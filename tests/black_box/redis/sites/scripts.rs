@@ -18,35 +18,6 @@ fn load(client: &mut Client, source: &str) -> String {
 }
 
 #[test]
-fn a_script_from_any_node_runs_at_all_through_a_rolling_restart_and_a_crash_until_it_is_flushed() {
-    let mut cluster = redis::site(3, &[]);
-    let calls = [0, 1, 2].map(|node| {
-        let hash = load(
-            &mut Client::of(&cluster[node]),
-            &format!("return 'ran' -- {node}"),
-        );
-        (format!("EVALSHA {hash} 0"), "ran")
-    });
-    for _ in 0..3 {
-        for node in cluster.iter() {
-            Client::of(node).expect_all(&calls);
-        }
-        restart_home(&mut cluster);
-    }
-    let [home, second, third] = home_first(&cluster);
-    cluster[home].kill();
-    await_home_among(&cluster, &[second, third], "site");
-    for node in [second, third] {
-        Client::of(&cluster[node]).expect_all(&calls);
-    }
-
-    Client::of(&cluster[third]).expect("SCRIPT FLUSH", "OK");
-    let home = await_home_among(&cluster, &[second, third], "site");
-    cluster[home].stop();
-    Client::of(&cluster[second + third - home]).expect(&calls[0].0, "-NOSCRIPT");
-}
-
-#[test]
 fn a_script_reaches_the_global_home_within_its_pipeline_and_must_declare_a_global_key() {
     let nodes = ["east", "east", "west"].map(|it| redis::site_node(it, GLOBAL));
     let cluster = Cluster::spawn(nodes.into());
@@ -164,37 +135,6 @@ fn a_refusal_ends_a_script_even_in_pcall_and_tells_whether_it_has_written() {
 }
 
 #[test]
-fn each_bad_script_gets_an_error_and_frees_its_key_while_other_clients_are_served() {
-    slots::HEAVY.take_slot();
-    let cluster = redis::site(2, SMALL_BUDGETS);
-    let [_, node] = home_first(&cluster).map(|it| &cluster[it]);
-    let mut user = Client::of(node);
-    let mut served = 0;
-    for sources in [bad_scripts::SLOW, bad_scripts::LARGE] {
-        thread::scope(|scope| {
-            let start = |(key, source): (usize, &&'static str)| {
-                let source = *source;
-                let mut client = Client::of(node);
-                scope.spawn(move || {
-                    bad_scripts::expect_failure(&mut client, source, &key.to_string());
-                    client.expect(&format!("SET {key} free"), "OK");
-                })
-            };
-            let runs: Vec<_> = sources.iter().enumerate().map(start).collect();
-            until(4 * TIMEOUT, "the bad scripts end", || {
-                served += 1;
-                assert_eq!(user.eval(COUNT, "1 n").to_string(), served.to_string());
-                user.expect("GET n", &served.to_string());
-                runs.iter().all(thread::ScopedJoinHandle::is_finished)
-            });
-        });
-    }
-    for node in cluster.iter() {
-        node.await_gauge("causet_redis_scripts_running", 0);
-    }
-}
-
-#[test]
 fn generated_scripts_displace_each_other_but_none_that_is_called_by_its_hash() {
     let mut cluster = redis::site(2, SMALL_BUDGETS);
     let [_, mut client] = clients(&cluster);
@@ -278,4 +218,71 @@ fn a_script_after_one_that_was_ended_draws_new_numbers_and_encodes_a_table_alike
         client.eval(&format!("string.rep('{round}', 2^30)"), "0");
     }
     assert_eq!((numbers.len(), texts.len()), (10, 1));
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    #[ignore = "second tier"]
+    fn each_bad_script_gets_an_error_and_frees_its_key_while_other_clients_are_served() {
+        slots::HEAVY.take_slot();
+        let cluster = redis::site(2, SMALL_BUDGETS);
+        let [_, node] = home_first(&cluster).map(|it| &cluster[it]);
+        let mut user = Client::of(node);
+        let mut served = 0;
+        for sources in [bad_scripts::SLOW, bad_scripts::LARGE] {
+            thread::scope(|scope| {
+                let start = |(key, source): (usize, &&'static str)| {
+                    let source = *source;
+                    let mut client = Client::of(node);
+                    scope.spawn(move || {
+                        bad_scripts::expect_failure(&mut client, source, &key.to_string());
+                        client.expect(&format!("SET {key} free"), "OK");
+                    })
+                };
+                let runs: Vec<_> = sources.iter().enumerate().map(start).collect();
+                until(4 * TIMEOUT, "the bad scripts end", || {
+                    served += 1;
+                    assert_eq!(user.eval(COUNT, "1 n").to_string(), served.to_string());
+                    user.expect("GET n", &served.to_string());
+                    runs.iter().all(thread::ScopedJoinHandle::is_finished)
+                });
+            });
+        }
+        for node in cluster.iter() {
+            node.await_gauge("causet_redis_scripts_running", 0);
+        }
+    }
+
+    #[test]
+    #[ignore = "second tier"]
+    fn a_script_from_any_node_runs_at_all_through_a_rolling_restart_and_a_crash_until_it_is_flushed()
+     {
+        let mut cluster = redis::site(3, &[]);
+        let calls = [0, 1, 2].map(|node| {
+            let hash = load(
+                &mut Client::of(&cluster[node]),
+                &format!("return 'ran' -- {node}"),
+            );
+            (format!("EVALSHA {hash} 0"), "ran")
+        });
+        for _ in 0..3 {
+            for node in cluster.iter() {
+                Client::of(node).expect_all(&calls);
+            }
+            restart_home(&mut cluster);
+        }
+        let [home, second, third] = home_first(&cluster);
+        cluster[home].kill();
+        await_home_among(&cluster, &[second, third], "site");
+        for node in [second, third] {
+            Client::of(&cluster[node]).expect_all(&calls);
+        }
+
+        Client::of(&cluster[third]).expect("SCRIPT FLUSH", "OK");
+        let home = await_home_among(&cluster, &[second, third], "site");
+        cluster[home].stop();
+        Client::of(&cluster[second + third - home]).expect(&calls[0].0, "-NOSCRIPT");
+    }
 }

@@ -26,22 +26,6 @@ fn assert_in_time(sizes: &[u8], seeds: u64, scenario: impl Fn(u8, u64) -> Option
 }
 
 #[test]
-fn a_killed_node_is_gone_from_all_views_within_5_s() {
-    assert_in_time(&[3, 7, 12], 40, |size, seed| {
-        let mut network = Network::of(size, seed);
-        let rest = addresses(size - 1);
-        network.nodes.remove(&address(size));
-        let took = network.time_until(5_000, |n| n.views_are(&rest));
-        network.run_for(10_000);
-        assert!(network.views_are(&rest), "the killed node stays out");
-        let lost = MembershipEvent::Lost(address(size));
-        let reports = network.log.iter().filter(|(_, _, event)| *event == lost);
-        assert_eq!(reports.count(), rest.len(), "each reports it once");
-        took
-    });
-}
-
-#[test]
 fn an_isolated_node_and_the_others_drop_each_other_within_5_s() {
     assert_in_time(&[3, 7, 12], 40, |size, seed| {
         let mut network = Network::of(size, seed);
@@ -67,59 +51,6 @@ fn the_two_sides_of_a_partition_drop_each_other_within_5_s() {
             sees(&here) && sees(&there)
         })
     });
-}
-
-#[test]
-fn after_a_heal_all_views_are_full_within_3_s() {
-    assert_in_time(&[3, 7, 12], 20, |size, seed| {
-        let mut network = Network::of(size, seed);
-        let far = network.rng.random_range(1..size);
-        network.partitioned = addresses(far).into_iter().collect();
-        let partition_ms = network.rng.random_range(500..12_000);
-        network.run_for(partition_ms);
-        network.partitioned.clear();
-        let full = addresses(size);
-        let took = network.time_until_steady(3_000, |n| n.views_are(&full) && n.all_up());
-        network.log.clear();
-        network.run_for(10_000);
-        assert_eq!(network.log, [], "seed {seed}: the views stay full");
-        took
-    });
-}
-
-#[test]
-fn a_restarted_node_is_back_everywhere_within_3_s_whether_it_was_missed_or_not() {
-    assert_in_time(&[3, 7, 12], 40, |size, seed| {
-        let mut network = Network::of(size, seed);
-        let full = addresses(size);
-        let restarted = address(1);
-        network.nodes.remove(&restarted);
-        let down_for = network.rng.random_range(1..6_000);
-        network.run_for(down_for);
-        network.start(restarted, &full);
-        let generation = network.nodes[&restarted].generation_of(restarted);
-        network.time_until(3_000, |n| {
-            let known = n
-                .nodes
-                .values()
-                .all(|node| node.generation_of(restarted) == generation);
-            known && n.views_are(&full) && n.all_up()
-        })
-    });
-}
-
-#[test]
-fn losing_one_heartbeat_in_ten_drops_no_member_in_two_minutes() {
-    for size in [3, 7, 12] {
-        for seed in 0..2 {
-            let mut network = Network::of(size, seed);
-            network.log.clear();
-            network.loss = 10;
-            network.run_for(120_000);
-            assert_eq!(network.log, [], "{size} nodes, seed {seed}");
-            assert!(network.views_are(&addresses(size)));
-        }
-    }
 }
 
 #[test]
@@ -224,4 +155,81 @@ fn the_same_seed_produces_the_same_history() {
     };
     assert_eq!(history(7), history(7));
     assert_ne!(history(7).0, history(8).0);
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    #[ignore = "second tier"]
+    fn after_a_heal_all_views_are_full_within_3_s() {
+        assert_in_time(&[3, 7, 12], 20, |size, seed| {
+            let mut network = Network::of(size, seed);
+            let far = network.rng.random_range(1..size);
+            network.partitioned = addresses(far).into_iter().collect();
+            let partition_ms = network.rng.random_range(500..12_000);
+            network.run_for(partition_ms);
+            network.partitioned.clear();
+            let full = addresses(size);
+            let took = network.time_until_steady(3_000, |n| n.views_are(&full) && n.all_up());
+            network.log.clear();
+            network.run_for(10_000);
+            assert_eq!(network.log, [], "seed {seed}: the views stay full");
+            took
+        });
+    }
+
+    #[test]
+    #[ignore = "second tier"]
+    fn a_killed_node_is_gone_from_all_views_within_5_s() {
+        assert_in_time(&[3, 7, 12], 40, |size, seed| {
+            let mut network = Network::of(size, seed);
+            let rest = addresses(size - 1);
+            network.nodes.remove(&address(size));
+            let took = network.time_until(5_000, |n| n.views_are(&rest));
+            network.run_for(10_000);
+            assert!(network.views_are(&rest), "the killed node stays out");
+            let lost = MembershipEvent::Lost(address(size));
+            let reports = network.log.iter().filter(|(_, _, event)| *event == lost);
+            assert_eq!(reports.count(), rest.len(), "each reports it once");
+            took
+        });
+    }
+
+    #[test]
+    #[ignore = "second tier"]
+    fn a_restarted_node_is_back_everywhere_within_3_s_whether_it_was_missed_or_not() {
+        assert_in_time(&[3, 7, 12], 40, |size, seed| {
+            let mut network = Network::of(size, seed);
+            let full = addresses(size);
+            let restarted = address(1);
+            network.nodes.remove(&restarted);
+            let down_for = network.rng.random_range(1..6_000);
+            network.run_for(down_for);
+            network.start(restarted, &full);
+            let generation = network.nodes[&restarted].generation_of(restarted);
+            network.time_until(3_000, |n| {
+                let known = n
+                    .nodes
+                    .values()
+                    .all(|node| node.generation_of(restarted) == generation);
+                known && n.views_are(&full) && n.all_up()
+            })
+        });
+    }
+
+    #[test]
+    #[ignore = "second tier"]
+    fn losing_one_heartbeat_in_ten_drops_no_member_in_two_minutes() {
+        for size in [3, 7, 12] {
+            for seed in 0..2 {
+                let mut network = Network::of(size, seed);
+                network.log.clear();
+                network.loss = 10;
+                network.run_for(120_000);
+                assert_eq!(network.log, [], "{size} nodes, seed {seed}");
+                assert!(network.views_are(&addresses(size)));
+            }
+        }
+    }
 }

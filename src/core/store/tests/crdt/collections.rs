@@ -246,8 +246,8 @@ fn check_history(seed: u64, bulk: u32) {
 
 #[test]
 fn answers_agree_with_the_merged_value_in_any_history() {
-    (0..90)
-        .chain(1_000..1_150)
+    (0..15)
+        .chain(1_000..1_025)
         .for_each(|seed| check_history(seed, 0));
 }
 
@@ -399,5 +399,17 @@ fn a_touch_after_each_addition_takes_no_memory_for_each_part() {
             store.summary().bytes
         });
         assert_eq!(touched_always, touched_once, "{kind:?}");
+    }
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    #[ignore = "second tier"]
+    fn answers_agree_with_the_merged_value_in_further_histories() {
+        (15..90)
+            .chain(1_025..1_150)
+            .for_each(|seed| check_history(seed, 0));
     }
 }

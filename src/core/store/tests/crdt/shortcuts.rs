@@ -200,8 +200,12 @@ fn random_edit(rng: &mut ChaCha8Rng, seed: u64, removes: bool) -> ClientWrite {
 
 #[test]
 fn a_save_or_a_touch_in_place_is_like_one_in_the_working_form() {
+    compare_saves_in_place(60);
+}
+
+fn compare_saves_in_place(seeds: u64) {
     let mut at_rest = 0;
-    for seed in 0..300 {
+    for seed in 0..seeds {
         let mut worlds = [
             TwoSites::new(|_| {}),
             TwoSites::new(|it| it.keyspace.make_busy(&key())),
@@ -214,13 +218,13 @@ fn a_save_or_a_touch_in_place_is_like_one_in_the_working_form() {
                 _ => ClientWrite::save(key(), value, Some(random_ttl(rng))),
             };
             let patched = worlds[0].sites[at].store.contents().patched(&key());
-            at_rest += usize::from(patched.is_some_and(|it| it.as_lone_string().is_some()));
+            at_rest += u64::from(patched.is_some_and(|it| it.as_lone_string().is_some()));
             assert_same_states(worlds, &request, at, ms);
         });
         let [short, general] = worlds.each_mut().map(TwoSites::take_states);
         assert_eq!(short, general, "seed {seed}");
     }
-    assert!(at_rest > 3_000, "{at_rest}");
+    assert!(at_rest > 10 * seeds, "{at_rest}");
 }
 
 #[test]
@@ -245,8 +249,12 @@ fn a_key_that_stays_unpacked_is_like_one_that_is_packed_after_each_write() {
 
 #[test]
 fn a_write_that_carries_an_expiry_is_like_that_write_and_a_touch() {
+    compare_carried_expiries(30);
+}
+
+fn compare_carried_expiries(seeds: u64) {
     let mut carried = 0;
-    for seed in 0..150 {
+    for seed in 0..seeds {
         let mut worlds = [TwoSites::new(|_| {}), TwoSites::new(|_| {})];
         let assert_same_reads = |[short, general]: &[TwoSites; 2], ms| {
             let cells = |it: &TwoSites| it.sites.each_ref().map(|it| it.store.summary().cells);
@@ -272,7 +280,7 @@ fn a_write_that_carries_an_expiry_is_like_that_write_and_a_touch() {
             // If the store declines the expiry or writes nothing, the EXPIRE runs by itself.
             let mut short = worlds[0].make(at, &requests[0], ms);
             let is_carried = short[0].outcome.is_write();
-            carried += usize::from(is_carried && kind > 4);
+            carried += u64::from(is_carried && kind > 4);
             if !is_carried {
                 short = worlds[0].make(at, &requests[1], ms);
             }
@@ -285,7 +293,7 @@ fn a_write_that_carries_an_expiry_is_like_that_write_and_a_touch() {
         });
         assert_same_reads(&worlds, 110);
     }
-    assert!(carried > 4_000, "{carried}");
+    assert!(carried > 4_000 * seeds / 150, "{carried}");
 }
 
 #[test]
@@ -319,4 +327,20 @@ fn busy_keys_are_packed_once_they_are_old_or_the_store_needs_their_room() {
     assert_eq!(quiet_ticks.last(), Some(TICKS_MAX - 2));
     store.pack_busy_keys();
     assert_eq!((unpacked(&store), store.busy_key_bytes()), (0, 0));
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    #[ignore = "second tier"]
+    fn further_saves_in_place_are_like_those_in_the_working_form() {
+        compare_saves_in_place(300);
+    }
+
+    #[test]
+    #[ignore = "second tier"]
+    fn further_carried_expiries_are_like_a_write_and_a_touch() {
+        compare_carried_expiries(150);
+    }
 }
