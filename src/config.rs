@@ -59,7 +59,8 @@ pub struct Settings {
     pub shard_count: Option<usize>,
     /// The zone of this node. A reshard spreads each shard's owners over the zones.
     pub zone: Option<Zone>,
-    /// The level to which this node raises its cluster as soon as all members allow it.
+    /// The cluster level (the set of enabled write kinds) to which this node raises its cluster as
+    /// soon as all members allow it.
     pub level: u64,
     /// The settings that control how writes reach the other replicas.
     pub replication: ReplicationSettings,
@@ -67,22 +68,27 @@ pub struct Settings {
     pub membership: MembershipSettings,
     /// The limits on the resources that clients can use.
     pub limits: Limits,
-    /// The keys that the node may delete for room. They include `redis_sessions`.
+    /// The prefixes of the keys that the node may evict to free space. They include
+    /// `redis_sessions`.
     pub evict: KeyPrefixes,
-    /// The evictable keys that merge like sessions.
+    /// The prefixes of the evictable Redis keys whose concurrent writes merge as those of login
+    /// sessions do, and not as those of cache entries.
     pub redis_sessions: KeyPrefixes,
     /// The port for Redis clients, on the interface `listen`. `None` turns it off.
     pub redis_port: Option<u16>,
-    /// The port that is only a sentinel. It needs `redis_port` and `redis_site`.
+    /// An extra port that acts only as a Redis Sentinel. It needs `redis_port` and `redis_site`.
     pub redis_sentinel_port: Option<u16>,
-    /// The keys for which Redis clients may use commands that each replica decides by itself.
+    /// The prefixes of the keys that accept conditional Redis commands, such as `SET NX`, without a
+    /// site. Each replica evaluates the condition on its own copy, so these commands are not locks.
     pub redis_local: KeyPrefixes,
-    /// The site whose nodes relay their Redis commands to one of them, the home. It has no effect
-    /// without `redis_port`.
+    /// The site (region) of this node. The nodes of a site relay their Redis commands to one of
+    /// them, called the home. It has no effect without `redis_port`.
     pub redis_site: Option<Zone>,
-    /// The keys that have one home for all sites. Empty without `redis_site`.
+    /// The prefixes of the keys whose Redis commands run at one node for all sites. Empty without
+    /// `redis_site`.
     pub redis_global: KeyPrefixes,
-    /// The keys that have the home of one site, also by the role `queue`. None of them is global.
+    /// The key prefixes that are assigned to a site, whose home node runs their Redis commands.
+    /// They include the databases with the role `queue`, and never overlap `redis_global`.
     pub redis_home: Assignments,
     /// The host, without brackets, and the port at which Sentinel clients reach this node. `None`
     /// means the host of `address`, and `redis_port`.
@@ -196,9 +202,9 @@ pub struct ReplicationSettings {
     /// How long a peer on a fast network may be silent before its link counts as broken. The time
     /// grows with the link's round trip.
     pub link_break_ms: u64,
-    /// The length from which a link's outage counts as long. After a long outage, the link must
-    /// work for `settle_ms` before it carries data again. After a shorter outage, it must work for
-    /// twice the length of the outage.
+    /// The minimum duration of a link outage that counts as long. After a long outage, the link
+    /// must work for `settle_ms` before it carries data again. After a shorter outage, it must work
+    /// for twice the length of the outage.
     pub outage_long_ms: u64,
     /// How long a link must work after a long outage before it carries data again (contract §3).
     pub settle_ms: u64,
@@ -330,7 +336,7 @@ pub enum SyncMode {
     Always,
     /// The write survives a crash of the process, and is synced to disk within the sync interval.
     Interval,
-    /// Like `Interval`, but the write does not wait for a sync that has run for less than 2 s.
+    /// Like `Interval`, but a write waits for a running sync only once that sync has taken 2 s.
     Background,
     /// The write survives a crash of the process; the operating system decides when to sync it.
     Never,
@@ -349,8 +355,8 @@ impl SyncMode {
 /// The default of `connections-max` with a Redis port. It admits as many clients as Redis does.
 pub(crate) const REDIS_CONNECTIONS_DEFAULT: usize = 10_752;
 
-/// Returns the number of connections from which the Redis port refuses more. The rest are for HTTP,
-/// so that `/health` still answers.
+/// Returns the number of connections at which the Redis port refuses new ones. The last sixteenth
+/// of `connections_max` is reserved for HTTP, so that `/health` still answers.
 pub(crate) fn redis_connections_max(connections_max: usize) -> usize {
     connections_max - connections_max / 16
 }
@@ -361,7 +367,8 @@ pub struct Limits {
     /// The maximum number of open connections from clients and peers. Further connections wait to
     /// be accepted.
     pub connections_max: usize,
-    /// The number of connections that the actors' thread serves itself (ADR 21).
+    /// The number of connections that are served on the thread that runs the actors, instead of on
+    /// worker threads (ADR 21).
     pub inline_connections: usize,
     /// The longest key in a client's request, in Unicode scalar values. A longer one gets 400.
     /// Stored and replicated keys may be longer.
@@ -378,7 +385,8 @@ pub struct Limits {
     /// The maximum total size of the stored keys, values and metadata. A PUT beyond it gets 507.
     pub store_max_bytes: u64,
     /// The number of tombstones at which the cluster forgets (stops waiting for) members that are
-    /// down, so that it can discard tombstones. They also have a share of `store_max_bytes`.
+    /// down, so that it can discard tombstones. Tombstones are also limited to a fraction of
+    /// `store_max_bytes`.
     pub tombstones_max: u64,
     /// How many replicas must have a write before its client gets the response, unless the request
     /// specifies another number.
@@ -386,11 +394,11 @@ pub struct Limits {
     /// The maximum number of requests that may wait for their dependencies. Further requests get
     /// 503 at once.
     pub parked_max: usize,
-    /// The maximum number of open watches. Further ones get 503. Each takes one of the
-    /// `connections_max` connections, so the node lowers it to half of those.
+    /// The maximum number of open watches. Further watches get 503. Each watch holds a connection,
+    /// so the node caps this limit at half of `connections_max`.
     pub watchers_max: usize,
-    /// The maximum number of keys that one watch may lag behind in one shard. Beyond it, the watch
-    /// is reset.
+    /// The maximum number of changed keys that one watch may have waiting to be sent in one shard.
+    /// Beyond this number, the watch is reset.
     pub watch_due_max: usize,
     /// The longest wait that a client can request with `Prefer: wait=`; longer ones are shortened.
     pub wait_max_ms: u64,
@@ -408,20 +416,21 @@ pub struct Limits {
     pub queue_max_ms: u64,
     /// A Redis command that takes at least this long enters the slow log.
     pub redis_slow_ms: u64,
-    /// The size of the steps of background jobs. It has no flag; only the simulator changes it.
+    /// How much work a background job does in one step. No flag sets it; only the simulator changes
+    /// it.
     pub job_pace: JobPace,
 }
 
 impl Limits {
-    /// Returns the limit on watches that is in force. It leaves half of the connections to
-    /// requests.
+    /// Returns the effective limit on open watches. It is at most half of `connections_max`, so
+    /// that the other connections remain for ordinary requests.
     pub fn watchers(&self) -> usize {
         self.watchers_max.min(self.connections_max.div_ceil(2))
     }
 
-    /// Returns the most bytes that one command of the Redis port reads from one key as a whole.
+    /// Returns the maximum size of a key that one Redis command may read in full.
     pub fn whole_read_max_bytes(&self) -> usize {
-        // An answer states its length in four bytes.
+        // The limit is capped, because a response encodes its length in four bytes.
         const CEILING: usize = 2 << 30;
         self.bodies_max_bytes.clamp(WHOLE_BYTES_MAX, CEILING)
     }

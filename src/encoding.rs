@@ -33,7 +33,8 @@ impl From<EncodingError> for io::Error {
 pub(crate) fn decode(bytes: &[u8]) -> Result<String, EncodingError> {
     let (order, mark) = detect(bytes)?;
     let body = &bytes[mark..];
-    // Without a mark, UTF-16 is only a guess, which an odd length disproves.
+    // Without a byte order mark, UTF-16 is only a guess. An odd length rules it out, so the text is
+    // then read as UTF-8.
     let Some(order) = order.filter(|_| mark > 0 || body.len().is_multiple_of(2)) else {
         return check_utf8(body).map(str::to_owned);
     };

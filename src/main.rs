@@ -10,11 +10,14 @@ use std::time::Duration;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// The position of `mi_option_purge_delay` in `mimalloc.h`, for which the crate has no constant.
+/// The index of `mi_option_purge_delay` among the options in `mimalloc.h`. The Rust crate has no
+/// constant for it.
 const PURGE_DELAY: c_int = 15;
-/// The allocator's own default is a second, in which large requests would fill a small machine.
+/// How long the allocator keeps freed memory before it returns it to the operating system. With the
+/// default of one second, large requests could exhaust the memory of a small machine.
 const PURGE_DELAY_MS: c_long = 10;
-/// A stalled purge lets the resident memory grow for at most this long.
+/// The time between forced purges, which return freed memory to the operating system. If the
+/// allocator's own purging stalls, the resident memory grows for at most this long.
 const FORCED_PURGE_INTERVAL: Duration = Duration::from_millis(100);
 
 fn main() -> std::process::ExitCode {
@@ -31,8 +34,8 @@ fn configure_allocator() {
     // SAFETY: The function checks the option's range, and stores one number without a lock. No
     // other thread runs yet.
     unsafe { mi_option_set_default(PURGE_DELAY, PURGE_DELAY_MS) };
-    // A host that always uses huge pages would round each touched region up to 2 MiB. If a sandbox
-    // refuses the call, the node only takes more memory.
+    // Disable transparent huge pages, which would round each touched memory region up to 2 MiB. If
+    // a sandbox refuses the call, the node only takes more memory.
     #[cfg(target_os = "linux")]
     let _ = rustix::thread::disable_transparent_huge_pages(true);
     let _ = thread::Builder::new()
@@ -40,9 +43,11 @@ fn configure_allocator() {
         .spawn(force_purges);
 }
 
-/// If one thread frees memory while another ends a purge, mimalloc 3.3 can lose its timer, and then
-/// never returns memory again. A forced purge restarts that timer. It also visits the heap of its
-/// thread, so it has a thread with an empty one.
+/// Periodically forces the allocator to purge: to return freed memory to the operating system.
+///
+/// If one thread frees memory while another ends a purge, mimalloc 3.3 can lose its purge timer,
+/// and then never returns memory again. A forced purge restarts that timer. It also scans the
+/// calling thread's heap, so it runs on a dedicated thread whose heap is empty.
 #[expect(unsafe_code, reason = "mimalloc has no safe interface for this")]
 #[expect(clippy::disallowed_methods, reason = "this thread has no runtime")]
 fn force_purges() {

@@ -1,8 +1,8 @@
 //! A node's Prometheus metrics. Each node has its own registry, so simulated nodes in one process
 //! keep separate counts.
 //!
-//! A counter's series exists at 0 before its first event. Prometheus computes an increase from two
-//! samples, so it would miss the event with which a series appears.
+//! Each counter's series is created at 0 before its first event. Prometheus computes an increase
+//! from two samples, so it would miss the first event of a series that started at 1.
 
 mod detached;
 mod process;
@@ -84,8 +84,9 @@ macro_rules! families {
     (@new $kind:ident, $name:literal, $help:expr) => { $kind::new($name, $help) };
 }
 
-/// Creates and registers a family. It returns no error, because each early return of the caller
-/// would drop all earlier families, which makes quadratic code that is slow to compile.
+/// Registers a metric family and returns it. It panics instead of returning an error, to keep
+/// compilation fast: each `?` in the caller would need code to drop all earlier families, which
+/// grows quadratically.
 fn registered<C: Collector + Clone + 'static>(
     registry: &Registry,
     family: prometheus::Result<C>,
@@ -411,8 +412,8 @@ families! {
     peer_messages_malformed: IntCounterVec("causet_peer_messages_malformed_total", &["kind"]);
 }
 
-/// The bucket bounds for the actors' steps. A step should end within 10 ms, and the alert is for
-/// those above 100 ms.
+/// The histogram bucket bounds, in seconds, for the time that an actor runs without yielding. That
+/// time should stay within 10 ms, and the alert fires above 100 ms.
 const STEP_BUCKETS: [f64; 12] = [
     0.0001, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 2.5,
 ];
@@ -428,8 +429,8 @@ pub fn as_gauge(size: impl TryInto<i64>) -> i64 {
 }
 
 impl Families {
-    /// Creates the series of the counters whose labels are the same on every node. The links and
-    /// the HTTP server create theirs.
+    /// Creates, at 0, the counter series whose labels are the same on every node. The peer links
+    /// and the HTTP server create their own series.
     fn start_counters(&self) {
         let refusals = "unmet starting removed stopping paused moved clock_skew store_full disk_hung overloaded";
         let outcomes = "answered refused not_serving other_map unreachable unanswered malformed";
@@ -440,7 +441,8 @@ impl Families {
             (&self.snapshots, "ok failed"),
             (&self.batch_keys, "get write"),
             (&self.members_forgotten, "operator age room"),
-            // Nothing counts `swim`, but dashboards for earlier releases may read it.
+            // The label `swim` is never incremented, but dashboards for earlier releases may read
+            // it.
             (
                 &self.peer_messages_malformed,
                 "link write join forward report feeds swim",

@@ -171,10 +171,12 @@ impl fmt::Display for Operation {
     }
 }
 
-/// The reads that one response returned together. Each must reflect the causes of all of them.
+/// A group of reads that one response returned together. Each read must reflect the causal past of
+/// every write that the group returned.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Snapshot {
-    /// Reads that got a response. They stand together in [`History::operations`].
+    /// The IDs of the reads. Each must have got a response, and they must be consecutive in
+    /// [`History::operations`].
     pub reads: Vec<OperationId>,
 }
 

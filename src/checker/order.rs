@@ -18,7 +18,8 @@ pub(super) enum Step {
     Metadata,
     /// The later read returned the earlier write.
     ReadsFrom,
-    /// Another read of the later read's snapshot returned the earlier write.
+    /// The later operation is part of a snapshot read, in which another read returned the earlier
+    /// write.
     Snapshot,
 }
 

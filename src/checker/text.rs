@@ -56,10 +56,10 @@ pub fn write(history: &History) -> Result<String, Vec<super::Violation>> {
     write_with_snapshots(history, &[])
 }
 
-/// Like [`write()`], with each snapshot as one transaction.
+/// Like [`write()`], but encodes each snapshot as one transaction.
 ///
 /// # Errors
-/// Those of [`write()`].
+/// The violations of a [malformed](super::Kind::Malformed) history.
 pub fn write_with_snapshots(
     history: &History,
     snapshots: &[Snapshot],
@@ -80,7 +80,8 @@ pub fn write_with_snapshots(
     Ok(writer.text)
 }
 
-/// Returns the graph nodes of the transaction that has `node`. The first stands for all of them.
+/// Returns the graph nodes in the same transaction as `node`: all reads of its snapshot, or else
+/// `node` alone. The first graph node identifies the transaction.
 fn members(traced: &TracedHistory<'_>, node: usize) -> Range<usize> {
     traced.nodes[node]
         .snapshot
@@ -88,7 +89,8 @@ fn members(traced: &TracedHistory<'_>, node: usize) -> Range<usize> {
         .unwrap_or(node..node + 1)
 }
 
-/// Returns the transactions whose metadata the transaction of `node` carried.
+/// Returns the transactions whose response metadata was sent with the transaction that contains
+/// `node`. Each is given as its first graph node.
 fn parents(traced: &TracedHistory<'_>, node: usize) -> Vec<usize> {
     let all = members(traced, node).flat_map(|member| &traced.nodes[member].parents);
     let mut parents = Vec::new();

@@ -277,7 +277,8 @@ impl<'h> TracedHistory<'h> {
         Some(self.nodes.len() - 1)
     }
 
-    /// Returns `None` if the snapshot is malformed.
+    /// Records in the graph node of each read that it belongs to `snapshot`. Returns `None` unless
+    /// the snapshot consists of consecutive reads that do not depend on each other.
     fn add_snapshot(&mut self, snapshot: &Snapshot) -> Option<()> {
         let node_of = |id| self.node_at[*self.positions.get(id)?];
         let members: Vec<usize> = snapshot.reads.iter().map(node_of).collect::<Option<_>>()?;

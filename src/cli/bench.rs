@@ -18,7 +18,7 @@ use crate::terminal::eprint_line;
 use crate::tools::admin::{Credentials, DenialKind, with_hint};
 use crate::tools::bench::{Api, Bench, BenchError, Outcome, Settings};
 
-/// The files that the process needs besides its connections.
+/// The number of file descriptors that the process needs besides those of its connections.
 const OTHER_FILES: u64 = 32;
 
 pub(super) fn run(args: &BenchArgs, variables: &Variables) -> ExitCode {
@@ -63,12 +63,13 @@ fn allow_connections(connections: usize) -> Result<(), String> {
             "--connections {connections} needs {needed} open files, but the limit is {limit}; \
              raise it with ulimit -n"
         )),
-        // If the limit is unknown and too low, opening the connections reports it.
+        // The limit suffices, or is unknown. If an unknown limit is too low, opening the
+        // connections fails with an error later.
         _ => Ok(()),
     }
 }
 
-/// A run that has come to its end.
+/// The result of a benchmark run that has completed or was stopped by a signal.
 struct Ended {
     outcome: Outcome,
     was_interrupted: bool,
@@ -109,7 +110,7 @@ async fn supervise(settings: &Settings, credentials: &Credentials) -> Result<End
 }
 
 impl Ended {
-    /// Returns the reasons for a failing exit code.
+    /// Returns a message for each failure of the run. Any message makes the exit code nonzero.
     fn problems(&self, settings: &Settings, args: &BenchArgs) -> Vec<String> {
         let mut problems = Vec::new();
         match &self.outcome.measured {

@@ -17,7 +17,7 @@ const TOKEN_FILE_VARIABLE: &str = "CAUSET_TOKEN_FILE";
 const CA_FILE_VARIABLE: &str = "CAUSET_CA_FILE";
 pub(super) const DIRECTORY_VARIABLE: &str = "CAUSET_CREDENTIALS";
 
-/// The message for the flag `--token`.
+/// The error message for a user who passes `--token`, a flag that deliberately does not exist.
 pub(super) const NO_TOKEN_FLAG: &str = "there is no --token, because other users can read a \
     command's arguments; set CAUSET_TOKEN, or use --token-file";
 
@@ -50,7 +50,8 @@ pub(super) struct CredentialArgs {
 /// read only once.
 pub(super) struct CredentialSettings<'a> {
     token: Option<TokenSetting<'a>>,
-    /// `None` for the system's certificates, and if no node uses TLS.
+    /// The file of CA certificates to trust. `None` if the system's certificates are used, or if no
+    /// node uses TLS.
     ca_file: Option<PathBuf>,
     /// The first named node that would get the token over plain HTTP on another machine.
     pub(super) exposed_to: Option<String>,
@@ -62,8 +63,8 @@ enum TokenSetting<'a> {
 }
 
 impl CredentialArgs {
-    /// Combines the flags with the variables, for a command that uses `nodes`. An error is a usage
-    /// error, and quotes no credential.
+    /// Selects the token and the CA file for a command that contacts `nodes`, from the flags and
+    /// the environment variables. An error is a usage error, and quotes no credential.
     pub(super) fn resolve<'a>(
         &'a self,
         variables: &'a Variables,
@@ -89,8 +90,9 @@ impl CredentialArgs {
         let uses_tls = nodes.iter().any(Endpoint::uses_tls);
         let has_token = token.is_some();
         let mut plain = nodes.iter().filter(|it| has_token && !it.uses_tls());
-        // A forgotten scheme must not cost the token. The variable of the CA file is no such sign
-        // of intent, because a profile may set it for all clusters.
+        // If the user asked for TLS but forgot `https://`, fail rather than send the token in
+        // plaintext. `CAUSET_CA_FILE` alone does not count as asking for TLS, because a shell
+        // profile may set it for all clusters.
         if (uses_tls || self.ca_file.is_some() || self.has_directory(variables))
             && let Some(node) = plain.next()
         {
@@ -105,13 +107,15 @@ impl CredentialArgs {
         })
     }
 
-    /// True if a directory of credentials is set. Its nodes require TLS.
+    /// True if a flag or a variable names a credentials directory. Nodes that use such a directory
+    /// require TLS.
     pub(super) fn has_directory(&self, variables: &Variables) -> bool {
         self.credentials.is_some() || variables.text(DIRECTORY_VARIABLE).is_some()
     }
 }
 
-/// The client's files in a directory of credentials. A node's copy of the directory lacks them.
+/// The paths of the admin token and the CA certificate in a credentials directory. Each is `None`
+/// if the file is missing, as it is in a node's copy of the directory.
 #[derive(Default)]
 struct DirectoryFiles {
     token: Option<PathBuf>,
@@ -121,7 +125,8 @@ struct DirectoryFiles {
 impl DirectoryFiles {
     fn find(directory: &Path) -> Self {
         let files = CredentialsDirectory::at(directory);
-        // A file that this user may not see must cause an error later.
+        // Assume that the file exists if the check fails, as for lack of permission. Reading the
+        // file then reports the error.
         let existing = |file: FileSource| {
             let may_exist = file.path().try_exists().unwrap_or(true);
             may_exist.then(|| file.path().to_owned())
@@ -150,7 +155,8 @@ impl DirectoryFiles {
 fn token_in(variables: &Variables) -> Result<Option<TokenSetting<'_>>, String> {
     let file = path_in(variables, TOKEN_FILE_VARIABLE)?;
     match (variables.text(TOKEN_VARIABLE), file) {
-        // Either order of precedence would sometimes use more grants than the user intends.
+        // Fail instead of preferring one variable. Either choice would sometimes pick a token with
+        // more permissions than the user intends.
         (Some(_), Some(_)) => Err(format!(
             "both {TOKEN_VARIABLE} and {TOKEN_FILE_VARIABLE} are set; unset one of them"
         )),
@@ -167,7 +173,8 @@ fn path_in<'a>(variables: &'a Variables, name: &str) -> Result<Option<&'a Path>,
     path.map(|path| checked_path(name, path)).transpose()
 }
 
-/// Fails if the value of `setting` is a credential in place of a path.
+/// Returns `path`, or fails if the user seems to have given a credential itself in place of a path.
+/// `setting` names the flag or variable for the error.
 fn checked_path<'a>(setting: &str, path: &'a Path) -> Result<&'a Path, String> {
     if resembles_credential(&path.to_string_lossy()) && !path.exists() {
         return Err(format!(
@@ -184,7 +191,8 @@ impl CredentialSettings<'_> {
         self.token.as_ref().map(TokenSetting::origin)
     }
 
-    /// Reads the files, for the admin client. An error is a usage error.
+    /// Reads the token and CA files, and returns credentials for the admin client. An error is a
+    /// usage error.
     pub(super) fn load(&self) -> Result<Credentials, String> {
         let trust =
             TlsConnector::new(self.ca_file.as_deref()).map_err(|error| error.to_string())?;
@@ -198,12 +206,14 @@ impl CredentialSettings<'_> {
         Ok(credentials)
     }
 
-    /// Reads the files, for a session of the key commands. An error is a usage error.
+    /// Reads the token and CA files, and returns a client session for commands such as `get` and
+    /// `put`. An error is a usage error.
     pub(super) fn session(&self, nodes: &[&str]) -> Result<Session, String> {
         let mut builder = Session::builder(nodes);
         match &self.token {
             Some(token @ TokenSetting::Text(text)) => {
-                // The library's own error would not name the variable.
+                // Validate the token here, because the client library's error would not name the
+                // environment variable.
                 token.open()?;
                 builder = builder.token(*text);
             }

@@ -1,8 +1,9 @@
 //! Chooses between `replica` and `cluster` if the arguments name no command.
 //!
-//! The choice is `replica` if the node's place in a cluster is given, and otherwise `cluster`. The
-//! container image sets `CAUSET_ALONE_AT`, because nodes on a container's loopback interface are
-//! unreachable from outside. The choice is then `replica`, unless the flags can only mean a cluster.
+//! The choice is `replica` if the node's address, view, shard count or configuration file is given,
+//! and otherwise `cluster`. The container image sets `CAUSET_ALONE_AT`, because nodes on a
+//! container's loopback interface are unreachable from outside. The choice is then `replica`,
+//! unless the flags can only mean a cluster.
 
 use std::ffi::OsString;
 use std::path::Path;
@@ -35,7 +36,8 @@ pub(super) fn insert(mut arguments: Vec<OsString>, variables: &Variables) -> Vec
 fn choose(flags: &Flags<'_>, variables: &Variables) -> &'static str {
     let is_given =
         |flag, variable| flags.value(flag).is_some() || variables.text(variable).is_some();
-    // Only SOCKET_ADDRESS, VIEW and SHARD_COUNT lack the prefix.
+    // The variables without the `CAUSET_` prefix are SOCKET_ADDRESS, VIEW and SHARD_COUNT. Each of
+    // them describes a replica's place in a cluster.
     let settings = SETTINGS.iter();
     let mut placement = settings.filter(|setting| !setting.variable.starts_with("CAUSET_"));
     let is_replica = placement.any(|setting| is_given(setting.flag, setting.variable))
@@ -68,7 +70,8 @@ fn has_data_of_cluster(flags: &Flags<'_>, variables: &Variables) -> bool {
 struct Flags<'a>(&'a [OsString]);
 
 impl Flags<'_> {
-    /// Returns the value in `--name VALUE` or `--name=VALUE`, which is empty if it is missing.
+    /// Returns the value in `--name VALUE` or `--name=VALUE`. Returns an empty string if the flag
+    /// has no value, and `None` if the flag is absent.
     fn value(&self, name: &str) -> Option<&str> {
         let text = |index: usize| self.0.get(index).and_then(|argument| argument.to_str());
         (1..self.0.len()).find_map(|index| {

@@ -1,4 +1,4 @@
-//! `causet dismiss`: ends the reports of lost data and dropped deletes on all nodes.
+//! `causet dismiss`: clears the warnings about lost data and dropped deletes on all nodes.
 
 use std::process::ExitCode;
 
@@ -61,7 +61,8 @@ async fn dismiss(target: &Target) -> Result<DismissOutcome, String> {
     })
 }
 
-/// Names the nodes that may still have reports, if there are any.
+/// Returns a message that names the nodes whose warnings could not be cleared, or `None` if all
+/// were cleared.
 fn describe_omissions(outcome: &DismissOutcome) -> Option<String> {
     let groups = [
         (&outcome.unreached, "not reached; repeat the command later"),

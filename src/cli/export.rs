@@ -17,7 +17,8 @@ use crate::tools::export::{
     self, Archive, ExportError, ExportScope, ExportSummary, Output, OutputFormat,
 };
 
-/// After a signal, a paused reader has this long to take the last line.
+/// After a stop signal, how long the export waits for a stalled reader of its output to accept the
+/// last line.
 const LAST_LINE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Write all keys of a running cluster to standard output or a file, as JSON lines.
@@ -165,14 +166,16 @@ async fn report_failure(output: &Output, error: &ExportError, signals: &mut Sign
     } else {
         finish(output.fail(error), signals).await.is_ok()
     };
-    // In a shared output the marker is the message, and has to stay the last line.
+    // If the output and standard error are the same stream, print no further message. The failure
+    // marker just written there explains the error, and must stay the last line.
     if is_marked && output.is_shared_with_stderr() {
         return ExitCode::from(exit_code(error));
     }
     fail(exit_code(error), error)
 }
 
-/// After a signal, returns the code that a shell shows for a process which the signal has killed.
+/// Returns the exit code for `error`. For a signal, the code is 128 plus the signal's number, as a
+/// shell reports for a killed process.
 fn exit_code(error: &ExportError) -> u8 {
     match error {
         ExportError::Usage(_) => USAGE_ERROR,

@@ -73,7 +73,8 @@ async fn describe(address: Address, target: &Target) -> Result<String, AdminErro
     let client = target.client();
     let node = &target.node;
     if client.view(node).await?.contains(&address) {
-        // A view also lists the members that a starting node still expects.
+        // Being in the view does not prove that the replica is up: a starting node also lists the
+        // members that it has yet to hear from. So check the link too.
         let links = client.gauges(node).await?.links;
         if links
             .iter()
@@ -96,7 +97,8 @@ async fn describe(address: Address, target: &Target) -> Result<String, AdminErro
     Ok(format!("{address} is not in the view of {node}: {state}."))
 }
 
-/// Adds to a replica's `state` what happens if the cluster stops waiting for it.
+/// Returns the description `state` of a replica, followed by the consequences of making the cluster
+/// forget (stop waiting for) that replica.
 fn consequences(state: &str) -> String {
     format!(
         "{state} If you forget it:

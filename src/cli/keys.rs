@@ -36,7 +36,7 @@ use crate::tools::admin::{Denial, Endpoint, exposure_warning};
 const ABSENT: u8 = 3;
 /// The exit code if the key's version is not the one given to `--if-unchanged`.
 const CHANGED: u8 = 4;
-/// The exit code if the key has another type than a patch needs, would overflow, or is full.
+/// The exit code if a patch is rejected: the key has the wrong type, would overflow, or is full.
 const REJECTED: u8 = 5;
 
 const UNSATISFIED_HINT: &str = "the session depends on a write that these replicas lack; to do \
@@ -250,7 +250,8 @@ pub(super) fn delete(args: &DeleteArgs, variables: &Variables) -> ExitCode {
 }
 
 impl CommonArgs {
-    /// Returns a new session, and the variable or file of its token. An error is a usage error.
+    /// Returns a new client session, and the name of the variable or file from which its token
+    /// came. An error is a usage error.
     fn session(&self, variables: &Variables) -> Result<(Session, Option<String>), String> {
         let named = unnamed_nodes(&self.credentials, variables);
         let nodes: Vec<&str> = match &*self.nodes {
@@ -260,7 +261,8 @@ impl CommonArgs {
                 .collect(),
             nodes => nodes.iter().map(String::as_str).collect(),
         };
-        // The library explains an invalid address.
+        // This session is discarded. It is created only for the client library's error message
+        // about an invalid address.
         Session::new(&nodes).map_err(|error| error.to_string())?;
         let endpoints: Result<Vec<Endpoint>, _> = nodes.iter().map(|it| it.parse()).collect();
         let endpoints = endpoints.map_err(|error| error.to_string())?;

@@ -1,4 +1,5 @@
-//! `causet level`: prints or raises the level of a cluster.
+//! `causet level`: prints or raises a cluster's level, which sets the kinds of writes that it
+//! allows.
 
 use std::process::ExitCode;
 

@@ -18,7 +18,7 @@ use crate::config::LogFormat;
 use crate::node::is_stopped_listener;
 use crate::terminal::escape;
 
-/// The `target` of the events that belong to the process and to none of its modules.
+/// The log `target` of the events that concern the whole process rather than one module.
 const PROCESS: &str = "causet";
 
 /// Starts the log of this process, and makes any panic abort the process. `filter` has the syntax
@@ -68,8 +68,8 @@ fn abort_on_panic(sink: LogSink, format: LogFormat) {
     }));
 }
 
-/// Returns a line that no filter applies to, such as the reason why the process ends. As text, it
-/// has the form of every command's error.
+/// Formats a log line that bypasses the log filter, such as the reason why the process ends. In the
+/// text format, the line reads `causet: MESSAGE`, like the error of any other command.
 pub(super) fn process_line(format: LogFormat, level: Level, message: &dyn Display) -> String {
     let event = Event::now(level, PROCESS, message);
     match format {
@@ -102,8 +102,8 @@ impl<'a> Event<'a> {
         }
     }
 
-    /// Returns the line for people. `style` prints the escape sequence that colours the level, and
-    /// in its alternate form the one that resets the colour.
+    /// Returns the event as a line of the text format. `{style}` prints the ANSI sequence that
+    /// colours the level, and `{style:#}` prints the sequence that resets the colour.
     fn text(&self, style: impl Display) -> String {
         let (time, _ms) = self.time.split_once('.').unwrap_or_default();
         let level = self.level;

@@ -53,8 +53,8 @@ fn cgroup_limit(group: &str, read: impl Fn(&Path) -> Option<String>) -> Option<u
     paths.filter_map(|path| limit_in(&read(&path)?)).min()
 }
 
-/// Parses a file that holds one number, or the `memory.stat` of cgroup v1. Only the latter shows
-/// the limits of the ancestors that are not mounted.
+/// Parses a cgroup memory limit from a file that holds one number, or from the `memory.stat` of
+/// cgroup v1. Only `memory.stat` includes the limits of ancestor cgroups that are not mounted.
 fn limit_in(text: &str) -> Option<u64> {
     let inherited = text
         .lines()

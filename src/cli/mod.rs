@@ -227,8 +227,8 @@ fn succeed(text: &str) -> ExitCode {
     exit_after(output::print(text), ExitCode::SUCCESS)
 }
 
-/// Returns `code`, unless the command's output was lost. A reader that closes the pipe, as `head`
-/// does, has lost nothing that it wanted.
+/// Returns `code`, or the failure code if printing failed. A closed pipe is not a failure, because
+/// a reader such as `head` closes it on purpose.
 fn exit_after(printed: Result<(), OutputError>, code: ExitCode) -> ExitCode {
     match printed {
         Ok(()) | Err(OutputError::Closed) => code,

@@ -34,8 +34,8 @@ pub(super) struct NodeArgs {
 }
 
 impl NodeArgs {
-    /// Reads the nodes and the credentials from the flags and variables, and contacts no node. An
-    /// error is a usage error.
+    /// Reads the nodes and the credentials from the flags and the environment variables, without
+    /// contacting any node. An error is a usage error.
     pub(super) fn candidates(&self, variables: &Variables) -> Result<Candidates, String> {
         let nodes = if self.nodes.is_empty() {
             parse_node_variable(unnamed_nodes(&self.credentials, variables))?
@@ -49,7 +49,8 @@ impl NodeArgs {
         Ok(Candidates { nodes, credentials })
     }
 
-    /// Chooses one of the [candidates](Self::candidates), and warns if the token is exposed.
+    /// Chooses one of the [candidates](Self::candidates). Warns if the token would be sent to
+    /// another machine over plain HTTP.
     pub(super) async fn choose(&self, variables: &Variables) -> Result<Target, String> {
         let candidates = self.candidates(variables)?;
         warn_of_exposure(&candidates.credentials);
@@ -60,7 +61,7 @@ impl NodeArgs {
 /// The nodes that the user has named, and the credentials for them.
 #[derive(Debug)]
 pub(super) struct Candidates {
-    /// Never empty.
+    /// The nodes in the order in which the user listed them. Never empty.
     pub(super) nodes: Vec<Endpoint>,
     pub(super) credentials: Credentials,
 }
@@ -86,7 +87,8 @@ impl Candidates {
     }
 }
 
-/// Returns the nodes of a command without `--node`, comma-separated.
+/// Returns the comma-separated nodes to use if `--node` is absent: the value of `CAUSET_NODE`, or
+/// else the default local node.
 pub(super) fn unnamed_nodes<'a>(credentials: &CredentialArgs, variables: &'a Variables) -> &'a str {
     match variables.text(NODE_VARIABLE) {
         Some(nodes) => nodes,
@@ -109,7 +111,8 @@ pub(super) fn parse_node_variable(text: &str) -> Result<Vec<Endpoint>, String> {
         .collect()
 }
 
-/// Prints the warning about a token on plain HTTP, if one is due.
+/// Warns if the token is sent to another machine over plain HTTP, unless the user has already been
+/// warned.
 pub(super) fn warn_of_exposure(credentials: &Credentials) {
     if let Some(warning) = credentials.take_exposure_warning() {
         eprint_line(&warning);

@@ -40,7 +40,8 @@ pub(super) fn print(text: &str) -> Result<(), OutputError> {
 /// Completes when standard output is a pipe whose reader has closed it. Otherwise, or if the system
 /// does not report this, it never completes, and the next write fails instead.
 pub(super) async fn closed() {
-    // The checked constructor would make standard output non-blocking.
+    // Use the unchecked constructor, because the checked one would make standard output
+    // non-blocking.
     let descriptor = io::stdout().as_fd().try_clone_to_owned();
     if let Ok(pipe) = descriptor.and_then(pipe::Sender::from_owned_fd_unchecked)
         && pipe.ready(Interest::ERROR).await.is_ok()

@@ -6,13 +6,14 @@ use crate::config::{TOKEN_PREFIX, resembles_credential};
 /// The text that stands in for a credential.
 const HIDDEN: &str = "***";
 
-/// A shorter run of hexadecimal digits after [`TOKEN_PREFIX`] is a name, such as that of a metric.
+/// The fewest hexadecimal digits after [`TOKEN_PREFIX`] that count as a token. Text with fewer
+/// digits is an ordinary name, such as a metric's, and is not redacted.
 const TOKEN_DIGITS_MIN: usize = 16;
 
 /// The parameters of URLs and connection strings that hold a password.
 const PASSWORD_LABELS: [&str; 3] = ["password=", "pass=", "auth="];
 
-/// Returns `text` without the digits of the tokens in it.
+/// Returns `text` with the secret digits of each access token replaced by `***`.
 pub(super) fn tokens(text: &str) -> String {
     let mut parts = text.split(TOKEN_PREFIX);
     let mut redacted = parts.next().unwrap_or_default().to_owned();
@@ -33,7 +34,8 @@ pub(super) fn argument(text: &str) -> String {
     let lower = text.to_ascii_lowercase();
     let starts = PASSWORD_LABELS.map(|label| lower.find(label).map(|at| at + label.len()));
     match starts.into_iter().flatten().min() {
-        // The password of a URL may itself contain a label.
+        // Hide the whole text if `@` follows the label. A label such as `pass=` may then be part of
+        // a URL's password, which began before the label.
         Some(start) if text[start..].contains('@') => HIDDEN.to_owned(),
         Some(start) => without_credentials(&text[..start]) + HIDDEN,
         None => without_credentials(text),
@@ -41,12 +43,14 @@ pub(super) fn argument(text: &str) -> String {
 }
 
 fn without_credentials(text: &str) -> String {
-    // The JSON of a version has `@` in the names of its writers.
+    // Text before `@` is hidden as a URL's user and password. JSON is exempt, because a key's
+    // version has `@` in the names of its writers.
     if let Some((user, host)) = text.rsplit_once('@').filter(|_| !text.starts_with('{')) {
         let scheme = user.find("://").map_or("", |at| &user[..at + "://".len()]);
         return tokens(&format!("{scheme}{HIDDEN}@{host}"));
     }
-    // Control characters alone make no credential, and the user needs to see them.
+    // `resembles_credential` is true for any text with control characters, so replace them for the
+    // check. They alone do not make a credential, and the user needs to see them.
     if resembles_credential(&text.replace(char::is_control, " ")) {
         return HIDDEN.to_owned();
     }

@@ -30,9 +30,8 @@ use crate::config::{LogFormat, RawSetting, Settings};
 use crate::node::{self, ServeError};
 use crate::security::Security;
 
-/// The process gives up on a graceful stop after this time. That leaves time to log the failure
-/// before `docker stop` sends SIGKILL, which it does after 10 s. The wait for running scripts
-/// does not count.
+/// The time limit of a graceful stop, not counting the wait for running Redis scripts. It leaves
+/// time to log the failure before `docker stop` sends SIGKILL, which it does after 10 s.
 const STOP_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Runs the replica until a signal arrives (or standard input ends, if that was requested), and
@@ -74,7 +73,8 @@ pub(super) fn run(args: &ReplicaArgs, variables: &Variables) -> ExitCode {
         let _reloading = reloader.start().map_err(RunError::Reloader)?;
         serve(settings, security, memory, &review, stop_on_stdin_eof).await
     };
-    // A runtime polls its main future whenever any task wakes, and a task only when it wakes itself.
+    // Run the server as a spawned task, to avoid needless polls. The runtime polls its main future
+    // whenever any task wakes, but polls a task only when that task is woken.
     let served = block_on(async { actix_rt::spawn(serving).await });
     let error = served.expect("a panic ends the process").err();
     let code = if error.is_some() { FAILED } else { 0 };
@@ -124,7 +124,8 @@ async fn serve(
     review.log();
     let (begin_stop, stop) = oneshot::channel::<()>();
     let stop = async {
-        // The sender lives until the stop has begun, so only its message ends the wait.
+        // The result can be ignored. The sender is not dropped before the stop begins, so only a
+        // stop request ends this wait.
         let _ = stop.await;
     };
     let (finishing_scripts, scripts_finished) = oneshot::channel();

@@ -199,7 +199,8 @@ fn with_advice(reason: String) -> String {
     }
 }
 
-/// Prints a line to standard error whenever the change waits for something else.
+/// Polls the cluster's status forever, and prints the progress of the shard change to standard
+/// error whenever it differs from the last line.
 async fn report_progress(client: &AdminClient, node: &Endpoint) -> Infallible {
     let mut last_line = String::new();
     loop {
@@ -207,7 +208,8 @@ async fn report_progress(client: &AdminClient, node: &Endpoint) -> Infallible {
         let Ok(status) = client.status(node).await else {
             continue;
         };
-        // A settled cluster has not begun the change, or has just finished it.
+        // `settled` means that no reshard is in progress, so the change has either not begun or
+        // just finished.
         let line = if status.settled {
             "waiting for all replicas in the view to respond".to_owned()
         } else {

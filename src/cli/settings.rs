@@ -83,8 +83,9 @@ impl FromArgMatches for SettingsArgs {
     }
 }
 
-/// The flags that `causet cluster` passes on to each replica. With its own, they include all that
-/// `causet import --dry-run` advises.
+/// The replica flags that `causet cluster` accepts and passes on to each replica. Together with the
+/// flags of `causet cluster` itself, they cover every flag that `causet import --dry-run` may
+/// recommend.
 #[derive(Debug, Clone)]
 pub(crate) struct PassedArgs(pub(crate) Vec<RawSetting>);
 
@@ -122,7 +123,7 @@ impl FromArgMatches for PassedArgs {
     }
 }
 
-/// Returns the values of those `settings` that have a flag in `matches`.
+/// Returns the unparsed value of each of `settings` whose flag was given on the command line.
 fn given(
     settings: impl Iterator<Item = &'static Setting>,
     matches: &ArgMatches,

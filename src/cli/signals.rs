@@ -32,8 +32,9 @@ impl Signals {
     }
 }
 
-/// Makes SIGINT and SIGTERM end the process, with the exit code that `finish` returns. A thread of
-/// its own waits for them, so they also end a command that is blocked on a full pipe or a question.
+/// Makes SIGINT and SIGTERM end the process, with the exit code that `finish` returns. A dedicated
+/// thread waits for the signals, so they also end a command that is blocked on a full pipe or a
+/// prompt.
 pub(super) fn exit_on_stop(finish: fn() -> u8) -> io::Result<()> {
     let runtime = Builder::new_current_thread().enable_io().build()?;
     let mut signals = runtime.block_on(async { Signals::listen() })?;

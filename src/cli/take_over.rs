@@ -1,4 +1,5 @@
-//! `causet take-over`: lets a surviving site drain the queues of a lost one.
+//! `causet take-over`: lets a surviving site (region) hand out the jobs in a lost site's Redis
+//! queues.
 
 use std::io::{self, IsTerminal};
 use std::process::ExitCode;

@@ -209,7 +209,8 @@ fn add(file: &FileSource, name: &str, grants: &GrantArgs) -> Result<(), String> 
     Ok(())
 }
 
-/// Returns standard output, unless the token would be lost there or would spoil the tokens file.
+/// Returns standard output, for printing a new token. Fails if it is `/dev/null`, where the token
+/// would be lost, or the tokens file, which the token would corrupt.
 fn open_output(tokens_file: &FileSource) -> Result<File, String> {
     let failure = |error| OutputError::Failed(error).to_string();
     let output = io::stdout().as_fd().try_clone_to_owned();
@@ -229,7 +230,7 @@ fn open_output(tokens_file: &FileSource) -> Result<File, String> {
 
 fn print_token(mut output: &File, token: &str) -> Result<(), OutputError> {
     output.write_all(format!("{token}\n").as_bytes())?;
-    // Some file systems report a full disk only here.
+    // Sync the file, because some file systems report a full disk only at the sync.
     if output.metadata()?.is_file() {
         output.sync_all()?;
     }

@@ -1,4 +1,4 @@
-//! `causet usage`: shows what fills the stores.
+//! `causet usage`: shows the key prefixes and the keys that take the most space.
 
 use std::process::ExitCode;
 

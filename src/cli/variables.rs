@@ -1,4 +1,5 @@
-//! Environment variables, of this process or of another one. No other module reads the environment.
+//! Environment variables, of this process or of another one. Commands read all their settings from
+//! the environment through this module.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +10,8 @@ pub(super) const ALONE_VARIABLE: &str = "CAUSET_ALONE_AT";
 /// The variable of the flag `--config`.
 pub(super) const CONFIG_VARIABLE: &str = "CAUSET_CONFIG";
 
-/// The variables of the other commands, which a node's environment may have too.
+/// The environment variables that only commands other than `causet replica` read. A node may
+/// inherit them, so it does not warn of them as unknown.
 pub(super) const CLIENT_VARIABLES: [&str; 8] = [
     "CAUSET_BASE_PORT",
     "CAUSET_CA_FILE",
@@ -62,7 +64,8 @@ impl Variables {
         names.filter(|it| self.text(it).is_some())
     }
 
-    /// Like [`Self::text`], for a password, whose blanks and quotes count.
+    /// Returns the value of `name` without trimming blanks or quotes, as a password needs. An empty
+    /// value counts as unset.
     pub(super) fn verbatim(&self, name: &str) -> Option<&str> {
         self.0
             .get(name)

@@ -184,7 +184,8 @@ async fn verify_until_stopped(plan: &VerifyPlan) -> Result<Verdict, VerifyError>
     let mut signals = Signals::listen().map_err(VerifyError::Signals)?;
     let (stop, stopped) = oneshot::channel::<()>();
     let stopped = async {
-        // The sender outlives this future, so only its message ends the wait.
+        // The result can be ignored. The sender outlives this future, so only a stop request ends
+        // this wait.
         let _ = stopped.await;
     };
     let mut verdict = std::pin::pin!(verify(plan, stopped, &eprint_line));

@@ -1,6 +1,6 @@
 //! The names of the files in a directory of credentials.
 
-/// The files that every node needs, each after the setting that names it.
+/// The credential files that every node needs, as pairs of a setting's flag and the file's name.
 pub const NODE_FILES: [(&str, &str); 4] = [
     ("cluster-secret-file", "cluster-secret"),
     ("tls-cert-file", "cert.pem"),

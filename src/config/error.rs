@@ -19,7 +19,8 @@ pub enum SettingSource {
 }
 
 impl SettingSource {
-    /// Of two values for one setting, the one whose source has the lower number wins.
+    /// Returns the rank of this source. If a setting is given twice, the value from the source with
+    /// the lower rank wins.
     pub fn precedence(self) -> u8 {
         match self {
             Self::Flag(_) => 0,
@@ -80,7 +81,7 @@ pub enum SettingsError {
         from: SettingSource,
         /// The flag of the missing setting, without the leading dashes.
         needed: &'static str,
-        /// The reason for the rule.
+        /// Why the one setting needs the other, for the error message.
         reason: &'static str,
     },
     /// The value of a setting that takes a path looks like a secret, a key or a token.
@@ -109,7 +110,8 @@ pub(super) fn quoted(text: &str) -> String {
     format!("{start:?}{ellipsis}")
 }
 
-/// Returns the one of `names` that an operator has probably meant by `name`.
+/// Returns the entry of `names` that is most similar to the misspelt `name`, or `None` if no entry
+/// is similar enough.
 pub(crate) fn closest_name<'a>(
     name: &str,
     names: impl Iterator<Item = &'a str>,

@@ -16,10 +16,12 @@ use super::{RawSetting, SETTINGS, Setting, SettingSource, closest_name, resemble
 const REGIONS: &str = "regions";
 const DATABASES: &str = "redis-db";
 
-/// `[regions]` gives each node its own value of these settings.
+/// The settings that the `[regions]` table determines for each node. A file with that table must
+/// not also set them.
 const SETTINGS_OF_REGIONS: [&str; 3] = ["view", "zone", "redis-site"];
 
-/// Names in `redis.conf` that resemble no setting, each with its counterpart.
+/// Directives of `redis.conf` whose names resemble no causet setting, each paired with the
+/// equivalent setting.
 const REDIS_NAMES: [(&str, &str); 8] = [
     ("appendfsync", "sync"),
     ("bind", "listen"),
@@ -52,7 +54,7 @@ pub struct ConfigFileError {
 }
 
 impl ConfigFile {
-    /// Parses `text`. Relative paths in it begin at `directory`.
+    /// Parses the TOML in `text`. Relative paths in it are resolved against `directory`.
     ///
     /// # Errors
     /// Fails if the text is not TOML, or has an unknown name or an invalid table.
@@ -115,7 +117,8 @@ impl Parser<'_> {
             line: self.line_of(key),
         };
         let mut raw = RawSetting::new(setting.flag, source, &text);
-        // Validation must still see an empty value, or a secret in place of a path.
+        // Resolve a relative path against the file's directory. Leave an empty value or a pasted
+        // secret unchanged, so that validation can still recognize and reject it.
         if setting.is_path() && !raw.text.is_empty() && !resembles_credential(&raw.text) {
             raw.text = self.directory.join(&raw.text).to_string_lossy().into();
         }
@@ -152,7 +155,8 @@ impl Parser<'_> {
         Ok(pairs.join(","))
     }
 
-    /// Fails for a setting that was appended to the file, and so has become a part of `table`.
+    /// Fails if `name`, a key inside `table`, is the name of a top-level setting. This happens when
+    /// a user appends a setting to the file, because TOML puts that line into the last table.
     fn check_place(&self, name: &Spanned<DeString>, table: &str) -> Result<(), ConfigFileError> {
         let Some(setting) = setting_named(&name.get_ref().replace('_', "-")) else {
             return Ok(());
@@ -200,7 +204,8 @@ impl Parser<'_> {
         self.error(key.span(), cause)
     }
 
-    /// The message quotes nothing, because the file may be a secret that was named by mistake.
+    /// Converts a TOML syntax error, and adds advice. The message quotes nothing from the file,
+    /// because the user may have named a secret file by mistake.
     fn syntax_error(&self, error: &toml::de::Error) -> ConfigFileError {
         let span = error.span().unwrap_or_default();
         let line = self.text.lines().nth(self.line(span.start) - 1);

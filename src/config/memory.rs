@@ -8,9 +8,9 @@ use super::{Limits, RawSetting, SETTINGS, Setting, SettingKind, Settings, Unit};
 /// The memory that an empty node with a thousand connections uses.
 const BASELINE_BYTES: u64 = 24 << 20;
 
-/// The memory that each connection needs if the Redis port has raised the default of
-/// `connections-max`. Idle connections then take about an eighth, which the budgets for requests
-/// leave unused.
+/// The memory to budget for each connection, when a Redis port has raised the default of
+/// `connections-max`. Idle connections then take about an eighth of the node's memory, which the
+/// budgets for requests leave unused.
 const BYTES_PER_CONNECTION: u64 = 96 << 10;
 
 impl Setting {
@@ -30,17 +30,18 @@ impl Setting {
     }
 }
 
-/// The bytes that a node with a site may use for scripts and published messages.
+/// The memory budgets, in bytes, for Lua scripts and pub/sub at a node with a Redis site.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct SiteMemory {
-    /// All running scripts and their states.
+    /// The budget for all running scripts and their Lua states.
     pub(crate) lua: usize,
-    /// The sources of cached scripts.
+    /// The budget for the source code of cached scripts.
     pub(crate) sources: usize,
     pub(crate) subscriptions: usize,
-    /// The messages that subscribers have not read.
+    /// The budget for published messages that subscribers have not read yet.
     pub(crate) deliveries: usize,
-    /// The messages that wait for a link, and again those that wait for their writes.
+    /// The budget for published messages in transit. It applies twice: to the messages that wait to
+    /// be sent to a peer, and to those that wait for the writes on which they depend.
     pub(crate) transit: usize,
 }
 

@@ -1,4 +1,5 @@
-//! The regions of a cluster with their nodes, from which each node derives its place.
+//! The regions of a cluster and their nodes. Each node derives its address, view, zone and Redis
+//! site from this list.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -13,7 +14,7 @@ const DEFAULT_PORT: u16 = 8090;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Regions {
     regions: Vec<(Zone, Vec<Address>)>,
-    /// The line of the table in its file.
+    /// The line number of the `[regions]` table in the configuration file.
     line: u32,
 }
 
@@ -83,7 +84,8 @@ impl Regions {
         if has_redis_port {
             settings.push(("redis-site", region));
         }
-        // Nodes at 127.0.0.1, 127.0.0.2 and so on can then share a machine and their ports.
+        // Listen only on the node's own loopback address, so that nodes at 127.0.0.1, 127.0.0.2 and
+        // so on can use the same ports on one machine.
         if let Some(socket) = own.socket().filter(|it| it.ip().is_loopback()) {
             settings.push(("listen", socket.ip().to_string()));
         }
@@ -97,8 +99,8 @@ impl Regions {
         Some(raw.collect())
     }
 
-    /// Returns the nodes that have the host name of a machine. If none has, returns those whose
-    /// name differs from it only by a domain.
+    /// Returns the nodes whose host is `host_name`. If there are none, returns the nodes whose host
+    /// differs from `host_name` only by a domain suffix.
     pub fn nodes_named(&self, host_name: &str) -> Vec<Address> {
         let own = host_name.to_ascii_lowercase();
         let named = |matches: &dyn Fn(&str) -> bool| -> Vec<Address> {

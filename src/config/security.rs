@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 pub struct SecuritySettings {
     /// The list of secrets with which nodes authenticate each other.
     pub cluster_secret_file: Option<PathBuf>,
-    /// The certificate chain for clients. It is set exactly if `tls_key_file` is.
+    /// The TLS certificate chain that clients see. It is set if and only if `tls_key_file` is set.
     pub tls_cert_file: Option<PathBuf>,
-    /// The private key of that certificate.
+    /// The private key of the certificate in `tls_cert_file`.
     pub tls_key_file: Option<PathBuf>,
     /// Whether a node with a certificate also serves plain HTTP.
     pub plain_http: PlainHttp,

@@ -6,7 +6,8 @@
 /// The forms of a size, as error messages and the help name them.
 pub(crate) const SIZE_EXAMPLES: &str = "such as 64kb, 512MiB or 1.5G";
 
-/// Further digits of a fraction are worth less than a byte in any unit.
+/// The number of decimal places of a size that are parsed. Further digits are worth less than a
+/// byte in any unit.
 const FRACTION_DIGITS_MAX: usize = 15;
 
 /// Parses a number of bytes with an optional unit. Rounds down to whole bytes, and returns
@@ -16,7 +17,8 @@ pub(crate) fn parse_size(text: &str) -> Option<u64> {
     let unit = bytes_of_unit(&text[number.len()..].to_ascii_lowercase())?;
     let number = number.trim_end();
     let (whole, fraction) = match number.split_once('.') {
-        // A fraction without a unit is a forgotten unit, or has a separator of thousands.
+        // Reject a fraction of bytes, such as `1.5`. The user has probably forgotten the unit, or
+        // has used the dot to separate thousands.
         Some(_) if unit == 1 => return None,
         Some(parts) => parts,
         None => (number, "0"),
@@ -32,7 +34,7 @@ pub(crate) fn parse_size(text: &str) -> Option<u64> {
     Some(bytes.try_into().unwrap_or(u64::MAX))
 }
 
-/// `unit` is in lower case.
+/// Returns the number of bytes in `unit`, such as `kb` or `mib`, which must be in lower case.
 fn bytes_of_unit(unit: &str) -> Option<u128> {
     if matches!(unit, "" | "b") {
         return Some(1);

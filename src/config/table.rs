@@ -41,7 +41,7 @@ pub enum SettingKind {
     Prefixes,
     /// The Redis port. A blank value turns it off.
     RedisPort,
-    /// The port that is only a sentinel, likewise.
+    /// The extra port that acts only as a Redis Sentinel. A blank value turns it off.
     RedisSentinelPort,
     /// Like [`Prefixes`](Self::Prefixes), for keys of the Redis port.
     RedisPrefixes,
@@ -51,11 +51,12 @@ pub enum SettingKind {
     RedisSite,
     /// Like [`RedisPrefixes`](Self::RedisPrefixes), for global keys. A blank value means none.
     RedisGlobal,
-    /// Sites, each with a prefix of the Redis port.
+    /// Pairs of `SITE=PREFIX`, which assign Redis keys to the site that runs their commands.
     RedisHome,
-    /// Databases of the Redis port, each with its role.
+    /// Pairs of `NUMBER=ROLE`, which give Redis databases a role such as `cache`.
     RedisRoles,
-    /// A host with an optional port. A blank value means the default.
+    /// The address announced to Redis Sentinel clients: a host with an optional port. A blank value
+    /// means the default.
     RedisAnnounce,
     /// A log filter.
     Log,
@@ -67,7 +68,8 @@ pub enum SettingKind {
     ClusterName,
     /// The name of a [`SyncMode`](super::SyncMode).
     Sync,
-    /// The path of a directory, which stands for all settings of the kind [`File`](Self::File).
+    /// The path of a credentials directory, which supplies a file for every setting of the kind
+    /// [`File`](Self::File).
     Credentials,
     /// The path of a file with credentials. The function selects the field that holds it.
     File(fn(&mut SecuritySettings) -> &mut Option<PathBuf>),
@@ -125,7 +127,8 @@ pub(super) enum FieldAccessor {
 impl NumberSetting {
     /// Returns this setting's value in `settings`; 0 for an optional setting that is not set.
     pub fn get(&self, settings: &Settings) -> u64 {
-        // The accessors need a mutable reference. Cloning saves a second accessor for each field.
+        // Clone the settings, because the accessors need a mutable reference. This avoids a second,
+        // read-only accessor for each field.
         let settings = &mut settings.clone();
         match self.field {
             FieldAccessor::U64(field) => *field(settings),

@@ -205,7 +205,8 @@ impl Settings {
         Ok(settings)
     }
 
-    /// Returns the roles that these settings give to keys.
+    /// Returns the key prefixes that get special treatment: evictable, local, global, or assigned
+    /// to a Redis site.
     pub fn key_roles(&self) -> KeyRoles {
         KeyRoles {
             evictable: self.evict.clone(),

@@ -7,19 +7,21 @@ use std::time::Duration;
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 
-/// After this long the caller goes on, and the gauges keep their last values.
+/// How long the caller waits for a measurement. After that, the gauges keep their previous values.
 const PATIENCE: Duration = Duration::from_millis(200);
 
-/// Runs one measurement at a time, so a disk that hangs holds one thread.
+/// Runs measurements on background threads, one at a time, so that a hung disk blocks at most one
+/// thread.
 #[derive(Debug, Default)]
 pub(super) struct Detached(Arc<Mutex<()>>);
 
 impl Detached {
-    /// Runs `measure` on a new thread, because a runtime waits for its own threads at shutdown.
+    /// Runs `measure` on a new thread, and waits a limited time for it. It avoids the runtime's
+    /// thread pool, because a hung thread there would block the runtime's shutdown.
     pub(super) async fn run(&self, measure: impl FnOnce() + Send + 'static) {
         let finished = async {
             let turn = self.0.clone().lock_owned().await;
-            // If no thread can be started, the closure is dropped, which ends the turn.
+            // If no thread can be started, the closure is dropped, which releases the lock.
             let _ = thread::Builder::new()
                 .name("measure".to_owned())
                 .spawn(move || {

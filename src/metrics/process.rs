@@ -8,7 +8,8 @@ pub fn resident_memory() -> Option<u64> {
     status_bytes("VmRSS:")
 }
 
-/// Returns the resident bytes that the system cannot reclaim, or `None` unless it is Linux.
+/// Returns the process's resident anonymous memory in bytes, which the kernel cannot reclaim.
+/// Returns `None` on systems other than Linux.
 pub fn anonymous_memory() -> Option<u64> {
     status_bytes("RssAnon:").or_else(resident_memory)
 }
@@ -20,9 +21,10 @@ fn status_bytes(label: &str) -> Option<u64> {
     Some(kib << 10)
 }
 
-/// Returns the process's CPU time in user mode and in the kernel, or `None` unless it is Linux.
+/// Returns the process's CPU seconds in user mode and in the kernel, or `None` on systems other
+/// than Linux.
 pub fn cpu_seconds() -> Option<(f64, f64)> {
-    // The kernel counts in hundredths of a second here, whatever its own tick is.
+    // `/proc/self/stat` counts CPU time in hundredths of a second, whatever the kernel's tick rate.
     const TICKS_PER_SECOND: f64 = 100.0;
     let stat = fs::read_to_string("/proc/self/stat").ok()?;
     // The program's name comes first, in parentheses, and may contain blanks.
@@ -47,7 +49,7 @@ pub(super) fn free_space(path: &Path) -> Option<u64> {
 /// Returns the number of open file descriptors, or `None` if the system does not list them.
 pub fn open_files() -> Option<u64> {
     let listed = fs::read_dir("/proc/self/fd").or_else(|_| fs::read_dir("/dev/fd"));
-    // The listing includes its own descriptor.
+    // Subtract the descriptor that is open only to list the directory.
     Some((listed.ok()?.count() as u64).saturating_sub(1))
 }
 

@@ -1,9 +1,9 @@
 //! Decides from the members' reports whether their data fits into a planned shard map.
 //!
-//! The estimate assumes that the bytes of a shard are spread evenly over its slots. The new shard
-//! must fit into the store, without its evictable keys. Until the reshard ends, it must also fit
-//! into the memory beside the old shard, and the node can evict only keys of the old one. Before a
-//! reshard to fewer shards, the old owners therefore shrink their caches.
+//! The estimate assumes that the bytes of a shard are spread evenly over its slots. A node's new
+//! shard, not counting evictable keys, must fit into its store. During the reshard, the new and the
+//! old shard must also fit into its memory together, and the node can evict only keys of the old
+//! shard. Before a reshard to fewer shards, the old owners therefore shrink their caches.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ use crate::core::sharding::slots::SlotSet;
 use crate::core::store::CacheShare;
 use crate::prose::format_bytes;
 
-/// A node whose store a planned shard map would fill.
+/// The error for a planned shard map that would give a node more data than it has room for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
     "{node} would hold about {}, and {limit_name} is {}",
@@ -26,16 +26,17 @@ use crate::prose::format_bytes;
 pub struct Shortfall {
     /// The node that lacks the most room.
     pub node: Address,
-    /// The estimated size of its keys.
+    /// The estimated size of the node's keys under the planned map.
     pub needed_bytes: u64,
-    /// The limit that this size would reach.
+    /// The node's limit, which `needed_bytes` would reach or exceed.
     pub limit_bytes: u64,
-    /// Describes that limit.
+    /// A phrase that names the limit in the error message.
     pub limit_name: &'static str,
 }
 
-/// Returns the worst shortfall of a change from `active` to `planned`, or `None` if the data fits.
-/// A shard without a report counts as empty, and a node without one as having the smallest limit.
+/// Returns the node whose store would overflow the most after a change from `active` to `planned`,
+/// or `None` if the data fits. A shard for which no owner has reported counts as empty. A node that
+/// has not reported is assumed to have the smallest reported limit.
 pub(crate) fn shortfall(
     active: &ShardMap,
     planned: &ShardMap,
@@ -60,7 +61,8 @@ pub(crate) fn shortfall(
     worst(loads)
 }
 
-/// Like [`shortfall`], for the time in which each node holds both its old and its new slots.
+/// Like [`shortfall`], but checks the memory during the reshard, while each node holds both its old
+/// and its new slots.
 pub(crate) fn copy_shortfall(
     active: &ShardMap,
     planned: &ShardMap,
@@ -84,7 +86,8 @@ pub(crate) fn copy_shortfall(
         Some(Shortfall {
             node: member.address(),
             needed_bytes: copied.saturating_add(gauges.lasting_bytes()?),
-            // The keys may take a quarter more memory than they count.
+            // Allow only 4/5 of the memory, because keys may take 25% more than their accounted
+            // size.
             limit_bytes: MemoryPressure::Evict.mark(gauges.memory_limit?) / 5 * 4,
             limit_name: "its memory for the old and the new shard together",
         })
@@ -103,7 +106,8 @@ fn worst(loads: impl Iterator<Item = Shortfall>) -> Option<Shortfall> {
     full.max_by_key(|it| it.needed_bytes - it.limit_bytes)
 }
 
-/// Returns the bytes of each shard at its fullest owner. The others may still be copying.
+/// Returns the size of each shard, as the largest size that any of its owners reports. An owner
+/// that reports less may still be copying.
 fn shard_sizes(
     map: &ShardMap,
     reports: &BTreeMap<Address, Gauges>,
@@ -119,7 +123,8 @@ fn shard_sizes(
     sizes
 }
 
-/// Returns the part of a shard's `bytes` that lies in `slots`.
+/// Estimates how many of a shard's `bytes` lie in `slots`, assuming that all slots are equally
+/// full.
 fn share(bytes: u64, shard: ShardRange, slots: &SlotSet) -> u64 {
     let all = SlotSet::of_range(shard);
     let count = |slots: &SlotSet| slots.len() as u64;

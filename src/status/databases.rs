@@ -1,12 +1,14 @@
-//! The roles of the Redis port's databases, however a node's settings have spelled them.
+//! Derives the role of each Redis database, such as `cache` or `queue:SITE`, from the key prefixes
+//! that a node reports. It does not matter which flags have set those prefixes.
 
 use super::gauges::Gauges;
 use super::snapshot::ClusterSnapshot;
 use crate::core::accounting::databases::{DATABASES, REDIS_KEY_ROOT};
 use crate::core::accounting::prefixes::KeyPrefixes;
 
-/// Returns each database that has a role as a whole, with that role in the notation of
-/// `--redis-db`. The roles are those of one node, and other findings report nodes that differ.
+/// Returns the number and the role of each Redis database whose keys all have one role, in the
+/// notation of `--redis-db`. The roles come from a single node; other checks report nodes that
+/// differ.
 pub(crate) fn roles(cluster: &ClusterSnapshot) -> Vec<(u8, String)> {
     let ports = cluster.flagged(|it| it.redis_port.is_some());
     let Some(node) = ports.min_by_key(|it| it.address != cluster.selected) else {

@@ -29,7 +29,8 @@ impl Diagnosis {
         let replicas = &cluster.replicas;
         let mut problems = Vec::from_iter(outages::minority(cluster));
         problems.extend(unserved_shards(cluster));
-        // Refusals come before the members that are down, because they may be the cause.
+        // List rejected peer messages before the members that are down, because the rejections may
+        // be why those members seem down.
         problems.extend(foreign_clusters(replicas));
         problems.extend(misdirected_messages(replicas));
         problems.extend(incompatible_peers(replicas));
@@ -204,8 +205,8 @@ fn silent_replica(replica: &ReplicaSnapshot) -> Option<Finding> {
     })
 }
 
-/// Returns the problems that one replica reports about itself. The members in `lost` already
-/// have a finding.
+/// Returns the problems that one replica reports about itself. `lost` lists the members whose
+/// outage is already reported elsewhere.
 fn replica_problems(replica: &ReplicaSnapshot, lost: &[Address]) -> Vec<Finding> {
     let address = replica.address;
     let gauges = &replica.gauges;
@@ -279,8 +280,8 @@ fn diverging_pairs(replicas: &[ReplicaSnapshot]) -> Vec<Finding> {
     findings.collect()
 }
 
-/// Reports each replica without a digest, if another replica of its shard has responded. The
-/// verdict must not claim that the two agree.
+/// Reports each replica that sent no digest (summary of its data), if another replica of its shard
+/// has responded. Otherwise the status would claim that the two agree without comparing them.
 fn uncompared_replicas(replicas: &[ReplicaSnapshot]) -> Vec<Finding> {
     let has_peer = |replica: &&ReplicaSnapshot| {
         let mut up = replicas.iter().filter(|it| it.state == ReplicaState::Up);
@@ -308,8 +309,9 @@ fn pending_merge(cluster: &ClusterSnapshot) -> Option<Finding> {
     })
 }
 
-/// Suggests a shard for each node that owns none: the one that has the fewest owners that are not
-/// down, counting the earlier suggestions. A pending map may already assign the node.
+/// Warns of each node that owns no shard, and suggests adding it to the shard with the fewest live
+/// owners, counting earlier suggestions. Returns nothing while a reshard is pending, because the
+/// new shard map may already assign the node.
 fn unassigned_nodes(cluster: &ClusterSnapshot) -> Vec<Finding> {
     if cluster
         .copy_progress
@@ -335,7 +337,8 @@ fn unassigned_nodes(cluster: &ClusterSnapshot) -> Vec<Finding> {
     findings.collect()
 }
 
-/// Reports timestamps from a wrong clock once, because they spread to all replicas.
+/// Reports that write timestamps are ahead of the wall clocks, as a wrong clock causes. There is
+/// one finding for the whole cluster, because such timestamps spread to all replicas.
 fn timestamps_ahead(replicas: &[ReplicaSnapshot]) -> Option<Finding> {
     let seconds = replicas
         .iter()

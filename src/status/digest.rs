@@ -27,7 +27,7 @@ pub(crate) struct Digest {
     pub(crate) watermarks: BTreeMap<Address, u64>,
     /// A hash of all the replica's values.
     pub(crate) hash: String,
-    /// The clock of each slot. `clock` and `latest` hold the greatest entries of any slot.
+    /// The vector clock of each slot. `clock` and `latest` hold only the maximum over all slots.
     #[serde(default)]
     pub(crate) slots: SlotClocks,
 }
@@ -72,7 +72,8 @@ impl Digest {
     /// has every write that `other` has there.
     pub(crate) fn lag_behind(&self, other: &Self) -> Option<Lag> {
         let mut gaps = Vec::new();
-        // The merged clocks are all that a node before version 0.2 reports.
+        // Compare the clocks that are merged over all slots too, because a node before version
+        // 0.2 reports no clocks for single slots.
         for (writer, timestamp) in other.clock.iter().filter(|_| self.domain == other.domain) {
             let applied = self.caught_up_to(writer);
             if applied < *timestamp {
@@ -86,7 +87,8 @@ impl Digest {
             let applied = applied.as_u64().max(watermark.copied().unwrap_or_default());
             gaps.push((address.to_string(), applied, timestamp));
         }
-        // A replica that has nothing is at least as far behind as the missing write is old.
+        // If the replica has no write of a writer (`from` is 0), measure its lag from the missing
+        // write's timestamp, which gives a lower bound.
         let starts = gaps
             .iter()
             .map(|&(_, from, to)| if from == 0 { to } else { from });

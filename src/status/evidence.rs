@@ -1,4 +1,4 @@
-//! The evidence that each node must give before the cluster counts as well.
+//! The checks that each node must pass before the cluster counts as healthy.
 //!
 //! A node must report, have copied every slot, have the writes that its peers had a moment ago,
 //! have room for a write, reach every shard, and advance its watermark. If its release lacks a
@@ -13,8 +13,8 @@ use crate::core::collect::CollectTree;
 use crate::core::id::Address;
 use crate::prose::{and_list, format_bytes, format_duration, short_list};
 
-/// Returns a finding for each piece of evidence that is missing, except for what follows from the
-/// absence of the members in `lost`.
+/// Returns a finding for each health check that a node fails. Skips the failures that merely follow
+/// from the outage of the members in `lost`.
 pub(super) fn problems(cluster: &ClusterSnapshot, lost: &[Address]) -> Vec<Finding> {
     let mut problems = Vec::from_iter(missing_reports(cluster));
     problems.extend(full_stores(cluster));
@@ -31,8 +31,8 @@ pub(super) fn problems(cluster: &ClusterSnapshot, lost: &[Address]) -> Vec<Findi
     problems
 }
 
-/// Reports a cluster that does not settle. Almost any problem has that effect, so this finding is
-/// useful only if there is no other.
+/// Reports a reshard that has not finished, or a watermark that does not advance. Almost any
+/// problem has these symptoms, so this finding is useful only if there is no other.
 pub(super) fn standstill(cluster: &ClusterSnapshot) -> Option<Finding> {
     const NEXT: &str = "check again; if this persists, see causet status --links, and the logs";
     if let Some(progress) = &cluster.copy_progress {
@@ -50,7 +50,7 @@ pub(super) fn standstill(cluster: &ClusterSnapshot) -> Option<Finding> {
 }
 
 fn missing_reports(cluster: &ClusterSnapshot) -> Option<Finding> {
-    // Credentials that fail are a problem of their own.
+    // Skip the members that rejected the command's credentials, which another finding reports.
     let is_denied = |it: &ReplicaSnapshot| it.denial.as_ref().is_some_and(|it| !it.is_wrong_name);
     let replicas = cluster.replicas.iter();
     let mute = replicas.filter(|it| it.state == ReplicaState::UpButUnreachable && !is_denied(it));
@@ -120,7 +120,8 @@ fn unfinished_copy(cluster: &ClusterSnapshot, replica: &ReplicaSnapshot) -> Opti
         .copy_progress
         .as_ref()
         .is_some_and(|it| it.is_pending);
-    // The table of replicas shows each node's part in a reshard.
+    // A reshard's copying needs no finding, because the table of replicas shows each node's
+    // progress.
     if is_resharding && replica.state == ReplicaState::Up {
         return None;
     }
@@ -161,7 +162,8 @@ fn lag(cluster: &ClusterSnapshot, replica: &ReplicaSnapshot, lost: &[Address]) -
     ))
 }
 
-/// Compares the replica's keys with those of its shard's fullest owner. Empty if it has as many.
+/// Returns text such as ` (3 of 10 keys)`, which compares the replica's key count with the highest
+/// count in its shard. Returns an empty string if no replica of the shard has more keys.
 fn key_progress(cluster: &ClusterSnapshot, replica: &ReplicaSnapshot) -> String {
     let keys = |it: &ReplicaSnapshot| it.gauges.keys;
     let owners = cluster
@@ -174,8 +176,8 @@ fn key_progress(cluster: &ClusterSnapshot, replica: &ReplicaSnapshot) -> String 
     }
 }
 
-/// Reports the nodes that cannot forward to a shard although it has an owner that serves. Nodes
-/// that miss the same shards share a finding.
+/// Reports the nodes that cannot forward requests to a shard, although an owner of that shard
+/// serves clients. Nodes that cannot reach the same shards are listed in one finding.
 fn unreachable_shards(cluster: &ClusterSnapshot, lost: &[Address]) -> Vec<Finding> {
     let mut served = shards(cluster).collect_map();
     served.retain(|_, owners| {

@@ -1,4 +1,4 @@
-//! One result of examining a cluster.
+//! A problem or warning that the health checks of a cluster have found, with advice.
 
 /// One problem or warning.
 #[derive(Debug, Clone, PartialEq, Eq)]

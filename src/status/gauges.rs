@@ -1,7 +1,9 @@
-//! The measured state of one node: its store, its copy, its links and its credentials.
+//! The measured state of one node: its store, its progress in copying slots, its links and its
+//! credentials.
 //!
-//! A node of version 0.1 reports only its metrics, as Prometheus text, and reads only such text.
-//! A report therefore carries both forms, and the text is parsed if it comes alone.
+//! A node of version 0.1 sends and reads this state only as Prometheus text. A report therefore
+//! carries both the structured gauges and the text. The text is parsed only for what the structured
+//! form lacks.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -22,13 +24,15 @@ const REQUESTS: &str = "causet_http_requests_total";
 /// A node that does not report whether its disk is full refuses PUTs below this much free space.
 const FREE_BYTES_MIN: u64 = 64 << 20;
 
-/// `None` and empty lists mean that the node has no such figure, or has not responded.
+/// The figures that one node reports about itself, taken from its metrics. `None` or an empty list
+/// means that the node has no such figure, or has not responded.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "kebab-case")]
 #[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(crate) struct Gauges {
     pub(crate) version: Option<String>,
-    /// `None` for a release without levels.
+    /// The cluster level (the set of enabled write kinds) at this node. `None` if the node's
+    /// release has no levels.
     pub(super) level: Option<u64>,
     pub(super) zone: Option<String>,
     /// The likely mistakes in the node's settings.
@@ -46,9 +50,10 @@ pub(crate) struct Gauges {
     pub(super) store_bytes: Option<u64>,
     /// The bytes that count against `store_limit`. Before version 0.2, all bytes do.
     pub(super) owned_bytes: Option<u64>,
-    /// The part of `owned_bytes` that yields to other keys. `None` if the node evicts nothing.
+    /// The part of `owned_bytes` that eviction can free for other keys. `None` if the node evicts
+    /// nothing.
     pub(super) evictable_bytes: Option<u64>,
-    /// Sorted.
+    /// The prefixes of the keys that the node may evict, sorted.
     pub(crate) evictable_prefixes: Vec<String>,
     pub(crate) store_limit: Option<u64>,
     pub(super) is_store_full: bool,
@@ -66,21 +71,24 @@ pub(crate) struct Gauges {
 
     /// The numbers of copied and of assigned slots.
     pub(super) slots: Option<(u64, u64)>,
-    /// The silent members that the node's copy waits for.
+    /// The unreachable members that the node waits for before it can finish copying its slots.
     pub(super) awaited: Vec<Address>,
     pub(super) is_merge_pending: bool,
     pub(super) clock_entries: Option<u64>,
     pub(super) stable_age_s: Option<u64>,
-    /// How long the node may take to report progress, which it syncs before it sends it.
+    /// How long the node may take to report progress to its peers: its heartbeat interval plus its
+    /// sync interval, because it syncs the progress to disk before sending it.
     pub(super) report_interval: Duration,
-    /// How far the node's wall clock is ahead of the majority that overrules it; otherwise 0.
+    /// How far the node's wall clock is ahead of the majority's time (negative: behind), if the
+    /// node uses the majority's time instead of its own; otherwise 0.
     pub(super) clock_overruled_s: i64,
-    /// How far the timestamps are ahead of the clock, if that exceeds the drift; otherwise 0.
+    /// How far new write timestamps are ahead of the node's time; 0 within the allowed clock drift.
     pub(super) timestamps_ahead_s: u64,
 
-    /// Sorted by peer.
+    /// The node's links to its peers, sorted by peer.
     pub(crate) links: Vec<Link>,
-    /// The Unix time, in seconds, at which the node lost contact with each member that it misses.
+    /// For each member that is missing from the node's view, the Unix time in seconds at which the
+    /// node lost contact with it.
     pub(super) missed_since_s: BTreeMap<Address, u64>,
     /// The shards that did not answer the node's last probe.
     pub(super) unreachable_shards: Vec<String>,
@@ -93,37 +101,41 @@ pub(crate) struct Gauges {
     pub(super) certificate_expiry_s: Option<u64>,
     /// The kinds of credential files whose current contents are invalid.
     pub(super) outdated_credentials: Vec<String>,
-    /// Releases before 0.7.0 report this only in their text.
+    /// Whether the node requires access tokens. Releases before 0.7.0 report this only in their
+    /// Prometheus text.
     pub(super) has_tokens: Option<bool>,
     pub(super) tokens_checksum: Option<String>,
 
     pub(crate) redis_port: Option<u64>,
     pub(crate) redis_site: Option<String>,
-    /// Sorted.
+    /// The sorted prefixes of the Redis keys whose commands run at one node for all sites.
     pub(crate) redis_global_prefixes: Vec<String>,
-    /// Each as `SITE=PREFIX`.
+    /// The key prefixes that are assigned to a site, whose home node runs their Redis commands.
+    /// Each has the form `SITE=PREFIX`.
     pub(crate) redis_assignments: Vec<String>,
-    /// Those of them that have the role `queue`.
+    /// The entries of `redis_assignments` that have the role `queue`.
     pub(super) redis_queues: Vec<String>,
-    /// The state of each site whose queues are out of reach or taken over.
+    /// For each site whose job queues are out of reach or taken over, which of the two applies.
     pub(super) redis_lost_queues: BTreeMap<String, String>,
     pub(super) redis_session_prefixes: Vec<String>,
-    /// The node that this one takes for its site's home. `None` also while it seeks one.
+    /// The home that this node has chosen for its site: the node that runs the site's Redis
+    /// commands. `None` without a site, and while the node is still choosing.
     pub(super) redis_home: Option<Address>,
-    /// The same for the home of the global keys.
+    /// The node chosen to run the Redis commands on global keys for all sites, if there is one.
     pub(super) redis_global_home: Option<Address>,
     /// The peers that the Redis port reaches by way of a third node.
     pub(super) redis_detours: Vec<Address>,
-    /// The client connections, and the number from which the Redis port refuses more.
+    /// The number of client connections, and the limit at which the Redis port refuses new ones.
     pub(super) redis_connections: Option<(u64, u64)>,
-    /// The bytes of the subscriptions, and their limit.
+    /// The memory that Redis subscriptions use and its limit, both in bytes.
     pub(super) redis_subscription_bytes: Option<(u64, u64)>,
     /// The Unix time, in seconds, at which the Redis port last refused each command.
     pub(super) redis_refused_s: BTreeMap<String, u64>,
-    /// The key and the Unix time, in seconds, of each command that took another site's writes.
+    /// For RENAME and LTRIM, the key and the Unix time in seconds at which the command last moved
+    /// or removed data that another site had written.
     pub(super) redis_hazards: BTreeMap<String, (String, u64)>,
     pub(super) has_keyspace_subscription: bool,
-    /// The same state for readers of version 0.1.
+    /// The same figures as Prometheus text, which is the only form that version 0.1 reads.
     #[serde(skip)]
     pub(super) text: String,
 }
@@ -249,7 +261,7 @@ impl Gauges {
         self.key_requests.is_none()
     }
 
-    /// Returns the owned bytes that no eviction can free.
+    /// Returns the bytes that count against the store limit and that eviction cannot free.
     pub(super) fn lasting_bytes(&self) -> Option<u64> {
         Some((self.owned_bytes?).saturating_sub(self.evictable_bytes.unwrap_or(0)))
     }

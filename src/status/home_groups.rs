@@ -1,4 +1,5 @@
-//! Groups nodes by the Redis home that they should share.
+//! Groups nodes by the Redis home that they should share. A home is the one node that runs the
+//! Redis commands of a site, or those on the global keys.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -6,7 +7,8 @@ use std::fmt;
 use super::gauges::Gauges;
 use crate::core::id::Address;
 
-/// The commands that one home runs.
+/// The Redis commands for which one node is the home (the node that runs them): those of one site,
+/// or those on the global keys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum HomeScope<'a> {
     Site(&'a str),
@@ -22,11 +24,11 @@ impl fmt::Display for HomeScope<'_> {
     }
 }
 
-/// The nodes that should share a home.
+/// The nodes that should all send their Redis commands to the same node, their home.
 #[derive(Debug, Default)]
 pub(crate) struct HomeGroup {
     pub(super) nodes: Vec<Address>,
-    /// Each home, with the nodes that have chosen it. Empty while all nodes seek one.
+    /// Maps each chosen home to the nodes that have chosen it. Empty while no node has chosen one.
     pub(crate) homes: BTreeMap<Address, Vec<Address>>,
 }
 

@@ -1,5 +1,5 @@
-//! The [`Level`] of a cluster, which tells the kinds of writes in use. A cluster is healthy at any
-//! level, so it never changes the verdict.
+//! The [`Level`] of a cluster, which determines the kinds of writes in use. The level never affects
+//! whether the cluster counts as healthy.
 
 use super::finding::Finding;
 use super::snapshot::{ClusterSnapshot, ReplicaSnapshot};
@@ -25,7 +25,8 @@ impl ClusterSnapshot {
     }
 }
 
-/// Says how to raise the level, if all members are up and upgraded, so that it would work.
+/// Returns a note that suggests raising the cluster's level, but only if the raise would succeed:
+/// all members must be up and upgraded.
 pub(crate) fn note(cluster: &ClusterSnapshot) -> Option<Finding> {
     let level = cluster.level();
     let can_rise = |it: &ReplicaSnapshot| {

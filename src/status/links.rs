@@ -7,9 +7,10 @@ use serde::{Deserialize, Serialize};
 use super::samples::{Samples, Series};
 use crate::core::id::Address;
 
-/// The time bounds of a fast network grow by this many round trips (contract §3).
+/// The number of round trips to add to a timeout that was chosen for a fast network (contract §3).
 const ROUND_TRIPS_ALLOWED: u32 = 10;
-/// A longer round trip adds no further time, so that a congested link cannot stall a poll.
+/// The cap on the round trip that is used to extend a timeout, so that a congested link cannot
+/// stall the status poll.
 const ROUND_TRIP_MAX: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -46,12 +47,14 @@ impl LinkState {
 pub(crate) struct Link {
     pub(crate) peer: Address,
     pub(crate) state: LinkState,
-    /// `None` if the node reports none. A broken link has its last measurement.
+    /// The measured round-trip time, or `None` if the node reports none. A broken link keeps its
+    /// last measurement.
     pub(crate) round_trip: Option<Duration>,
     /// How long the peer has lacked a write that the node accepted. `None` if the node reports no
     /// lag, as for a peer in another shard.
     pub(crate) lag: Option<Duration>,
-    /// `None` if the link is broken, or the node's version does not report this.
+    /// Whether the link is encrypted. `None` if the link is broken, or the node's version does not
+    /// report encryption.
     pub(crate) is_encrypted: Option<bool>,
 }
 
@@ -83,7 +86,8 @@ pub(crate) fn longest_round_trip(links: &[Link]) -> Option<Duration> {
     working.filter_map(|link| link.round_trip).max()
 }
 
-/// Returns the time to add to a bound of a fast network, on a network with this round trip.
+/// Returns the extra time to add to a timeout on a network with this round trip. The timeouts
+/// themselves assume a fast network.
 pub(crate) fn allowance(round_trip: Duration) -> Duration {
     round_trip.min(ROUND_TRIP_MAX) * ROUND_TRIPS_ALLOWED
 }

@@ -1,6 +1,6 @@
-//! Reports the members and zones that the cluster has lost, and what their absence costs.
+//! Reports the members and zones that are down or cut off, and the consequences.
 //!
-//! One outage is one finding, however many members it affects.
+//! Each outage gives one finding, however many members it affects.
 
 use std::collections::BTreeMap;
 
@@ -33,8 +33,8 @@ pub(super) fn problems(cluster: &ClusterSnapshot) -> Vec<Finding> {
     problems
 }
 
-/// Reports that most members are down. They may as well be running on the other side of a
-/// partition, and forgetting them would then do harm.
+/// Warns if the queried node reaches only a minority of the members. The others may be running on
+/// the other side of a partition, and it would then do harm to stop waiting for them.
 pub(super) fn minority(cluster: &ClusterSnapshot) -> Option<Finding> {
     let all = cluster.replicas.len();
     let reached = cluster.replicas.iter().filter(|it| !it.is_down()).count();
@@ -50,7 +50,8 @@ pub(super) fn minority(cluster: &ClusterSnapshot) -> Option<Finding> {
     })
 }
 
-/// Returns the members that [`problems`] names. Their lag and their links are only symptoms.
+/// Returns the members whose outage [`problems`] reports. Other checks skip their lag and their
+/// broken links, which are only symptoms of the outage.
 pub(super) fn lost_members(cluster: &ClusterSnapshot) -> Vec<Address> {
     let single = cluster
         .replicas
@@ -72,7 +73,8 @@ fn hung_disk(replica: &ReplicaSnapshot) -> Option<Finding> {
     })
 }
 
-/// Returns the zones of which the selected node has lost every member.
+/// Returns the zones, with their members, in which every member is down or cut off from the queried
+/// node.
 fn lost_zones(cluster: &ClusterSnapshot) -> BTreeMap<&str, Vec<&ReplicaSnapshot>> {
     let mut zones: BTreeMap<&str, Vec<&ReplicaSnapshot>> = BTreeMap::new();
     for replica in &cluster.replicas {
@@ -80,7 +82,8 @@ fn lost_zones(cluster: &ClusterSnapshot) -> BTreeMap<&str, Vec<&ReplicaSnapshot>
             zones.entry(zone).or_default().push(replica);
         }
     }
-    // A node that serves no clients loses sight of its peers by its own fault.
+    // Use the queried node's view only if that node serves clients. Otherwise the node itself is
+    // the reason why it misses peers.
     let selected = cluster.serving().find(|it| it.address == cluster.selected);
     let is_cut_off = |address| selected.is_some_and(|it| it.unseen_peers.contains(&address));
     zones.retain(|_, members| {
@@ -157,8 +160,9 @@ fn down_replicas(cluster: &ClusterSnapshot, down: &[&ReplicaSnapshot]) -> Option
     ))
 }
 
-/// Reports tombstones beyond their budget, and names the members for which they are kept. During a
-/// partition each side waits for the other, so the advice is for the side of one node.
+/// Reports tombstones that exceed their memory budget, and names the missing members for which they
+/// are kept. The advice takes one node's point of view, because during a partition each side waits
+/// for the other.
 fn crowding_tombstones(cluster: &ClusterSnapshot) -> Option<Finding> {
     let crowded = || cluster.flagged(|it| it.are_tombstones_crowded);
     let selected = crowded().find(|it| it.address == cluster.selected);
@@ -178,12 +182,14 @@ fn crowding_tombstones(cluster: &ClusterSnapshot) -> Option<Finding> {
     })
 }
 
-/// Returns a warning that lasts until the operator dismisses it, or its time is over.
+/// Returns a warning whose advice mentions `causet dismiss`. Such a warning lasts until the
+/// operator dismisses it, or until it expires.
 fn dismissible(what: String, next: &str) -> Finding {
     Finding::new(what, format!("{next}; causet dismiss ends this warning"))
 }
 
-/// Warns that the return of a member that is away can undo deletes.
+/// Warns that nodes have discarded tombstones for lack of room. Deleted keys can then reappear when
+/// a member that has missed the deletes returns.
 pub(super) fn dropped_deletes(cluster: &ClusterSnapshot) -> Option<Finding> {
     let names = short_list(
         cluster
@@ -204,7 +210,8 @@ pub(super) fn dropped_deletes(cluster: &ClusterSnapshot) -> Option<Finding> {
     (!names.is_empty()).then(|| dismissible(what, &next))
 }
 
-/// Warns that the return of a member that is away can end the keys which it has extended.
+/// Warns that nodes have discarded expired keys whose TTL an absent member may have extended. Those
+/// keys then expire at that member too when it returns.
 pub(super) fn dropped_expired_keys(cluster: &ClusterSnapshot) -> Option<Finding> {
     let nodes = cluster.flagged(|it| it.has_dropped_expired);
     let names = short_list(nodes.map(|it| it.address));
@@ -213,7 +220,7 @@ pub(super) fn dropped_expired_keys(cluster: &ClusterSnapshot) -> Option<Finding>
     (!names.is_empty()).then(|| dismissible(what, next))
 }
 
-/// Warns of each shard that has lost writes which a member had reported.
+/// Warns of each shard that has lost writes, which one of its members had earlier reported having.
 pub(super) fn lost_data(cluster: &ClusterSnapshot) -> Vec<Finding> {
     let mut ages_s = BTreeMap::new();
     for (shard, age_s) in cluster

@@ -26,11 +26,14 @@ const FAILURE_DETECTION_TIME: Duration = Duration::from_secs(1);
 /// The number of extra queries while replicas disagree. They give writes in flight time to arrive.
 const RECHECKS: u32 = 4;
 const RECHECK_INTERVAL: Duration = Duration::from_millis(250);
-/// How long a cluster that has just started or changed may take to complete its evidence.
+/// How long the poll waits for a cluster that has just started or changed to pass all health
+/// checks.
 const EVIDENCE_TIME: Duration = Duration::from_secs(2);
-/// A stable watermark up to this age proves that the watermarks of all members advance.
+/// The maximum age of a stable watermark that counts as recent. The stable watermark is the least
+/// of all members' watermarks, so a recent one proves that all of them advance.
 const STABLE_AGE_MAX: Duration = Duration::from_secs(10);
-/// The successive reports that it takes to raise the stable watermark.
+/// The number of successive progress reports between peers that it takes to raise the stable
+/// watermark.
 const REPORTS_PER_ADVANCE: u32 = 4;
 
 /// A way to reach the members of a cluster. One of them, the *selected node*, lists the others.
@@ -51,7 +54,8 @@ pub(crate) struct ClusterResponses {
     pub(crate) status: ClusterStatus,
     /// The members that have responded.
     pub(crate) members: BTreeMap<Address, PolledMember>,
-    /// The members at which a command's credentials fail. Only that command can know them.
+    /// The members that reject the credentials of `causet status`, with the reason. Only the
+    /// command fills this map, because a node does not have the command's credentials.
     #[serde(skip)]
     pub(crate) denials: BTreeMap<Address, CredentialFailure>,
 }
@@ -77,8 +81,9 @@ pub(crate) async fn poll<S: ReportSource>(source: &S) -> Result<ClusterResponses
     let start = Instant::now();
     let (status, gauges) = source.selected().await?;
     let among_members = longest_round_trip(&gauges.links).unwrap_or_default();
-    // A request on a new connection takes two round trips. No member should be further from the
-    // source than by way of the selected node.
+    // Estimate the round trip to the selected node as half of the first request's time, because a
+    // request on a new connection takes two round trips. The round trip to any member should be at
+    // most that of the path through the selected node.
     let timeout = MEMBER_TIMEOUT + allowance(start.elapsed() / 2 + among_members);
     let queries = status.members.iter().map(async |member| {
         let report = query(source, member.address, timeout).await?;
@@ -120,7 +125,8 @@ impl PolledMember {
         }
     }
 
-    /// Takes over a later report, but keeps the digest and the gauges if it has none.
+    /// Updates this member from a later report. Keeps the previous digest or gauges if the later
+    /// report lacks them.
     fn refresh(&mut self, later: NodeReport) {
         self.report.status = later.status;
         self.report.readiness = later.readiness;
@@ -146,8 +152,8 @@ impl ClusterResponses {
         self.members.values().map(|member| &member.report)
     }
 
-    /// Returns the members that are up and lack a write that one had in the `earlier` poll. Each
-    /// comes with the hash of its values, which changes while it catches up.
+    /// Returns the members that are up and lack a write that some member had in the `earlier` poll.
+    /// Each comes with the hash of its values, which changes while the member catches up.
     pub(crate) fn lagging_behind(&self, earlier: &Self) -> Vec<(Address, String)> {
         let up = self.status.members.iter().filter(|it| it.up);
         let lagging = up.filter_map(|member| {
@@ -185,9 +191,11 @@ impl ClusterResponses {
     }
 
     /// Sets the `lag` of each member. A replica lags if it misses a write that another replica had
-    /// at the first query. While any replica lags or holds different values, this method queries
-    /// all replicas again: [`RECHECKS`] times, and for the allowance for `round_trip`. It also
-    /// does so while only evidence is missing that comes by itself.
+    /// at the first query.
+    ///
+    /// While any replica lags or holds different values, this method queries all replicas again:
+    /// [`RECHECKS`] times, plus extra time in proportion to `round_trip`. It also repeats the
+    /// queries briefly while all members serve clients, but the cluster has not settled yet.
     async fn measure_lag(
         &mut self,
         source: &impl ReportSource,
@@ -222,7 +230,8 @@ impl ClusterResponses {
         }
     }
 
-    /// True if all members serve, but some have yet to show that they are settled.
+    /// True if all members serve clients, but a condition remains that usually clears by itself: a
+    /// reshard, an unfinished copy, an unreachable shard or a stalled watermark.
     fn expects_evidence(&self) -> bool {
         let is_unsettled = |report: &NodeReport| {
             report.status.pending
@@ -236,8 +245,8 @@ impl ClusterResponses {
                 || !self.stalled_members().is_empty())
     }
 
-    /// Returns the owners whose watermark is neither recent nor has risen during the poll. Age
-    /// alone would not do, because a watermark follows the slowest wall clock.
+    /// Returns the shard owners whose watermark is old and has not risen during the poll. An old
+    /// watermark alone does not prove a stall, because a watermark follows the slowest wall clock.
     pub(super) fn stalled_members(&self) -> Vec<Address> {
         let gauges = || self.reports().map(|report| &report.gauges);
         let round_trip = gauges()
@@ -249,7 +258,9 @@ impl ClusterResponses {
         let is_stale = |report: &NodeReport| {
             let digest = report.digest.as_ref().filter(|it| it.domain != "none")?;
             let age_s = report.gauges.stable_age_s?;
-            // The age is 0 until the first advance, which a poll can only await if it comes soon.
+            // The reported age is 0 until the watermark first advances. A node without any
+            // watermark counts as stalled only if the poll lasts long enough to see a first
+            // advance.
             let is_overdue = digest.watermarks.is_empty() && advance_time <= EVIDENCE_TIME;
             Some(is_overdue || age_s > age_max.as_secs())
         };
@@ -268,7 +279,8 @@ impl ClusterResponses {
             && !self.has_disputed_home()
     }
 
-    /// True if nodes that should share a home name different ones, as they do during a handover.
+    /// True if nodes disagree on which node is their Redis home (the node that runs their
+    /// commands), as they do during a handover.
     fn has_disputed_home(&self) -> bool {
         let members = self.members.iter();
         let gauges = members.map(|(address, it)| (*address, &it.report.gauges));

@@ -18,7 +18,7 @@ pub(super) fn differing_evictable(cluster: &ClusterSnapshot) -> Option<Finding> 
     ))
 }
 
-/// Likewise for the prefixes of evictable sessions.
+/// Warns if the nodes that have reported do not all have the same `--redis-sessions` prefixes.
 pub(super) fn differing_sessions(cluster: &ClusterSnapshot) -> Option<Finding> {
     let reported = cluster.flagged(|it| !it.is_empty());
     let settings = differences(reported, |it| &it.redis_session_prefixes)?;
@@ -39,7 +39,7 @@ pub(super) fn differing_global(cluster: &ClusterSnapshot) -> Option<Finding> {
     ))
 }
 
-/// Likewise for the keys that are assigned to sites.
+/// Warns if the nodes with a Redis port do not all assign the same key prefixes to the same sites.
 pub(super) fn differing_assignments(cluster: &ClusterSnapshot) -> Option<Finding> {
     let ports = cluster.flagged(|it| it.redis_port.is_some());
     let settings = differences(ports, |it| &it.redis_assignments)?;
@@ -50,7 +50,8 @@ pub(super) fn differing_assignments(cluster: &ClusterSnapshot) -> Option<Finding
     ))
 }
 
-/// Likewise for the role `queue`, which a release before 0.7.0 lacks.
+/// Warns if the nodes with a Redis port do not all give the role `queue` to the same databases.
+/// Releases before 0.7.0 lack that role.
 pub(super) fn differing_queues(cluster: &ClusterSnapshot) -> Option<Finding> {
     let ports = cluster.flagged(|it| it.redis_port.is_some());
     let settings = differences(ports, |it| &it.redis_queues)?;
@@ -61,13 +62,14 @@ pub(super) fn differing_queues(cluster: &ClusterSnapshot) -> Option<Finding> {
     ))
 }
 
-/// True if no node belongs to `site`. A silent node may belong to any site.
+/// True if it is certain that no node belongs to `site`. Returns false if any node has not
+/// reported, because that node may belong to the site.
 pub(super) fn is_unknown_site(cluster: &ClusterSnapshot, site: &str) -> bool {
     let mut nodes = cluster.replicas.iter().map(|it| &it.gauges);
     nodes.all(|it| !it.is_empty() && it.redis_site.as_deref() != Some(site))
 }
 
-/// Warns of keys that are assigned to a site without a node.
+/// Warns if key prefixes are assigned to a site to which no node belongs.
 pub(super) fn unknown_sites(cluster: &ClusterSnapshot) -> Option<Finding> {
     let nodes = || cluster.replicas.iter().map(|it| &it.gauges);
     let assignments = nodes().flat_map(|it| &it.redis_assignments);

@@ -1,6 +1,6 @@
-//! Reports the commands that Redis ports have refused, because many libraries hide such errors.
-//! Also warns of commands that succeed but work otherwise than with one Redis, and before a port
-//! refuses clients or subscriptions.
+//! Reports the commands that Redis ports have refused, because many client libraries hide such
+//! errors. Also warns of commands that succeed but behave differently than on a single Redis, and
+//! of ports that are close to their limits on clients or subscriptions.
 
 use std::collections::BTreeSet;
 
@@ -32,7 +32,8 @@ pub(super) fn refused_commands(cluster: &ClusterSnapshot) -> Option<Finding> {
     })
 }
 
-/// Reports the latest key from which each command has taken the writes of another site.
+/// Warns if RENAME or LTRIM has, in the last hour, moved or removed data that another site wrote,
+/// which can lose or duplicate data. Each warning names the most recent key.
 pub(super) fn hazards(cluster: &ClusterSnapshot) -> Vec<Finding> {
     let since_s = (cluster.now_ms / 1_000).saturating_sub(REPORTED_FOR_S);
     let all = || (cluster.replicas.iter()).flat_map(|it| &it.gauges.redis_hazards);
@@ -75,7 +76,8 @@ pub(super) fn keyspace_subscriptions(cluster: &ClusterSnapshot) -> Option<Findin
     })
 }
 
-/// Warns of the ports that have used four fifths of a limit.
+/// Warns of the Redis ports that have reached 80% of their limit on connections or on subscription
+/// memory.
 pub(super) fn near_limits(cluster: &ClusterSnapshot) -> Vec<Finding> {
     let is_near = |(used, limit): &(u64, u64)| *used >= limit - limit / 5;
     let mut findings = Vec::new();

@@ -43,7 +43,7 @@ impl NodeReport {
 /// The reason why a command's credentials fail at a member.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct CredentialFailure {
-    /// The cause and the remedy.
+    /// A message that gives the cause of the failure and its remedy.
     pub(crate) text: String,
     /// True if the member's certificate is trusted, but does not list the member's address.
     pub(crate) is_wrong_name: bool,
@@ -75,7 +75,8 @@ impl ClusterStatus {
         self.this_node.socket_address
     }
 
-    /// True if both use the same shard map. The first map, of epoch 1, changes its ID once.
+    /// True if both nodes use the same shard map. The initial map (epoch 1) changes its ID once, so
+    /// two initial maps also count as the same if they have the same owners.
     pub(crate) fn has_same_map(&self, other: &Self) -> bool {
         let is_first = |it: &Self| it.map.starts_with("1.");
         self.map == other.map
@@ -88,7 +89,8 @@ impl ClusterStatus {
             .filter_map(|it| Some((it.address, it.shard_id.as_ref()?)))
     }
 
-    /// Returns the silent members that the node's copy or pending map waits for.
+    /// Returns the unreachable members that the node waits for, to finish copying its slots or to
+    /// activate a pending shard map.
     pub(crate) fn awaited(&self) -> impl Iterator<Item = Address> {
         self.members
             .iter()
@@ -115,10 +117,12 @@ pub(crate) struct MemberStatus {
     pub(crate) shard_id: Option<String>,
     /// True once the member has copied all keys that the newest shard map assigns to it.
     pub(crate) ready: bool,
-    /// True if the member was forgotten automatically and has not returned.
+    /// True if the cluster has automatically stopped waiting for the member, and the member has not
+    /// returned.
     #[serde(default)]
     pub(crate) away: bool,
-    /// True if the member is silent, and the responding node's copy or pending map waits for it.
+    /// True if the member is unreachable, and the responding node waits for it to finish copying
+    /// slots or to activate a pending shard map.
     #[serde(default)]
     pub(crate) awaited: bool,
     /// The zone that the member last reported.
@@ -146,11 +150,12 @@ pub(crate) enum Readiness {
 pub(crate) struct CopyProgress {
     /// The number of members that are up.
     pub(super) nodes: usize,
-    /// Those of them that are still copying their new keys.
+    /// The members that are up and still copying their new keys.
     pub(super) copying: Vec<Address>,
-    /// The silent members without which the copies cannot finish.
+    /// The unreachable members without which the copying cannot finish.
     pub(super) awaited: BTreeSet<Address>,
-    /// False if the copies belong to the active shard map, or the node's release does not tell.
+    /// True if the copying is for a shard map that is not active yet. False if it is for the active
+    /// map, or if the node's release does not report this.
     pub(super) is_pending: bool,
 }
 

@@ -8,7 +8,7 @@ use prometheus::proto::{MetricFamily, MetricType};
 
 use crate::core::collect::CollectTree;
 
-/// The series of each metric, by its name.
+/// A node's metric values: maps each metric's name to its series, one for each set of labels.
 #[derive(Debug, Default)]
 pub(super) struct Samples<'a>(BTreeMap<&'a str, Vec<Series<'a>>>);
 
@@ -36,7 +36,7 @@ impl<'a> Samples<'a> {
         samples
     }
 
-    /// Skips the lines that are no samples.
+    /// Parses the Prometheus text format. Skips comments and other lines that are not samples.
     pub(super) fn of_text(text: &'a str) -> Self {
         let mut samples = Self::default();
         for (name, labels, value) in text.lines().filter_map(parse_line) {
@@ -79,7 +79,7 @@ impl<'a> Samples<'a> {
         values
     }
 
-    /// Returns the series by the value of their `label`.
+    /// Returns the series of the metric `name`, keyed by the value of their `label`.
     pub(super) fn by_label<T: FromStr + Ord>(
         &self,
         name: &str,
@@ -101,7 +101,8 @@ impl Series<'_> {
         self.value
     }
 
-    /// Returns the value if it is an integer that fits. No cast would check either.
+    /// Returns the value if it is a whole number that fits in `T`. The conversion goes through a
+    /// string, because a cast would silently truncate or saturate.
     pub(super) fn integer<T: FromStr>(&self) -> Option<T> {
         self.value.to_string().parse().ok()
     }

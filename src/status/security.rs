@@ -1,7 +1,7 @@
 //! Examines the encryption of the links and the credentials of the replicas.
 //!
 //! A condition is a problem if it already makes a replica refuse clients, or would keep it from
-//! starting again. A cluster without any security is well.
+//! starting again. A cluster without any security counts as healthy.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -69,8 +69,8 @@ fn pair(one: Address, other: Address) -> (Address, Address) {
     (one.min(other), one.max(other))
 }
 
-/// Returns the replicas that are up and at which the command's credentials fail. At the address of
-/// a member that is down, the denial may come from any other server.
+/// Returns the replicas that are up and reject the command's credentials. Members that are down are
+/// skipped, because an unrelated server may have answered at their address.
 fn denials(cluster: &ClusterSnapshot) -> impl Iterator<Item = (Address, &CredentialFailure)> {
     let replicas = cluster.replicas.iter();
     let up = replicas.filter(|replica| replica.state != ReplicaState::Down);
@@ -95,8 +95,8 @@ fn denying_replicas(cluster: &ClusterSnapshot) -> Vec<Finding> {
     findings.collect()
 }
 
-/// Reports the replicas whose certificates do not list their addresses. Clients may reach them by
-/// other names, so this is no problem of the cluster.
+/// Warns of the replicas whose certificates do not list their addresses. This does not make the
+/// cluster unhealthy, because clients may reach those replicas by other names.
 fn unlisted_addresses(cluster: &ClusterSnapshot) -> Option<Finding> {
     let unlisted = denials(cluster).filter(|(_, denial)| denial.is_wrong_name);
     let names = names(unlisted.map(|(address, _)| address))?;

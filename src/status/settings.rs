@@ -12,9 +12,11 @@ use crate::prose::{format_bytes, short_list};
 /// A setting that all nodes should have if one has it.
 struct SharedSetting {
     name: &'static str,
-    /// Returns `None` if that is unknown, or does not matter at this node.
+    /// Tells whether a node has the setting. Returns `None` if that is unknown, or if the setting
+    /// does not apply to the node.
     is_set: fn(&Gauges) -> Option<bool>,
-    /// Completes "until then,".
+    /// The consequence at a node that lacks the setting. The warning prints it after the words
+    /// "until then,".
     risk: &'static str,
 }
 
@@ -51,7 +53,8 @@ pub(super) fn warnings(cluster: &ClusterSnapshot) -> Vec<Finding> {
     warnings
 }
 
-/// Returns one finding for each text, because the nodes often share a file.
+/// Reports the nodes' own warnings about their settings. Identical warnings are merged into one
+/// finding, because the nodes often share a configuration file.
 fn reported_mistakes(cluster: &ClusterSnapshot) -> Vec<Finding> {
     let mut mistakes: BTreeMap<&str, Vec<Address>> = BTreeMap::new();
     for replica in &cluster.replicas {
@@ -130,7 +133,8 @@ fn describe<V: Display>(values: &BTreeMap<V, Vec<Address>>) -> String {
     parts.collect::<Vec<_>>().join("; ")
 }
 
-/// Zones of several regions may share a name such as `a`, so only a zone with a site's name counts.
+/// Warns if the nodes of one zone belong to different Redis sites. Only a zone that has the name of
+/// one of those sites counts, because zones in different regions may share a name such as `a`.
 fn differing_sites(cluster: &ClusterSnapshot) -> Option<Finding> {
     let zones = values_by_group(
         cluster,
@@ -150,7 +154,8 @@ fn differing_sites(cluster: &ClusterSnapshot) -> Option<Finding> {
     ))
 }
 
-/// Nodes that share a machine need different ports.
+/// Warns if the nodes of one site use different Redis ports. Skips a site in which nodes share a
+/// machine, because those nodes need different ports.
 fn differing_redis_ports(cluster: &ClusterSnapshot) -> Option<Finding> {
     let sites = values_by_group(cluster, |it| it.redis_site.as_deref(), |it| it.redis_port);
     let has_own_hosts = |ports: &BTreeMap<u64, Vec<Address>>| {
@@ -168,7 +173,8 @@ fn differing_redis_ports(cluster: &ClusterSnapshot) -> Option<Finding> {
     ))
 }
 
-/// An eviction removes a key at all of its owners.
+/// Warns if one node with evictable keys has less than half the store limit of another. The small
+/// store then limits the cache of the others, because an eviction removes the key at all owners.
 fn small_cache(cluster: &ClusterSnapshot) -> Option<Finding> {
     let limits = || {
         let caches = cluster.flagged(|it| !it.evictable_prefixes.is_empty());

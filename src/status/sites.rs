@@ -1,8 +1,9 @@
-//! The homes of the Redis port, as the nodes report them.
+//! Checks the Redis homes that the nodes report. A home is the one node that runs the Redis
+//! commands of a site (region), or those on the global keys.
 //!
-//! Each node chooses its homes itself, so the nodes of a site can disagree. That is a warning and
-//! no problem, because commands are still served and the data still converges. A node that sends
-//! no report appears in no site.
+//! Each node chooses its homes itself, so the nodes of a site can disagree. A disagreement is only
+//! a warning, because commands are still served and the data still converges. A node that sends no
+//! report appears in no site.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -16,11 +17,12 @@ use super::snapshot::{ClusterSnapshot, ReplicaSnapshot, shards};
 use crate::core::id::Address;
 use crate::prose::{pluralize, short_list};
 
-/// Nodes are distant from this round trip on, which is twice the noise that routing allows for on
-/// a loaded local network.
+/// Two nodes count as distant if their round trip is at least this long. The value is twice the
+/// jitter that request routing tolerates on a loaded local network.
 const DISTANT_ROUND_TRIP: Duration = Duration::from_millis(20);
 
-/// Returns the group of each site, and last that of the global keys, if a node has any.
+/// Groups the nodes that should share a Redis home: one group for each site, and a last group for
+/// the global keys if any node has some.
 pub(crate) fn groups(cluster: &ClusterSnapshot) -> BTreeMap<HomeScope<'_>, HomeGroup> {
     groups_of(cluster.replicas.iter().map(|it| (it.address, &it.gauges)))
 }
@@ -58,7 +60,8 @@ fn several_homes(scope: HomeScope<'_>, group: &HomeGroup) -> Finding {
     )
 }
 
-/// Reports the shards without an owner in a site. An owner that sends no report may belong to it.
+/// Reports the shards that have no owner in `site`. Skips a shard if one of its owners has not
+/// reported, because that owner may belong to the site.
 fn lacked_shards(cluster: &ClusterSnapshot, site: &str, nodes: &[Address]) -> Option<Finding> {
     let is_outside = |it: &&ReplicaSnapshot| !it.gauges.is_empty() && !nodes.contains(&it.address);
     let lacked =
@@ -109,7 +112,7 @@ fn lost_queues(cluster: &ClusterSnapshot, site: &str, nodes: &[Address]) -> Vec<
     states.into_iter().map(finding).collect()
 }
 
-/// Reports two running nodes of a site that have no link.
+/// Reports two nodes of a site that reach each other only through a third node.
 fn broken_link(cluster: &ClusterSnapshot, site: &str, nodes: &[Address]) -> Option<Finding> {
     let mut replicas = cluster
         .replicas
@@ -130,7 +133,8 @@ fn broken_link(cluster: &ClusterSnapshot, site: &str, nodes: &[Address]) -> Opti
     ))
 }
 
-/// Reports the two nodes of a site that are furthest apart, if they are distant.
+/// Reports the two nodes of a site with the longest round trip between them, if it is at least
+/// [`DISTANT_ROUND_TRIP`].
 fn distant_nodes(cluster: &ClusterSnapshot, site: &str, nodes: &[Address]) -> Option<Finding> {
     let pairs = nodes.iter().flat_map(|&one| {
         let others = nodes.iter().filter(move |other| one < **other);

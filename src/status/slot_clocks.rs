@@ -1,8 +1,8 @@
 //! Compares the vector clocks of two nodes slot by slot.
 //!
-//! A copy or a repair raises the clock of a few slots at a time, so one merged clock would claim
-//! writes that most slots still lack. Watermarks prove nothing here: they also pass the writes of a
-//! member that was forgotten.
+//! A copy or a repair raises the clocks of a few slots at a time, so one merged clock would claim
+//! writes that most slots still lack. Watermarks cannot replace this comparison, because they also
+//! advance past missing writes of a member that the cluster has stopped waiting for.
 
 use std::collections::BTreeMap;
 
@@ -14,10 +14,11 @@ use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{WriteId, Writer};
 use crate::core::sharding::slots::SlotSet;
 
-/// The clocks of all slots that a node holds. Empty if its release does not report them.
+/// The vector clocks of all slots that a node holds. Empty if the node's release does not report
+/// them.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct SlotClocks {
-    /// The slots that the node serves. It holds the others for a reshard.
+    /// The slots that the node serves. It holds any other slots in `groups` only for a reshard.
     owned: SlotSet,
     groups: Vec<SlotGroup>,
 }
@@ -27,7 +28,8 @@ pub(crate) struct SlotClocks {
 struct SlotGroup {
     slots: SlotSet,
     recent: Clock,
-    /// Only the last entry of each member and shard range, because the stable part has no bound.
+    /// The stable part of the vector clock, reduced to the latest entry for each member and shard
+    /// range. The whole stable part is not sent, because it grows without bound.
     stable: Clock,
 }
 
@@ -37,8 +39,9 @@ impl SlotClocks {
         Self { owned, groups }
     }
 
-    /// Returns the writes that `other` has in some slot in which this node serves without them.
-    /// Each comes with the timestamp of its writer's last write that this node has there.
+    /// Returns the writes that `other` has and this node lacks, in the slots that this node serves.
+    /// Each comes with the timestamp of the last write that this node has applied from the same
+    /// writer in those slots.
     pub(super) fn missing_from(&self, other: &Self) -> Vec<(WriteId, Timestamp)> {
         let mut missing = Vec::new();
         for ours in &self.groups {
@@ -76,7 +79,8 @@ impl SlotGroup {
         }
     }
 
-    /// Returns the entry of `writer`, or else the stable entry that stands for it.
+    /// Returns the timestamp up to which the writes of `writer` are applied. If the writer has no
+    /// recent entry, uses the stable entry with the same member and shard range.
     fn applied_upto(&self, writer: Writer) -> Timestamp {
         let recent = self.recent.get(&writer);
         if recent > Timestamp::ZERO {

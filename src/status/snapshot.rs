@@ -14,12 +14,12 @@ use crate::prose::pluralize;
 /// The state of a cluster at one moment.
 #[derive(Debug)]
 pub(crate) struct ClusterSnapshot {
-    /// The node that has listed the members.
+    /// The node that was queried first, and that supplied the list of members.
     pub(crate) selected: Address,
     /// All members, sorted by address.
     pub(crate) replicas: Vec<ReplicaSnapshot>,
     pub(crate) shard_count: u32,
-    /// `None` if no reshard is in progress.
+    /// The progress of the current reshard, or `None` if no reshard is in progress.
     pub(crate) copy_progress: Option<CopyProgress>,
     /// True if other members are up, but this machine can reach only the node in `selected`.
     pub(crate) only_selected_is_reachable: bool,
@@ -35,9 +35,10 @@ pub(crate) struct ClusterSnapshot {
 pub(crate) struct ReplicaSnapshot {
     pub(crate) address: Address,
     pub(crate) state: ReplicaState,
-    /// True if the member was forgotten automatically and has not returned.
+    /// True if the cluster has automatically stopped waiting for the member, and the member has not
+    /// returned.
     pub(crate) is_away: bool,
-    /// True if nothing shows that the member's watermark advances.
+    /// True if the member's watermark is old and did not advance while the status was gathered.
     pub(crate) is_stalled: bool,
     /// The shard that the member owns, or `None` if it owns none.
     pub(crate) shard: Option<String>,
@@ -57,7 +58,7 @@ pub(crate) struct ReplicaSnapshot {
     /// True if the member serves clients but sent no readable digest. `lag` and `diverges_from` are
     /// then unknown.
     pub(crate) lacks_digest: bool,
-    /// `None` if the member sent none.
+    /// The member's summary of its writes and values, or `None` if it sent none.
     pub(crate) digest: Option<Digest>,
     /// The reason why a command's credentials fail at the member's address.
     pub(crate) denial: Option<CredentialFailure>,
@@ -70,8 +71,9 @@ pub(crate) enum ReplicaState {
     Up,
     /// The member responds but refuses clients, for the given reason.
     NotReady(String),
-    /// The member has sent no report. However, the node that listed the members has a healthy
-    /// link to it, or has it in its view while it denies a command.
+    /// The member has sent no report, but the node that listed the members considers it up. In
+    /// addition, either that node has a healthy link to the member, or the member has responded by
+    /// rejecting the command's credentials.
     UpButUnreachable,
     /// The member does not respond. The node that listed the members still has it in its view, but
     /// has no healthy link to it.
@@ -96,7 +98,8 @@ impl ReplicaSnapshot {
         self.gauges.is_disk_hung
     }
 
-    /// True if the member is down, or is away and has not reported its disk as the cause.
+    /// True if the member is down. A member that is away (the cluster has stopped waiting for it)
+    /// also counts as down, unless it has reported a hung disk.
     pub(crate) fn is_down(&self) -> bool {
         self.state == ReplicaState::Down || (self.is_away && !self.is_disk_hung())
     }
@@ -118,7 +121,7 @@ impl ClusterSnapshot {
         self.replicas.iter().filter(move |it| flag(&it.gauges))
     }
 
-    /// Returns the description of a cluster that is well.
+    /// Returns the summary line for a healthy cluster, such as "3 of 3 replicas are up and agree".
     pub(crate) fn summary(&self) -> String {
         let all = self.replicas.len();
         let state = if all == 1 {
@@ -168,8 +171,8 @@ impl ClusterSnapshot {
     }
 }
 
-/// Returns the selected node's members, and those that are away for another node. A node before
-/// version 0.2 does not list the latter.
+/// Returns the members that the selected node lists. A node before version 0.2 omits the members
+/// that are away (forgotten automatically), so these are then added from the other nodes' reports.
 fn listed_members(responses: &ClusterResponses) -> BTreeMap<Address, &MemberStatus> {
     let selected = responses.report(responses.status.own_address());
     let lists_away = selected.is_some_and(|it| it.gauges.slots.is_some());
@@ -180,8 +183,8 @@ fn listed_members(responses: &ClusterResponses) -> BTreeMap<Address, &MemberStat
         .collect_map()
 }
 
-/// Returns the progress as the selected node sees it, with the members that the nodes in its view
-/// wait for.
+/// Returns the progress of a reshard as the selected node sees it, or `None` if there is no
+/// reshard. The result includes the unreachable members that any live node is waiting for.
 fn copy_progress(responses: &ClusterResponses) -> Option<CopyProgress> {
     let mut progress = CopyProgress::of(&responses.status);
     let up = responses.status.members.iter().filter(|it| it.up);

@@ -2,7 +2,7 @@
 
 use std::io::{self, BufRead, Write};
 
-/// The reason for refusing such a command in a script.
+/// The error message of a command that needs confirmation, if standard input is not a terminal.
 pub(crate) const NO_TERMINAL: &str =
     "cannot ask for confirmation without a terminal; pass --yes to proceed";
 

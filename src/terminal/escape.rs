@@ -27,12 +27,13 @@ fn escape_except(text: &str, kept: &[char]) -> String {
     escaped
 }
 
-/// Returns text for people to read, on one line.
+/// Escapes all unsafe characters in `text`, including line breaks and tabs, so that it prints as
+/// one line.
 pub(crate) fn line(text: &str) -> String {
     escape_except(text, &[])
 }
 
-/// Returns text for people to read, with its line breaks and tabs.
+/// Escapes the unsafe characters in `text`, but keeps its line breaks and tabs.
 pub(crate) fn lines(text: &str) -> String {
     escape_except(&text.replace("\r\n", "\n"), &['\n', '\t'])
 }

@@ -10,7 +10,8 @@ use super::eprint_line;
 /// The time between two updates of the count on a terminal.
 const UPDATE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A log gets a line after this time or this many further keys. A small job therefore logs none.
+/// If standard error is not a terminal, progress is printed after this time or after `LOG_KEYS`
+/// more keys. A small job therefore prints no progress.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 const LOG_KEYS: u64 = 100_000;
 
@@ -18,7 +19,7 @@ const LOG_KEYS: u64 = 100_000;
 #[derive(Debug)]
 pub(crate) struct KeyCounter {
     is_terminal: bool,
-    /// The count that was last shown, and when. Before the first, zero and the start.
+    /// The count that was last shown, and when. Initially zero and the start time.
     shown: (u64, Instant),
 }
 

@@ -8,7 +8,8 @@ use super::progress::KeyCounter;
 
 const INTERVAL: Duration = Duration::from_secs(5);
 
-/// Holds the time of the last line, or of the start. A short stage prints nothing.
+/// Limits progress lines to one in each interval, so that a short stage of work prints none. Holds
+/// the time of the last line, or of the start.
 pub(crate) struct Ticker(Instant);
 
 impl Ticker {
@@ -16,7 +17,8 @@ impl Ticker {
         Self(Instant::now())
     }
 
-    /// Prints `line` to standard error if one is due.
+    /// Prints `line` to standard error, if a full interval has passed since the last line or the
+    /// start.
     pub(crate) fn tick(&mut self, line: impl FnOnce() -> String) {
         if self.0.elapsed() >= INTERVAL {
             self.0 = Instant::now();

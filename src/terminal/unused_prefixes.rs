@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::progress::KeyCounter;
 
-/// The prefixes that no key has had so far.
+/// The user's prefixes that have not matched any key so far.
 #[derive(Debug)]
 pub(crate) struct UnusedPrefixes(BTreeSet<String>);
 
@@ -21,7 +21,7 @@ impl UnusedPrefixes {
         self.0.contains(prefix)
     }
 
-    /// Prints a line for each prefix on standard error.
+    /// Prints a warning on standard error for each prefix that has matched no key.
     pub(crate) fn warn(&self) {
         for prefix in &self.0 {
             KeyCounter::overwrite(&format!(

@@ -1,18 +1,19 @@
-//! The bounds on the value of one counter.
+//! Checks that the values read from one counter lie within the bounds that its increments allow.
 
 use std::collections::BTreeMap;
 
 use super::{Attempts, Fate, Finding, MergeKind, MergedValue, Past};
 
-/// The increments of one counter. All that have the same ID count as one.
+/// The checker's record of the increments of one counter. Increments with the same ID count as one.
 #[derive(Debug, Default)]
 pub(super) struct Counter {
-    /// The counter's position in a [`Past`].
+    /// The counter's index in a [`Past`], the record of what one session has seen.
     slot: usize,
     acknowledged: u64,
-    /// The increments that were sent and not refused.
+    /// The number of increments that were sent and not refused, and so may have taken effect.
     possible: u64,
-    /// The greatest value that any response has shown, apart from impossible ones.
+    /// The greatest value that any response has shown, ignoring values that the increments cannot
+    /// explain.
     highest_read: u64,
     ids: BTreeMap<String, Attempts>,
 }
@@ -31,7 +32,8 @@ impl Counter {
             Some(id) => self.ids.entry(id.to_owned()).or_default(),
             None => &mut unnamed,
         };
-        // A repeated increment may be part of a value that the session has already read.
+        // Only the first attempt with an ID raises the session's lower bound. A retry may already
+        // be counted in a value that the session has read.
         if !attempts.is_possible() {
             self.possible += 1;
             *past.count(self.slot) += 1;

@@ -35,7 +35,7 @@ pub enum MergeAction {
         /// Increments with the same ID count once.
         id: Option<String>,
     },
-    /// Adds a member that no other request adds.
+    /// Adds a member to a set. No other request may add the same member.
     Add(String),
     /// Removes a member that the session has added or read.
     Remove(String),
@@ -78,16 +78,17 @@ pub enum MergeOutcome {
     Unknown,
 }
 
-/// A request that has been announced and has no outcome yet.
+/// A request that was passed to [`MergeChecker::start`] and has no outcome yet.
 #[derive(Debug)]
 pub struct Started {
     key: String,
     action: MergeAction,
-    /// The least that the request's session knows if the request is served.
+    /// The writes that the request's session will at least have seen if the request is served.
     past: Past,
 }
 
-/// A violation that a counter or a set has found: its kind, and the end of its explanation.
+/// A violation found in a counter or a set: its kind, and the text that follows the key and the
+/// replica in its explanation.
 type Finding = (MergeKind, String);
 
 /// Checks the operations on some counters and sets.
@@ -110,7 +111,8 @@ impl MergeChecker {
         }
     }
 
-    /// Announces a request before it is sent. `past` belongs to the metadata that it carries.
+    /// Records a request before it is sent. `past` holds the writes that its session has seen, as
+    /// represented by the causal metadata that the request carries.
     pub fn start(&mut self, key: &str, action: MergeAction, mut past: Past) -> Started {
         match (&action, self.counters.get_mut(key), self.sets.get_mut(key)) {
             (MergeAction::Increment { id }, Some(counter), _) => {
@@ -124,8 +126,8 @@ impl MergeChecker {
         Started { key, action, past }
     }
 
-    /// Checks the response of `replica`. If the request was served, returns the past that belongs
-    /// to the response's metadata.
+    /// Checks the response of `replica`. If the request was served, returns the writes that the
+    /// session has seen with this response.
     pub fn finish(
         &mut self,
         started: Started,
@@ -208,10 +210,10 @@ enum Fate {
     Refused,
 }
 
-/// The requests that make one change, such as the increments with one ID.
+/// Tracks all attempts at one logical write, such as the retries of an increment with one ID.
 #[derive(Debug, Clone, Copy, Default)]
 struct Attempts {
-    /// The requests that were sent and not refused.
+    /// The number of attempts that were sent and not refused.
     unrefused: u64,
     /// True once a response has shown that the change took effect.
     is_certain: bool,

@@ -5,13 +5,13 @@ use fixedbitset::FixedBitSet;
 /// The writes that every later read of a session must reflect. The default is a new session.
 #[derive(Debug, Clone, Default)]
 pub struct Past {
-    /// The least value of each counter, by its slot.
+    /// The lowest value that the session may read from each counter, by the counter's index.
     counts: Vec<u64>,
-    /// The changes of each set, by its slot.
+    /// The additions and removals that the session has seen in each set, by the set's index.
     sets: Vec<SetPast>,
 }
 
-/// The members of one set, by their numbers, whose changes a session has seen.
+/// The additions and removals that a session has seen in one set. Each bit stands for one member.
 #[derive(Debug, Clone, Default)]
 pub(super) struct SetPast {
     pub(super) added: FixedBitSet,
@@ -19,7 +19,8 @@ pub(super) struct SetPast {
 }
 
 impl Past {
-    /// Adds all that another session has seen, as a request does that carries the metadata of both.
+    /// Adds everything that another session has seen. This models a request that carries the
+    /// metadata of both sessions.
     pub fn join(&mut self, other: &Self) {
         for (slot, &count) in other.counts.iter().enumerate() {
             let own = self.count(slot);

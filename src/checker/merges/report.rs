@@ -29,7 +29,7 @@ pub enum MergeKind {
 }
 
 impl MergeKind {
-    /// True if the destruction of a write's only copy can cause such a violation.
+    /// True if this kind of violation can result from losing the only copy of a write.
     pub fn is_loss(self) -> bool {
         matches!(
             self,

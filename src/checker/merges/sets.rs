@@ -1,4 +1,4 @@
-//! The members that one set must and must not have.
+//! Checks that each read of one set has the members that it must have, and no impossible ones.
 
 use std::collections::BTreeMap;
 
@@ -11,14 +11,15 @@ struct Member {
     name: String,
     addition: Attempts,
     removal: Attempts,
-    /// The past of the addition, which every session that reads the member inherits.
+    /// The writes that the adding session had seen. Every session that reads this member must see
+    /// them too.
     causes: Past,
 }
 
 /// The additions and removals of one set. Members are numbered in the order of their additions.
 #[derive(Debug, Default)]
 pub(super) struct Set {
-    /// The set's position in a [`Past`].
+    /// The set's index in a [`Past`], the record of what one session has seen.
     slot: usize,
     members: Vec<Member>,
     numbers: BTreeMap<String, usize>,
@@ -121,7 +122,8 @@ impl Set {
         self.members.iter().enumerate().filter_map(check).collect()
     }
 
-    /// Returns the numbers of the members in `value`, if the additions so far can explain it.
+    /// Returns the indexes of the members in `value`. Fails if `value` is not a sorted set, or has
+    /// a member that no request can have added.
     fn possible_members(&self, value: &MergedValue) -> Result<FixedBitSet, Finding> {
         let names: &[String] = match value {
             MergedValue::Absent => &[],

@@ -105,7 +105,8 @@ Exit codes: 0 measured, even if some requests were refused or failed; 1 the run 
 no request succeeded, or the clean-up failed; 2 bad arguments.";
 
 impl BenchArgs {
-    /// Combines the flags with the variables. An error is a usage error.
+    /// Builds the benchmark's settings and credentials from the flags and the environment
+    /// variables. The caller reports an error as a usage error.
     pub(super) fn resolve(&self, variables: &Variables) -> Result<(Settings, Credentials), String> {
         self.check_combination()?;
         let candidates = self.node.candidates(variables)?;
@@ -130,7 +131,8 @@ impl BenchArgs {
             fills: !self.no_fill,
             cleans_up: !self.keep,
         };
-        // A profile may set the token for all commands, and other servers have no use for it.
+        // Send no token to Webdis or etcd, which have no use for it. The token may be set only
+        // because a shell profile exports it for all commands.
         let credentials = match self.api {
             Api::Causet => candidates.credentials,
             Api::Webdis | Api::Etcd => candidates.credentials.without_token(),

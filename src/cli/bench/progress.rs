@@ -10,7 +10,8 @@ use crate::tools::bench::{Phase, Settings};
 
 const UPDATE_INTERVAL: Duration = Duration::from_millis(250);
 
-/// A log gets a line when the phase has changed, and after this time.
+/// The time between progress lines if standard error is not a terminal. A change of phase also
+/// prints a line.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// One line that is rewritten on a terminal, and erased when this value is dropped.

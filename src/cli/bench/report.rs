@@ -10,7 +10,7 @@ use crate::terminal::escape;
 use crate::tools::admin::Endpoint;
 use crate::tools::bench::{Distribution, Latencies, Settings, Statistics, WriteKind};
 
-/// The name in JSON and the share of each quantile.
+/// The latency quantiles to report, each as its JSON field name and its fraction of the requests.
 const QUANTILES: [(&str, f64); 5] = [
     ("p50", 0.5),
     ("p90", 0.9),
@@ -165,7 +165,7 @@ fn table(statistics: &Statistics) -> Table {
     table
 }
 
-/// Returns the facts that qualify the figures.
+/// Returns notes on failed, unsent and 404 requests, which help to interpret the reported figures.
 fn notes(statistics: &Statistics) -> Vec<String> {
     let failures = statistics.failures.iter();
     let mut notes: Vec<_> = failures

@@ -25,8 +25,8 @@ const READ_TIMEOUT: Duration = Duration::from_secs(1);
 pub(super) struct LogMerger {
     sink: LogSink,
     format: LogFormat,
-    /// Each task that reads a log holds a clone of the sender, so the channel closes when all have
-    /// ended.
+    /// A channel that detects the end of all logs. Each task that reads a log holds a clone of the
+    /// sender, so the channel closes when all these tasks have ended.
     readers: (mpsc::Sender<()>, mpsc::Receiver<()>),
 }
 
@@ -79,12 +79,14 @@ async fn next_line(stderr: &mut BufReader<ChildStderr>) -> Option<String> {
         .then(|| String::from_utf8_lossy(&line).trim_end().to_owned())
 }
 
-/// Adds the replica's address to `line`: as a prefix of text, or as the member `node` of JSON.
+/// Adds the replica's address to `line`: as a prefix of a text line, or as the field `node` of a
+/// JSON line.
 fn mark(line: &str, address: Address, format: LogFormat) -> String {
     if format == LogFormat::Text {
         return format!("{address} | {line}\n");
     }
-    // A part of a split line, or a message of the runtime, becomes the message of a new object.
+    // A line that is not a JSON object is wrapped in a new one. Examples are a piece of a line that
+    // was split for its length, and a message from the Rust runtime.
     let object = match serde_json::from_str::<serde_json::Map<_, _>>(line) {
         Ok(members) if !members.is_empty() => format!("{}\n", line.trim_start()),
         _ => process_line(format, Level::Warn, &line),

@@ -153,7 +153,8 @@ impl ClusterArgs {
         (1..=NODES_MAX).rfind(|number| parent.join(format!("{DIRECTORY_PREFIX}{number}")).exists())
     }
 
-    /// Returns the names of the sites, once the variables have been applied.
+    /// Parses the site names of `--redis-site`. The environment variables must already be merged
+    /// into these arguments.
     fn sites(&self) -> Result<Vec<Zone>, SettingsError> {
         self.redis_site.first().map_or(Ok(Vec::new()), sites::parse)
     }
@@ -212,13 +213,13 @@ pub(super) struct ClusterPlan {
     pub(super) addresses: Vec<Address>,
     /// The parent of the replicas' data directories, or `None` to keep all data in memory.
     pub(super) data_dir: Option<PathBuf>,
-    /// The keys that the replicas may delete for room.
+    /// The prefixes of the keys that the replicas may evict when their stores are full.
     pub(super) evictable: KeyPrefixes,
     /// The Redis port of each replica; empty if they have none.
     pub(super) redis_ports: Vec<u16>,
-    /// The same for their sentinels' ports.
+    /// The Redis Sentinel port of each replica; empty if they have none.
     pub(super) sentinel_ports: Vec<u16>,
-    /// The site of each replica; empty if they have none.
+    /// The Redis site (region name) of each replica; empty without `--redis-site`.
     pub(super) redis_sites: Vec<Zone>,
     /// The replicas' `redis-global` setting.
     pub(super) redis_global: KeyPrefixes,
@@ -228,7 +229,7 @@ pub(super) struct ClusterPlan {
     pub(super) redis_local: KeyPrefixes,
     /// The replicas' `redis-sessions` setting.
     pub(super) redis_sessions: KeyPrefixes,
-    /// The further flags of all replicas.
+    /// Other flags that the user gave, which are passed unchanged to every replica.
     pub(super) passed: Vec<RawSetting>,
     /// The replicas' log filter, or `None` for the default.
     pub(super) log: Option<String>,
@@ -275,7 +276,8 @@ fn check_data_dir(raw: &RawSetting) -> Result<(), SettingsError> {
     })
 }
 
-/// Returns one port from `first` on for each of the `http` ports.
+/// Returns consecutive ports starting at `first`, one for each replica. Fails if they overlap the
+/// replicas' `http` ports or exceed 65535.
 fn redis_ports(raw: &RawSetting, first: u16, http: &Range<u16>) -> Result<Vec<u16>, SettingsError> {
     let ports: Vec<u16> = (first..=u16::MAX).take(http.len()).collect();
     if ports.len() < http.len() || ports.iter().any(|port| http.contains(port)) {

@@ -121,7 +121,8 @@ fn command(plan: &ClusterPlan, address: Address) -> std::io::Result<Command> {
         .stderr(Stdio::piped())
         .process_group(0)
         .kill_on_drop(true);
-    // A file describes other nodes, and a client's token would cause a warning.
+    // The replica must not inherit these variables. A configuration file or a credentials directory
+    // describes other nodes, and a client's token would cause a warning.
     for variable in [CONFIG_VARIABLE, "CAUSET_CREDENTIALS"]
         .iter()
         .chain(&CLIENT_VARIABLES)
@@ -151,7 +152,7 @@ fn command(plan: &ClusterPlan, address: Address) -> std::io::Result<Command> {
             None => command.env_remove(variable),
         };
     }
-    // A blank flag must override the variable too.
+    // Remove the inherited variables, so that a flag with a blank value overrides them too.
     command.env_remove("CAUSET_REDIS_SITE");
     command.env_remove("CAUSET_REDIS_GLOBAL");
     command.env_remove("CAUSET_REDIS_HOME");

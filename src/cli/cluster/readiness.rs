@@ -6,11 +6,12 @@ use crate::core::id::Address;
 use crate::status::report::{ClusterStatus, Readiness};
 use crate::tools::admin::{AdminClient, AdminError, Endpoint};
 
-/// A client for some replicas. Its requests have no time limit.
+/// An HTTP client that checks the readiness and the views of a fixed list of replicas. Its requests
+/// have no time limit.
 pub(super) struct Prober {
     client: AdminClient,
     addresses: Vec<Address>,
-    /// One entry for each of `addresses`.
+    /// The endpoint (address and HTTP scheme) of each replica, in the order of `addresses`.
     endpoints: Vec<Endpoint>,
 }
 

@@ -41,8 +41,9 @@ pub(super) enum CredentialsError {
     Files(#[from] DirectoryError),
 }
 
-/// Returns a variable that would make the replicas demand TLS or a token. This command would then
-/// lack the authority or the token with which to reach them. A cluster secret does no such harm.
+/// Returns a set environment variable that would make the replicas demand TLS or a token, if any.
+/// `causet cluster` could not reach such replicas, because it lacks their CA certificate and token.
+/// A cluster secret is allowed, because it affects only the traffic between replicas.
 pub(super) fn client_facing_variable(variables: &Variables) -> Option<SettingSource> {
     let is_client_facing = |flag| flag != "cluster-secret-file" && names_credentials(flag);
     let found = variables.settings().find(|it| is_client_facing(it.flag));
@@ -101,7 +102,7 @@ impl Credentials {
         Ok(credentials.with_token(token, &token_file.to_string_lossy()))
     }
 
-    /// Returns each of [`SETTINGS`] with its file.
+    /// Returns each flag name in [`SETTINGS`], paired with the path to pass to a replica for it.
     pub(super) fn replica_flags(&self) -> impl Iterator<Item = (&'static str, &Path)> {
         let files = &self.files;
         let files = [&files.secret, &files.certificate, &files.key, &files.tokens];

@@ -3,10 +3,11 @@
 use crate::config::{RawSetting, SettingsError, parse_site};
 use crate::core::id::Zone;
 
-/// Without `--nodes`, each of several sites gets this many replicas, so that it can lose one.
+/// The default number of replicas in each site, if there are several sites and no `--nodes`. With
+/// two, a site survives the loss of one replica.
 pub(super) const NODES_PER_SITE: u64 = 2;
 
-/// Parses comma-separated names. A blank value has none.
+/// Parses comma-separated site names. A blank value gives an empty list.
 pub(super) fn parse(raw: &RawSetting) -> Result<Vec<Zone>, SettingsError> {
     let mut sites = Vec::new();
     for part in raw.text.split(',') {
@@ -21,10 +22,10 @@ pub(super) fn parse(raw: &RawSetting) -> Result<Vec<Zone>, SettingsError> {
     Ok(sites)
 }
 
-/// Returns the site of each of `nodes` replicas, or nothing without sites.
+/// Returns the site of each of `nodes` replicas, or an empty list if there are no sites.
 ///
-/// A site has consecutive replicas. The first shard map alternates between the replicas, so it
-/// then gives each site every shard that the site is large enough for.
+/// Each site gets consecutive replicas. The initial shard map assigns replicas to shards
+/// round-robin, so each site then holds as many different shards as its size allows.
 pub(super) fn assign(sites: &[Zone], nodes: usize) -> Vec<Zone> {
     (0..nodes)
         .filter_map(|index| sites.get(index * sites.len() / nodes).cloned())

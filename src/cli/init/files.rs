@@ -3,7 +3,8 @@
 use super::plan::{BALANCER_PORT, CACHE_DATABASE, CREDENTIALS_DIRECTORY, Deployment};
 use crate::core::id::{Address, Zone};
 
-/// Returns `causet.toml`. The names in it need no escapes.
+/// Returns the text of `causet.toml`. The cluster, region and host names contain no characters that
+/// need escaping in TOML.
 pub(super) fn config(deployment: &Deployment) -> String {
     let Deployment {
         cluster_name,
@@ -42,7 +43,8 @@ redis-global = "redis/0/global:"
     )
 }
 
-/// In TOML, a dot outside quotes would begin a table.
+/// Returns the region's name as a TOML key. A name with a dot is quoted, because TOML would read it
+/// as a nested key.
 fn key(region: &Zone) -> String {
     let name = region.to_string();
     if name.contains('.') {
@@ -52,7 +54,7 @@ fn key(region: &Zone) -> String {
     }
 }
 
-/// Returns the configuration of the load balancer before the `nodes` of one region.
+/// Returns the configuration of the load balancer in front of the `nodes` of one region.
 pub(super) fn haproxy(region: &Zone, nodes: &[Address], redis_port: u16) -> String {
     let for_each = |line: &dyn Fn(usize, String, u16) -> String| {
         let numbered = (1..).zip(nodes);

@@ -11,8 +11,8 @@ pub(super) const CONFIG_FILE: &str = "causet.toml";
 pub(super) const CREDENTIALS_DIRECTORY: &str = "credentials";
 pub(super) const APP_TOKEN_FILE: &str = "app.token";
 
-/// The balancer's port differs from Redis' own, so that it can share a machine with a node, or with
-/// the Redis that the cluster replaces.
+/// The port on which the load balancer listens. It differs from Redis' default port, so that the
+/// balancer can share a machine with a node, or with the Redis that the cluster replaces.
 pub(super) const BALANCER_PORT: u16 = 6380;
 
 pub(super) const CACHE_DATABASE: u8 = 1;
@@ -49,12 +49,13 @@ pub(super) struct Deployment {
     pub(super) regions: Regions,
     pub(super) cluster_name: String,
     pub(super) redis_port: u16,
-    /// The hosts of the certificate.
+    /// The host names and IP addresses for which the TLS certificate is valid.
     pub(super) hosts: Vec<String>,
 }
 
 impl Deployment {
-    /// An error is a usage error.
+    /// Validates the arguments of `causet init`, and returns the deployment that they describe. An
+    /// error is a usage error.
     pub(super) fn new(args: &InitArgs) -> Result<Self, String> {
         let regions = parse_regions(&args.regions).map_err(|it| format!("--region: {it}"))?;
         let mut hosts = BTreeSet::new();
@@ -81,7 +82,8 @@ impl Deployment {
         })
     }
 
-    /// Iterates over the regions, each with the database of its job queues.
+    /// Iterates over the regions, each with the number of the Redis database that holds its job
+    /// queues.
     pub(super) fn queues(&self) -> impl Iterator<Item = (&Zone, u8)> {
         let names = self.regions.iter().map(|(name, _)| name);
         names.zip(FIRST_QUEUE_DATABASE..)

@@ -72,7 +72,7 @@ struct InputWrite {
 }
 
 impl InputWrite {
-    /// True if the write changes no value.
+    /// True if the write is a touch: it changes no value, and can only set the key's expiry.
     fn is_touch(&self) -> bool {
         let has_set = self.add.is_some() || self.remove.is_some();
         let has_patch = has_set || self.increment.is_some() || self.fields.is_some();
@@ -113,7 +113,7 @@ pub(in crate::cli) fn run(args: &BatchArgs, variables: &Variables) -> ExitCode {
     })
 }
 
-/// Reads objects one after another, or one array of them.
+/// Reads the writes from standard input, as either a sequence of JSON objects or one JSON array.
 fn read_writes() -> Result<Vec<InputWrite>, Box<dyn std::error::Error>> {
     let mut bytes = Vec::new();
     stdin_with_hint().read_to_end(&mut bytes)?;
@@ -167,7 +167,8 @@ fn add<'a>(batch: Batch<'a>, write: &InputWrite) -> Result<Batch<'a>, Error> {
     Ok(batch)
 }
 
-/// Returns `None` unless the write has exactly one kind of change.
+/// Adds the put, delete or patch in `write` to `batch`. Returns `None` unless `write` specifies
+/// exactly one kind of change.
 fn add_change<'a>(batch: Batch<'a>, write: &InputWrite) -> Option<Batch<'a>> {
     let key = &write.key;
     let set = (&write.add, &write.remove);
@@ -190,8 +191,8 @@ fn add_change<'a>(batch: Batch<'a>, write: &InputWrite) -> Option<Batch<'a>> {
     )
 }
 
-/// Returns the exit code of a batch that is incomplete. A failure of a node takes precedence over a
-/// rejected patch, and that over a failed condition.
+/// Returns the exit code of a batch in which some writes failed. The order of precedence is a
+/// node's failure, then a rejected patch, then a failed `if-unchanged` condition.
 pub(super) fn exit_code(results: &[WriteResult]) -> u8 {
     let is_rejected = |it: &WriteResult| it.rejection.is_some();
     if results

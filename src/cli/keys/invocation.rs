@@ -1,7 +1,8 @@
-//! One run of a key command: its session, and the only way in which it prints while it runs.
+//! One run of a key command such as `get` or `list`. It holds the client session, and all of the
+//! command's standard output passes through it.
 //!
-//! The reader of the output may start another command at once, as in `causet list | while read …`.
-//! That command must find the session that the output depends on, so the session is saved first.
+//! The session is saved before each print. The reader of the output may start another command at
+//! once, as in `causet list | while read …`, and that command must see at least the printed data.
 
 use std::cell::{Cell, RefCell};
 use std::io::{self, IsTerminal};
@@ -46,7 +47,7 @@ pub(super) enum KeyError {
 #[derive(Debug)]
 pub(super) struct Invocation {
     pub(super) session: Session,
-    /// `None` if the session has no file.
+    /// The file in which the session is saved, or `None` if it is not saved.
     file: RefCell<Option<SessionFile>>,
     has_printed: Cell<bool>,
 }
@@ -60,8 +61,8 @@ impl Invocation {
         }
     }
 
-    /// Runs `work`, and then saves the session. An error also depends on the session: "does not
-    /// exist" may be the effect of a delete.
+    /// Runs `work`, and then saves the session. The session is saved after an error too, because
+    /// "does not exist" may reflect a delete that later commands must also see.
     pub(super) async fn run(
         &self,
         work: impl AsyncFnOnce(&Self) -> Result<(), KeyError>,

@@ -91,7 +91,8 @@ impl ListArgs {
             let key = JsonLine::new(key);
             return Ok(JsonLine { value, ..key }.text());
         }
-        // The reader would take the two halves for other keys, and might delete those.
+        // NUL separates the records, so a key that contains NUL would read as two other keys. The
+        // program that reads the output might then delete those keys.
         if self.null && key.contains('\0') {
             return Err(KeyError::ContainsNul(key.to_owned()));
         }

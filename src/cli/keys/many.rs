@@ -42,7 +42,7 @@ pub(super) async fn delete_prefix(
     is_forced: bool,
 ) -> Result<(), KeyError> {
     invocation.mute();
-    // The library refuses an empty prefix, so that needs no question.
+    // An empty prefix needs no confirmation, because the client library refuses it anyway.
     if !is_confirmed && !prefix.is_empty() {
         let count = invocation.session.count(prefix).await?;
         let keys = pluralize(count, "key");

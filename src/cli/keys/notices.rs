@@ -4,7 +4,8 @@ use causet_client::Report;
 
 use crate::terminal::escape;
 
-/// Returns one line for each shortcoming of the latest response.
+/// Returns a warning for each guarantee that the latest response did not meet: missing writes, lost
+/// writes, or fewer replicas than requested.
 pub(super) fn warnings(report: &Report) -> Vec<String> {
     let missing = report.missing.as_deref().map(|writes| {
         format!("served without earlier writes that only replicas which are down have: {writes}")
@@ -15,7 +16,8 @@ pub(super) fn warnings(report: &Report) -> Vec<String> {
         (Some(copies), Some(requested)) => Some(format!(
             "the write has reached only {copies} of the {requested} requested replicas"
         )),
-        // An earlier release omits the request, but reports a count only if more than 1 is requested.
+        // A node of an earlier release does not report the requested number of replicas. It reports
+        // the reached number only if more than 1 was requested, so 1 is too few.
         (Some(1), None) => {
             Some("the write has reached only 1 of the requested replicas".to_owned())
         }

@@ -14,7 +14,7 @@ use crate::cli::variables::Variables;
 use crate::cli::{USAGE_ERROR, fail};
 use crate::terminal::eprint_line;
 
-/// The longest ID that a replica accepts.
+/// The maximum length of an increment's idempotency ID (`--id`) that a replica accepts.
 const ID_MAX_BYTES: usize = 256;
 
 /// The key and the flags that all patches share.
@@ -37,7 +37,7 @@ struct PatchArgs {
     common: CommonArgs,
 }
 
-/// The time to live that a touch sets; `None` removes the deadline.
+/// A new time to live for a key; `None` means that the key never expires.
 #[derive(Debug, Clone, Copy)]
 struct Expire(Option<Duration>);
 
@@ -245,7 +245,7 @@ pub(in crate::cli) fn remove(args: &RemoveArgs, variables: &Variables) -> ExitCo
 }
 
 impl PatchArgs {
-    /// Sends the patch that `prepare` returns, with these flags.
+    /// Applies these flags to the patch that `prepare` returns, and sends the patch.
     fn run(
         &self,
         variables: &Variables,
@@ -310,7 +310,7 @@ pub(in crate::cli) fn touch(args: &TouchArgs, variables: &Variables) -> ExitCode
     })
 }
 
-/// Returns the `--json` output of a write that shows no value.
+/// Returns the `--json` line for a patched key: its name, time to live and version, but no value.
 fn patched_line(key: &str, expires_in: Option<Duration>, version: Option<Box<RawValue>>) -> String {
     let line = JsonLine {
         ttl: expires_in.map(|remaining| remaining.as_secs_f64()),

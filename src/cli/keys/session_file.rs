@@ -65,8 +65,8 @@ impl SessionFile {
         }))
     }
 
-    /// Saves the session if it has changed. The session first takes in the tokens that other
-    /// commands have added to the file.
+    /// Saves the session if it has changed. First merges into the session the causal metadata that
+    /// other commands have added to the file.
     pub(super) fn save(&mut self, session: &Session) -> Result<(), String> {
         if self.has_failed || session.save() == self.base {
             return Ok(());
@@ -81,7 +81,8 @@ impl SessionFile {
         if self.is_explicit {
             return Err(reason);
         }
-        // A user without a home directory, as in a container, can still read and write keys.
+        // A failure to save at the default path is only a warning. A user without a home directory,
+        // as in a container, can then still read and write keys.
         eprint_line(&format!("causet: {}", escape::line(&reason)));
         Ok(())
     }
@@ -94,7 +95,8 @@ fn write(path: &Path, base: &str, session: &Session) -> io::Result<()> {
     if fs::metadata(path).is_ok_and(|metadata| !metadata.is_file()) {
         return fs::write(path, session.save());
     }
-    // Replacing a symbolic link would separate this command from those that use its target.
+    // Resolve symbolic links first. Replacing the link itself would leave this command with a
+    // different file than the commands that use the link's target.
     let path = &fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
     let directory = match path.parent() {
         Some(directory) if directory != Path::new("") => directory,
@@ -125,7 +127,8 @@ fn write(path: &Path, base: &str, session: &Session) -> io::Result<()> {
     Ok(())
 }
 
-/// Returns the tokens of a saved session, which is a JSON array or a single token.
+/// Returns the causal metadata tokens of a saved session, which is either a JSON array of tokens or
+/// a single token.
 fn tokens(saved: &str) -> BTreeSet<&str> {
     match serde_json::from_str::<Vec<&RawValue>>(saved) {
         Ok(tokens) => tokens.into_iter().map(RawValue::get).collect(),

@@ -65,7 +65,7 @@ fn read_stdin() -> io::Result<String> {
     let text = decode_stdin()?;
     let line = text.strip_suffix("\r\n").or(text.strip_suffix('\n'));
     let text = line.unwrap_or(&text);
-    // The usual cause is a failure of the command before the pipe.
+    // Warn of empty input, which usually means that the previous command in the pipeline failed.
     if text.is_empty() {
         eprint_line("warning: standard input is empty, so the value is the empty string");
     } else if text.trim().is_empty() {
@@ -109,7 +109,7 @@ fn is_comment(text: &str) -> bool {
     COMMENT_MARKS.iter().any(|mark| text.starts_with(mark))
 }
 
-/// True for the characters that word processors, web pages and DOS editors add unseen.
+/// True for the invisible characters that word processors, web pages and DOS editors insert.
 fn is_invisible(character: char) -> bool {
     matches!(
         character,
@@ -133,7 +133,8 @@ fn embedded_json_start(text: &str) -> Option<usize> {
     })
 }
 
-/// Names the habit behind a syntax error, if the character at the error reveals one.
+/// Returns a hint at the likely cause of a JSON syntax error, such as a comment or a trailing
+/// comma. Returns `None` if the character at the error suggests no cause.
 fn hint(text: &str, error: &serde_json::Error) -> Option<String> {
     let lines = text
         .split_inclusive('\n')

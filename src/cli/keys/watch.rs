@@ -22,7 +22,8 @@ use crate::cli::{FAILED, fail, redact, signals};
 use crate::prose::pluralize;
 use crate::terminal::{eprint_line, escape};
 
-/// After this time without an event, the command reports that it is reconnecting, if it is.
+/// How long the command waits for an event before it checks whether the watch is reconnecting, and
+/// tells the user if so.
 const RECONNECT_NOTICE_AFTER: Duration = Duration::from_secs(5);
 /// Output is written once it has this size, even if more events have arrived.
 const BATCH_BYTES: usize = 64 << 10;
@@ -95,7 +96,7 @@ impl WatchArgs {
                 }
             }
             if let Some(Err(error)) = next {
-                // The error matters more than a failure to print.
+                // Ignore a failure to print, so that the watch's own error is the one reported.
                 let _ = invocation.print(&batch);
                 return Err(explained(error));
             }
@@ -104,7 +105,8 @@ impl WatchArgs {
         }
     }
 
-    /// Formats an event, including its line break. Text has no line for `reset` and `synced`.
+    /// Formats an event as a line, including its line break. Without `--json`, the events `reset`
+    /// and `synced` give an empty string.
     fn line(&self, event: &Event, cursor: Option<&str>) -> Result<String, Error> {
         let (name, update, unreachable) = match event {
             Event::Reset => ("reset", None, None),
@@ -127,7 +129,7 @@ impl WatchArgs {
     }
 }
 
-/// Waits for the next event, and reports a long interruption meanwhile.
+/// Waits for the next event. If the watch is interrupted for long, tells the user while waiting.
 async fn next_event(watch: &mut Watch, notices: &mut Notices) -> Result<Event, Error> {
     loop {
         if let Ok(next) = timeout(RECONNECT_NOTICE_AFTER, watch.next()).await {
@@ -187,11 +189,12 @@ enum Freshness {
     Reconnecting,
 }
 
-/// Chooses the notices for standard error: one for each change of state.
+/// Tracks the state of a watch, so that each change of state gives one notice on standard error.
 #[derive(Debug)]
 struct Notices {
     freshness: Freshness,
-    /// False while a reset would discard nothing: at the start, and right after another reset.
+    /// True if the user may hold keys that a reset would invalidate. False at a start without a
+    /// cursor, and right after a reset.
     has_keys: bool,
 }
 

@@ -23,10 +23,11 @@ const QUEUED_MAX_BYTES: usize = 1 << 20;
 /// How long an ending process waits for its queued lines to be written.
 const FINISH_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The destination of log lines. Clones share it.
+/// The destination of log lines. All clones of a sink write to the same output.
 #[derive(Debug, Clone)]
 pub(in crate::cli) struct LogSink {
-    /// `None` if standard error is a regular file.
+    /// The queue that a background thread drains. `None` if standard error is a regular file, which
+    /// is written directly.
     queue: Option<Arc<Queue>>,
 }
 
@@ -102,7 +103,7 @@ impl LogSink {
     }
 }
 
-/// `env_logger` passes each line in one call.
+/// Treats each call of `write` as one whole line, which is how `env_logger` calls it.
 impl Write for LogSink {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         self.push(String::from_utf8_lossy(line).into_owned());

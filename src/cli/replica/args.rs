@@ -48,9 +48,10 @@ pub(crate) struct ReplicaArgs {
 /// The settings that the operator has given, before their validation.
 #[derive(Debug, Default)]
 pub(crate) struct GivenSettings {
-    /// The value in force of each setting.
+    /// The unparsed value of each given setting, from the source with the highest precedence.
     pub(super) raw: Vec<RawSetting>,
-    /// The file's values that a flag or a variable has replaced by another.
+    /// The configuration file's values that a flag or an environment variable overrides with a
+    /// different value.
     pub(super) overridden: Vec<RawSetting>,
     /// The configuration file, if one was read.
     pub(super) file: Option<PathBuf>,
@@ -58,8 +59,9 @@ pub(crate) struct GivenSettings {
 }
 
 impl ReplicaArgs {
-    /// Reads the configuration file, whose path may be relative to `working_directory`. A flag
-    /// overrides a variable, and both override the file. An error is a usage error.
+    /// Collects the settings from the flags, the environment variables and the configuration file,
+    /// in that order of precedence. A relative path of the file starts at `working_directory`. An
+    /// error is a usage error.
     pub(crate) fn gather(
         &self,
         variables: &Variables,
@@ -88,8 +90,8 @@ impl ReplicaArgs {
     }
 }
 
-/// Returns `None` if the file is optional and does not exist. As in systemd's units, a leading `-`
-/// makes it optional.
+/// Returns the configuration file that `config` names, or `None` if the file is optional and does
+/// not exist. As in systemd units, a leading `-` marks the file as optional.
 fn locate(config: &RawSetting, working_directory: &Path) -> Result<Option<FileSource>, String> {
     let optional = config.text.strip_prefix('-');
     let name = optional.unwrap_or(&config.text);
@@ -136,7 +138,8 @@ impl GivenSettings {
         Ok(())
     }
 
-    /// Returns the settings that `regions` give to this node.
+    /// Finds this node in the `[regions]` table, and returns the settings that follow from the
+    /// table, such as the node's address, view and zone.
     fn placement(&self, regions: &Regions) -> Result<Vec<RawSetting>, String> {
         let own = match self.find("socket-address") {
             Some(given) => given.address(&given.text).map_err(|it| it.to_string())?,
@@ -149,7 +152,8 @@ impl GivenSettings {
         })
     }
 
-    /// Adds those of `settings` that have no value yet.
+    /// Adds each of `settings` that has no value yet. A setting that already has a different value
+    /// is recorded in `overridden`.
     fn add(&mut self, settings: Vec<RawSetting>) {
         for setting in settings {
             match self.find(setting.flag) {

@@ -29,7 +29,8 @@ pub(super) fn report(settings: &Settings, given: &GivenSettings, review: &Review
     lines.iter().map(|it| escape::line(it) + "\n").collect()
 }
 
-/// Returns the value of a setting and its source, unless it has its usual default.
+/// Returns the value of a setting and its source. Returns `None` if the setting was neither given
+/// nor derived from other settings.
 fn value_of(
     setting: &Setting,
     settings: &Settings,
@@ -55,7 +56,7 @@ fn value_of(
     Some((result.unwrap_or_else(|| raw.text.clone()), source))
 }
 
-/// Describes a data directory that this user can neither write nor create.
+/// Returns a warning if the current user can neither write to the data directory nor create it.
 fn unwritable(directory: &Path) -> Option<String> {
     let existing = directory.ancestors().find(|it| it.exists())?;
     let is_usable = existing.is_dir() && rustix::fs::access(existing, Access::WRITE_OK).is_ok();

@@ -1,4 +1,4 @@
-//! Describes the access that a node's settings leave open to the network.
+//! Warns about a node that is reachable from the network without authentication or encryption.
 
 use std::net::IpAddr;
 

@@ -1,7 +1,8 @@
-//! Describes the likely mistakes in settings that are valid all the same.
+//! Finds likely mistakes in settings that pass validation.
 //!
-//! Earlier releases have accepted each of them, so none stops a node. The status shows the
-//! descriptions to every token with the grant `monitor`, so none quotes an unknown variable's value.
+//! These mistakes only cause warnings, because earlier releases accepted them. No warning quotes
+//! the value of an unknown variable, because the status shows the warnings to every token with the
+//! grant `monitor`.
 
 use super::args::GivenSettings;
 use super::{placement, prefixes};
@@ -9,7 +10,8 @@ use crate::cli::variables::{ALONE_VARIABLE, CLIENT_VARIABLES, CONFIG_VARIABLE, V
 use crate::config::{RawSetting, SETTINGS, SettingSource, Settings, closest_name};
 
 const PREFIX: &str = "CAUSET_";
-/// The project's own tests pass such variables to their nodes.
+/// Unknown variables with this prefix cause no warning, because the project's own tests pass them
+/// to their nodes.
 const TEST_PREFIX: &str = "CAUSET_TEST_";
 
 /// Settings that only have an effect with a data directory.
@@ -68,7 +70,8 @@ fn node_variables() -> impl Iterator<Item = &'static str> {
     settings.chain([CONFIG_VARIABLE, ALONE_VARIABLE])
 }
 
-/// Compares the names without their prefix, which would make all of them similar.
+/// Returns the node's environment variable whose name is most similar to `name`, if any is close.
+/// The comparison ignores the `CAUSET_` prefix, which would make all names look similar.
 fn closest_variable(name: &str) -> Option<&'static str> {
     let stem = |name: &'static str| name.trim_start_matches(PREFIX);
     let name = name.trim_start_matches("CAUSET").trim_start_matches('_');
@@ -76,8 +79,10 @@ fn closest_variable(name: &str) -> Option<&'static str> {
     node_variables().find(|it| stem(it) == closest)
 }
 
-/// Returns the variable of an unset setting that `name` misspells. Other programs share the
-/// environment, so a name without the prefix counts only for a path, whose loss does most harm.
+/// Returns the variable of an unset setting of which `name` is a likely misspelling.
+///
+/// A name that only lacks the `CAUSET_` prefix may belong to another program. Such a name matches
+/// only a setting that takes a path, because an ignored path does the most harm.
 fn with_misspelled_prefix(name: &str, given: &[RawSetting]) -> Option<&'static str> {
     let mut unset = (SETTINGS.iter()).filter(|it| given.iter().all(|raw| raw.flag != it.flag));
     let meant = unset.find(|it| {
@@ -98,7 +103,8 @@ fn is_service_link(name: &str, value: &str) -> bool {
         || name.ends_with("_NAME") && value.starts_with('/')
 }
 
-/// Describes a value with syntax that only a shell would have removed or expanded.
+/// Returns a warning if a setting's value contains shell syntax that was taken literally: a
+/// trailing comment, or `~` or `$` in a path.
 fn in_value(raw: &RawSetting) -> Option<String> {
     let RawSetting { source, text, .. } = raw;
     let mut later_words = text.split(char::is_whitespace).skip(1);

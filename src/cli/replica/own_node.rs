@@ -32,7 +32,8 @@ pub(super) fn find(regions: &Regions) -> Result<Address, String> {
     }
 }
 
-/// Looks the names up at once, because each of a lost region may take until a timeout.
+/// Returns the nodes whose addresses resolve to this machine. The DNS lookups run in parallel,
+/// because each name in an unreachable region may block until a timeout.
 fn local_nodes(regions: &Regions) -> Vec<Address> {
     let is_local_node = |node: Address| {
         let sockets = node.to_string().to_socket_addrs();
@@ -48,8 +49,9 @@ fn local_nodes(regions: &Regions) -> Vec<Address> {
     })
 }
 
-/// True if the route to `socket` begins at that same address. This sends no packet. A test by
-/// binding would accept every address on a machine with `ip_nonlocal_bind`.
+/// True if the IP address of `socket` belongs to this machine. The test connects a UDP socket,
+/// which sends no packet, and compares its source address with the destination. Binding to the
+/// address would prove nothing, because `ip_nonlocal_bind` lets that succeed for any address.
 fn is_local(socket: SocketAddr) -> bool {
     let any: SocketAddr = match socket {
         SocketAddr::V4(_) => (Ipv4Addr::UNSPECIFIED, 0).into(),

@@ -6,8 +6,9 @@ use super::args::GivenSettings;
 use crate::config::{RawSetting, Regions, Settings};
 use crate::prose::short_list;
 
-/// Describes each flag or variable that gives this node another place than the table does. With
-/// another site, the node would grant its region's locks a second time.
+/// Returns a warning for each flag or variable that overrides the zone or Redis site that
+/// `[regions]` gives this node. In a different site, the node would grant locks that its region has
+/// already granted.
 pub(super) fn overrides(given: &GivenSettings) -> Vec<String> {
     let derived = (given.overridden.iter()).filter(|it| ["zone", "redis-site"].contains(&it.flag));
     let describe = |listed: &RawSetting| {
@@ -21,7 +22,7 @@ pub(super) fn overrides(given: &GivenSettings) -> Vec<String> {
     derived.filter(|_| has_table).filter_map(describe).collect()
 }
 
-/// Describes what is unusual in a file with regions, but may be intended.
+/// Returns warnings about a configuration with `[regions]` that is unusual, but may be intended.
 pub(super) fn doubts(settings: &Settings, given: &GivenSettings) -> Vec<String> {
     let Some(regions) = &given.regions else {
         return Vec::new();
@@ -43,7 +44,8 @@ fn queues_without_region(settings: &Settings, regions: &Regions) -> Vec<String> 
         .collect()
 }
 
-/// One queue for the whole cluster is common. A region with two beside one with none is a typo.
+/// Warns if one region has several job queue databases and another region has none, which suggests
+/// a typo. A single queue for the whole cluster is common, and gets no warning.
 fn regions_without_queue(settings: &Settings, regions: &Regions) -> Option<String> {
     let names = || regions.iter().map(|(name, _)| name);
     let count = |name| {

@@ -1,11 +1,12 @@
-//! Describes the prefixes in a node's settings that cover other keys than the operator may expect.
+//! Warns about key prefixes in a node's settings that may not match the keys that the operator
+//! meant.
 
 use crate::config::{RawSetting, Settings, matches_redis_keys};
 use crate::core::accounting::databases::REDIS_KEY_ROOT;
 
 const FLAGS: [&str; 4] = ["evict", "redis-sessions", "redis-local", "redis-global"];
 
-/// Returns one line for each doubtful prefix.
+/// Returns one warning for each key prefix in the settings that looks like a mistake.
 pub(super) fn warnings(settings: &Settings, given: &[RawSetting]) -> Vec<String> {
     let mut warnings = Vec::new();
     for raw in given.iter().filter(|it| FLAGS.contains(&it.flag)) {
@@ -39,7 +40,8 @@ fn doubt_about(prefix: &str, flag: &str, settings: &Settings) -> Option<String> 
                 .into()
         });
     };
-    // No other database's number is the start of a longer one.
+    // Only database 1 needs this check, because no other number from 0 to 15 is a prefix of
+    // another.
     if rest == "1" {
         return Some("also covers the databases 10 to 15; for database 1, use redis/1/".into());
     }
@@ -66,8 +68,8 @@ fn doubt_about(prefix: &str, flag: &str, settings: &Settings) -> Option<String> 
     })
 }
 
-/// True if a prefix outside the Redis port has the form of a Redis key, of a database's number, or
-/// of a misspelt `redis/`.
+/// True if `prefix` matches no key of the Redis port, but seems meant to. Such a prefix looks like
+/// a Redis key name, a database number, or a misspelt `redis/`.
 fn resembles_redis_prefix(prefix: &str) -> bool {
     let start = prefix.trim_start_matches('/').to_ascii_lowercase();
     let segment = start.split('/').next().unwrap_or_default();

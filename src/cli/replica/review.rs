@@ -10,7 +10,8 @@ use crate::security::directory::CredentialsDirectory;
 /// The status shows at most this many mistakes of one node.
 const REPORTED_MAX: usize = 20;
 
-/// The lines for the log, or for `--check`.
+/// The notes and warnings about a node's settings. They are logged at startup, or printed by
+/// `--check`.
 #[derive(Debug, Default)]
 pub(super) struct Review {
     pub(super) notes: Vec<String>,
@@ -18,8 +19,9 @@ pub(super) struct Review {
 }
 
 impl Review {
-    /// Also fits the default limits of `settings` to `memory` bytes, and records their mistakes for
-    /// the status. A limit that the operator has set never changes.
+    /// Reviews `settings`, and changes them in two ways: fits the default limits to `memory` bytes,
+    /// and records the likely mistakes for the status report. A limit that the operator has set
+    /// never changes.
     pub(super) fn of(
         settings: &mut Settings,
         given: &GivenSettings,
@@ -29,7 +31,8 @@ impl Review {
     ) -> Self {
         let mut warnings = mistakes::all(settings, given, variables);
         settings.warnings = warnings.iter().take(REPORTED_MAX).cloned().collect();
-        // These may be intended, or the status has a finding of its own.
+        // The following warnings stay out of the status report. Each condition may be intended, or
+        // the status has its own check for it.
         warnings.extend(siteless_port(settings));
         warnings.extend(placement::doubts(settings, given));
         warnings.extend(surplus_credentials(given));
@@ -84,7 +87,8 @@ fn fit_to_memory(settings: &mut Settings, memory: u64, given: &GivenSettings) ->
     })
 }
 
-/// Describes what a Redis port without a site refuses.
+/// Returns a warning that lists the unavailable Redis commands, if the node has a Redis port but no
+/// `--redis-site`.
 fn siteless_port(settings: &Settings) -> Option<String> {
     let exception = if settings.redis_local.is_empty() {
         ""
@@ -100,7 +104,8 @@ fn siteless_port(settings: &Settings) -> Option<String> {
     })
 }
 
-/// Describes the files beside a node's credentials that would give an intruder more than the node.
+/// Warns if the node's credentials directory holds the CA's private key or the admin token. The
+/// node needs neither, and an intruder could use them against the whole cluster.
 fn surplus_credentials(given: &GivenSettings) -> Vec<String> {
     let Some(directory) = given.find("credentials") else {
         return Vec::new();

@@ -1,9 +1,9 @@
 //! Gets the reports of all members for `causet status`.
 //!
-//! The selected node gathers them, so one reachable port is enough. The command also contacts each
-//! member at the address that its peers use, because only a client can find out whether its
-//! credentials work there. It gathers the reports at those addresses itself if the selected node
-//! cannot: if that node runs an older release, or is cut off from a member that responds here.
+//! The node that the user selected gathers the reports, so one reachable port is enough. The
+//! command also contacts each member directly, because only a client can find out whether its
+//! credentials work there. The command gathers the reports itself if the selected node runs an
+//! older release, or cannot reach a member that the command can reach.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,8 +19,8 @@ use crate::status::poll::{ClusterResponses, MEMBER_TIMEOUT, ReportSource, poll};
 use crate::status::report::{ClusterStatus, CredentialFailure, NodeReport};
 use crate::tools::admin::{AdminClient, AdminError, Endpoint};
 
-/// The longest wait for the selected node's reports. A distant cluster with a silent member and a
-/// lagging one needs most of it.
+/// The longest wait for the selected node to gather all reports. It needs most of this time if
+/// round trips are long, one member does not respond, and another one lags.
 const GATHER_TIMEOUT: Duration = Duration::from_secs(45);
 
 /// The outcome of contacting one member from this machine.
@@ -64,7 +64,8 @@ pub(super) async fn gather(
     Ok(responses)
 }
 
-/// Queries the members from this machine, by their public routes.
+/// A source of reports that queries each member directly from this machine, through its public HTTP
+/// routes.
 struct DirectSource<'a> {
     client: &'a AdminClient,
     node: &'a Endpoint,

@@ -16,7 +16,8 @@ use crate::status::sites;
 use crate::status::snapshot::{ClusterSnapshot, ReplicaSnapshot, ReplicaState};
 use crate::terminal::escape;
 
-/// The links that the text output lists.
+/// Selects which links between nodes the text output lists: only those that are broken or still
+/// settling, or all.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum LinkDetail {
     Unsteady,
@@ -79,7 +80,8 @@ pub(super) fn as_text(
     text
 }
 
-/// Returns a finding on one line. It may quote any text that a node has sent.
+/// Formats a problem or warning and its advice as one line. The text is escaped, because it may
+/// quote anything that a node has sent.
 fn sentence(finding: &Finding) -> String {
     escape::line(&format!("{}; {}", finding.what, finding.next))
 }

@@ -11,14 +11,18 @@ use crate::core::accounting::prefixes::KeyPrefixes;
 use crate::core::id::{Key, Zone};
 use crate::core::roles::Assignments;
 
-/// Sessions need touches.
+/// The lowest cluster level for a node with a Redis port. Sessions need writes that change only a
+/// key's TTL (touches), which level 3 enables.
 const LEVEL: u64 = 3;
 
-/// A broken link moves a home and leaves commands in doubt, which a short stall must not cause.
+/// The default of `link-break-ms` at a node with a Redis site. It is raised so that a short stall
+/// does not break a link. A broken link makes the site choose another node to run its commands, and
+/// leaves the outcome of running commands unknown.
 const SITE_LINK_BREAK_MS: u64 = 1_000;
 
 pub(super) fn port(given: &RawSetting, settings: &Settings) -> Result<Option<u16>, SettingsError> {
-    // Kubernetes sets the variable in this form beside a service with the name `causet-redis`.
+    // Ignore a value such as `tcp://…`. Kubernetes sets `CAUSET_REDIS_PORT` to such a URL if the
+    // namespace has a service named `causet-redis`.
     let is_service_link =
         matches!(given.source, SettingSource::Variable(_)) && given.text.starts_with("tcp://");
     if given.text.is_empty() || is_service_link {
@@ -56,7 +60,8 @@ pub(super) fn sentinel_port(
 }
 
 pub(super) fn prefixes(given: &RawSetting) -> Result<KeyPrefixes, SettingsError> {
-    // A node only warns of a wrong database here, because released flags have accepted one.
+    // Accept any database number here, because earlier releases accepted a wrong one. The node only
+    // warns of it.
     checked_prefixes(given, |it| match it.strip_prefix(REDIS_KEY_ROOT) {
         Some(rest) => rest
             .chars()
@@ -109,7 +114,7 @@ pub(super) fn global(
     Ok(prefixes)
 }
 
-/// Parses pairs of `SITE=PREFIX`. The global prefixes must be known.
+/// Parses the `SITE=PREFIX` pairs of `--redis-home`. `settings.redis_global` must already be set.
 pub(super) fn homes(given: &RawSetting, settings: &Settings) -> Result<Assignments, SettingsError> {
     const EXPECTED: &str = "SITE=PREFIX, comma-separated, such as east=redis/2/,west=redis/3/";
     let mut pairs: Vec<(Zone, String)> = Vec::new();
@@ -176,7 +181,8 @@ pub(super) fn announce(
     Ok(port.map(|port| (host.to_owned(), port)))
 }
 
-/// Splits an address, and removes the brackets of an IPv6 host. They are optional without a port.
+/// Splits an address into its host and optional port, and removes the brackets of an IPv6 host. An
+/// IPv6 host without a port needs no brackets.
 fn host_and_port(text: &str) -> Option<(&str, Option<u16>)> {
     let is_ipv6 = |host: &str| host.parse::<Ipv6Addr>().is_ok();
     if is_ipv6(text) {
@@ -195,7 +201,8 @@ fn host_and_port(text: &str) -> Option<(&str, Option<u16>)> {
 
 fn is_name_or_ipv4(host: &str) -> bool {
     const NAME_BYTES_MAX: usize = 253;
-    // This refuses a port without a host, which would pass as a name.
+    // Digits and dots must form an IPv4 address. Otherwise a bare port number would pass as a host
+    // name.
     if host.chars().all(|c| c.is_ascii_digit() || c == '.') {
         return host.parse::<IpAddr>().is_ok();
     }
@@ -218,7 +225,8 @@ pub(super) fn require_site(
     })
 }
 
-/// Gives a node with a Redis port the level and the limits that its clients need.
+/// Raises the cluster level and some default limits to the values that Redis clients need. Does
+/// nothing without a Redis port.
 pub(super) fn raise_defaults(
     settings: &mut Settings,
     given: &[RawSetting],

@@ -56,7 +56,8 @@ fn add(prefixes: &mut KeyPrefixes, prefix: &str) {
     *prefixes = KeyPrefixes::new(prefixes.iter().chain([prefix]));
 }
 
-/// Describes the flag that contradicts `role`, if there is one.
+/// Returns an error phrase if another flag gives the keys under `prefix` a treatment that
+/// contradicts `role`.
 fn conflict(role: &Role, prefix: &str, settings: &Settings) -> Option<&'static str> {
     let overlaps = |other: &str| other.starts_with(prefix) || prefix.starts_with(other);
     let mut assigned = settings.redis_home.pairs().filter(|it| overlaps(it.1));
@@ -77,7 +78,8 @@ fn conflict(role: &Role, prefix: &str, settings: &Settings) -> Option<&'static s
     }
 }
 
-/// Returns the role of each database, with the text that has given it.
+/// Parses `--redis-db`. Maps each database number to its role and to the `NUMBER=ROLE` text that
+/// set the role.
 fn parse(given: &RawSetting) -> Result<BTreeMap<u8, (Role, &str)>, SettingsError> {
     let mut roles = BTreeMap::new();
     let parts = given.text.split(',').map(trim_value);

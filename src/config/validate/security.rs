@@ -22,8 +22,8 @@ impl RawSetting {
     }
 }
 
-/// Returns `given` with a setting for each file of `--credentials`. A file's own setting wins,
-/// unless it comes from a weaker source than the directory.
+/// Returns `given`, plus a setting for each file in the `--credentials` directory. An explicit
+/// setting of one file wins, unless its source has lower precedence than that of `--credentials`.
 pub(super) fn expand_directory(given: &[RawSetting]) -> Result<Vec<RawSetting>, SettingsError> {
     let mut all = given.to_vec();
     let Some(credentials) = given.iter().find(|it| it.flag == "credentials") else {
@@ -41,7 +41,8 @@ pub(super) fn expand_directory(given: &[RawSetting]) -> Result<Vec<RawSetting>, 
     Ok(all)
 }
 
-/// Checks that no given setting lacks another one that it needs.
+/// Fails if a security setting is given without another one that it requires, such as a certificate
+/// without its key.
 pub(super) fn check_rules(settings: &Settings, given: &[RawSetting]) -> Result<(), SettingsError> {
     const PAIR: &str = "a certificate and its private key belong together";
     const PEERS: &str = "without a secret, any client could bypass the tokens by posing as a \

@@ -28,7 +28,8 @@ pub(super) fn worst_cells(replica: &ReplicaSnapshot) -> [(String, Tone); 2] {
     [longest_round_trip(&replica.gauges.links), lag].map(time_cell)
 }
 
-/// Returns the share of a replica's working links that are encrypted, such as `2/3`.
+/// Returns the table cell that shows how many of a replica's working links are encrypted, such as
+/// `2/3`.
 pub(super) fn encryption_cell(replica: &ReplicaSnapshot) -> (String, Tone) {
     let known = || {
         replica

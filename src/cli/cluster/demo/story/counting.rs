@@ -21,7 +21,8 @@ impl Story {
         &mut self,
         [a, b, c]: [&ReplicaProcess; 3],
     ) -> Result<(), String> {
-        // The level can rise only while all replicas are up.
+        // PATCH needs a higher cluster level (the set of enabled write kinds). The level rises only
+        // while all replicas are up, so wait for it before pausing a replica.
         wait_until("all replicas take patches", async || {
             self.have_top_level([a.address, b.address, c.address]).await
         })
@@ -66,7 +67,8 @@ impl Story {
         true
     }
 
-    /// Creates the counter at a replica that has not seen it.
+    /// Increments the counter at the replica `to`. That replica must not have seen the key yet, so
+    /// the request creates it.
     async fn increment(&mut self, to: Address, amount: i64) -> Result<(), String> {
         let patch = format!(r#""increment":{amount}"#);
         let mut request = KeyRequest::new(Method::PATCH, KEY);
