@@ -28,7 +28,7 @@ pub(super) const FORMAT: u32 = 1;
 /// The member of a key line that lists the reasons why the export may lack writes.
 pub(super) const WARNINGS_MEMBER: &str = "export-warnings";
 
-/// The circumstances of an export. Releases before 0.3.0 record none.
+/// The time, cluster and key scope of an export. Releases before 0.3.0 record none.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Origin {
     /// The start of the export, in the form of RFC 3339.
@@ -50,10 +50,10 @@ impl Origin {
 /// The keys that an export is meant to hold. The default is all keys.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ExportScope {
-    /// Empty for all keys.
+    /// Only keys with one of these prefixes are exported. Empty for all keys.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) prefixes: Vec<String>,
-    /// These take precedence over `prefixes`.
+    /// Keys with these prefixes are left out, even if they match `prefixes`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) excluded: Vec<String>,
 }
@@ -89,7 +89,7 @@ pub(super) enum Marker {
     End {
         /// The number of key lines since `Begin`.
         keys: u64,
-        /// Their [`Checksum`], as 32 lower-case hex digits.
+        /// The [`Checksum`] of those key lines, as 32 lower-case hex digits.
         xxh3: String,
         /// The Unix time after the last key was read. Releases before 0.4.0 record none.
         #[serde(rename = "time-ms", default, skip_serializing_if = "Option::is_none")]
@@ -118,7 +118,7 @@ impl Marker {
             _kind: IgnoredAny,
             key: Option<IgnoredAny>,
         }
-        // The search spares nearly all key lines a second parse.
+        // The substring search comes first, so that nearly all key lines are not parsed twice.
         let is_marker = line.contains("\"causet-export\"")
             && line.trim_start().starts_with('{')
             && serde_json::from_str(line).is_ok_and(|members: Members| members.key.is_none());

@@ -69,11 +69,13 @@ impl AdminClient {
         Ok(())
     }
 
-    /// Fails if the node denies the scheme or does not know the token. It needs no grant, because
-    /// the node checks both before it finds that the path has no route.
+    /// Fails if the node demands HTTPS or does not know the token, or if the TLS handshake fails.
+    /// The token needs no grant, because the node checks the scheme and the token before it finds
+    /// that the path has no route.
     pub(crate) async fn check_credentials(&self, node: &Endpoint) -> Result<(), AdminError> {
         match self.get(node, "/").await {
-            // A proxy may refuse this path and pass others.
+            // A generic 401 or 403 is ignored, because a proxy may refuse `/` and still pass other
+            // paths.
             Err(error)
                 if error
                     .denial()
@@ -234,7 +236,8 @@ impl AdminClient {
         request: String,
     ) -> Result<String, AdminError> {
         let client = self.without_timeout();
-        // The response comes only at the end, so health checks supply the signs of progress.
+        // The node responds only when the change is complete. Health checks meanwhile count as
+        // progress of the node, which keeps the request from timing out as stalled.
         let check_health = async {
             loop {
                 sleep(HEALTH_INTERVAL).await;

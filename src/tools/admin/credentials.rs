@@ -5,8 +5,9 @@ use std::rc::Rc;
 
 use causet_client::{TlsConnector, TokenSource};
 
-/// The credentials of a command. The default has no token, and trusts the system's certificates.
-/// Clones follow the same files, and warn once between them.
+/// The token and the trusted certificates of a command. The default has no token, and trusts the
+/// system's certificates. Clones read the same files, and share one warning about a token that is
+/// sent without encryption.
 #[derive(Debug, Clone, Default)]
 pub struct Credentials {
     token: Option<Token>,
@@ -14,13 +15,15 @@ pub struct Credentials {
     exposure: Rc<Exposure>,
 }
 
+/// A token, with the name of the variable or file that it comes from.
 #[derive(Debug, Clone)]
 struct Token {
     source: TokenSource,
     origin: Rc<str>,
 }
 
-/// The first node on another machine that gets the token over plain HTTP.
+/// Records the first remote node to which the token is sent over plain HTTP, and whether the user
+/// has been warned.
 #[derive(Debug, Default)]
 struct Exposure {
     node: OnceCell<String>,
@@ -28,7 +31,8 @@ struct Exposure {
 }
 
 impl Credentials {
-    /// Adds a token. `origin` is the variable or file that messages name in its place.
+    /// Adds a token. `origin` names the variable or file that holds it; messages print that name
+    /// instead of the token.
     pub(crate) fn with_token(mut self, source: TokenSource, origin: &str) -> Self {
         let origin = origin.into();
         self.token = Some(Token { source, origin });
@@ -71,7 +75,8 @@ impl Credentials {
         }
     }
 
-    /// Returns the [warning](exposure_warning) for the first exposure of the token, only once.
+    /// Returns the [warning](exposure_warning) that the token was sent without encryption. Returns
+    /// `None` if that has not happened, or if the warning was already taken.
     pub(crate) fn take_exposure_warning(&self) -> Option<String> {
         let node = self.exposure.node.get()?;
         (!self.exposure.is_reported.replace(true)).then(|| exposure_warning(node))

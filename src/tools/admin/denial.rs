@@ -24,6 +24,7 @@ pub(crate) struct Denial {
     text: String,
 }
 
+/// The cause of a [`Denial`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum DenialKind {
     /// The command has no token, or the node does not know it.
@@ -41,7 +42,7 @@ pub(crate) enum DenialKind {
 }
 
 impl Denial {
-    /// Returns the denial that `response` expresses, if it is one.
+    /// Returns the denial if `response` has status 401 or 403, and otherwise `None`.
     pub(crate) fn of_response(response: &Response, token_origin: Option<&str>) -> Option<Self> {
         if !matches!(response.status, 401 | 403) {
             return None;

@@ -24,7 +24,8 @@ pub struct Endpoint {
 /// may contain a token.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ParseEndpointError {
-    /// The string is more or less than a scheme, a host and a port.
+    /// The string lacks a host or a port, has an unknown scheme, or has further parts such as a
+    /// path.
     #[error("expected http://HOST:PORT or https://HOST:PORT")]
     Malformed,
     /// The string has a user name or a password.
@@ -42,8 +43,8 @@ impl Endpoint {
         self.uses_tls
     }
 
-    /// Returns the endpoint of a member that this node has named. It has this node's scheme, so
-    /// that no response can make a command leave TLS.
+    /// Returns the endpoint of `member`, whose address this node has reported. The endpoint keeps
+    /// this node's scheme, so that no response can downgrade a command from TLS to plain HTTP.
     pub(crate) fn of_member(&self, member: Address) -> Self {
         Self::from(member).with_tls(self.uses_tls)
     }

@@ -29,7 +29,8 @@ pub(crate) enum RequestError {
     /// The response was not complete in time. The request may have taken effect.
     #[error("no response within {0:?}")]
     TimedOut(Duration),
-    /// The credentials of one side were not accepted. The request had no effect.
+    /// The node refused the command's credentials, or the command refused the node's certificate.
+    /// The request had no effect.
     #[error(transparent)]
     Denied(#[from] Denial),
 }
@@ -63,7 +64,8 @@ pub(crate) enum AdminError {
     /// The response had an error status, or its body did not have the expected format.
     #[error("{node} did not respond like a causet replica: {}", response.summary())]
     Unexpected { node: Endpoint, response: Response },
-    /// The credentials of one side were not accepted. The request had no effect.
+    /// The node refused the command's credentials, or the command refused the node's certificate.
+    /// The request had no effect.
     #[error("cannot use {node}: {denial}")]
     Denied { node: Endpoint, denial: Denial },
 }
@@ -78,7 +80,7 @@ impl AdminError {
         }
     }
 
-    /// Returns the denial, if that is the reason for the failure.
+    /// Returns the denial if the call failed because of a token or a certificate.
     pub(crate) fn denial(&self) -> Option<&Denial> {
         match self {
             Self::Denied { denial, .. } => Some(denial),

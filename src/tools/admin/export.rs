@@ -26,7 +26,8 @@ pub(crate) struct ExportStream {
     searched: usize,
     /// The number of lines returned so far.
     lines: u64,
-    /// True if the replica says that some keys lack a cause in their own shard.
+    /// True if the replica reports that some exported keys depend on writes of their shard that the
+    /// replica lacks.
     pub(crate) lacks_causes: bool,
 }
 
@@ -100,7 +101,8 @@ impl ExportStream {
         }
     }
 
-    /// Removes and returns the first line, if it is a report.
+    /// Removes and returns the first line of the export if it is the node's report of the writes
+    /// that it has.
     async fn take_report(&mut self) -> Result<Option<NodeReport>, RequestError> {
         #[derive(Deserialize)]
         struct Head {

@@ -124,7 +124,8 @@ impl AdminClient {
         Ok(response.await?.into())
     }
 
-    /// Sends `body` to `/batch/get` or `/batch/write`, like [`AdminClient::send_key_request`].
+    /// Posts `body` to `path`, which is `/batch/get` or `/batch/write`. The time limit is the
+    /// client's timeout plus `wait_s`.
     pub(crate) async fn send_batch(
         &self,
         node: &Endpoint,
@@ -136,7 +137,8 @@ impl AdminClient {
         self.send_waiting(node, http, body, wait_s).await
     }
 
-    /// Asks for one page of `GET /kvs`, like [`AdminClient::send_key_request`].
+    /// Requests one page of the key list from `GET /kvs`. The time limit is the client's timeout
+    /// plus `wait_s`.
     pub(crate) async fn send_list(
         &self,
         node: &Endpoint,

@@ -6,7 +6,8 @@ use super::AdminClient;
 use super::endpoint::Endpoint;
 use super::error::AdminError;
 
-/// The settings of a cluster that its keys do not carry.
+/// The shard count and the name of a cluster. An export records them, because they cannot be
+/// derived from the keys.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) struct ClusterLayout {
@@ -17,7 +18,8 @@ pub(crate) struct ClusterLayout {
 }
 
 impl AdminClient {
-    /// Needs the grant `monitor`.
+    /// Returns the shard count and the name of the node's cluster. The token needs the grant
+    /// `monitor`.
     pub(crate) async fn layout(&self, node: &Endpoint) -> Result<ClusterLayout, AdminError> {
         self.get_json(node, "/shard/status").await
     }

@@ -1,4 +1,4 @@
-//! The routes that read and raise the level of a cluster.
+//! The routes that read and raise a cluster's level: the set of write kinds that it uses.
 
 use hyper::Method;
 use serde::Deserialize;
@@ -14,7 +14,7 @@ use crate::status::level::LEVEL_MIN;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum LevelOutcome {
     Raised,
-    /// The cluster already had this level, which may be a higher one.
+    /// The cluster was already at the requested level or above. Holds the cluster's level.
     Unchanged(u64),
     /// These members are down or run an older release. Nothing was changed.
     Blocked(Vec<Address>),
@@ -22,7 +22,7 @@ pub(crate) enum LevelOutcome {
     Outdated,
 }
 
-/// The members of all responses of `/level`.
+/// The JSON body of any response of `/level`. Absent fields get their defaults.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 struct Body {
@@ -37,13 +37,15 @@ impl Body {
     }
 }
 
-/// True if a causet node has responded that it lacks the route. Any server may respond with 404.
+/// True if a causet node has responded that it lacks the route. The error text is checked too,
+/// because any other server may also respond with 404.
 pub(super) fn lacks_route(response: &Response) -> bool {
     response.status == 404 && response.error_text().as_deref() == Some("No such route")
 }
 
 impl AdminClient {
-    /// Returns the node's level. A release without levels has the lowest.
+    /// Returns the node's level (the set of write kinds in use). A node whose release predates
+    /// levels counts as having the lowest level.
     pub(crate) async fn level(&self, node: &Endpoint) -> Result<u64, AdminError> {
         let response = self.get(node, "/level").await?;
         match (response.status, Body::of(&response).level) {

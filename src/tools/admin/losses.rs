@@ -11,7 +11,8 @@ use super::error::AdminError;
 use super::level::lacks_route;
 use crate::core::id::Address;
 
-/// The response of `DELETE /losses`: the members by their outcome.
+/// The response of `DELETE /losses`: the cluster's members, grouped by whether they dismissed their
+/// reports of lost data, were unreachable, or run too old a release.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct DismissOutcome {
     pub(crate) dismissed: Vec<Address>,
@@ -20,8 +21,9 @@ pub(crate) struct DismissOutcome {
 }
 
 impl AdminClient {
-    /// Has `node` dismiss the reports of all members. Returns `None` if its release cannot. The
-    /// node waits for silent members, so the client's timeout does not apply.
+    /// Asks `node` to dismiss all members' reports of lost data. Returns `None` if the node's
+    /// release lacks this route. The node waits for silent members, so the client's timeout does
+    /// not apply.
     pub(crate) async fn dismiss_losses(
         &self,
         node: &Endpoint,
@@ -35,13 +37,15 @@ impl AdminClient {
         }
     }
 
-    /// Only a node that has outlived a loss knows of it, so an empty set proves nothing.
+    /// Returns the IDs of the shards that are reported to have lost data. Only a node that kept
+    /// running through a loss knows of it, so an empty set does not prove that nothing was lost.
     pub(crate) async fn shards_with_losses(
         &self,
         node: &Endpoint,
     ) -> Result<BTreeSet<String>, AdminError> {
         let mut ages_s = self.gauges(node).await?.data_loss_ages_s;
-        // If the node's own shard was lost, the other shards are the only witnesses.
+        // The other members are asked too: if this node's own shard was lost, only the nodes of
+        // other shards know of the loss.
         if self.status(node).await?.shard_count > 1
             && let Ok(responses) = self.without_timeout().reports(node).await
         {

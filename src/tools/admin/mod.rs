@@ -78,7 +78,7 @@ pub(crate) struct AdminClient {
 }
 
 impl AdminClient {
-    /// Like [`Self::with_credentials`], for plain HTTP without a token.
+    /// Returns a client without a token, which opens a new connection for each request.
     pub(crate) fn new() -> Self {
         Self::with_credentials(&Credentials::default())
     }
@@ -159,7 +159,8 @@ impl AdminClient {
         Box::pin(self.connections(node).begin(request, self.connect_timeout)).await
     }
 
-    /// Reads the body of a response. Returns the response, or the denial that it expresses.
+    /// Reads the body of a response, and returns the whole response. Status 401 or 403 becomes
+    /// [`RequestError::Denied`].
     async fn finish(
         &self,
         status: StatusCode,
@@ -239,7 +240,7 @@ impl AdminClient {
         }
     }
 
-    /// Returns the node's gauges, from the route that every release has.
+    /// Returns the node's gauges. They are read from `/metrics`, which every release serves.
     pub(crate) async fn gauges(&self, node: &Endpoint) -> Result<Gauges, AdminError> {
         Ok(Gauges::of_text(&self.get(node, "/metrics").await?.body))
     }
@@ -249,7 +250,7 @@ impl AdminClient {
         self.get_json(node, "/internal/v1/digest").await
     }
 
-    /// Returns the reports that the node gathers from all members.
+    /// Returns the status reports that the node gathers from all members.
     pub(crate) async fn reports(&self, node: &Endpoint) -> Result<ClusterResponses, AdminError> {
         self.get_json(node, "/status?reports").await
     }

@@ -12,7 +12,8 @@ use super::credentials::Credentials;
 use super::endpoint::Endpoint;
 use super::error::{RequestError, STALL_TIMEOUT};
 
-/// A connection that has been idle for this long is not reused. A replica would close it later.
+/// A connection that has been idle for this long is not reused. This is shorter than the time after
+/// which a replica closes an idle connection.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Returns the limits of a request that may take any time while its replica makes progress.
@@ -20,8 +21,9 @@ pub(super) fn limits() -> Limits {
     Limits::until_stalled(STALL_TIMEOUT)
 }
 
-/// Opens and pools the connections to one node. They share their progress, so a request may queue
-/// behind others on a slow network for any length of time.
+/// Opens and pools the connections to one node. Progress on any connection keeps the requests on
+/// all of them from timing out, so a request may queue behind others on a slow network for any
+/// length of time.
 #[derive(Debug)]
 pub(crate) struct NodeConnections {
     node: Endpoint,
@@ -62,7 +64,8 @@ impl NodeConnections {
     ) -> Result<(StatusCode, Connection), RequestError> {
         while let Some(mut connection) = self.take_idle() {
             match connection.begin(request.clone(), limits()).await {
-                // The node had closed the connection.
+                // The node had closed this idle connection, so the request was not sent and can use
+                // another connection.
                 Err(failure) if failure.write == Fate::DidNotHappen => {}
                 result => return Ok((result?, connection)),
             }

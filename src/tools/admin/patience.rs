@@ -15,14 +15,15 @@ use crate::terminal::ticker::Ticker;
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
-/// The time for which the import retries a request. The client's own limit for a replica without
-/// progress is longer.
+/// The time for which the import retries a request. It is shorter than `STALL_TIMEOUT`, after which
+/// the client gives up on a replica that makes no progress.
 const REQUEST_TIME: Duration = Duration::from_secs(30);
 
-/// A shorter wait is normal while clients write, and is not worth a message.
+/// The user is told of a wait only after this time, because shorter waits are normal while clients
+/// write.
 const NOTICE_AFTER: Duration = Duration::from_secs(1);
 
-/// The reason why an attempt has no result.
+/// The failure of one attempt, classified by whether a retry may succeed.
 pub(crate) enum AttemptError<E = String> {
     /// A repetition may succeed. Writes may have been applied.
     Transient(E),
@@ -30,7 +31,8 @@ pub(crate) enum AttemptError<E = String> {
 }
 
 impl AttemptError {
-    /// Classifies a request to `node` that has no response. Only a denial is fatal.
+    /// Classifies the `error` of a request to `node`. Refused credentials are fatal, and all other
+    /// errors are transient.
     pub(crate) fn of_request(node: &Endpoint, error: RequestError) -> Self {
         match error {
             RequestError::Denied(_) => Self::Fatal(AdminError::at(node, error).to_string()),
@@ -39,23 +41,24 @@ impl AttemptError {
     }
 }
 
-/// The messages that the user has yet to get about a wait.
+/// How often the user is still to be told why the command is waiting.
 enum Notice {
     Never,
     Once,
     Regular(Ticker),
 }
 
-/// The time that one step may spend on attempts.
+/// A retry policy with a time limit. It pauses between the attempts of one operation, and gives up
+/// once the limit has passed.
 pub(crate) struct Patience {
     limit: Duration,
-    /// `None` if the time begins with the next failure.
+    /// The instant from which `limit` counts. `None` if it counts from the next failure.
     since: Option<Instant>,
     notice: Notice,
 }
 
 impl Patience {
-    /// Returns a silent wait that begins now.
+    /// Returns a policy that retries for `limit` from now, and prints nothing.
     pub(crate) fn up_to(limit: Duration) -> Self {
         Self {
             limit,
@@ -64,7 +67,8 @@ impl Patience {
         }
     }
 
-    /// Returns a silent wait that begins with the first failure, however long that attempt takes.
+    /// Returns a policy that retries for `limit` from the first failure, however long the first
+    /// attempt takes. It prints nothing.
     pub(crate) fn after_failure(limit: Duration) -> Self {
         Self {
             since: None,
@@ -72,12 +76,15 @@ impl Patience {
         }
     }
 
-    /// For a request of the import of a file. Many run at once, so none prints its failures.
+    /// Returns the retry policy for one request of a file import. It prints no failures, because
+    /// many such requests run at once.
     pub(crate) fn for_request() -> Self {
         Self::up_to(REQUEST_TIME)
     }
 
-    /// For a step of the copy of a Redis, of which one attempt may write a key of any size.
+    /// Returns the retry policy for one step of copying a live Redis. Its time counts from the
+    /// first failure, because one attempt may write a key of any size. It prints failures
+    /// regularly.
     pub(crate) fn for_step() -> Self {
         Self {
             notice: Notice::Regular(Ticker::start()),
@@ -85,7 +92,7 @@ impl Patience {
         }
     }
 
-    /// Tells the user once why the wait goes on, and for how long at most.
+    /// Makes the policy tell the user once why it is waiting, and for how long at most.
     pub(crate) fn announced(self) -> Self {
         Self {
             notice: Notice::Once,
@@ -93,7 +100,7 @@ impl Patience {
         }
     }
 
-    /// Grants the whole time again, after progress.
+    /// Restarts the time limit. Callers do so when their operation has made progress.
     pub(crate) fn renew(&mut self) {
         self.since = Some(Instant::now());
     }
@@ -116,8 +123,8 @@ impl Patience {
         }
     }
 
-    /// Pauses before the next attempt, for a step whose attempts differ. Returns `reason` as the
-    /// error once the time is up.
+    /// Pauses before the next attempt, for a caller that runs its own retry loop. Returns `reason`
+    /// as the error once the time limit has passed.
     pub(crate) async fn wait<E: Display>(&mut self, reason: E) -> Result<(), E> {
         let waited = self.since.get_or_insert_with(Instant::now).elapsed();
         if !self.has_time() {
@@ -135,7 +142,7 @@ impl Patience {
         Ok(())
     }
 
-    /// Pauses between two polls of a wait without a deadline.
+    /// Sleeps for one retry interval, for a caller that polls without a time limit.
     pub(crate) async fn pause() {
         sleep(RETRY_INTERVAL).await;
     }

@@ -1,4 +1,4 @@
-//! Lets a node's site stand in for the queues of a lost one.
+//! The request that makes a node's Redis site serve the job queues of a site that was lost.
 
 use hyper::Method;
 use serde::Deserialize;
@@ -14,7 +14,7 @@ use crate::core::id::Zone;
 #[derive(Debug, Deserialize)]
 #[serde(untagged)]
 pub(crate) enum TakeoverOutcome {
-    /// This site now stands in.
+    /// The site `by` has taken over the job queues of the lost site.
     Done {
         by: Zone,
     },

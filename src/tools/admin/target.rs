@@ -14,18 +14,19 @@ pub(crate) struct Target {
 }
 
 impl Target {
-    /// Returns a client with the credentials. It must stay within the current runtime.
+    /// Returns a client that presents the credentials. The client must be used only within the
+    /// current tokio runtime.
     pub(crate) fn client(&self) -> AdminClient {
         AdminClient::with_credentials(&self.credentials)
     }
 }
 
-/// Returns the message of `error`, followed by advice on how to select another node. A denial has
-/// its own advice.
+/// Returns the message of `error`, followed by advice on how to select another node. An error about
+/// credentials gets no such advice, because its message already has a remedy.
 pub(crate) fn with_hint(error: &AdminError) -> String {
     match error {
         AdminError::Denied { .. } => error.to_string(),
-        // The Redis port closes a connection that speaks HTTP.
+        // The user may have named the Redis port, which closes a connection that speaks HTTP.
         AdminError::NoResponse {
             cause: RequestError::Interrupted(_),
             ..

@@ -1,4 +1,4 @@
-//! Reads the usage of a cluster in parts.
+//! Reads how many keys a cluster stores and how large they are.
 
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
@@ -10,7 +10,8 @@ use super::error::AdminError;
 use crate::core::accounting::databases::REDIS_KEY_ROOT;
 use crate::core::accounting::usage::{UsageReport, UsageTally};
 
-/// The type of a collection, as TYPE names it, and the number of its fields or members.
+/// The type of a Redis collection, as the command TYPE names it, and the number of its fields or
+/// members.
 #[derive(Debug, Deserialize)]
 pub(crate) struct CollectionSize {
     #[serde(rename = "type")]
@@ -19,8 +20,8 @@ pub(crate) struct CollectionSize {
 }
 
 impl AdminClient {
-    /// Tallies the keys with `prefix`, and calls `progress` with their number after each part. The
-    /// client's timeout does not apply.
+    /// Sums up the usage of the keys with `prefix`, in several requests. After each request,
+    /// `progress` gets the number of keys so far. The client's timeout does not apply.
     pub(crate) async fn usage(
         &self,
         node: &Endpoint,
@@ -40,7 +41,8 @@ impl AdminClient {
         Ok(tally)
     }
 
-    /// Returns `None` unless the node can tell that `key` is a collection of the Redis port.
+    /// Returns the type and size of the Redis collection at `key`. Returns `None` for any other
+    /// key, or if the request fails.
     pub(crate) async fn collection_size(
         &self,
         node: &Endpoint,

@@ -21,7 +21,7 @@ use super::settings::{Api, WriteKind};
 
 const ENCODED_IN_KEYS: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-');
 
-/// The parts of a request that belong to its session.
+/// The headers and the causal metadata that a session adds to each request.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Sender<'a> {
     /// Header lines, each with its line break.
@@ -39,7 +39,7 @@ pub(super) enum Search {
     Continue(String),
 }
 
-/// Writes requests from parts that are encoded once.
+/// Builds the bytes of HTTP requests. The key prefix and the value are encoded once, in advance.
 #[derive(Debug)]
 pub(super) struct Requests {
     api: Api,
@@ -47,9 +47,9 @@ pub(super) struct Requests {
     prefix_in_path: String,
     /// The prefix as a JSON string without its closing quote.
     prefix_in_json: String,
-    /// In Base64 for etcd.
+    /// The value that writes store. It is encoded in Base64 if the API is etcd's.
     value: String,
-    /// The writes of causet.
+    /// Builds the bodies of writes if the API is causet's.
     pub(super) changes: Changes,
 }
 
@@ -79,7 +79,7 @@ impl Requests {
         Self { changes, ..self }
     }
 
-    /// Returns the method of a request for one key, and its target up to the key.
+    /// Returns the start of the request line for one key: the method, and the path up to the key.
     fn start(&self, operation: Operation) -> &'static str {
         use Operation::{Delete, Read};
         match (self.api, operation) {
@@ -203,7 +203,7 @@ impl Requests {
         self.finish(out, headers, body.as_deref().as_slice());
     }
 
-    /// Appends all that follows the request's target.
+    /// Appends the rest of a request after its path: the HTTP version, the headers and the body.
     fn finish(&self, out: &mut Vec<u8>, headers: &str, body: &[&str]) {
         let mut append = |text: &str| out.extend_from_slice(text.as_bytes());
         append(" HTTP/1.1\r\n");

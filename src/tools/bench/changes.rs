@@ -11,9 +11,10 @@ use std::ops::Range;
 use super::keys::{NUMBER_DIGITS, Operation};
 use super::settings::WriteKind;
 
-/// The number of fields or members in one request of the fill.
+/// The number of fields or members that one request writes while the keys get their initial values.
 const FILL_STEP: usize = 100;
 
+/// Builds the JSON members that describe each write to causet, such as `"increment":1`.
 #[derive(Debug)]
 pub(super) struct Changes {
     kind: WriteKind,
@@ -21,12 +22,13 @@ pub(super) struct Changes {
     members: usize,
     /// The value of a field as a JSON string, or else the whole change of a PUT.
     text: String,
-    /// The field or member that the load writes next.
+    /// The number of the field or member that the next write of the load changes.
     next: Cell<usize>,
 }
 
 impl Changes {
-    /// `value` must need no escapes in a JSON string.
+    /// Prepares writes of this `kind`, for keys with `members` fields or members each. `value` must
+    /// need no escapes in a JSON string.
     pub(super) fn new(kind: WriteKind, members: usize, value: &str) -> Self {
         let name = if kind.has_members() {
             ""
@@ -52,13 +54,13 @@ impl Changes {
         }
     }
 
-    /// Returns the operations that fill one key.
+    /// Returns the writes that give one key its initial value.
     pub(super) fn fill(&self) -> impl Iterator<Item = Operation> + use<> {
         let firsts = (0..self.members).step_by(FILL_STEP);
         firsts.map(|first| Operation::Fill { first })
     }
 
-    /// Returns the change of a write, without the braces of its object.
+    /// Returns the JSON members that describe a write, without the enclosing braces.
     pub(super) fn of(&self, operation: Operation) -> Cow<'_, str> {
         let list = |suffix: &str| {
             let item = |number| format!(r#""{number:0NUMBER_DIGITS$}"{suffix}"#);

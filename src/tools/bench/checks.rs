@@ -7,7 +7,7 @@ use super::keys::{NUMBER_DIGITS, Operation};
 use super::session::Session;
 use super::settings::Settings;
 
-/// More connections at once could overflow a server's queue of connections to accept.
+/// The most connections that are opened at once. More could overflow a server's accept queue.
 const CONNECTING_MAX: usize = 64;
 
 /// Checks each node with its first session, and then opens all connections, so that no latency

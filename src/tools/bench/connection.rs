@@ -20,6 +20,7 @@ const RESPONSE_MAX_BYTES: usize = 128 << 20;
 /// The least free space in the buffer before a read.
 const READ_BYTES: usize = 2_048;
 
+/// A keep-alive HTTP connection with a time limit for each request.
 #[derive(Debug)]
 pub(super) struct BenchConnection {
     wire: Wire,
@@ -27,9 +28,11 @@ pub(super) struct BenchConnection {
     timer: Pin<Box<Sleep>>,
 }
 
+/// The socket of a connection, with its read buffer and its response parser.
 #[derive(Debug, Default)]
 struct Wire {
-    /// `None` while a request is in flight, so that an abandoned request closes its connection.
+    /// The open socket between requests. A request in flight owns the socket, so abandoning the
+    /// request closes the connection.
     idle: Option<Box<dyn Stream>>,
     input: Vec<u8>,
     response: ResponseParser,
@@ -89,8 +92,9 @@ impl Wire {
     ) -> Result<(), RequestError> {
         self.has_sent = false;
         if let Some(stream) = self.idle.take() {
-            // A server may close an idle connection at any time, silently or with a 408. All
-            // requests of a run are safe to repeat.
+            // A server may close an idle connection at any time, silently or with a 408. The
+            // request is then sent again on a new connection; all requests of a run are safe to
+            // repeat.
             match self.exchange_on(stream, request).await {
                 Ok(()) if self.response.status == 408 => self.idle = None,
                 Err(_) if self.input.is_empty() => {}
@@ -120,7 +124,8 @@ impl Wire {
             stream.flush().await
         };
         let sent = sent.await;
-        // A server that refuses a long body responds and closes before the write has ended.
+        // The response is read even if sending failed: a server that refuses a long body responds
+        // and closes before the whole request has been sent.
         let received = self.receive(&mut stream).await;
         received.map_err(|error| RequestError::Interrupted(error.to_string()))?;
         if sent.is_ok() && !self.response.closes {

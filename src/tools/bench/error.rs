@@ -11,7 +11,7 @@ pub(crate) enum BenchError {
     /// A request that the run depends on got an error response.
     #[error("{node} responded with {summary}")]
     Rejected { node: Endpoint, summary: String },
-    /// A node's first responses do not fit the API. Nothing was written.
+    /// A node's first responses are not those of the chosen API. Nothing was written.
     #[error("{node} responded with {summary}; check --node and --api")]
     Unusable { node: Endpoint, summary: String },
     /// A node does not accept keys of this length. Nothing was written.
@@ -20,7 +20,7 @@ pub(crate) enum BenchError {
          characters; shorten --prefix"
     )]
     PrefixTooLong { node: Endpoint, key_chars: usize },
-    /// The prefix may hold a user's data. Nothing was written.
+    /// Keys with the run's prefix already exist, and may be a user's data. Nothing was written.
     #[error(
         "{node} already has keys that start with {prefix:?}; choose another --prefix, or add \
          --no-fill if they are from an earlier run"

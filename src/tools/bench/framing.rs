@@ -58,7 +58,8 @@ impl ResponseParser {
         Ok(body.is_some())
     }
 
-    /// Consumes a head if it is complete. An interim response leaves the framing unset.
+    /// Consumes the status line and the headers, or returns false if they are incomplete. An
+    /// interim (1xx) response leaves `framing` unset, so the next response's head is parsed too.
     fn parse_head(&mut self, input: &[u8]) -> Result<bool, Malformed> {
         let mut headers = [const { MaybeUninit::uninit() }; HEADERS_MAX];
         let mut head = httparse::Response::new(&mut []);

@@ -12,11 +12,13 @@ pub(crate) const NUMBER_DIGITS: usize = 16;
 /// The skew that YCSB uses, so that results can be compared with published ones.
 const ZIPF_EXPONENT: f64 = 0.99;
 
+/// The kind of one request of a run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Operation {
     Read,
     Write,
-    /// A write of the fill. For an object or a set, it has the fields or members from `first` on.
+    /// A write that gives a key its initial value. For an object or a set, it writes the fields or
+    /// members from number `first` on.
     Fill {
         first: usize,
     },

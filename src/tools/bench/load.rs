@@ -26,15 +26,18 @@ const GRACE: Duration = Duration::from_secs(2);
 /// The longest time until a phase notices that the run was stopped.
 const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
+/// The state that all sessions share during the warm-up or the measurement.
 #[derive(Debug)]
 pub(super) struct Load {
     start: Instant,
     end: Instant,
     workload: RefCell<Workload>,
     batch: Option<usize>,
-    /// `None` in a closed loop.
+    /// The start times of the requests at a fixed rate. `None` in a closed loop, where each session
+    /// sends as soon as it has a response.
     schedule: Option<RefCell<Schedule>>,
-    /// Has a permit for each request in the schedule's backlog. It is closed when the phase ends.
+    /// Has one permit for each request that is due but not yet sent. It is closed when the phase
+    /// ends.
     backlog: Semaphore,
     pub(super) statistics: RefCell<Statistics>,
 }
@@ -74,7 +77,8 @@ impl Load {
             now = Instant::now();
         }
         if self.schedule.is_some() {
-            // The requests of the last tick get as much time to start as those of any other.
+            // The requests that the last timer tick released get as much time to start as earlier
+            // ones.
             sleep(TIMER_LAG_MAX).await;
         }
         self.backlog.close();
@@ -83,7 +87,8 @@ impl Load {
         statistics.unsent = self.schedule.as_ref().map_or(0, |it| it.borrow().backlog());
     }
 
-    /// Sends requests through `session` until the phase ends. Only a denial is an error.
+    /// Sends requests through `session` until the phase ends. Fails only if the credentials are
+    /// refused; other failures are counted in the statistics.
     pub(super) async fn drive(&self, session: &mut Session) -> Result<(), BenchError> {
         while let Some((start, now)) = self.next_start().await {
             let (operation, key) = self.workload.borrow_mut().choose();
@@ -108,7 +113,8 @@ impl Load {
         Ok(())
     }
 
-    /// Releases the requests that are due, and returns when the next one is.
+    /// Lets the sessions send the requests that are due at `now`, and returns when the next request
+    /// is due.
     fn release(&self, now: Instant) -> Option<Instant> {
         let mut schedule = self.schedule.as_ref()?.borrow_mut();
         let released = usize::try_from(schedule.release(now - self.start)).unwrap_or(usize::MAX);
@@ -130,7 +136,8 @@ impl Load {
 
     fn record_silence(&self, session: &Session, cause: RequestError) {
         let reason = match cause {
-            // The end of the phase may have shortened the time limit that the error names.
+            // The message omits the error's time limit, because the end of the phase may have cut
+            // the wait short.
             RequestError::TimedOut(_) | RequestError::ConnectTimedOut(_) => {
                 format!("no response from {} in time", session.node.endpoint)
             }

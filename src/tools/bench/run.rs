@@ -20,6 +20,7 @@ use super::settings::Settings;
 use super::statistics::Statistics;
 use crate::tools::admin::Credentials;
 
+/// The phases of a run, in their order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Phase {
     Connect,
@@ -32,18 +33,19 @@ pub(crate) enum Phase {
 /// The result of a run.
 #[derive(Debug)]
 pub(crate) struct Outcome {
-    /// `None` if the run was stopped before the measurement.
+    /// The statistics of the measurement. `Ok(None)` if the run was stopped before it.
     pub(crate) measured: Result<Option<Statistics>, BenchError>,
     pub(crate) cleaned_up: Result<(), BenchError>,
 }
 
-/// One run. It must be used inside a `LocalSet`, as that of `actix_rt::System`.
+/// One run of the benchmark. It must be used inside a tokio `LocalSet`, such as the one of
+/// `actix_rt::System`.
 #[derive(Debug)]
 pub(crate) struct Bench {
     settings: Settings,
     nodes: Vec<Rc<Node>>,
     phase: Cell<Phase>,
-    /// The number of keys that the fill or the clean-up has started on.
+    /// The number of keys that the current phase has begun to fill or to delete.
     keys_started: Cell<usize>,
     load: RefCell<Option<Rc<Load>>>,
     is_stopped: Cell<bool>,
@@ -143,7 +145,8 @@ impl Bench {
         .await
     }
 
-    /// Returns `None` if the run has already been stopped.
+    /// Sends random requests for `length`, and returns their statistics. Returns `None` if the run
+    /// has already been stopped.
     async fn apply_load(
         self: &Rc<Self>,
         sessions: &mut Vec<Session>,
@@ -194,7 +197,7 @@ impl Bench {
 }
 
 /// Runs `work` for all sessions at once, and returns the first error when all have ended. Each
-/// session gets a task, because the runtime limits the I/O of one task in each turn.
+/// session gets a task of its own, because tokio limits how much I/O one task may do per poll.
 async fn in_each(
     sessions: &mut Vec<Session>,
     work: impl AsyncFn(&mut Session) -> Result<(), BenchError> + 'static,

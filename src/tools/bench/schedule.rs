@@ -11,15 +11,17 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// The timer rounds a deadline up to a millisecond, and the system call that waits does so again.
+/// The most by which a timer tick is normally late. The timer rounds a deadline up to a
+/// millisecond, and the system call that waits rounds it up again.
 pub(super) const TIMER_LAG_MAX: Duration = Duration::from_millis(2);
 
-/// Older ticks are forgotten, which bounds the memory. Their requests have waited for a second, and
-/// count from their due times.
+/// The most timer ticks that are remembered, which bounds the memory. The requests of an older tick
+/// have waited for a second, and their latency counts from their due times.
 const TICKS_MAX: usize = 1_000;
 
 const NANOS_PER_SECOND: u128 = 1_000_000_000;
 
+/// Releases requests at a fixed rate, and tells the time from which the latency of each counts.
 #[derive(Debug)]
 pub(super) struct Schedule {
     rate: u64,
@@ -31,6 +33,7 @@ pub(super) struct Schedule {
     ticks: VecDeque<Tick>,
 }
 
+/// One firing of the timer: its time, and the number of the first request that it released.
 #[derive(Debug)]
 struct Tick {
     first_request: u64,
@@ -38,7 +41,8 @@ struct Tick {
 }
 
 impl Schedule {
-    /// `rate` is in requests per second, and at least 1.
+    /// Returns the schedule for a phase that lasts for `length`. `rate` is in requests per second,
+    /// and at least 1.
     pub(super) fn new(rate: u64, length: Duration) -> Self {
         let total = (length.as_nanos() * u128::from(rate)).div_ceil(NANOS_PER_SECOND);
         Self {

@@ -29,7 +29,7 @@ pub(super) struct Node {
     pub(super) endpoint: Endpoint,
     /// The keys that may have been written through this node, and have not been deleted through it.
     pub(super) written: RefCell<FixedBitSet>,
-    /// The clean-up has started on all written keys below this number.
+    /// The key number from which the clean-up searches for the next key to delete.
     deleting_from: Cell<usize>,
     connector: NodeConnections,
     credentials: Credentials,
@@ -46,7 +46,8 @@ impl Node {
         }
     }
 
-    /// Returns each written key once.
+    /// Returns the number of the next written key that the clean-up must delete. Each key is
+    /// returned only once.
     pub(super) fn next_to_delete(&self) -> Option<usize> {
         let written = self.written.borrow();
         let key = (self.deleting_from.get()..written.len()).find(|key| written.contains(*key));
@@ -62,7 +63,7 @@ impl Node {
     }
 }
 
-/// The meaning of a response that is not a denial.
+/// How the server has answered a request, unless it refused the credentials.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Reply {
     Served,
@@ -71,6 +72,7 @@ pub(super) enum Reply {
     Rejected,
 }
 
+/// One client: a connection to one node, and the causal metadata of its last response.
 #[derive(Debug)]
 pub(super) struct Session {
     pub(super) node: Rc<Node>,
@@ -80,7 +82,7 @@ pub(super) struct Session {
     request: Vec<u8>,
     headers: String,
     headers_expiry: Instant,
-    /// JSON text. `None` if the session carries no metadata.
+    /// The causal metadata for the next request, as JSON text. `None` if the session sends none.
     metadata: Option<String>,
 }
 
@@ -255,7 +257,7 @@ impl Session {
         }
     }
 
-    /// False if the write was certainly not applied (contract §2, "Errors").
+    /// False if `result` shows that the write was certainly not applied (contract §2, "Errors").
     fn may_have_written(&self, result: &Result<Reply, RequestError>) -> bool {
         match result {
             Ok(Reply::Served) => true,

@@ -8,19 +8,20 @@ use crate::tools::admin::Endpoint;
 
 #[derive(Debug, Clone)]
 pub(crate) struct Settings {
-    /// Never empty. Connection `i` goes to node `i` modulo their number.
+    /// The servers to load; never empty. Connection `i` goes to node `i % nodes.len()`.
     pub(crate) nodes: Vec<Endpoint>,
     pub(crate) api: Api,
     pub(crate) connections: usize,
     pub(crate) warmup: Duration,
     pub(crate) duration: Duration,
-    /// Requests per second of an open loop. `None` is a closed loop.
+    /// The fixed number of requests per second (open loop). With `None`, each session sends as soon
+    /// as it has a response (closed loop).
     pub(crate) rate: Option<u64>,
     pub(crate) read_percent: u32,
     pub(crate) write_kind: WriteKind,
     /// The number of fields of each object, or members of each set. At least 1.
     pub(crate) members: usize,
-    /// At least 1.
+    /// The number of distinct keys. At least 1.
     pub(crate) keys: usize,
     /// The number of keys in each request of the load, if it uses batches. At most `keys`.
     pub(crate) batch: Option<usize>,

@@ -7,7 +7,8 @@ use hdrhistogram::Histogram;
 
 use super::keys::Operation;
 
-/// Further reasons for failures are counted together, because a server chooses their texts.
+/// The most distinct reasons for failures that are counted apart. Further reasons share one count,
+/// because a server may send any number of different texts.
 const REASONS_MAX: usize = 10;
 const OTHER_REASONS: &str = "other reasons";
 
@@ -21,10 +22,11 @@ pub(crate) struct Statistics {
     pub(crate) writes: Latencies,
     /// The responses with status 503.
     pub(crate) refusals: Latencies,
-    /// The number of all other requests, by reason.
+    /// The number of requests that failed other than with status 503, by reason.
     pub(crate) failures: BTreeMap<String, u64>,
     pub(crate) statuses: BTreeMap<u16, u64>,
-    /// The requests of an open loop that found no free connection before the end.
+    /// The number of requests at a fixed rate that were due, but found no free connection before
+    /// the phase ended.
     pub(crate) unsent: u64,
 }
 
@@ -93,7 +95,8 @@ impl Latencies {
         self.0.len()
     }
 
-    /// Returns the microseconds within which this share of the requests ended, if there were any.
+    /// Returns the latency at the quantile `share` (0 to 1) in microseconds, or `None` if no
+    /// latency was recorded.
     pub(crate) fn quantile_us(&self, share: f64) -> Option<u64> {
         (!self.0.is_empty()).then(|| self.0.value_at_quantile(share))
     }

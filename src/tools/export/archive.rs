@@ -8,12 +8,13 @@ use std::{fs, io};
 
 use time::UtcDateTime;
 
-/// The start of each name, with 0 for any digit. Names sort by their time.
+/// The pattern of an export's file name before its suffix, with 0 standing for any digit. The names
+/// sort by time.
 const STEM_FORM: &str = "causet-0000-00-00T00-00-00.000Z";
 const WHOLE: &str = ".jsonl";
 const PARTIAL: &str = "-partial.jsonl";
 
-/// The place of one new export in its directory.
+/// The directory and the time-stamped file name of one new export.
 #[derive(Debug)]
 pub(crate) struct Archive {
     directory: PathBuf,
@@ -21,7 +22,8 @@ pub(crate) struct Archive {
 }
 
 impl Archive {
-    /// Creates `directory` if it is missing.
+    /// Chooses the file name of a new export from the current time. Creates `directory` if it is
+    /// missing.
     pub(crate) fn open(directory: &Path) -> io::Result<Self> {
         fs::create_dir_all(directory)?;
         let now = UtcDateTime::now();
@@ -36,7 +38,8 @@ impl Archive {
         })
     }
 
-    /// Returns the path to write to. The export counts as partial until it is [filed](Self::file).
+    /// Returns the path to write to. Its name marks the export as partial until [`Self::file`]
+    /// renames it.
     pub(crate) fn draft(&self) -> PathBuf {
         self.path(PARTIAL)
     }
@@ -45,7 +48,8 @@ impl Archive {
         self.directory.join(format!("{}{suffix}", self.stem))
     }
 
-    /// Names the finished export, deletes older ones until `count` are left, and returns its path.
+    /// Gives the finished export its final name, and returns its path. Deletes older exports until
+    /// `count` are left, but always keeps the newest one that is not partial.
     pub(crate) fn file(&self, is_partial: bool, count: usize) -> io::Result<PathBuf> {
         let path = self.path(if is_partial { PARTIAL } else { WHOLE });
         fs::rename(self.draft(), &path)?;

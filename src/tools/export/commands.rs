@@ -14,30 +14,34 @@ use crate::core::request::RedisType;
 use crate::core::write::element::StreamId;
 use crate::redis::portable::{self, StreamView};
 
-/// This key remains in database 0 of a Redis that has received only a part of an export.
+/// A marker key that the first command sets and the last one deletes. It thus remains in database 0
+/// of a Redis that has received only a part of an export.
 const INCOMPLETE: &[u8] = b"causet-export-is-incomplete";
 
-/// A command for a collection ends at this many arguments or bytes.
+/// A collection is split over several commands, each of which ends once it has this many arguments
+/// or [`COMMAND_BYTES`].
 const COMMAND_ARGUMENTS: usize = 1_000;
 const COMMAND_BYTES: usize = 256 << 10;
 
+/// One line of an export, which describes one key.
 #[derive(Deserialize)]
 struct KeyLine<'a> {
     key: String,
     #[serde(borrow)]
     value: &'a RawValue,
-    /// In seconds since 1970.
+    /// The time at which the key expires, in seconds since 1970.
     expires: Option<f64>,
     /// `None` except for a list or a stream.
     #[serde(rename = "redis-type")]
     redis_type: Option<&'a str>,
 }
 
+/// Converts the lines of an export to Redis commands, and writes them in the Redis protocol.
 pub(super) struct CommandWriter {
     destination: Destination,
     /// The commands that have not been written yet.
     buffer: Vec<u8>,
-    /// `None` before the first SELECT.
+    /// The database that the commands so far have selected. `None` before the first SELECT.
     database: Option<u8>,
 }
 
@@ -141,7 +145,8 @@ impl CommandWriter {
         Ok(())
     }
 
-    /// Two sites can give two entries one ID. Redis refuses that, so the second gets the next ID.
+    /// Writes the commands that rebuild a stream. In causet, two sites can give two entries the
+    /// same ID. Redis refuses a repeated ID, so the second entry gets the next ID.
     fn write_stream(&mut self, name: &[u8], stream: &StreamView<'_>) -> io::Result<()> {
         self.push(&[b"DEL", name]);
         let mut latest = StreamId::ZERO;

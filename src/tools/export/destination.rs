@@ -11,7 +11,8 @@ use tempfile::NamedTempFile;
 /// The number of symbolic links that Linux follows in one path.
 const LINKS_MAX: usize = 40;
 
-/// The place that an export goes to. Dropping it without a commit leaves a replaced file as it was.
+/// The stream or file that an export is written to. If it is dropped without a commit, an existing
+/// regular file keeps its old content.
 #[derive(Debug)]
 pub(super) enum Destination {
     /// Standard output, a pipe or a device. Its reader gets each byte as it is written.
@@ -26,7 +27,7 @@ impl Destination {
         duplicate(io::stdout()).map(Self::Stream)
     }
 
-    /// Prepares to write to `path`. Blocks if that is a named pipe without a reader.
+    /// Prepares to write to `path`. Blocks if `path` is a named pipe without a reader.
     pub(super) fn open(path: &Path) -> io::Result<Self> {
         if path == "-" {
             return Self::stdout();
@@ -62,8 +63,8 @@ impl Destination {
         self.file().write_all(bytes)
     }
 
-    /// Syncs a regular file, which also reveals the write errors that a file system defers. Then
-    /// gives a replacement its name.
+    /// Makes the export durable. Syncs a regular file, which also reveals the write errors that a
+    /// file system defers, and then renames a temporary file to its final path.
     pub(super) fn commit(self) -> io::Result<()> {
         if self.file().metadata()?.is_file() {
             self.file().sync_all()?;

@@ -45,7 +45,8 @@ pub(crate) enum ExportError {
     Output(String, io::Error),
 }
 
-/// The reason why one replica is no source for its shard. None of its keys was written.
+/// The reason why a shard cannot be exported from one replica. No key from that replica was
+/// written.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum SourceRefusal {
     #[error(transparent)]
@@ -66,7 +67,7 @@ pub(crate) enum SourceRefusal {
 }
 
 impl SourceRefusal {
-    /// True if the replica may become a source by itself.
+    /// True if the refusal may end without an operator's help, so that a retry is worthwhile.
     pub(super) fn is_transient(&self) -> bool {
         !matches!(
             self,

@@ -5,11 +5,13 @@ use crate::redis::{is_abbreviated, portable};
 use crate::terminal::unused_prefixes::UnusedPrefixes;
 use crate::tools::export_format::ExportScope;
 
+/// Removes the lines of keys that are outside the export's scope, or that the output format cannot
+/// hold.
 pub(super) struct LineFilter<'a> {
     scope: &'a ExportScope,
     format: OutputFormat,
     pub(super) unused: UnusedPrefixes,
-    /// The number of keys that go to Redis without their full names.
+    /// The number of keys exported for Redis whose long names causet stores only in shortened form.
     pub(super) abbreviated: u64,
 }
 
@@ -23,7 +25,7 @@ impl<'a> LineFilter<'a> {
         }
     }
 
-    /// Removes lines from `lines`, and returns their number.
+    /// Removes the lines of unwanted keys from `lines`, and returns how many it removed.
     pub(super) fn apply(&mut self, lines: &mut Vec<u8>) -> u64 {
         if *self.scope == ExportScope::default() && self.format == OutputFormat::Causet {
             return 0;
@@ -49,7 +51,8 @@ impl<'a> LineFilter<'a> {
     }
 }
 
-/// Every release sends the key first, so the value need not be parsed.
+/// Returns the key of an export line. Every release puts the key first, so the value need not be
+/// parsed.
 fn key_of(line: &[u8]) -> Option<String> {
     let rest = line.strip_prefix(br#"{"key":"#)?;
     serde_json::Deserializer::from_slice(rest)

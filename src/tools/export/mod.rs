@@ -30,7 +30,7 @@ use crate::tools::admin::{Credentials, Patience, STALL_TIMEOUT, Target};
 pub(crate) use crate::tools::export_format::ExportScope;
 use crate::tools::export_format::Origin;
 
-/// The export reports its progress within a line from this size on.
+/// Once this many bytes of one key's line have arrived, the export shows the progress of that line.
 const LONG_LINE_BYTES: usize = 1 << 20;
 
 /// The result of an export that has succeeded.
@@ -39,10 +39,10 @@ pub(crate) struct ExportSummary {
     pub(crate) keys: u64,
     /// The number of keys outside the scope.
     pub(crate) left_out: u64,
-    /// The prefixes of the scope that no key has.
+    /// The prefixes of `--prefix` and `--exclude` that matched no key.
     pub(crate) unused_prefixes: UnusedPrefixes,
-    /// True if an earlier export may be better: this one has warnings, or lacks the keys of a whole
-    /// prefix.
+    /// True if this export has warnings, has no keys, or has none for one of its prefixes. An
+    /// earlier export may then be the better backup.
     pub(crate) is_partial: bool,
 }
 
@@ -74,7 +74,8 @@ pub(crate) async fn export(
     loop {
         let status = client.status(node).await?;
         let mut layout = client.layout(node).await?;
-        // The keys are read under the map of `status`, even if it has just changed.
+        // The export records the shard count of `status`, whose shard map it reads by. The count in
+        // `layout` may be from a later map.
         layout.shard_count = status.shard_count;
         let time = time.clone();
         output
@@ -91,7 +92,8 @@ pub(crate) async fn export(
             survey,
         };
         match exporter.copy_shards(&sources).await {
-            // A node that has missed a reshard learns the new map while the export waits for it.
+            // The shard map changed before any key was written, so the export starts again. This
+            // happens when a node that had missed a reshard learns the new map.
             Err(error @ ExportError::Resharded) if exporter.keys == 0 => {
                 exporter.left_out = 0;
                 patience.wait(error).await?;
@@ -105,7 +107,8 @@ pub(crate) async fn export(
         )
     });
     exporter.report(warnings.collect()).await?;
-    // The export has all writes that still exist, so a loss does not fail `requires_all`.
+    // Lost data is only a warning, even with `requires_all`, because the export has all writes that
+    // still exist.
     for shard in client.shards_with_losses(node).await.unwrap_or_default() {
         let warning = format!(
             "shard {shard} has lost data in the last days: unless it was restored, only an earlier \
@@ -149,7 +152,7 @@ struct Exporter<'a> {
     left_out: u64,
     has_warnings: bool,
     counter: KeyCounter,
-    /// The shards that may show an effect without its cause.
+    /// The shards in which some exported keys depend on writes that the export lacks.
     inconsistent: Vec<ShardId>,
 }
 
@@ -157,13 +160,15 @@ impl Exporter<'_> {
     fn patience(&self) -> Patience {
         let patience = Patience::up_to(STALL_TIMEOUT);
         if self.output.is_shared_with_stderr() {
-            // A message would land in the data.
+            // The wait is not announced, because standard error goes to the same place as the
+            // exported data.
             return patience;
         }
         patience.announced()
     }
 
-    /// Records the reasons why the export may lack writes, or fails because of them.
+    /// Records `warnings`, the reasons why the export may lack writes. With `requires_all`, any
+    /// warning is an error instead.
     async fn report(&mut self, warnings: Vec<String>) -> Result<(), ExportError> {
         if self.requires_all && !warnings.is_empty() {
             return Err(ExportError::NotAll(warnings.join("; ")));
@@ -179,7 +184,8 @@ impl Exporter<'_> {
         self.output.record_warning(warning).await
     }
 
-    /// Shows the warning about a token on plain HTTP, unless it would land between the keys.
+    /// Warns if the token was sent over plain HTTP, unless the warning would appear among the
+    /// exported keys.
     async fn warn_of_exposure(&self, credentials: &Credentials) -> Result<(), ExportError> {
         let has_room = self.keys == 0 || !self.output.is_shared_with_stderr();
         match credentials.take_exposure_warning() {
@@ -202,7 +208,8 @@ impl Exporter<'_> {
     async fn copy_shards(&mut self, sources: &Sources<'_>) -> Result<(), ExportError> {
         let count = sources.status.shard_count;
         for range in (0..count).filter_map(|shard| ShardRange::new(ShardId(shard), count)) {
-            // A failure from here on is final: another replica would repeat the written lines.
+            // A failure after the stream has opened is not retried at another replica, which would
+            // repeat the lines that are already written.
             let opened = sources.open(range, self.patience()).await;
             self.warn_of_exposure(sources.client.credentials()).await?;
             let (source, mut stream) = opened?;

@@ -21,7 +21,8 @@ use crate::terminal::progress::KeyCounter;
 use crate::time::{SystemClock, WallClock};
 use crate::tools::export_format::{Checksum, FORMAT, Marker, Origin, WARNINGS_MEMBER};
 
-/// The closing brace and the line break.
+/// The bytes at the end of the latest line that are held back: its closing brace and line break.
+/// The output of a killed export thus ends within a line, and cannot look complete.
 const HELD_BACK_BYTES: usize = 2;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
@@ -37,12 +38,13 @@ type Commands = mpsc::Receiver<(Command, oneshot::Sender<io::Result<()>>)>;
 /// The output of one export.
 pub(crate) struct Output {
     pub(super) format: OutputFormat,
-    /// The destination, as an error message calls it.
+    /// The name of the destination in error messages.
     name: String,
     is_shared_with_stderr: bool,
     commands: mpsc::Sender<(Command, oneshot::Sender<io::Result<()>>)>,
 }
 
+/// A request to the thread that writes the output.
 enum Command {
     Begin(Origin),
     Comment(String),
@@ -53,8 +55,8 @@ enum Command {
 }
 
 impl Output {
-    /// Opens the argument of `--output`, or else standard output. Only the former gets the markers
-    /// of a complete export.
+    /// Opens `path`, the argument of `--output`, or standard output if there is none. Only an
+    /// export with `--output` gets the begin and end markers that prove it complete.
     pub(crate) fn open(path: Option<&Path>, format: OutputFormat) -> Result<Self, ExportError> {
         let name = path.filter(|path| *path != "-");
         let name = name.map_or("standard output".to_owned(), |it| it.display().to_string());
@@ -75,12 +77,14 @@ impl Output {
         })
     }
 
-    /// True if a message on standard error would land in the data.
+    /// True if standard error goes to the same place as the export, so that a message would mix
+    /// with the data.
     pub(crate) fn is_shared_with_stderr(&self) -> bool {
         self.is_shared_with_stderr
     }
 
-    /// Shows a warning, as a comment if it lands in the data. Call it before the first key.
+    /// Prints a warning. If standard error goes to the same place as the export, the warning is
+    /// written as a comment. Call it before the first key.
     pub(super) async fn warn(&self, warning: String) -> Result<(), ExportError> {
         if self.is_shared_with_stderr {
             return self.run(Command::Comment(warning)).await;
@@ -89,13 +93,14 @@ impl Output {
         Ok(())
     }
 
-    /// Like [`warn`](Self::warn), for a reason why the export may lack writes. The export keeps it.
+    /// Prints a reason why the export may lack writes, and also stores that reason in the export.
     pub(super) async fn record_warning(&self, warning: String) -> Result<(), ExportError> {
         self.run(Command::Warning(warning.clone())).await?;
         self.warn(warning).await
     }
 
-    /// Sets the origin in the begin marker. Call it before the first key.
+    /// Sets the time, cluster and scope that the export's first line records. Call it before the
+    /// first key.
     pub(super) async fn begin(&self, origin: Origin) -> Result<(), ExportError> {
         self.run(Command::Begin(origin)).await
     }
@@ -117,14 +122,15 @@ impl Output {
 
     async fn run(&self, command: Command) -> Result<(), ExportError> {
         let (reply, result) = oneshot::channel();
-        // If the thread has ended, this drops `reply`, which the next line reports.
+        // A failed send needs no check: it drops `reply`, so the next line gets an error.
         let _ = self.commands.send((command, reply));
         let result = result.await.unwrap_or_else(|it| Err(io::Error::other(it)));
         result.map_err(|error| ExportError::Output(self.name.clone(), error))
     }
 }
 
-/// The blocking half of an [`Output`] for Redis, which has no place for an origin or warnings.
+/// Runs the writer thread of an [`Output`] of Redis commands. That format has no place for the
+/// export's origin or warnings, so they are dropped.
 fn serve_redis(mut writer: CommandWriter, commands: &Commands) {
     while let Ok((command, reply)) = commands.recv() {
         let result = match command {
@@ -141,14 +147,14 @@ fn serve_redis(mut writer: CommandWriter, commands: &Commands) {
     }
 }
 
-/// The blocking half of an [`Output`] of JSON lines.
+/// The state of the writer thread of an [`Output`] of JSON lines.
 struct LineWriter {
     destination: Destination,
     /// `None` if the export has no begin and end markers.
     checksum: Option<Checksum>,
     /// The bytes to write before the next line: the begin marker, or the end of the previous line.
     pending: Vec<u8>,
-    /// The warnings that the output does not have yet.
+    /// The warnings to write at the end of the export.
     warnings: Vec<String>,
 }
 
@@ -176,7 +182,8 @@ impl LineWriter {
     }
 
     fn serve(mut self, commands: &Commands) {
-        // The last reply follows the drop of the destination, which removes a temporary file.
+        // The writer is dropped before the last reply is sent, so any temporary file is gone by the
+        // time the caller continues.
         while let Ok((command, reply)) = commands.recv() {
             let result = match command {
                 Command::Begin(origin) => {
@@ -201,7 +208,8 @@ impl LineWriter {
             let lines = lines.split_inclusive(|byte| *byte == b'\n');
             lines.for_each(|line| checksum.add_line(line));
         }
-        // A failed write may stop anywhere, and the failure marker needs a line of its own.
+        // A line break stays pending in case the write fails in the middle of a line, because the
+        // failure marker must start on a line of its own.
         let mut bytes = std::mem::replace(&mut self.pending, b"\n".to_vec());
         bytes.extend(lines);
         let held_back = bytes.split_off(bytes.len().saturating_sub(HELD_BACK_BYTES));

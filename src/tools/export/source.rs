@@ -1,4 +1,5 @@
-//! Chooses the replica that a shard is read from: the first whose snapshot covers the survey.
+//! Chooses the replica that a shard is read from: the first one that has all writes that the
+//! members reported at the start of the export.
 
 use super::error::{ExportError, SourceRefusal};
 use crate::core::id::Address;
@@ -9,7 +10,7 @@ use crate::prose::and_list;
 use crate::status::report::ClusterStatus;
 use crate::tools::admin::{AdminClient, AdminError, Endpoint, ExportStream, Patience};
 
-/// The replicas of a cluster under one shard map.
+/// The replicas from which the shards can be exported, according to one shard map.
 pub(super) struct Sources<'a> {
     pub(super) client: &'a AdminClient,
     /// The node that the user selected.
@@ -68,7 +69,8 @@ impl Sources<'_> {
         }
     }
 
-    /// Returns the owners of `shard` that took part in the survey, the selected node first.
+    /// Returns the owners of `shard` that have reported their writes, with the node that the user
+    /// selected first.
     fn owners(&self, shard: &str) -> Vec<Address> {
         let silent = self.survey.silent();
         let members = self.status.members.iter();
@@ -83,7 +85,8 @@ impl Sources<'_> {
         member == self.status.own_address()
     }
 
-    /// The selected node's own address may lead nowhere from here, as with a published port.
+    /// Returns the endpoint at which to contact `member`. The selected node keeps the endpoint that
+    /// the user gave, because its own address may be unreachable from here, as in a container.
     fn endpoint(&self, member: Address) -> Endpoint {
         if self.is_selected(member) {
             self.node.clone()
@@ -98,7 +101,8 @@ impl Sources<'_> {
         slots: &SlotSet,
     ) -> Result<ExportStream, SourceRefusal> {
         let endpoint = self.endpoint(owner);
-        // The node takes its snapshot between the two checks, and therefore under the same map.
+        // The shard map is checked before and after the request. The node takes its snapshot in
+        // between, and therefore under the expected map.
         let status = self.check_map(&endpoint).await?;
         let export = self.client.export(&endpoint).await;
         let (report, stream) = export.map_err(|error| self.explain(error.into(), &status))?;
@@ -109,7 +113,8 @@ impl Sources<'_> {
         Ok(stream)
     }
 
-    /// Names the cause if a replica is not ready because its copy waits for members that are down.
+    /// Turns `NotReady` into `Incomplete` if the replica is waiting to copy keys from members that
+    /// are down. Returns any other refusal unchanged.
     fn explain(&self, refusal: SourceRefusal, status: &ClusterStatus) -> SourceRefusal {
         let silent = self.survey.silent();
         let awaited = and_list(status.awaited().filter(|it| silent.contains(it)));
@@ -137,7 +142,8 @@ impl Sources<'_> {
     ) -> Result<(), SourceRefusal> {
         let endpoint = self.endpoint(owner);
         let missing = self.survey.missing_at(report);
-        // The selected node may be a load balancer, behind which any member responds.
+        // The identity of the selected node is not checked, because it may be a load balancer,
+        // behind which any member responds.
         if !self.is_selected(owner) && !self.survey.is_peer(owner, &report.identity) {
             Err(SourceRefusal::Foreign(endpoint))
         } else if report.owned_slots != *slots {

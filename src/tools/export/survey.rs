@@ -16,10 +16,12 @@ use crate::prose::and_list;
 use crate::status::report::ClusterStatus;
 use crate::tools::admin::{AdminClient, AdminError, Endpoint, Patience};
 
-/// The members that the command had to ask itself, and that denied it. They are not down.
+/// The members that refused the command's credentials when it contacted them directly, each with
+/// its error. These members are not down.
 pub(super) type Denials = BTreeMap<Address, AdminError>;
 
-/// Surveys the cluster of `node`, until each member has either responded or is down.
+/// Asks the members of the cluster of `node` which writes they have. Repeats that until each member
+/// has either responded or is down.
 pub(super) async fn take(
     client: &AdminClient,
     node: &Endpoint,
@@ -34,7 +36,8 @@ pub(super) async fn take(
         if silent.is_empty() {
             return Ok((survey, denials));
         }
-        // The selected node may yet reach a member that denies this command.
+        // The survey is repeated even for a member that refuses this command's credentials, because
+        // the selected node may still reach that member.
         let names = and_list(&silent);
         let waited = patience.wait(format!("no response from {names}")).await;
         waited.map_err(|_| match silent.iter().find_map(|it| denials.remove(it)) {
@@ -59,8 +62,9 @@ pub(super) fn warnings(survey: &Survey, denials: &Denials) -> Vec<String> {
         .collect()
 }
 
-/// Adds the surveys of the silent members, and of the members that only those know. Skips the
-/// members in `unreachable`, and adds those that stay silent to it.
+/// Contacts the members that have not responded to `survey` directly, and merges their own surveys
+/// into it. Repeats that for further members that these surveys name. Skips the members in
+/// `unreachable`, and adds to that set the members that still do not respond.
 async fn ask_silent_members(
     client: &AdminClient,
     node: &Endpoint,
@@ -87,13 +91,15 @@ async fn ask_silent_members(
 }
 
 async fn survey_at(client: &AdminClient, node: &Endpoint) -> Result<Survey, AdminError> {
-    // A survey may take long. This request has a short limit, so it detects a frozen node sooner.
+    // The status is requested first because it has a short timeout, and so detects a frozen node
+    // sooner than the survey, which may take long.
     let status = client.status(node).await?;
     let survey = client.survey(node).await?;
     Ok(survey.unwrap_or_else(|| survey_of_outdated(&status)))
 }
 
-/// Returns all that is known of a cluster whose version has no surveys.
+/// Builds a survey from `status` for a node whose release has no surveys. The result names the
+/// members, but not their writes.
 fn survey_of_outdated(status: &ClusterStatus) -> Survey {
     let members = Members {
         all: status.members.iter().map(|it| it.address).collect(),

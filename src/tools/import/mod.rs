@@ -43,7 +43,7 @@ use crate::tools::admin::{Target, with_hint};
 #[derive(Debug, Clone)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
 pub(crate) struct ImportOptions {
-    /// `None` if each entry's members tell its format.
+    /// The format of the input. `None` if it is guessed from each entry's members.
     pub(crate) format: Option<Format>,
     /// Only the keys of these shards are written. Empty for all.
     pub(crate) shards: Vec<ShardId>,
@@ -51,7 +51,8 @@ pub(crate) struct ImportOptions {
     pub(crate) prefixes: Vec<String>,
     /// True if no existing key is overwritten.
     pub(crate) only_missing: bool,
-    /// True if an existing key gets the parts that it has lost. Implies `only_missing`.
+    /// True if the import adds lost fields, members and increments to existing keys. Implies
+    /// `only_missing`.
     pub(crate) merges: bool,
     /// True if the import only reports what it would refuse.
     pub(crate) dry_run: bool,
@@ -125,7 +126,8 @@ async fn run_passes(
     input.check_unchanged()
 }
 
-/// An owner that is down may have keys that seem to be missing, and that the import would replace.
+/// Warns if an owner of a selected shard is down, or fails under `--merge`. The keys that only this
+/// owner has would seem to be missing, and the import would replace them.
 async fn check_owners(target: &Target, options: &ImportOptions) -> Result<(), String> {
     let status = target
         .client()
@@ -150,8 +152,8 @@ async fn check_owners(target: &Target, options: &ImportOptions) -> Result<(), St
     Ok(())
 }
 
-/// Warns if `shards` are not those that have lost data. A refusal could block a restore, because
-/// the cluster does not notice every loss.
+/// Warns if `shards` differ from the shards that the cluster reports as having lost data. A
+/// mismatch is no error, because the cluster does not notice every loss.
 async fn compare_with_losses(target: &Target, shards: &[ShardId]) {
     let named: BTreeSet<String> = shards.iter().map(ToString::to_string).collect();
     if let Ok(lost) = target.client().shards_with_losses(&target.node).await

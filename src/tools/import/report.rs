@@ -22,11 +22,13 @@ pub(super) enum ImportOutcome {
     NotSelected,
     /// The key exists, and `--missing` leaves it out. Nothing was written.
     Kept,
-    /// Like `Kept`, but the key may be the remains of an interrupted import.
+    /// The key exists, but may be the partial value of an interrupted import. Holds the key.
     KeptInDoubt(String),
-    /// Like `Kept`, but patches have created the key since the export, and it lacks these parts.
+    /// The key exists, but patches have created it anew since the export, and it lacks parts of the
+    /// entry. Holds the key and a description of those parts. Nothing was written.
     KeptIncomplete(String, String),
-    /// Like `Kept`, but the key could not be compared with the entry, for this reason.
+    /// The key exists, and could not be compared with the entry for this reason. Nothing was
+    /// written.
     KeptUnexamined(String),
     /// The key exists, and `--merge` has added the parts that it had lost.
     Merged,
@@ -43,6 +45,7 @@ impl ImportOutcome {
     }
 }
 
+/// Counts the outcomes of an import, and prints the entries that were not written in full.
 #[derive(Default)]
 pub(super) struct Report {
     created: u64,
@@ -50,9 +53,10 @@ pub(super) struct Report {
     superseded: u64,
     not_selected: u64,
     kept: u64,
-    /// The number of kept keys that lack parts.
+    /// The number of existing keys that were left as they are, although they lack parts of their
+    /// entries.
     incomplete: u64,
-    /// The reason why some kept keys could not be compared.
+    /// The reason why some existing keys could not be compared with their entries.
     unexamined: Option<String>,
     merged: u64,
     /// True if a dry run could not find out for some key whether it exists.
@@ -117,7 +121,7 @@ impl Report {
         }
     }
 
-    /// Lists the `members` of an entry for which causet has no place.
+    /// Reports that the entry of `key` is imported without `members`, which causet cannot store.
     pub(super) fn add_dropped(&mut self, place: Place, key: &str, members: &[String]) {
         self.reduced += 1;
         let members = and_list(members);
@@ -126,14 +130,15 @@ impl Report {
         ));
     }
 
-    /// Records that a dry run has counted a key as absent without knowing it.
+    /// Records that a dry run could not find out whether a key exists, and has counted it as
+    /// absent.
     pub(super) fn note_unknown_existence(&mut self) {
         self.is_existence_unknown = true;
     }
 
     pub(super) fn print_totals(&self, is_dry_run: bool) {
         let created = self.created;
-        // The totals are those of writing the lines one after another.
+        // A superseded line counts as replaced, as it would if all lines were written in order.
         let replaced = self.replaced + self.superseded;
         let refused = self.refused;
         if self.unrecognized > LISTED_LINES_MAX {

@@ -74,7 +74,7 @@ impl FinalReads {
 /// The values of the run's keys at one node.
 #[derive(Debug, Clone)]
 struct NodeState {
-    /// One state for each history.
+    /// The final state of the keys of each recorded history.
     histories: Vec<FinalState>,
     /// The values of [`Run::patched_keys`].
     merged: Vec<MergedValue>,
@@ -89,7 +89,8 @@ impl NodeState {
 
 /// Reads all keys at all nodes, repeatedly, until all nodes respond and agree or the plan's
 /// `settle` time is over. Records the last states read, and returns the indexes of the nodes that
-/// could not be read. After a denial it records no state, because the nodes had no time to agree.
+/// could not be read. If credentials were refused, it records no state, because the nodes had no
+/// time to agree.
 pub(super) async fn read_states(run: &Run<'_>) -> Vec<usize> {
     let start = run.uptime.now();
     loop {
@@ -221,8 +222,8 @@ async fn read_patiently(
     }
 }
 
-/// Deletes the run's keys at the first node that is not in `unread`, or after a denial at the first
-/// node that accepts the token. Other failures are ignored.
+/// Deletes the run's keys at the first node that is not in `unread`. If credentials were refused
+/// during the run, it uses the first node that accepts the token. Other failures are ignored.
 pub(super) async fn delete_keys(run: &Run<'_>, unread: &[usize]) {
     let nodes = run.plan.nodes.iter().enumerate();
     let nodes = nodes.filter(|(number, _)| run.is_denied() || !unread.contains(number));

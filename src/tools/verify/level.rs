@@ -10,7 +10,7 @@ use futures::future::join_all;
 use super::Run;
 use crate::tools::admin::{AdminError, DenialKind};
 
-/// The lowest level at which a PATCH leaves the level as it is.
+/// The lowest cluster level that supports PATCH. Below it, a PATCH raises the level.
 const PATCH_LEVEL: u64 = 2;
 
 /// Selects the clusters in which a run checks counters and sets.
@@ -57,8 +57,8 @@ impl fmt::Display for SkipReason {
     }
 }
 
-/// Returns the reason why the run must send no PATCH, if there is one. Without an explicit mode,
-/// every node that reports a level must be at [`PATCH_LEVEL`], and one must report it.
+/// Returns the reason why the run must send no PATCH, if there is one. In the mode `Auto`, at least
+/// one node must report its level, and all reported levels must be [`PATCH_LEVEL`] or higher.
 pub(super) async fn reason_to_skip(run: &Run<'_>) -> Option<SkipReason> {
     match run.plan.patches {
         PatchMode::Auto => {}

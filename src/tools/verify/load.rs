@@ -19,7 +19,7 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 /// Clients avoid a node for this long after it fails to respond. Then one client tries it again.
 const RETRY_NODE_AFTER_MS: u64 = 1_000;
 
-/// The share of the requests that go to counters and sets, if the run checks those.
+/// The fraction of the requests that go to counters and sets, if the run checks them.
 const PATCH_SHARE: f64 = 0.25;
 
 /// Counts the clients' requests by their result.
@@ -68,6 +68,7 @@ struct NodeHealth {
     in_flight: usize,
 }
 
+/// The state that all clients share while they send requests.
 struct Workload<'a, 'p> {
     run: &'a Run<'p>,
     counts: RefCell<RequestCounts>,
@@ -76,7 +77,8 @@ struct Workload<'a, 'p> {
     end_ms: Cell<u64>,
 }
 
-/// Runs the clients for the plan's duration, until `stop` completes, or until a denial.
+/// Runs the clients for the plan's duration, until `stop` completes, or until a node refuses the
+/// credentials.
 pub(super) async fn run(
     run: &Run<'_>,
     stop: impl Future<Output = ()>,
@@ -158,8 +160,8 @@ impl Workload<'_, '_> {
         let histories = self.run.recorders.len();
         let other = rng.random_range(0..plan.clients);
         let source = match (rng.random_range(0..100), client % 4) {
-            // Every fourth client has short sessions. With few dependencies it is rarely refused,
-            // so it observes faults that refusals hide from other clients.
+            // Every fourth client often starts a new session. With few dependencies it is rarely
+            // refused, so it observes faults that refusals hide from other clients.
             (70.., 3) => MetadataSource::Fresh,
             (0..70, _) => MetadataSource::Own,
             (70..80, _) => MetadataSource::Borrowed(other),
@@ -179,7 +181,7 @@ impl Workload<'_, '_> {
             _ => random_key,
         };
         let verb = match (rng.random_range(0..100), source) {
-            // Only reads merge metadata.
+            // A request that merges two clients' metadata is always a GET.
             (_, MetadataSource::Merged(_)) | (0..44, _) => Verb::Get,
             (44..50, _) => Verb::Snapshot,
             // Odd keys are never deleted, so no delete can explain their disappearance.

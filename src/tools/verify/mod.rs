@@ -117,7 +117,8 @@ struct Run<'a> {
     patches: RefCell<PatchLoad>,
     /// The reason why the run leaves `patches` unused, or `None` if it sends patches.
     skipped_patches: Option<SkipReason>,
-    /// The message for the first denial. Once it is set, every phase ends.
+    /// The message for the first request whose token or certificate was refused. Once it is set,
+    /// every phase ends.
     denial: OnceCell<String>,
 }
 
@@ -225,7 +226,8 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Sends a request, and records the run's first denial.
+    /// Sends a request. The first refusal of a token or a certificate is recorded, and ends the
+    /// run.
     async fn send(
         &self,
         node: &Endpoint,

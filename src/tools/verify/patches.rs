@@ -24,13 +24,15 @@ const SETS: usize = 4;
 /// does so less often, so the sets stay small and are rarely empty.
 const SET_SIZE: usize = 16;
 
+/// A causal session: its metadata, and the checker's record of what the session has observed.
 #[derive(Debug, Clone, Default)]
 struct Session {
-    /// JSON text, or `None` for a new session.
+    /// The causal metadata as JSON text, or `None` for a new session.
     metadata: Option<Rc<str>>,
     past: Past,
 }
 
+/// One client of the counters and sets.
 #[derive(Debug, Clone, Default)]
 struct Client {
     session: Session,
@@ -55,7 +57,8 @@ pub(super) struct PatchLoad {
     counters: Vec<String>,
     sets: Vec<String>,
     clients: Vec<Client>,
-    /// The number of IDs and members so far, which makes each one unique.
+    /// The number of increment IDs and set members generated so far. Each new name includes it, and
+    /// is thus unique.
     names: u64,
     checker: MergeChecker,
 }
@@ -124,7 +127,8 @@ impl PatchLoad {
         let name = format!("n{}", self.names);
         let counter = rng.random_range(0..COUNTERS);
         let set = rng.random_range(0..SETS);
-        // Even counters get no ID, so they consist of the replicas' running totals alone.
+        // Increments of even-numbered counters get no ID, so these counters test the replicas'
+        // running totals alone.
         let has_id = counter % 2 == 1 && rng.random_bool(0.5);
         let counter = self.counters[counter].clone();
         let set = self.sets[set].clone();
@@ -147,7 +151,8 @@ fn follow_up(
     rng: &mut ChaCha8Rng,
 ) -> Option<MergeAction> {
     match (&action, outcome) {
-        // The repetition most likely goes to another node, and must not count again.
+        // Half of the increments with an ID are repeated. The repetition most likely goes to
+        // another node, and must not count again.
         (MergeAction::Increment { id: Some(_) }, _) => rng.random_bool(0.5).then_some(action),
         (MergeAction::Get, MergeOutcome::Served(Some(MergedValue::Members(members)))) => {
             let choice = rng.random_range(0..SET_SIZE.max(members.len()));

@@ -23,7 +23,7 @@ pub struct Verdict {
     pub unread: Vec<Endpoint>,
     /// The recorded histories. Each holds all operations on its keys.
     pub histories: Vec<History>,
-    /// The snapshots of each history, in the same order.
+    /// The batch reads of each history, in the order of `histories`.
     pub snapshots: Vec<Vec<Snapshot>>,
     /// The checker's report for each history, in the same order.
     pub reports: Vec<Report>,
@@ -33,7 +33,7 @@ pub struct Verdict {
     pub requests: RequestCounts,
     /// The results of the final reads, which test that every node serves every client.
     pub final_reads: FinalReads,
-    /// The message for the denial that cut the run short, if there was one.
+    /// The error message if a refused token or certificate cut the run short.
     pub denial: Option<String>,
 }
 
@@ -68,7 +68,8 @@ const CLAIMS: &[Claim] = &[
 
 const MERGES: &str = "counters and sets";
 
-/// The lines below [`MERGES`]: a property, its violations, and whether only final values show them.
+/// The report's lines under the heading [`MERGES`]. Each has the name of a property, the kind of
+/// violation that breaks it, and whether only the final values can show that violation.
 const MERGE_CLAIMS: [(&str, MergeKind, bool); 7] = [
     ("  no stale reads", MergeKind::StaleRead, false),
     ("  no increment doubled", MergeKind::DoubledIncrement, false),

@@ -1,19 +1,22 @@
-//! The level of the target, and its limit on bodies.
+//! What the target cluster can store: its level (the write kinds in use), and its size limit for
+//! request bodies.
 
 use tokio::sync::{Mutex, OnceCell};
 
 use super::limit::{Limit, Quantity};
 use crate::config::Limits;
 
-/// The level that has sorted sets, and collections of any size.
+/// The lowest cluster level that supports sorted sets, and collections of any size.
 pub(crate) const COLLECTION_LEVEL: u64 = 4;
-/// The level that has lists and streams.
+/// The lowest cluster level that supports lists and streams.
 pub(crate) const ELEMENT_LEVEL: u64 = 5;
 
-/// The facts about the target that all entries share. Each is asked for when it is first needed.
+/// The capabilities and limits of the target cluster. Each is queried when it is first needed, and
+/// then cached for all entries.
 pub(crate) struct Capacity {
     pub(crate) level: OnceCell<u64>,
-    /// True if a delete can ask for room, as from 0.6.0 on.
+    /// True if the node accepts `room` in a delete, which makes the delete fail unless the store
+    /// has that many bytes free. Releases from 0.6.0 on do.
     pub(crate) checks_room: OnceCell<bool>,
     pub(crate) body_bytes: Mutex<Limit>,
 }

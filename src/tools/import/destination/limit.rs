@@ -14,7 +14,8 @@ pub(crate) enum Quantity {
     BodyBytes,
 }
 
-/// The bounds within which a limit of the replica is known to lie.
+/// What is known so far of a replica's limit on key length or body size: the largest size that it
+/// has allowed, and the smallest that it has refused.
 pub(crate) struct Limit {
     quantity: Quantity,
     largest_allowed: usize,
@@ -35,8 +36,9 @@ impl Limit {
         self.smallest_refused = limit + 1;
     }
 
-    /// True if `size` is within the limit. Sends probes only if the bounds leave the answer open.
-    /// They use the start of the entry's `key`, because the token may not cover any other key.
+    /// True if `size` is within the limit. Sends probe requests only if the known bounds leave the
+    /// answer open. The probes use the start of `key`, because the token may not cover any other
+    /// key.
     pub(crate) async fn allows(
         &mut self,
         size: usize,
@@ -58,7 +60,8 @@ impl Limit {
         Ok(size <= self.largest_allowed)
     }
 
-    /// Returns the limit on bodies, or `at_most` if that is less.
+    /// Finds the replica's size limit for request bodies by binary search. Returns that limit, or
+    /// `at_most` if that is less.
     pub(crate) async fn find(
         &mut self,
         at_most: usize,

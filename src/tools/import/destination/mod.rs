@@ -17,20 +17,20 @@ use self::probe::{ProbeError, Prober};
 use crate::core::accounting::weights::collection_weight;
 use crate::tools::admin::{AdminClient, AdminError, Endpoint, Target};
 
-/// The node that takes the entries, and the condition of their writes.
+/// The node that the import writes to, and the rules for keys that already exist there.
 #[derive(Clone)]
 pub(super) struct Destination {
     pub(super) client: AdminClient,
     pub(super) node: Endpoint,
     /// True if no existing key is overwritten.
     pub(super) only_missing: bool,
-    /// True if no existing field is overwritten either.
+    /// True under `--merge`, where existing fields are not overwritten either.
     pub(super) merges: bool,
     pub(super) capacity: Rc<Capacity>,
 }
 
 impl Destination {
-    /// Returns the limit on bodies, or `at_most` if that is less.
+    /// Returns the node's size limit for request bodies, or `at_most` if that is less.
     pub(super) async fn body_limit(&self, key: &str, at_most: usize) -> Result<usize, ProbeError> {
         let prober = Prober::new(&self.node, self.client.credentials());
         let mut limit = self.capacity.body_bytes.lock().await;
@@ -42,8 +42,9 @@ impl Destination {
         level.await.copied().map_err(ProbeError::Failed)
     }
 
-    /// Returns the members that make the delete of `key` fail unless the store has room for a
-    /// collection with this number of `parts`, whose JSON has `text_bytes`.
+    /// Returns the JSON members for a forced delete of `key` that fails unless the store has room
+    /// for the collection that replaces the key. The collection has `parts` fields or members, and
+    /// `text_bytes` of JSON. An older node gets the forced delete without that check.
     pub(super) async fn room_members(
         &self,
         key: &str,
@@ -56,7 +57,8 @@ impl Destination {
             .capacity
             .checks_room
             .get_or_try_init(|| prober.checks_room(key));
-        // After a failed probe, the write itself meets the failure or is refused.
+        // `room` is left out only for a node that is known not to support it. If the probe failed,
+        // the write itself meets the same failure or is refused.
         if checks_room.await.is_ok_and(|it| !it) {
             return r#""force":true"#.to_owned();
         }
@@ -79,7 +81,8 @@ impl Destination {
     }
 }
 
-/// Checks that the node is a replica and knows the token, before a pipe has been consumed.
+/// Checks that the node is a replica and accepts the token. The import calls this before it
+/// consumes its input, which may be a pipe.
 pub(super) async fn check_access(target: &Target) -> Result<(), AdminError> {
     let client = target.client();
     let node = &target.node;

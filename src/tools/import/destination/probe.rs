@@ -11,13 +11,15 @@ use crate::tools::admin::{
     AdminClient, AdminError, Credentials, DenialKind, Endpoint, KeyRequest, Response,
 };
 
-/// A probe of this size fits into the socket's buffer, so its refusal always arrives.
+/// A request of this size fits into the socket's buffer, so the client can always read the
+/// replica's refusal.
 pub(super) const SMALL_PROBE_MAX: usize = 1_024;
 
-/// Metadata that is not the version of any key, present or absent (contract §2).
+/// An `if-unchanged` condition that never holds: it is not the version of any key, present or
+/// absent (contract §2).
 const NO_VERSION: &str = r#"{"stamp":1,"clocks":{}}"#;
 
-/// The reason why a probe showed nothing.
+/// The reason why a probe request did not show whether the replica would accept an entry.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ProbeError {
     #[error(transparent)]
@@ -36,6 +38,7 @@ impl ProbeError {
     }
 }
 
+/// Sends requests that test the replica's limits and the token's grants, and that never write.
 pub(crate) struct Prober<'a> {
     client: AdminClient,
     node: &'a Endpoint,
@@ -80,7 +83,8 @@ impl<'a> Prober<'a> {
             .send(&KeyRequest::new(Method::GET, key), interpret)
             .await
         {
-            // An old version would ignore the condition, but every version with tokens checks it.
+            // The token may not read, so a PUT with an impossible condition tests the key. It
+            // cannot write: every release that has tokens also checks conditions.
             Err(error) if error.is_not_granted() => {
                 let put = KeyRequest {
                     value: Some("0"),
@@ -93,7 +97,8 @@ impl<'a> Prober<'a> {
         }
     }
 
-    /// False if the replica refuses the member `room` of a delete as unknown.
+    /// True if the replica supports `room` in a delete, which makes the delete fail unless the
+    /// store has that many bytes free.
     pub(super) async fn checks_room(&self, key: &str) -> Result<bool, ProbeError> {
         let key = serde_json::Value::from(key);
         let delete = format!(r#""key":{key},"delete":true,"force":true,"room":0"#);

@@ -35,7 +35,8 @@ pub(super) async fn of(at: &Destination, keys: &[&str]) -> Vec<Option<bool>> {
         Err(RequestError::Denied(_)) => return vec![None; keys.len()],
         Err(_) => {}
     }
-    // The values may be too large for one response, and release 0.1.0 has no batches.
+    // The batch has failed, so the keys are read one by one. Their values may be too large for one
+    // response, and release 0.1.0 has no batches.
     let mut found = Vec::new();
     for key in keys {
         let get = KeyRequest::new(Method::GET, key);

@@ -27,8 +27,8 @@ use crate::tools::admin::{AdminClient, AdminError, DEFAULT_TIMEOUT, KeyRequest, 
 /// The number of keys whose existence one request tests.
 const KEYS_AT_ONCE: usize = 100;
 
-/// Adds the predicted outcome of all pending entries to `report`. `absence` is the reason why the
-/// node cannot be asked, if there is one.
+/// Adds the predicted outcome of all pending entries to `report`. `absence` is the error if the
+/// node is unreachable; the prediction then assumes the default limits.
 pub(super) async fn predict_all(
     target: &Target,
     absence: Option<AdminError>,
@@ -95,6 +95,7 @@ pub(super) async fn predict_all(
     Ok(())
 }
 
+/// Predicts whether the replica would accept an entry, from its limits and the token's grants.
 struct Predictor<'a> {
     destination: &'a Destination,
     prober: Prober<'a>,
@@ -120,7 +121,8 @@ impl<'a> Predictor<'a> {
         predictor
     }
 
-    /// Returns the outcome of an entry that would not be written.
+    /// Returns the outcome of `entry` if it has expired or would be refused, and `None` if it would
+    /// be written.
     async fn obstacle(&mut self, entry: &ImportEntry) -> Result<Option<ImportOutcome>, String> {
         let ttl_s = remaining_s(entry);
         if ttl_s.is_some_and(|seconds| seconds <= 0.0) {

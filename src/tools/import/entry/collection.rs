@@ -14,8 +14,9 @@ use crate::core::write::patch::part_tokens;
 use crate::core::write::score::Score;
 use crate::redis::portable::{self, StreamView};
 
-/// The number of short parts that fit into a push. The peers would have to fetch a larger write,
-/// and both sides would then handle several in one step.
+/// The most fields or members in one patch. That many short ones fit into a push, the message that
+/// replicates a write. The peers would have to fetch a larger write, and both sides would then
+/// handle several such writes without a pause.
 const SLICE_PARTS_MAX: usize = 500;
 
 /// The type of a key of the Redis port, as HTTP responses name it.
@@ -31,7 +32,8 @@ pub(crate) enum CollectionType {
 }
 
 impl CollectionType {
-    /// True if a replica ranks the parts, which only those that patches have written are.
+    /// True for the types whose parts a replica keeps in order. It orders only parts that were
+    /// written by patches, so a PUT cannot restore these types.
     pub(crate) fn is_ranked(self) -> bool {
         matches!(self, Self::SortedSet | Self::List | Self::Stream)
     }
@@ -41,12 +43,12 @@ impl CollectionType {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct CollectionPart<'a> {
     pub(crate) name: &'a str,
-    /// `None` for a member of a set.
+    /// The value of a field, or a score. `None` for a member of a set.
     content: Option<&'a str>,
 }
 
 impl CollectionPart<'_> {
-    /// Returns the part as it stands in a patch.
+    /// Returns the JSON text of the part in a patch: `name:content`, or only the name.
     pub(crate) fn text(&self) -> String {
         match self.content {
             Some(content) => [self.name, ":", content].concat(),
@@ -59,7 +61,7 @@ impl CollectionPart<'_> {
         self.name.len() + self.content.map_or(0, |it| it.len() + 1) + 1
     }
 
-    /// `None` unless the name is a string of valid Unicode.
+    /// Returns the decoded name, or `None` unless it is a JSON string of valid Unicode.
     fn label(&self) -> Option<String> {
         serde_json::from_str(self.name).ok()
     }
@@ -70,18 +72,20 @@ impl CollectionPart<'_> {
     }
 }
 
-/// A collection that patches alone can write.
+/// The value of a Redis hash, set, sorted set, list or stream that can be written by patches alone,
+/// without a PUT.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Collection<'a> {
     json: &'a str,
     pub(crate) kind: CollectionType,
-    /// At least 1.
+    /// The number of fields, members or elements. At least 1.
     pub(crate) count: usize,
     pub(crate) largest_part_bytes: usize,
 }
 
 impl<'a> Collection<'a> {
-    /// Returns `None` for other keys and values, and if a field is `null`, which no patch can set.
+    /// Returns the entry's value as a collection. Returns `None` if it is not a non-empty
+    /// collection of the Redis port, or if a field is `null`, which no patch can set.
     pub(crate) fn of(entry: &'a ImportEntry) -> Option<Self> {
         let json = &entry.value;
         let kind = match (entry.elements, json.as_bytes()) {
@@ -187,7 +191,8 @@ pub(crate) fn is_sorted_set(key: &str, json: &str) -> bool {
     key.starts_with(REDIS_KEY_ROOT) && parts.peek().is_some() && parts.all(|it| it.has_score())
 }
 
-/// True if `json` is what lists and watches show in place of a very large collection.
+/// True if `json` is the `$summary` placeholder that key listings and watches show instead of a
+/// very large collection.
 pub(super) fn is_summary(key: &str, json: &str) -> bool {
     #[derive(Deserialize)]
     #[serde(deny_unknown_fields)]

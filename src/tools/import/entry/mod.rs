@@ -51,6 +51,7 @@ impl Format {
 
 const WORKERS_KV_MEMBERS: [&str; 3] = ["expiration", "expiration_ttl", "base64"];
 
+/// The meaning of one record of the input.
 #[derive(Debug)]
 pub(super) enum Item {
     Entry(ImportEntry),
@@ -61,7 +62,8 @@ pub(super) enum Item {
     EtcdResponse {
         /// True if etcd left out keys because of `--limit`.
         has_more: bool,
-        /// True if the range has keys, even if the response lists none.
+        /// True if etcd's `count` says that the requested range has keys, even if the response
+        /// lists none.
         counts_keys: bool,
     },
 }
@@ -72,7 +74,8 @@ pub(super) struct ImportEntry {
     pub(super) key: String,
     /// The value as JSON text.
     pub(super) value: String,
-    /// `None` except for a list or a stream, whose `value` then names each element as a patch does.
+    /// The type of a list or a stream, and `None` for other values. With a type, `value` is an
+    /// object that maps each element's index or ID to the element, as a patch does.
     pub(super) elements: Option<CollectionType>,
     /// The deadline, in seconds since the Unix epoch.
     pub(super) expires: Option<f64>,
@@ -80,13 +83,16 @@ pub(super) struct ImportEntry {
     pub(super) ttl: Option<f64>,
     /// True if the entry has no `value` member, which is how etcd writes an empty value.
     pub(super) is_value_omitted: bool,
-    /// The members that carry information for which causet has no place, such as `flags 42`.
+    /// The members of the record that causet cannot store, such as Consul's `flags`, as text for
+    /// the report.
     pub(super) dropped: Vec<String>,
-    /// The amounts of the increments with an `id` that a counter includes.
+    /// For a counter, the amount of each increment that had an `id`, by that ID. `value` includes
+    /// these amounts.
     pub(super) ids: BTreeMap<String, i64>,
     /// The names of the members that the import does not know.
     pub(super) unknown: Vec<String>,
-    /// The warnings of an export without markers, in its last entry.
+    /// The warnings of the whole export. An export without marker lines carries them in its last
+    /// entry.
     pub(super) export_warnings: Vec<String>,
 }
 
@@ -169,12 +175,13 @@ fn entry(
     }
 }
 
-/// Checks `key`, and returns the rest of its entry.
+/// Validates `key`, and returns its entry with every field set except `key`.
 fn content(key: &str, members: &Members<'_>, format: Format) -> Result<ImportEntry, String> {
     if Key::new(key).is_none() {
         return Err(format!("a key has 1 to {} characters", Key::MAX_CHARS));
     }
-    // Without its lease, a lock or a registration would stay for ever.
+    // A key with an etcd lease is refused. Imported without the lease, a lock or a service
+    // registration would never expire.
     if format == Format::Etcd && members.is_set("lease") {
         return Err(
             "the key has a lease, whose remaining time is not in the input; \
@@ -203,7 +210,8 @@ fn content(key: &str, members: &Members<'_>, format: Format) -> Result<ImportEnt
     if let Some(kind) = elements {
         value = collection::named_elements(key, kind, &value)?;
     }
-    // Other programs' files may have members with these names, which earlier releases ignored.
+    // A malformed `ids` or `export-warnings` is no error: other programs' files may have members
+    // with these names, and earlier releases ignored them.
     let is_counter = format == Format::Causet && value.parse::<i128>().is_ok();
     let ids = members.optional("ids", "").ok().flatten();
     let ids: Option<BTreeMap<String, i64>> = ids.filter(|_| is_counter);
@@ -221,7 +229,8 @@ fn content(key: &str, members: &Members<'_>, format: Format) -> Result<ImportEnt
         ttl,
         is_value_omitted: members.get("value")?.is_none(),
         dropped: dropped.map(|name| members.describe(name)).collect(),
-        // An older node exports this ID, whose amount would not count beside the PUT.
+        // The reserved ID of a counter's initial value is dropped. An older node exports it, but
+        // its amount would not count once the import's PUT has created the key.
         ids: ids
             .into_iter()
             .flatten()
@@ -249,8 +258,8 @@ fn lifetime(
     Ok((ttl, deadline))
 }
 
-/// Recognizes the entries of etcd and Consul by exactly their members, and those of Workers KV by
-/// any of its own.
+/// Guesses an entry's format from its members. An entry of etcd or Consul must have exactly that
+/// store's members. For Workers KV, any one of its special members is enough.
 fn recognize_format(members: &Members<'_>) -> Format {
     let etcd = ["key", "create_revision", "mod_revision", "version"];
     let is_number = |json: &str| json.trim_matches('"').parse::<f64>().is_ok();

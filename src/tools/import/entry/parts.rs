@@ -9,7 +9,8 @@ use super::ImportEntry;
 use crate::core::write::cell::CellName;
 use crate::core::write::patch::{KEY_BYTES_MAX, array_strings, object_fields};
 
-/// A replica admits an increment only if its key has this much room beyond the new cell.
+/// A replica admits an increment only if its key has this many bytes of room besides the increment
+/// itself.
 const INCREMENT_MARGIN_BYTES: usize = 48;
 
 /// The writes that restore one value.
@@ -21,11 +22,12 @@ pub(crate) struct Steps {
     pub(crate) patches: Vec<String>,
 }
 
-/// A field or a member.
+/// A field of an object, or a member of a set.
 struct Part {
-    /// Its text within the value.
+    /// The JSON text of the part within the value.
     text: String,
-    /// Its share of [`KEY_BYTES_MAX`] if a patch adds it. `None` for a `null`, which no patch can.
+    /// The bytes that the part counts towards [`KEY_BYTES_MAX`] if a patch adds it. `None` for a
+    /// `null` field, which no patch can add.
     cell_bytes: Option<usize>,
 }
 
@@ -33,8 +35,8 @@ pub(crate) fn quoted(text: &str) -> String {
     serde_json::Value::from(text).to_string()
 }
 
-/// Returns the values that a counter has after its PUT and after each increment. `None` unless the
-/// entry has IDs, and all these values can take an increment.
+/// Returns the values that a counter has after its PUT and after each increment. Returns `None` if
+/// the entry has no increment IDs, or if one of the values is not a 64-bit integer.
 fn running_totals(entry: &ImportEntry) -> Option<Vec<i64>> {
     let total: i128 = entry.value.parse().ok().filter(|_| !entry.ids.is_empty())?;
     let amounts = entry.ids.values().map(|it| i128::from(*it));
@@ -45,8 +47,10 @@ fn running_totals(entry: &ImportEntry) -> Option<Vec<i64>> {
     Some(totals)
 }
 
-/// Each ID gets its own amount back. With any other, a repeat at a replica that lacks the import
-/// would change the sum. `None` if the entry has no IDs, or if the key could not take them all.
+/// Returns the writes that restore a counter: a PUT, and one increment for each ID. Each ID keeps
+/// its original amount. Otherwise a client that repeats the increment at a replica that lacks the
+/// import would change the sum. Returns `None` if the entry has no IDs, or if they do not all fit
+/// into the key.
 pub(crate) fn of_counter(entry: &ImportEntry) -> Option<Steps> {
     let first = running_totals(entry)?.first()?.to_string();
     let cell_bytes = |id: &String| CellName::Increment(id.as_str().into()).bytes();
@@ -59,7 +63,8 @@ pub(crate) fn of_counter(entry: &ImportEntry) -> Option<Steps> {
     })
 }
 
-/// Returns the parts of an object or a set, unless patches would change that value.
+/// Splits an object or a set into its fields or members. Returns `None` if patches could not
+/// rebuild the value exactly, as with repeated names or an unsorted array.
 fn parts_of(json: &str) -> Option<Vec<Part>> {
     let overhead = CellName::Member("".into()).bytes();
     if let Some(members) = array_strings(json) {
@@ -78,12 +83,13 @@ fn parts_of(json: &str) -> Option<Vec<Part>> {
     (names.len() == fields.len()).then(|| parts.collect())
 }
 
-/// Returns the steps for an object or a set, each with at most `room` bytes of it. `None` for
-/// another value, or if the key would be full.
+/// Splits a large object or set into a PUT and patches, each with at most `room` bytes of the
+/// value. Returns `None` for any other value, or if the key would exceed [`KEY_BYTES_MAX`].
 pub(crate) fn of_large(json: &str, room: usize) -> Option<Steps> {
     let parts = parts_of(json)?;
     let mut is_in_put = vec![false; parts.len()];
-    // The PUT takes the parts that would cost the most as cells, for each byte of their text.
+    // A part takes more space in the key if a patch adds it. The PUT therefore takes the parts for
+    // which that overhead is largest, relative to their text.
     let mut order: Vec<usize> = (0..parts.len()).collect();
     order.sort_by_cached_key(|&at| {
         let Part { text, cell_bytes } = &parts[at];
@@ -119,7 +125,8 @@ pub(crate) fn of_large(json: &str, room: usize) -> Option<Steps> {
     })
 }
 
-/// True if `stored` can be what the steps for `entry` leave when they stop halfway.
+/// True if `stored` could be the value that an interrupted import of `entry` has left: the PUT
+/// without all of its patches.
 pub(crate) fn is_unfinished(stored: &str, entry: &ImportEntry) -> bool {
     if let Some(totals) = running_totals(entry) {
         let is_earlier = |it| totals.contains(&it) && totals.last() != Some(&it);

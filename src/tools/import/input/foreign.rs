@@ -4,7 +4,8 @@ use std::path::Path;
 
 const TO_JSON_LINES: &str = r#"convert it to one {"key": KEY, "value": VALUE} on each line"#;
 
-/// A copy keeps Redis from changing the user's file. Only the user can reach the socket.
+/// The advice for an RDB file. It loads a copy, so that Redis cannot change the user's file, and
+/// uses a Unix socket that only the user can reach.
 const LOAD_RDB: &str = "copy it, unpacked, into an empty directory as dump.rdb, and there run \
     `redis-server --port 0 --unixsocket r.sock --save '' --daemonize yes`, \
     `causet import unix://$PWD/r.sock` and `redis-cli -s r.sock shutdown`";
@@ -51,7 +52,8 @@ pub(super) fn check_signature(start: &[u8]) -> Result<(), String> {
             .get(offset..)
             .is_some_and(|it: &[u8]| it.starts_with(bytes))
     };
-    // An AOF may begin with an RDB file. Loaded as one, it would lack its later commands.
+    // An AOF may begin with an RDB section. It needs the advice for an AOF, because loading it as
+    // an RDB file would lose the commands after that section.
     let marks: [&[u8]; 2] = [b"aof-base\xC0\x01", b"aof-preamble\xC0\x01"];
     let is_marked = |mark: &&[u8]| start.windows(mark.len()).any(|it| it == *mark);
     match SIGNATURES.iter().find(|it| matches(it.0, it.1)) {
@@ -69,8 +71,8 @@ pub(super) fn check_directory(path: &Path) -> Result<(), String> {
     Ok(())
 }
 
-/// Fails for a text whose lines look like entries but are not. The rows of a `CouchDB` view have a
-/// `key` and a `value`, and that value is a revision.
+/// Fails if the text is a `CouchDB` view. Its rows look like entries, because they have a `key` and
+/// a `value`, but that value is only a revision.
 pub(super) fn check_start_of_text(start: &[u8]) -> Result<(), String> {
     if start.starts_with(br#"{"total_rows":"#) {
         let remedy = "request it with include_docs=true, and convert it with: \
@@ -80,8 +82,8 @@ pub(super) fn check_start_of_text(start: &[u8]) -> Result<(), String> {
     Ok(())
 }
 
-/// Returns the refusal of an input that holds no entry at all, if one of its first `records` shows
-/// its format. The first may be a title.
+/// Returns an error message that names the format of an input without any entry, if one of its
+/// first `records` reveals the format. Several are tried, because the first may be a title.
 pub(crate) fn describe(records: &[String]) -> Option<String> {
     let (format, remedy) = records.iter().find_map(|record| format_of(record))?;
     Some(refusal(format, remedy))

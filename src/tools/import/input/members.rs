@@ -9,7 +9,8 @@ use serde_json::value::RawValue;
 /// The number of characters of a faulty line or member that a message quotes.
 const QUOTED_CHARS_MAX: usize = 40;
 
-/// The members of a JSON object, in their order. A map would hide a name that stands twice.
+/// The members of a JSON object, in their order. They are not kept in a map, which would hide a
+/// repeated name.
 pub(crate) struct Members<'a>(Vec<(String, &'a RawValue)>);
 
 impl<'a> Members<'a> {
@@ -48,7 +49,7 @@ impl<'a> Members<'a> {
         found.map(|member| member.1.get())
     }
 
-    /// Returns the JSON text of a member. Fails if the member stands twice.
+    /// Returns the JSON text of the member `name`. Fails if the name occurs twice.
     pub(crate) fn get(&self, name: &str) -> Result<Option<&'a str>, String> {
         let mut found = self.find(name);
         match (found.next(), found.next()) {
@@ -57,7 +58,8 @@ impl<'a> Members<'a> {
         }
     }
 
-    /// Returns a member that is absent, `null`, or of the `expected` type.
+    /// Parses the member `name`, or returns `None` if it is absent or `null`. `expected` describes
+    /// the type in the error message.
     pub(crate) fn optional<T: Deserialize<'a>>(
         &self,
         name: &str,
@@ -68,8 +70,8 @@ impl<'a> Members<'a> {
             .map_err(|_| format!("expected {expected} in {}", self.describe(name)))
     }
 
-    /// True if a member is present and differs from its default. The HTTP gateway of etcd quotes
-    /// its numbers.
+    /// True if the member `name` is present and is not a default such as 0, `false` or `null`.
+    /// Quotes are ignored, because the HTTP gateway of etcd quotes its numbers.
     pub(crate) fn is_set(&self, name: &str) -> bool {
         let defaults = ["", "0", "0.0", "false", "null", "default"];
         self.find(name)
@@ -88,7 +90,7 @@ impl<'a> Members<'a> {
             && self.0.iter().all(|member| is_known(&member.0))
     }
 
-    /// Returns the starts of the names that are not `known`.
+    /// Returns the member names that `is_known` rejects, shortened for use in a message.
     pub(crate) fn others(&self, is_known: impl Fn(&str) -> bool) -> Vec<String> {
         let others = self.0.iter().filter(|member| !is_known(&member.0));
         others.map(|member| shorten(&member.0)).collect()

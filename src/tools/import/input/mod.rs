@@ -35,8 +35,8 @@ pub(crate) fn open(path: Option<&Path>) -> Result<File, String> {
     Ok(stdin.into())
 }
 
-/// Returns storage for temporary data. Beyond one buffer it is a file without a name, which only
-/// this process can read. If the system has no writable temporary directory, it is memory.
+/// Returns storage for temporary data. Data beyond [`BUFFER_BYTES`] goes to an unnamed file, which
+/// only this process can read. Without a writable temporary directory, all data stays in memory.
 pub(super) fn scratch() -> SpooledTempFile {
     let has_directory = tempfile::tempfile().is_ok();
     SpooledTempFile::new(if has_directory {
@@ -53,6 +53,7 @@ pub(super) fn scratch_error(error: &io::Error) -> String {
     format!("cannot use a temporary file in {directory}: {error}; name another directory in TMPDIR")
 }
 
+/// The input of an import, in a form that can be read more than once.
 pub(super) enum Input {
     File {
         file: File,
@@ -65,7 +66,8 @@ pub(super) enum Input {
 }
 
 impl Input {
-    /// Takes a regular file as it is, and copies any other input to its end.
+    /// Uses a regular file in place. Any other input, such as a pipe, is read to its end and copied
+    /// to temporary storage.
     pub(super) fn new(mut file: File) -> Result<Self, String> {
         if !file.metadata().map_err(read_error)?.is_file() {
             return copy(file).map(Self::Copy);
@@ -90,7 +92,8 @@ impl Input {
         Ok(Records::new(text))
     }
 
-    /// Fails if the file has been modified since it was opened, which invalidates its check.
+    /// Fails if the file has been modified since it was opened, because the first pass has then
+    /// checked other content.
     pub(super) fn check_unchanged(&self) -> Result<(), String> {
         match self {
             Self::File { file, version, .. } if version_of(file).ok() != Some(*version) => {

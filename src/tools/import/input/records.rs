@@ -51,7 +51,7 @@ struct OpenArray {
     response: Option<Vec<u8>>,
 }
 
-/// The point at which the reading of an object stopped.
+/// The reason why the reading of a JSON object stopped.
 #[derive(PartialEq, Eq)]
 enum Stop {
     Closed,
@@ -61,6 +61,7 @@ enum Stop {
     EtcdArray,
 }
 
+/// Splits the input into records: JSON objects, or lines of other text.
 pub(crate) struct Records<'a> {
     input: Box<dyn BufRead + 'a>,
     line: u64,
@@ -125,8 +126,8 @@ impl<'a> Records<'a> {
         }
     }
 
-    /// Reads an object that is open to `depth`. Leaves `bytes` empty if the object turns out to be
-    /// an etcd response.
+    /// Reads the rest of an object into `bytes`; `depth` is the number of its brackets that are
+    /// already open. Leaves `bytes` empty if the object turns out to be an etcd response.
     fn read_object(&mut self, bytes: &mut Vec<u8>, depth: usize) -> io::Result<()> {
         let first_line = self.line;
         match (self.match_brackets(bytes, depth)?, &self.array) {
@@ -145,8 +146,9 @@ impl<'a> Records<'a> {
     }
 
     fn match_brackets(&mut self, bytes: &mut Vec<u8>, mut depth: usize) -> io::Result<Stop> {
-        // Outside an array, a line that starts another object ends a faulty one. The objects inside
-        // a pretty-printed object are indented further.
+        // Outside an array, an unclosed object ends at the next line that starts with `{` and is
+        // indented no further. Objects nested in a pretty-printed object are indented further, so
+        // they do not end it.
         let indent = self.indent;
         let is_top_level = self.array.is_none();
         let is_sibling = |records: &Self| records.is_in_indent && records.indent <= indent;
@@ -186,8 +188,9 @@ impl<'a> Records<'a> {
         Ok(is_closed)
     }
 
-    /// Appends the rest of the line to an object, unless it is a comment or another object. The
-    /// record is then refused whole, because a stray brace may have closed it early.
+    /// Appends the rest of the line to the object in `bytes`, unless that rest is a comment or
+    /// another object. The appended text makes the whole record invalid on purpose, because a stray
+    /// brace may have closed the object early.
     fn take_trailing_text(&mut self, bytes: &mut Vec<u8>) -> io::Result<()> {
         let length = bytes.len();
         self.take_while(bytes, |it| matches!(it, b' ' | b'\t' | b','))?;

@@ -11,14 +11,16 @@ use super::record::KeyVersion;
 use crate::tools::admin::{AttemptError, Patience, RequestError, Response};
 use crate::tools::import::destination::Destination;
 
-/// The most bytes of writes or keys in one request, unless it has only one.
+/// The most bytes of writes or keys in one request. A single larger write is sent alone.
 pub(super) const REQUEST_BYTES: usize = 128 << 10;
 
-/// A replica that wakes from a longer pause refuses the request, so it is not applied late.
+/// The time for which a replica may hold a request. A replica that was paused for longer refuses
+/// the request, so a write is never applied late.
 const WAIT: Duration = Duration::from_secs(5);
 
 const TOO_LARGE: &str = "a request is too large; raise --body-max-bytes on the replicas";
 
+/// The causal metadata of a response, and its notice of lost writes, if any.
 #[derive(Deserialize)]
 struct Causality {
     #[serde(rename = "causal-metadata")]
@@ -31,6 +33,7 @@ struct Results<T> {
     results: Vec<T>,
 }
 
+/// The result for one key of a batch read.
 #[derive(Deserialize)]
 pub(super) struct ReadResult<V> {
     result: String,
@@ -56,16 +59,18 @@ pub(super) enum WriteOutcome {
     Failed(String),
 }
 
+/// One page of a key listing.
 #[derive(Deserialize)]
 pub(super) struct KeyList {
     pub(super) keys: Vec<String>,
-    /// `None` on the last page.
+    /// The position at which the next page starts. `None` on the last page.
     pub(super) after: Option<String>,
 }
 
+/// A causal session with the cluster: each request carries the metadata of the previous response.
 pub(super) struct ClusterSession {
     destination: Destination,
-    /// As JSON text.
+    /// The causal metadata of the last response, as JSON text.
     metadata: String,
 }
 
@@ -87,7 +92,7 @@ impl ClusterSession {
             return Ok(true);
         }
         let body_bytes = bytes + self.body(r#""ordered":false,"writes":[]"#).len();
-        // Rounding spares the probes for values of similar sizes.
+        // The size is rounded up, so that values of similar sizes need no further probe requests.
         let rounded = body_bytes.next_power_of_two();
         let attempt = async || {
             let limit = self.destination.body_limit(key, rounded).await;
@@ -127,7 +132,8 @@ impl ClusterSession {
         &mut self,
         keys: &[&str],
     ) -> Result<Vec<Option<KeyVersion>>, String> {
-        // A read of a single key can leave out its value, which may have any size.
+        // Asking for `parts` leaves out a collection's value, which may have any size. Only a read
+        // of a single key can do so.
         let results = self.read::<IgnoredAny>(keys, r#","parts":[""]"#).await?;
         Ok(results
             .iter()
@@ -142,7 +148,8 @@ impl ClusterSession {
         self.read(keys, "").await
     }
 
-    /// Reads as many keys at once as the limits allow. A request for one key gets `single_members`.
+    /// Reads `keys` in batches, and halves a batch that is too large. A request for a single key
+    /// also gets the JSON members in `single_members`.
     async fn read<V: DeserializeOwned>(
         &mut self,
         keys: &[&str],
@@ -237,7 +244,8 @@ impl ClusterSession {
         }
     }
 
-    /// Returns `None` if the request or its response exceeds the limit on bodies.
+    /// Parses a response, and keeps its causal metadata for the next request. Returns `None` if the
+    /// request or the response exceeds the size limit for bodies.
     fn parse<T: DeserializeOwned>(
         &mut self,
         sent: Result<Response, RequestError>,

@@ -11,14 +11,16 @@ use super::source::keys::NameScan;
 use super::tally::{NAMED_MAX, Omission, Omissions};
 use crate::core::request::RedisType;
 
-/// The hashes of one step of the search. Each is read up to about `FIELDS_PER_HASH` fields.
+/// The number of keys that each SCAN examines. About `FIELDS_PER_HASH` fields of each hash are
+/// checked for a TTL.
 const HASHES_AT_ONCE: usize = 100;
 const FIELDS_PER_HASH: usize = 20;
 
 const WITHOUT_FIELD_TTLS: Omission<'_> =
     Omission::Inexact("copied without the TTLs of single fields, which causet lacks");
 
-/// Adds those of the `count` such hashes of `database` to `omissions` that `filter` may select.
+/// Adds the hashes of `database` whose fields have TTLs to `omissions`, if `filter` selects them.
+/// `count` is the number of all such hashes in the database, according to INFO.
 pub(super) async fn report(
     source: &Source,
     filter: &KeyFilter,
@@ -28,7 +30,8 @@ pub(super) async fn report(
 ) -> Result<(), String> {
     let mut named = 0;
     let mut scan = NameScan::new(source, filter).of_type(RedisType::Hash, HASHES_AT_ONCE);
-    // The count includes the hashes that the filter leaves out, so it cannot stand in for a search.
+    // With a filter, the search must find all such hashes, because `count` also includes those that
+    // the filter leaves out. Without one, it needs only enough names for the report.
     let sought = if filter.has_patterns() {
         count
     } else {
@@ -52,7 +55,8 @@ pub(super) async fn report(
     Ok(())
 }
 
-/// A hash that changes meanwhile may get an error for a reply, and then stays unnamed.
+/// Returns those of `hashes` in which a sampled field has a TTL. A hash that changes meanwhile may
+/// get an error reply, and is then left out.
 async fn with_deadlines(source: &Source, mut hashes: Vec<Vec<u8>>) -> Result<Vec<Vec<u8>>, String> {
     let mut commands = pipe();
     for name in &hashes {

@@ -6,6 +6,7 @@
 
 use crate::redis::{Pattern, is_abbreviated, portable};
 
+/// One glob pattern of `--match`, with its original text.
 #[derive(Debug, Clone)]
 pub(super) struct NamePattern {
     pub(super) text: String,
@@ -26,7 +27,7 @@ impl NamePattern {
     }
 }
 
-/// The keys that match any of some patterns. Without a pattern, it has all keys.
+/// Selects the keys that match any pattern of `--match`. Without patterns, it selects all keys.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct KeyFilter(Vec<NamePattern>);
 
@@ -47,8 +48,9 @@ impl KeyFilter {
         !self.has_patterns() || self.0.iter().any(|it| it.matches(name))
     }
 
-    /// True if the cluster's `key` is certainly the copy of a selected name. Of a shortened name,
-    /// only the start is known, so only a pattern that ends with `*` can select it.
+    /// True if the cluster's `key` is certainly the copy of a selected Redis key. causet stores
+    /// only the start and a hash of a very long name, so only a pattern that ends with `*` can
+    /// select such a key.
     pub(super) fn selects_copy(&self, key: &str) -> bool {
         if !self.has_patterns() {
             return true;

@@ -20,9 +20,10 @@ pub(super) const JOURNAL_ROOT: &str = "redis-import/";
 
 const FORMAT: u32 = 1;
 
-/// The pages that one request loads, about 2 MiB.
+/// The number of journal pages that one request loads, about 2 MiB in all.
 const PAGES_AT_ONCE: usize = 100;
 
+/// One page of the journal, as it is stored in a key of the cluster.
 #[derive(Serialize, Deserialize)]
 struct StoredPage {
     format: u32,
@@ -31,11 +32,11 @@ struct StoredPage {
     /// The IDs of the source's [`Lineage`]. Release 0.5.0 neither writes nor reads them.
     #[serde(default)]
     servers: BTreeSet<String>,
-    /// In base64.
+    /// The encoded [`CopyRecord`]s of the page, in base64.
     records: String,
 }
 
-/// The database that a pass reads.
+/// The Redis server and the database from which the current run copies.
 pub(super) struct Origin {
     pub(super) address: String,
     pub(super) database: u32,
@@ -43,8 +44,8 @@ pub(super) struct Origin {
 }
 
 impl Origin {
-    /// True if `page` records a pass from this database, at this server or at one that replicates
-    /// with it.
+    /// True if `page` was written by a copy from this same database, either of this server or of
+    /// its master or one of its replicas.
     fn has_filled(&self, page: &StoredPage) -> bool {
         let Lineage { addresses, ids } = &self.lineage;
         let address = page.source.strip_suffix(&format!("/{}", self.database));
@@ -52,12 +53,14 @@ impl Origin {
     }
 }
 
+/// The records of what the import has done to each key of one database. They are stored in the
+/// cluster, in pages; changes go to the one open page.
 pub(super) struct Journal {
     prefix: String,
     origin: Origin,
-    /// The sources of earlier passes, other than `origin`.
+    /// The other Redis servers or databases from which earlier runs have copied into this database.
     other_sources: BTreeSet<String>,
-    /// The records of the closed pages, without blank ones.
+    /// The latest record of each key in the finished pages. Keys with a blank record are left out.
     closed: BTreeMap<NameHash, CopyRecord>,
     open: BTreeMap<NameHash, CopyRecord>,
     open_number: u64,
@@ -123,22 +126,25 @@ impl Journal {
         record.copied().unwrap_or(CopyRecord::Blank)
     }
 
-    /// Iterates over the keys that the closed pages have copied or claimed.
+    /// Iterates over the keys that the finished pages record as copied, or as about to be written.
     pub(super) fn names(&self) -> impl Iterator<Item = NameHash> {
         self.closed.keys().copied()
     }
 
-    /// Changes a record in the open page. A claim gets its time when the page is saved.
+    /// Changes a key's record in the open page. A `Claimed` record gets its time when the page is
+    /// saved.
     pub(super) fn set(&mut self, name: NameHash, record: CopyRecord) {
         self.open.insert(name, record);
     }
 
-    /// Takes back a claim whose write was not applied.
+    /// Removes a key's `Claimed` record from the open page, because the announced write was not
+    /// applied.
     pub(super) fn withdraw(&mut self, name: NameHash) {
         self.open.remove(&name);
     }
 
-    /// Writes the open page, and thereby renews its claims.
+    /// Stores the open page in the cluster, with retries. Its `Claimed` records get the time of
+    /// this save.
     pub(super) async fn save(&mut self, cluster: &mut ClusterSession) -> Result<(), String> {
         let attempt = async || self.save_once(cluster).await;
         Patience::for_step().retry(attempt).await

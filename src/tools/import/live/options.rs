@@ -14,7 +14,8 @@ use crate::terminal::progress::KeyCounter;
 use crate::terminal::ticker::Ticker;
 use crate::tools::admin::Patience;
 
-/// The fate of the copies whose keys the source has deleted.
+/// Whether the import deletes its copies of the keys that the source has deleted, and whether it
+/// asks the user first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Deletion {
     Never,
@@ -22,15 +23,16 @@ pub(crate) enum Deletion {
     Confirmed,
 }
 
-/// The user's choices for one pass.
+/// The user's choices for one run of copying a Redis.
 pub(crate) struct CopyOptions {
     pub(crate) address: SourceAddress,
-    /// The cluster's database for the one that the address names. `None` keeps its number.
+    /// The database of the cluster that receives the keys of the database in `address`. `None`
+    /// keeps the same number.
     pub(crate) into: Option<u32>,
     /// The keys that the pass may copy and delete.
     pub(crate) filter: KeyFilter,
     pub(crate) deletion: Deletion,
-    /// True if the source also replaces what clients of causet have written.
+    /// True if the copy also overwrites what clients of causet have written.
     pub(crate) overwrites: bool,
 }
 
@@ -58,7 +60,8 @@ impl CopyOptions {
         Ok((source, info))
     }
 
-    /// Returns the databases to copy. Empty ones are among them, because they may have had keys.
+    /// Returns the databases to copy. Empty databases are included, because an earlier run may have
+    /// copied keys from them.
     pub(super) async fn pairs(
         &self,
         info: &ServerInfo,
@@ -104,7 +107,8 @@ impl CopyOptions {
         Ok(pairs)
     }
 
-    /// Reduces `sizes` to the selected keys, and warns of each pattern that matches none.
+    /// Sets the size of each database in `sizes` to its number of keys that match `--match`. Warns
+    /// of each pattern that matches no key.
     async fn count_matches(&self, sizes: &mut BTreeMap<u32, u64>) -> Result<(), String> {
         let patterns = self.filter.patterns();
         let mut unmatched: BTreeSet<_> = (0..patterns.len()).collect();

@@ -15,16 +15,18 @@ use crate::tools::import::destination::Destination;
 use crate::tools::import::destination::capacity::{COLLECTION_LEVEL, Capacity};
 use crate::tools::import::destination::probe::Prober;
 
-/// A new cluster raises its level by itself, once its members have met.
+/// The time to wait for the cluster to reach the level that the copy needs. A new cluster raises
+/// its level by itself, once its members have met.
 const LEVEL_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A member that is unreachable for longer is taken for down.
+/// A member that stays unreachable for this long is considered down.
 const ABSENCE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The import fails if the replicas that lack its writes get none for this long.
+/// The import fails if the replicas that are behind make no progress for this long.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Returns the way to a cluster whose settings suit the copy, and a value of `value_bytes`.
+/// Checks that the token and the cluster's settings allow the copy, including a value of
+/// `value_bytes`. Returns the destination to write to.
 pub(super) async fn destination(
     target: &Target,
     value_bytes: usize,
@@ -48,7 +50,8 @@ pub(super) async fn destination(
         ));
     }
     let longest_key = format!("{JOURNAL_ROOT:x<0$}", Key::MAX_CHARS);
-    // Any other failure of a probe recurs in the first request, which is retried.
+    // Only a clear refusal counts. Any other failure of the probe will recur in the first real
+    // request, which is retried.
     if matches!(prober.allows_key(&longest_key).await, Ok(false)) {
         return Err(format!(
             "{node} refuses long keys; start the nodes with --redis-port, and without --key-max-chars"

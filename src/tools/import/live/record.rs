@@ -8,15 +8,19 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use crate::core::id::timestamp::Timestamp;
 
-/// A key that was written within this time after a claim was saved is taken for the import's.
+/// The time for which a `Claimed` record is valid after it was saved. A write to the key within
+/// this time is assumed to be the import's own.
 pub(super) const CLAIM_MS: u64 = 30_000;
 
-/// Two readings of a deadline differ by the time that their requests took.
+/// Deadlines that differ by at most this much count as equal. Two readings of the same deadline
+/// differ by the time that their requests took.
 const DEADLINE_TOLERANCE_MS: u64 = 1_000;
 
-/// The size of a key's hash with its record. It is fixed, so that a full store can settle a claim.
+/// The encoded size of a key's hash with its record. All records have the same size, so that even a
+/// full store can replace a `Claimed` record with the result of its write.
 pub(super) const ENTRY_BYTES: usize = 33;
 
+/// A 64-bit hash of a key's name, by which the journal identifies the key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct NameHash(u64);
 
@@ -26,7 +30,7 @@ impl NameHash {
     }
 }
 
-/// The version of a key at the cluster. A touch changes only `stamp`.
+/// The version of a key in the cluster. A change of the key's TTL alone changes only `stamp`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 pub(super) struct KeyVersion {
     pub(super) stamp: Timestamp,
@@ -39,11 +43,11 @@ impl KeyVersion {
     }
 }
 
-/// A value and its deadline at the source.
+/// The checksum of a key's value, and its deadline, as read from the source Redis.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct SourceState {
     checksum: u64,
-    /// `u64::MAX` if there is none.
+    /// The Unix time at which the key expires, or `u64::MAX` if it never does.
     deadline_ms: u64,
 }
 
@@ -61,11 +65,13 @@ impl SourceState {
     }
 }
 
+/// The journal's record of what the import last did to a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum CopyRecord {
     /// The import has never written the key, or has deleted it.
     Blank,
-    /// The import was about to write the key, at this time of the cluster.
+    /// The import was about to write the key. `at_ms` is the cluster's time when this record was
+    /// saved.
     Claimed { at_ms: u64 },
     Copied {
         state: SourceState,
@@ -73,10 +79,11 @@ pub(super) enum CopyRecord {
     },
 }
 
-/// The relation between a key at the cluster and its record.
+/// Whether the import or a client last changed a key, judged by the key's version and its journal
+/// record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Ownership {
-    /// The key is the untouched copy of this state.
+    /// The key is still the import's copy of this state of the source.
     Intact(SourceState),
     /// The key is absent or unfinished, and no client has written it.
     Vacant,
@@ -92,7 +99,8 @@ impl CopyRecord {
         }
     }
 
-    /// `found` is the key's version, if it exists at the cluster.
+    /// Decides whether the import or a client last changed the key. `found` is the key's version in
+    /// the cluster, or `None` if it is absent.
     pub(super) fn ownership(self, found: Option<KeyVersion>, now_ms: u64) -> Ownership {
         match (self, found) {
             (
@@ -115,7 +123,8 @@ impl CopyRecord {
         }
     }
 
-    /// Appends a tag and four little-endian words. A claim takes its time from its page.
+    /// Appends the record to `bytes`, as a tag and four little-endian words. The time of a
+    /// `Claimed` record is not stored; it is the time at which the journal page is saved.
     pub(super) fn encode(self, name: NameHash, bytes: &mut Vec<u8>) {
         let (tag, words) = match self {
             Self::Blank => (0, [name.0, 0, 0, 0]),

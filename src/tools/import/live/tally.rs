@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use crate::prose::pluralize;
 use crate::terminal::progress::KeyCounter;
 
-/// For each reason, only this many keys are named.
+/// For each reason why keys were not copied exactly, the report names at most this many keys.
 pub(super) const NAMED_MAX: usize = 20;
 const NAME_CHARS_MAX: usize = 100;
 
-/// The way in which a key differs from its original, with the reason for the report.
+/// The way in which a key was not copied exactly, with the reason to print in the report.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Omission<'a> {
     /// Nothing of the key was copied.
@@ -26,6 +26,7 @@ pub(super) struct Omissions {
     left_out: u64,
 }
 
+/// The number of keys that were not copied exactly for one reason, and some of their names.
 #[derive(Debug, Default)]
 struct Omitted {
     count: u64,
@@ -33,7 +34,7 @@ struct Omitted {
 }
 
 impl Omissions {
-    /// `subject` describes the `count` keys.
+    /// Records `count` keys that were not copied exactly. `subject` describes them in the report.
     pub(super) fn add(&mut self, omission: Omission<'_>, count: u64, subject: String) {
         let reason = match omission {
             Omission::LeftOut(reason) => {
@@ -79,12 +80,14 @@ impl Omissions {
     }
 }
 
+/// The numbers of keys of one run, by their outcome.
 #[derive(Debug, Default)]
 pub(super) struct Tally {
     pub(super) copied: u64,
     pub(super) unchanged: u64,
     pub(super) deleted: u64,
-    /// The copies that have left a cache of the cluster.
+    /// The number of earlier copies that are gone from an evictable prefix. They are not copied
+    /// again.
     pub(super) evicted: u64,
     pub(super) omissions: Omissions,
     counter: KeyCounter,

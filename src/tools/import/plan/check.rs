@@ -19,18 +19,19 @@ use crate::tools::import::input::{Input, foreign, scratch_error};
 /// How many records, and how many bytes of each, help to name an unknown format.
 const SAMPLES_MAX: usize = 5;
 const SAMPLE_MAX_BYTES: usize = 200;
-/// Further names of unknown members are not reported.
+/// The most names of unknown members that are reported.
 const UNKNOWN_NAMES_MAX: usize = 20;
 
 /// The result of the first pass, which directs the second.
 pub(crate) struct Plan {
-    /// The number of records to read. Damage may follow them, if the user has allowed that.
+    /// The number of records that the second pass reads. With `--allow-incomplete`, unreadable
+    /// input may follow them.
     pub(crate) records: usize,
-    /// The numbers of the records, from 0, whose key stands again later.
+    /// The numbers of the records, from 0, whose key occurs again in a later record.
     pub(crate) superseded: FixedBitSet,
     /// True if the input has no record, not even one that describes an export without keys.
     pub(crate) is_blank: bool,
-    /// One for each export in the input that records its origin.
+    /// The time, cluster and scope of each export in the input that records them.
     pub(crate) origins: Vec<Origin>,
     /// The Unix time at which the latest export ended, or else began. 0 if the input does not tell.
     pub(crate) exported_ms: u64,
@@ -101,13 +102,14 @@ struct Survey {
     samples: Vec<String>,
     origins: Vec<Origin>,
     exported_ms: Option<u64>,
-    /// The reasons that the export gives why it may lack writes.
+    /// The export's own warnings that it may lack writes.
     warnings: Vec<String>,
     unknown_members: BTreeSet<String>,
 }
 
 impl Survey {
-    /// Fails if the record shows that this version cannot read the input.
+    /// Adds one record to the findings. Fails if the record shows that this version cannot read the
+    /// input.
     fn add(&mut self, record: &Record, item: Item) -> Result<(), String> {
         let place = record.place;
         self.records += 1;

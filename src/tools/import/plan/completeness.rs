@@ -3,6 +3,7 @@
 use crate::tools::export_format::{Checksum, Marker};
 use crate::tools::import::input::records::Place;
 
+/// Checks the lines of each export against the count and checksum in its end marker.
 #[derive(Default)]
 pub(super) struct Verifier {
     /// The place of the `Begin` marker whose `End` has not been read yet.

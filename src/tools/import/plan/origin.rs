@@ -5,7 +5,8 @@ use crate::terminal::progress::KeyCounter;
 use crate::tools::admin::ClusterLayout;
 use crate::tools::export_format::Origin;
 
-/// `cluster` is `None` if the node does not tell its layout.
+/// Prints where each export comes from, and warns if its shard count or cluster name differs from
+/// `cluster`. `cluster` is `None` if the node did not report them.
 pub(crate) fn print_comparison(origins: &[Origin], cluster: Option<&ClusterLayout>) {
     for line in origins.iter().flat_map(|it| comparison(it, cluster)) {
         KeyCounter::overwrite(&line.replace(char::is_control, " "));

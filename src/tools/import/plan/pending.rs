@@ -15,6 +15,7 @@ use crate::tools::import::report::{ImportOutcome, Report};
 /// exporting replica may be ahead.
 const CLOCK_TOLERANCE_S: f64 = 86_400.0;
 
+/// The second pass over the input, which yields the entries that are still to be written.
 pub(crate) struct Pending<'a> {
     records: Records<'a>,
     plan: &'a Plan,
@@ -44,8 +45,8 @@ impl<'a> Pending<'a> {
         self.position == self.plan.records
     }
 
-    /// Reads one record. Returns its entry if that needs a PUT, and otherwise adds its outcome to
-    /// `report`.
+    /// Reads one record. Returns its entry if the entry must be written, and otherwise adds the
+    /// record's outcome to `report`.
     pub(crate) fn read_record(
         &mut self,
         report: &mut Report,

@@ -20,9 +20,11 @@ use crate::tools::import::input::scratch;
 const PARTITIONS: usize = 256;
 const HASH_BYTES: usize = 16;
 const NOTE_BYTES: usize = HASH_BYTES + size_of::<usize>();
-/// A partition's notes go to the file in blocks of this size.
+/// The (key hash, record number) pairs of a partition are written to the file in blocks of this
+/// size.
 const BLOCK_BYTES: usize = 128 * NOTE_BYTES;
 
+/// Finds the records whose key occurs again later. It keeps the keys' hashes in a temporary file.
 pub(super) struct RepeatFinder {
     /// The hash has a random key, so no choice of keys makes collisions likely.
     hasher: RandomState,
@@ -30,10 +32,11 @@ pub(super) struct RepeatFinder {
     file: SpooledTempFile,
 }
 
+/// The (key hash, record number) pairs whose hashes have the same first byte.
 #[derive(Clone, Default)]
 struct Partition {
     block_offsets: Vec<u64>,
-    /// The notes that do not fill a block yet.
+    /// The pairs that do not fill a block yet, and are still in memory.
     tail: Vec<u8>,
 }
 
@@ -77,7 +80,8 @@ impl RepeatFinder {
     }
 }
 
-/// Enters `notes` into the `latest` number of each hash, and yields the numbers that they replace.
+/// Inserts the (key hash, record number) pairs of `notes` into `latest`, and yields the earlier
+/// record numbers that they replace.
 fn replace_all(
     latest: &mut HashMap<[u8; HASH_BYTES], usize>,
     notes: &[u8],

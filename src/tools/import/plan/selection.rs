@@ -7,6 +7,7 @@ use crate::tools::admin::ClusterLayout;
 use crate::tools::export_format::Origin;
 use crate::tools::import::ImportOptions;
 
+/// The keys that `--shard` and `--prefix` choose.
 pub(crate) struct Selection<'a> {
     shards: &'a [ShardId],
     shard_count: u32,
@@ -14,8 +15,9 @@ pub(crate) struct Selection<'a> {
 }
 
 impl<'a> Selection<'a> {
-    /// A shard is one of `cluster`. Another count would choose keys that are not lost, so that of
-    /// the export serves only a dry run.
+    /// Builds the selection from `options`. Shard IDs refer to the shards of `cluster`, because
+    /// another shard count would select keys that were not lost. Only a dry run may fall back on
+    /// the export's shard count.
     pub(crate) fn new(
         options: &'a ImportOptions,
         cluster: Option<&ClusterLayout>,

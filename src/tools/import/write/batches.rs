@@ -47,13 +47,14 @@ impl Batch {
 #[derive(Default)]
 pub(super) struct Written {
     pub(super) outcomes: Vec<(Place, ImportOutcome)>,
-    /// The entries that still need a PUT.
+    /// The entries that the batch did not write, and that need a PUT of their own.
     pub(super) left: Vec<(Place, ImportEntry)>,
     /// The entries whose keys exist, and which have no outcome yet.
     pub(super) kept: Vec<(Place, ImportEntry)>,
-    /// The outcome of the only such entry, unless its examination finds that it has lost parts.
+    /// Set if the single entry in `kept` may be left from an interrupted import. It becomes that
+    /// entry's outcome, unless the comparison with the key finds lost parts.
     pub(super) doubt: Option<ImportOutcome>,
-    /// Covers the states of those keys, as JSON text.
+    /// The causal metadata of the response, as JSON text. A read with it sees the keys in `kept`.
     pub(super) metadata: Option<Box<RawValue>>,
 }
 
@@ -69,7 +70,8 @@ struct EntryResult {
     status: u16,
 }
 
-/// Fails only if the node has stalled for longer than a PUT would be retried.
+/// Sends `batch` once, and returns the entries that it did not write in [`Written::left`]. Fails
+/// only if the node has stalled for longer than a PUT would be retried.
 pub(super) async fn write(to: &Destination, batch: Batch) -> Result<Written, (Place, String)> {
     let Destination { client, node, .. } = to;
     let mut written = Written::default();

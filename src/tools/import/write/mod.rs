@@ -30,12 +30,12 @@ use crate::tools::admin::{AdminClient, DEFAULT_TIMEOUT, Target};
 
 /// The maximum number of PUTs in flight.
 const CONCURRENCY: usize = 32;
-/// A batch counts as this many PUTs.
+/// A batch counts as this many PUTs towards [`CONCURRENCY`].
 const BATCH_SHARE: usize = 8;
 /// No further request starts while the values in flight have this size. The limit bounds the
 /// memory, and lets each large body arrive within the replica's timeout.
 const IN_FLIGHT_MAX_BYTES: usize = 4 << 20;
-/// A larger value gains nothing from a batch.
+/// The largest value that is sent in a batch. A larger value gains nothing from batching.
 const BATCHED_VALUE_MAX_BYTES: usize = 32 << 10;
 
 /// Writes all pending entries. Fails if the cluster stops accepting them.
@@ -73,7 +73,8 @@ pub(super) async fn write_all(
                     Some((place, entry)) => batch.push(place, entry),
                     None => {}
                 }
-                // Reading must not starve the requests in flight.
+                // This yields to the runtime now and then, so that reading the input does not
+                // starve the requests in flight.
                 consume_budget().await;
                 continue;
             }
@@ -95,20 +96,20 @@ fn suits_batch(entry: &ImportEntry) -> bool {
         && !is_sorted_set(&entry.key, &entry.value)
 }
 
-/// The share of the limits that requests use.
+/// The amounts that requests count towards [`CONCURRENCY`] and [`IN_FLIGHT_MAX_BYTES`].
 #[derive(Debug, Clone, Copy, Default)]
 struct Load {
     requests: usize,
     bytes: usize,
 }
 
-/// The place at which the import stops, and the reason.
+/// A fatal error: the position in the input at which the import stops, and the reason.
 type Stop = (Place, String);
 
 /// The requests in flight.
 struct Writes {
     destination: Destination,
-    /// `None` if existing keys are overwritten.
+    /// The treatment of keys that already exist. `None` if they are overwritten.
     kept: Option<KeptKeys>,
     tasks: JoinSet<(Load, Result<Written, Stop>)>,
     load: Load,

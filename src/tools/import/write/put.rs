@@ -16,6 +16,7 @@ use crate::tools::import::report::ImportOutcome;
 /// The reason given for an entry outside the prefixes of the token.
 pub(crate) const NOT_GRANTED: &str = "the token does not grant write on this key";
 
+/// The result of the PUT of one entry.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum PutResult {
     Written {
@@ -91,7 +92,8 @@ pub(crate) async fn write(
                     return Ok(PutResult::Written { outcome, metadata });
                 }
                 409 if to.only_missing => return Ok(PutResult::Other(ImportOutcome::Kept)),
-                // The largest value leaves no room in the body for a fraction of a second.
+                // The PUT is repeated with the TTL in whole seconds. With a value of the largest
+                // size, the digits of the fraction can push the body over the limit.
                 413 if ttl_s.is_some() && !has_whole_seconds => {
                     has_whole_seconds = true;
                     continue;
@@ -104,9 +106,9 @@ pub(crate) async fn write(
     }
 }
 
-/// Returns the reason why the replica refuses `put` without reading its body, if it is known to.
-/// The replica breaks off such a body if it is large, so the PUT gets no response. Fails if the
-/// reason is a denial that concerns all entries.
+/// Finds out by probes whether `put` got no response because it is too large or the token does not
+/// cover its key. The replica refuses such a request without reading its body, and closes the
+/// connection if the body is large. Fails if the credentials are refused for all entries.
 async fn unread_refusal(
     prober: &Prober<'_>,
     entry: &ImportEntry,
@@ -121,8 +123,8 @@ async fn unread_refusal(
     }
 }
 
-/// True if a write has reached fewer replicas than the node's `--replicas` requests. An earlier
-/// release omits the request, but reports a count only if more than 1 is requested.
+/// True if a write has reached fewer replicas than the node's `--replicas` asks for. An earlier
+/// release omits `replicas-requested`, but reports a count only if at least 2 were requested.
 pub(crate) fn lacks_copies(response: &Response) -> bool {
     #[derive(Deserialize)]
     #[serde(rename_all = "kebab-case")]

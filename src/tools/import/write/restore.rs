@@ -62,8 +62,8 @@ async fn await_method(
     Patience::for_request().retry(attempt).await
 }
 
-/// Returns the steps for a value that is too large for one PUT. A cluster below level 2 has no
-/// such values, and an import does not raise its level for one.
+/// Splits a value that is too large for one PUT into a PUT and patches. Returns `None` below level
+/// 2: such a cluster has no patches, and an import does not raise its level for them.
 pub(crate) async fn divide(to: &Destination, entry: &ImportEntry) -> Result<Option<Steps>, String> {
     if !entry.value.starts_with(['[', '{'])
         || (to.client.level(&to.node).await).is_ok_and(|level| level < PATCH_LEVEL)
@@ -106,7 +106,8 @@ async fn is_unfinished(to: &Destination, entry: &ImportEntry) -> bool {
     found.is_some_and(|it| parts::is_unfinished(it.value.get(), entry))
 }
 
-/// `metadata` is that of the PUT, so that no replica applies a patch before it.
+/// Sends `patches` to the entry's key in batches, with retries. `metadata` is the causal metadata
+/// of the preceding PUT, so that no replica applies a patch before that PUT.
 pub(super) async fn send_patches(
     to: &Destination,
     entry: &ImportEntry,
@@ -143,7 +144,8 @@ fn batch_of(
     bytes_max: usize,
 ) -> (String, usize) {
     let key = serde_json::Value::from(entry.key.as_str());
-    // If the key expires meanwhile, a patch creates it again, and must then expire too.
+    // Each patch carries the TTL. If the key expires meanwhile, a patch creates it again, and the
+    // new key must expire too.
     let ttl = remaining_s(entry).map(|seconds| format!(r#","ttl":{}"#, seconds.max(0.001)));
     let ttl = ttl.unwrap_or_default();
     let mut body = format!(r#"{{"ordered":false,"causal-metadata":{metadata},"writes":["#);

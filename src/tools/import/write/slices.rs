@@ -36,7 +36,7 @@ struct WriteResult {
     version: Option<Box<RawValue>>,
 }
 
-/// The cluster's answer to a slice, or the reason why none is needed.
+/// The result of sending one slice of a collection. `Expired` means that the slice was not sent.
 enum SliceOutcome {
     Written(Receipt),
     /// The key does not meet the patch's condition, or has another type.
@@ -112,7 +112,8 @@ fn body(
             format!(r#"{{"writes":[{{"key":{key},"delete":true,{room}}},{{{create}}}]}}"#)
         };
     };
-    // A merge must not replace a client's newer field. After a conflict, it compares the rest.
+    // Under `--merge`, a slice is written only if the key is unchanged, so that it cannot replace a
+    // client's newer field. After a conflict, the rest is compared with the key instead.
     let condition = match previous.results.last().and_then(|it| it.version.as_ref()) {
         Some(version) if to.merges => format!(r#""if-unchanged":{version}"#),
         _ => r#""if-exists":true"#.to_owned(),
@@ -164,8 +165,8 @@ async fn send(
 }
 
 impl SliceOutcome {
-    /// Fails with the outcome of the whole entry if no further slice may follow. `written` is the
-    /// number of parts that the key has taken.
+    /// Returns the response if the next slice may be sent, and otherwise the final outcome of the
+    /// whole entry. `written` is the number of parts that have been written so far.
     fn into_receipt(
         self,
         to: &Destination,

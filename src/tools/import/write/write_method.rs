@@ -14,9 +14,11 @@ use crate::tools::import::entry::parts::{self, quoted};
 pub(super) const PUT_OVERHEAD_BYTES: usize = 64;
 /// A batch of patches ends at this size, or at a smaller one after a 413.
 pub(crate) const BATCH_BYTES: usize = 256 << 10;
-/// The bytes of a slice's request besides its parts and keys, with the metadata of a few writers.
+/// The bytes that the request for one slice needs besides its parts and keys. This includes the
+/// causal metadata of a few writers.
 const SLICE_OVERHEAD_BYTES: usize = 512;
-/// The first command for a part parses all parts of a PUT, and more would exceed a step.
+/// The most fields or members that are written by one PUT. The first Redis command on such a key
+/// parses all of them at once, and more would block the node for too long.
 const PUT_PARTS_MAX: usize = 50_000;
 
 /// The way in which a collection is written.
@@ -30,7 +32,8 @@ pub(crate) enum WriteMethod {
 }
 
 impl Destination {
-    /// Returns the size of the slices of `entry`. Half of the body is left for further metadata.
+    /// Returns the most bytes of `entry` to send in one patch. The other half of the body limit is
+    /// reserved, because the causal metadata may grow.
     pub(super) async fn slice_bytes(&self, entry: &ImportEntry) -> Result<usize, ProbeError> {
         let overhead = slice_overhead(entry);
         let wanted = 2 * entry.value.len().min(BATCH_BYTES) + overhead;
@@ -87,7 +90,8 @@ impl Destination {
     }
 }
 
-/// The first request names the key twice: to delete it, and to create it.
+/// Returns the bytes that the request for one slice needs besides its parts. The key counts twice,
+/// because the first request both deletes and creates it.
 fn slice_overhead(entry: &ImportEntry) -> usize {
     2 * quoted(&entry.key).len() + SLICE_OVERHEAD_BYTES
 }

@@ -46,7 +46,8 @@ impl Recorder {
         PendingSnapshot((0..SNAPSHOT_KEYS).map(start).collect())
     }
 
-    /// Like [`Recorder::finish`].
+    /// Records the outcome of a batch read. `random` is a random number that decides whether the
+    /// response's metadata is kept for later requests to replay.
     pub(in crate::tools::verify) fn finish_snapshot(
         &mut self,
         PendingSnapshot(reads): &PendingSnapshot,

@@ -12,7 +12,8 @@ use crate::tools::import::live::source::ServerInfo;
 
 const MIB: u64 = 1 << 20;
 
-/// The bytes that a write adds to its value: its key, its condition and the metadata.
+/// The bytes that a write request needs besides its value: for its key, its condition and the
+/// causal metadata.
 const WRITE_OVERHEAD_BYTES: usize = 16 << 10;
 
 /// The greatest value of `--body-max-bytes`.
@@ -21,6 +22,7 @@ const BODY_MAX_BYTES: u64 = 1 << 30;
 /// The name of the site in the advice.
 const SITE: &str = "east";
 
+/// The flags that a dry run recommends for the nodes, with reasons and warnings.
 #[derive(Debug, Default)]
 pub(super) struct Advice {
     /// Each flag with its value.
@@ -35,7 +37,8 @@ pub(super) struct Advice {
 }
 
 impl Advice {
-    /// `has_queues` is true if the source has run pops or written streams.
+    /// Chooses the flags for the Redis that `info` and `keys` describe. `has_queues` is true if
+    /// that Redis has run pops or written streams.
     pub(super) fn of(info: &ServerInfo, keys: &KeySurvey, has_queues: bool) -> Self {
         let mut advice = Self::default();
         advice.add("redis-port", "6379", "");
@@ -75,7 +78,8 @@ impl Advice {
             .extend((!reason.is_empty()).then(|| format!("--{flag}: {reason}")));
     }
 
-    /// A queue is often empty, and its database is then unknown.
+    /// Adds `--redis-home`, which assigns the databases with job queues to one site. An empty queue
+    /// has no key, so its database may be unknown; the advice then has a warning.
     fn add_homes(&mut self, keys: &KeySurvey) {
         let found = keys.databases.iter().filter(|(_, it)| it.has_elements);
         self.queues = found.map(|(number, _)| *number).collect();
@@ -104,7 +108,8 @@ impl Advice {
         self.add("redis-home", &homes, reason);
     }
 
-    /// Redis may have started since its workers last ran.
+    /// Warns of lists and streams that may be job queues, although Redis has counted no pop. Redis
+    /// may have restarted since the workers last ran.
     fn warn_of_lists(&mut self, keys: &KeySurvey) {
         let found = keys.databases.iter().filter(|(_, it)| it.has_elements);
         let homes = prefixes(&found.map(|it| *it.0).collect(), &format!("{SITE}="));
@@ -177,7 +182,7 @@ fn prefixes(databases: &BTreeSet<u32>, lead: &str) -> String {
     prefixes.collect::<Vec<_>>().join(",")
 }
 
-/// Returns the limit on bodies that the largest value needs, unless the default suffices.
+/// Returns the `--body-max-bytes` that the largest value needs, or `None` if the default suffices.
 pub(super) fn raised_body_bytes(keys: &KeySurvey) -> Option<u64> {
     let bytes = keys.largest_bytes + WRITE_OVERHEAD_BYTES;
     (bytes > Limits::default().body_max_bytes)

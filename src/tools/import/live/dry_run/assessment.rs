@@ -8,7 +8,8 @@ use crate::prose::{and_list, format_bytes, format_duration, pluralize};
 use crate::redis::CommandSupport;
 use crate::tools::import::live::source::ServerInfo;
 
-/// The source's statistics do not show how commands are combined, so every report has these lines.
+/// Warnings about command patterns that fail across two regions. Every report has them, because the
+/// source's statistics do not show how commands are combined.
 const SINGLE_REDIS_HABITS: [&str; 5] = [
     "these patterns are safe with one Redis, but go wrong in two regions without an error:",
     "  workers of both regions take jobs from a sorted set by ZREM, as arq does: some run twice",
@@ -24,30 +25,32 @@ pub(super) struct SourceFacts {
     pub(super) info: ServerInfo,
     /// The reply to `INFO commandstats`.
     pub(super) statistics: ServerInfo,
-    /// `None` if the server does not tell.
+    /// True if the server sends keyspace notifications. `None` if it refuses to tell.
     pub(super) has_keyspace_events: Option<bool>,
     /// True if `--match` selects the keys.
     pub(super) is_filtered: bool,
 }
 
-/// The fitness of a cluster for the copy.
+/// Whether the target cluster is reachable and suits the copy.
 pub(super) enum ClusterFacts {
     Absent(String),
     Unfit(String),
-    /// The room of all shards is `None` without the grant `monitor`.
+    /// The cluster suits the copy. `store_limit` is the capacity of all shards in bytes, or `None`
+    /// if the token lacks the grant `monitor`.
     Fit {
         store_limit: Option<u64>,
         lacks_site: bool,
         evictable_prefixes: Vec<String>,
-        /// The prefixes whose keys have one home for all sites.
+        /// The prefixes whose commands run at one node for all sites, as job queues require.
         queue_prefixes: Vec<String>,
     },
 }
 
+/// The report of a dry run, which tells whether the applications of a Redis would work with causet.
 #[derive(Debug, Default)]
 pub(crate) struct Assessment {
     lines: Vec<String>,
-    /// The titles of the sections that stand in the way of a move.
+    /// The titles of the report's sections that name an obstacle to moving from Redis to causet.
     obstacles: Vec<&'static str>,
 }
 
@@ -181,13 +184,14 @@ impl Assessment {
     }
 }
 
-/// The commands that the source has run. All but the served ones come with their number of calls.
+/// The commands that the source Redis has run, grouped by causet's support for them. The names in
+/// `operational` and `refused` include their numbers of calls.
 #[derive(Default)]
 struct UsedCommands {
     served: Vec<String>,
 
     operational: Vec<String>,
-    /// By reason.
+    /// The commands that causet refuses, by the reason for the refusal.
     refused: BTreeMap<&'static str, Vec<String>>,
     has_scripts: bool,
     has_queues: bool,
@@ -216,7 +220,7 @@ impl UsedCommands {
     }
 }
 
-/// Names what the source has not shown, and the report therefore cannot vouch for.
+/// Returns a warning for each aspect of the source that the dry run could not examine.
 fn unexamined(source: &SourceFacts, keys: &KeySurvey, commands: &UsedCommands) -> Vec<String> {
     let gaps = [
         (
@@ -244,7 +248,8 @@ fn unexamined(source: &SourceFacts, keys: &KeySurvey, commands: &UsedCommands) -
 
 /// Names the ways in which a running cluster departs from the advice.
 fn departures(cluster: &ClusterFacts, keys: &KeySurvey, advice: &Advice) -> Vec<String> {
-    // Without the grant `monitor`, the settings are as unknown as the room.
+    // Without `store_limit`, the token lacks the grant `monitor`, so the cluster's settings are
+    // unknown too.
     let ClusterFacts::Fit {
         store_limit: Some(_),
         lacks_site,
@@ -293,13 +298,15 @@ fn departures(cluster: &ClusterFacts, keys: &KeySurvey, advice: &Advice) -> Vec<
     lines
 }
 
-/// True if one of the `prefixes` has all keys of `database`.
+/// True if all keys of `database` start with one of the `prefixes`.
 fn covers(prefixes: &[String], database: u32) -> bool {
     let root = format!("redis/{database}/");
     prefixes.iter().any(|it| root.starts_with(it))
 }
 
-/// The store gets half of a large node's memory, and a little under a third of 256 MiB.
+/// Returns the line that recommends a memory size for each node. The size is twice the data plus
+/// buffers, because the store gets half of a large node's memory (and a little under a third of 256
+/// MiB).
 fn memory(keys: &KeySurvey) -> String {
     let with_growth = keys.store_bytes() * 5 / 4;
     let buffers = 100 * MIB + 16 * raised_body_bytes(keys).unwrap_or(0);

@@ -18,7 +18,8 @@ use crate::terminal::progress::KeyCounter;
 use crate::tools::admin::Target;
 use crate::tools::import::destination::check_access;
 
-/// Tells whether the source's users would work with causet. Needs no cluster, and writes nothing.
+/// Reports whether the applications of the source Redis would work with causet. Needs no cluster,
+/// and writes nothing.
 pub(crate) async fn assess(target: &Target, options: &CopyOptions) -> Result<Assessment, String> {
     let (source, info) = options.connect().await?;
     let statistics = source.info("commandstats").await?;

@@ -18,21 +18,23 @@ use crate::tools::import::live::source::Source;
 use crate::tools::import::live::source::keys::{KeyScan, Page, Pages, Scanned, SourceKey};
 use crate::tools::import::live::tally::{Omission, Omissions};
 
+/// The number of keys in one database, and their estimated size in causet.
 #[derive(Debug, Default)]
 pub(super) struct DatabaseSize {
     pub(super) keys: u64,
     /// The number of keys without a TTL.
     pub(super) lasting_keys: u64,
     pub(super) store_bytes: u64,
-    /// True if it has a list or a stream.
+    /// True if the database has a list or a stream.
     pub(super) has_elements: bool,
 }
 
+/// What a dry run has learned about the keys of the source Redis.
 #[derive(Debug, Default)]
 pub(super) struct KeySurvey {
-    /// By the number that the database has at the cluster.
+    /// The size of each database, by the number that it will have in causet.
     pub(super) databases: BTreeMap<u32, DatabaseSize>,
-    /// That number, if the URL names one database.
+    /// The number of the target database in causet, if the URL names a single database.
     pub(super) only_database: Option<u32>,
     /// The databases in which a connected client has last taken or awaited a job.
     pub(super) with_workers: BTreeSet<u32>,
@@ -82,7 +84,7 @@ impl KeySurvey {
         self.databases.values().map(|it| it.store_bytes).sum()
     }
 
-    /// Returns the bytes that the page's data takes in a store.
+    /// Returns the bytes that the page's data takes in a store, and updates `largest_bytes`.
     fn measure(&mut self, page: &Page) -> usize {
         let (largest, stored) = match page {
             Page::String(it) => (
@@ -100,7 +102,8 @@ impl KeySurvey {
 
     async fn measure_large(&mut self, source: &Source, key: &SourceKey) -> Result<usize, String> {
         let length = key.shape.length;
-        // Such a string may not fit into this machine's memory.
+        // A string this long is estimated without being read, because it may not fit into this
+        // machine's memory.
         if key.shape.kind == RedisType::String && length > Limits::default().body_max_bytes {
             self.largest_bytes = self.largest_bytes.max(JsonForm::size_max(length));
             return Ok(length);
@@ -125,8 +128,8 @@ impl KeySurvey {
     }
 }
 
-/// An idle queue has no key, but its workers show its database. Returns none if the server refuses
-/// to list its clients.
+/// Returns the databases of the clients whose last command was a queue command. This finds empty
+/// queues, which have no key. Returns an empty set if the server refuses to list its clients.
 pub(super) async fn databases_of_workers(source: &Source) -> BTreeSet<u32> {
     let clients = source.query::<String>(cmd("CLIENT").arg("LIST")).await;
     let database_of_worker = |line: &str| {

@@ -22,7 +22,8 @@ use crate::tools::import::live::source::Source;
 use crate::tools::import::live::source::keys::{GROUP_KEYS, KeyScan, NameScan, Scanned};
 use crate::tools::import::live::tally::{Omission, Tally};
 
-/// A source that lacks this many times as many copied keys as it still has may have lost them.
+/// The source is suspected of data loss if the copied keys that it lacks outnumber those that it
+/// still has by this factor.
 const SUSPECT_RATIO: u64 = 10;
 
 const KEPT: &str = "written or deleted at causet, and left so; if no application uses causet yet, \
@@ -30,7 +31,7 @@ const KEPT: &str = "written or deleted at causet, and left so; if no application
 const TOO_LARGE: &str =
     "a string, field or member is too large; raise --body-max-bytes on the replicas";
 
-/// The state that all databases of a pass share.
+/// The state that all databases share during one run of the copy.
 pub(super) struct Pass {
     pub(super) cluster: ClusterSession,
     pub(super) tally: Tally,
@@ -38,7 +39,7 @@ pub(super) struct Pass {
     pub(super) evictable_prefixes: Vec<String>,
     /// The keys that the pass may copy and delete.
     pub(super) filter: KeyFilter,
-    /// True if clients' writes are replaced too.
+    /// True if the copy also overwrites what clients of causet have written.
     pub(super) overwrites: bool,
 }
 
@@ -48,15 +49,17 @@ impl Pass {
     }
 }
 
+/// Makes one database of the cluster equal to one of the source Redis, except for keys that clients
+/// of causet have written.
 pub(super) struct Mirror {
     /// The database of the cluster.
     database: u32,
     journal: Journal,
-    /// The keys of earlier passes that the scan has not found at the source.
+    /// The keys that earlier runs copied, and that the scan has not found at the source.
     missing: BTreeSet<NameHash>,
-    /// The number of those that it has found.
+    /// The number of keys that earlier runs copied, and that the scan has found at the source.
     surviving: u64,
-    /// The `missing` keys that the last sweep has not found at the cluster either.
+    /// The keys in `missing` that the last [`Self::sweep`] did not find in the cluster either.
     absent: BTreeSet<NameHash>,
 }
 
@@ -72,7 +75,8 @@ impl Mirror {
         }
     }
 
-    /// Finds the keys of earlier passes that the source still has, by their names alone.
+    /// Scans the key names of the source, without values, to find which of the earlier copied keys
+    /// it still has.
     pub(super) async fn compare_names(
         &mut self,
         source: &Source,
@@ -91,7 +95,8 @@ impl Mirror {
         Ok(())
     }
 
-    /// Prepares another scan, which looks only for the keys that the last one has found.
+    /// Prepares a second scan of the source. That scan tracks only the copied keys that the first
+    /// scan found.
     pub(super) fn rewind(&mut self) {
         let found = self.journal.names().filter(|it| !self.missing.contains(it));
         self.missing = found.collect();
@@ -117,7 +122,8 @@ impl Mirror {
             }
             Ok(())
         };
-        // A failure of the source lets the current round finish.
+        // Both halves run to their end, so the writes in progress finish even if reading the source
+        // fails.
         let (read, written) = tokio::join!(read, write);
         written.and(read)
     }
@@ -154,8 +160,8 @@ impl Mirror {
         portable::key(self.database, name).expect("only the port's databases have a mirror")
     }
 
-    /// Counts the selected keys of earlier passes that only the cluster still has, and perhaps
-    /// deletes them.
+    /// Counts the selected keys that earlier runs copied, and that the cluster still has but the
+    /// source lacks. Deletes them if `deletes` is true.
     pub(super) async fn sweep(&mut self, pass: &mut Pass, deletes: bool) -> Result<u64, String> {
         self.absent.clone_from(&self.missing);
         let mut count = 0;
@@ -185,8 +191,9 @@ impl Mirror {
         Ok(count)
     }
 
-    /// Erases the records of the keys that neither side had at the last sweep, so that a later
-    /// pass copies a new key of such a name even if a client has deleted the old one.
+    /// Erases the journal records of the keys that neither the source nor the cluster had at the
+    /// last [`Self::sweep`]. A later run then copies a new key of the same name, even if a client
+    /// of causet deleted the old key.
     pub(super) async fn forget_absent(
         &mut self,
         cluster: &mut ClusterSession,
@@ -202,7 +209,8 @@ impl Mirror {
         Ok(())
     }
 
-    /// Returns a sign that the source is another one than in earlier passes.
+    /// Returns a warning if earlier runs copied into this database from another source. A database
+    /// whose keys are evictable gets none.
     pub(super) fn doubt_about_address(&self, pass: &Pass) -> Option<String> {
         let database = self.database;
         let others = self.journal.other_sources();
@@ -214,7 +222,8 @@ impl Mirror {
         })
     }
 
-    /// Returns a sign that the source has not deleted the `count` keys that it lacks.
+    /// Returns a warning if the source lacks so many copied keys (`count`) that it has probably
+    /// lost them instead of deleting them. A database whose keys are evictable gets none.
     pub(super) fn doubt_about_deleting(&self, pass: &Pass, count: u64) -> Option<String> {
         let database = self.database;
         (count >= SUSPECT_RATIO * self.surviving.max(1) && !self.is_cache(pass))
@@ -225,7 +234,8 @@ impl Mirror {
         pass.is_evictable(&self.key(b""))
     }
 
-    /// Runs rounds until every key has reached its goal, or is left out.
+    /// Writes `updates`, and repeats those that fail, until every key has its wanted state or is
+    /// reported as left out.
     async fn apply(&mut self, pass: &mut Pass, mut updates: Vec<Update<'_>>) -> Result<(), String> {
         let mut patience = Patience::for_step();
         loop {
@@ -253,7 +263,9 @@ impl Mirror {
         Ok(())
     }
 
-    /// Deletes go ahead without a claim if it is refused, because they make room in a full store.
+    /// Records in the journal that the import is about to write the keys in `due`. If all writes
+    /// are deletes, they go ahead even if the journal cannot be saved, because they make room in a
+    /// full store.
     async fn claim(
         &mut self,
         cluster: &mut ClusterSession,
@@ -306,7 +318,8 @@ impl Mirror {
         Ok(due)
     }
 
-    /// Fails if the key needs another round.
+    /// Records the result of a write in the journal and the counts. Fails if the key must be tried
+    /// again.
     fn record(
         &mut self,
         pass: &mut Pass,

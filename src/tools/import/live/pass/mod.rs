@@ -25,7 +25,8 @@ use crate::terminal::progress::KeyCounter;
 use crate::tools::admin::{Target, with_hint};
 use crate::tools::import::destination::check_access;
 
-/// Runs one pass, and reports on standard error. Fails unless the cluster then has every key.
+/// Copies the source Redis once, and reports on standard error. Fails unless the cluster then has
+/// every key.
 pub(crate) async fn copy(target: &Target, options: &CopyOptions) -> Result<(), String> {
     let (info, lineage, doubts) = examine_source(options).await?;
     check_access(target)
@@ -38,7 +39,8 @@ pub(crate) async fn copy(target: &Target, options: &CopyOptions) -> Result<(), S
         filter: options.filter.clone(),
         overwrites: options.overwrites,
     };
-    // This node must know of every logout at the others.
+    // The selected node must first have all writes of the other nodes. Otherwise the copy could
+    // bring back a key that a client has deleted there, such as a session after a logout.
     readiness::await_replicas(target)
         .await
         .map_err(|reason| format!("{reason}; nothing was copied"))?;
@@ -69,8 +71,9 @@ pub(crate) async fn copy(target: &Target, options: &CopyOptions) -> Result<(), S
     }
 }
 
-/// Returns the source's description and lineage, and the doubts that the user has to dismiss. A
-/// pass that deletes is the last one, so it needs a source with all writes so far.
+/// Returns the source's INFO, its identity, and the warnings that the user must confirm. A run that
+/// deletes is the last one before the switch, so it waits until a source that is a replica has
+/// caught up with its master.
 async fn examine_source(
     options: &CopyOptions,
 ) -> Result<(ServerInfo, Lineage, Vec<String>), String> {
@@ -89,7 +92,7 @@ async fn examine_source(
             ));
         }
     };
-    // A replica may have gained keys while it caught up.
+    // INFO is read again, because a replica may have gained keys while it caught up.
     Ok((source.info("default").await?, lineage, doubts))
 }
 
@@ -129,7 +132,7 @@ async fn run_pass(
         let source = Source::connect(&options.address, pair.from).await?;
         Box::pin(mirror.copy(pass, &source)).await?;
     }
-    // Keys may have ended at the source during the copy.
+    // Keys may have been deleted or have expired at the source during the copy.
     delete_stale(pass, mirrors, options, Vec::new()).await
 }
 
@@ -159,7 +162,8 @@ async fn delete_stale(
             }
         }
     }
-    // A record has only a hash of its key, so no pattern can select those of absent keys.
+    // Under `--match`, the journal keeps its records of absent keys. A record holds only a hash of
+    // its key, so it cannot be compared with a pattern.
     if options.overwrites && !options.filter.has_patterns() {
         for (mirror, _) in mirrors {
             mirror.forget_absent(&mut pass.cluster).await?;
@@ -168,8 +172,8 @@ async fn delete_stale(
     Ok(())
 }
 
-/// Fails unless the pass may go on, and delete `count` keys. `doubts` are the signs that the
-/// source is the wrong one, or has lost data.
+/// Fails unless the run may continue and delete `count` keys. Asks the user, except under `--yes`.
+/// `doubts` are the signs that the source is the wrong one, or has lost data.
 fn confirm(options: &CopyOptions, count: u64, doubts: &[String]) -> Result<(), String> {
     if options.deletion == Deletion::Confirmed {
         if doubts.is_empty() || options.overwrites {

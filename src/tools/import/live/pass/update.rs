@@ -15,7 +15,8 @@ use crate::tools::import::live::source::keys::{Page, Pages, SourceKey};
 
 const CLAIM_RENEWAL: Duration = Duration::from_millis(CLAIM_MS / 6);
 
-/// The state that a key should get.
+/// The state that a key should have in the cluster: absent, or a copy of a small or large key of
+/// the source.
 pub(super) enum Goal<'a> {
     Absent,
     Small(SourceKey, Page),
@@ -23,7 +24,8 @@ pub(super) enum Goal<'a> {
 }
 
 impl Goal<'_> {
-    /// True if a copy of `state` needs no write.
+    /// True if the existing copy, which was made from `state`, still matches the source and needs
+    /// no write.
     pub(super) async fn matches(&self, state: SourceState) -> Result<bool, String> {
         let (original, checksum) = match self {
             Self::Absent => return Ok(false),
@@ -36,12 +38,13 @@ impl Goal<'_> {
     }
 }
 
+/// The change that one key of the cluster needs.
 pub(super) struct Update<'a> {
     pub(super) key: String,
     pub(super) goal: Goal<'a>,
-    /// The key's version at the start of the round, if it exists.
+    /// The key's version in the cluster before this attempt, or `None` if the key is absent.
     pub(super) found: Option<KeyVersion>,
-    /// True if a write of an earlier round may have been applied.
+    /// True if an earlier attempt failed in a way that may have applied its write.
     pub(super) is_in_doubt: bool,
 }
 
@@ -56,22 +59,25 @@ impl<'a> Update<'a> {
     }
 }
 
-/// The result of a key's writes in one round.
+/// The result of one attempt to write a key.
 pub(super) enum Attempt {
     Done(CopyRecord),
     /// Someone else has changed the key, or it has expired.
     Conflict,
     /// The key may have been written in part.
     Failed(String),
-    /// Nothing was written, because the first page is too large.
+    /// Nothing was written, because the first page of the value exceeds the size limit for
+    /// requests.
     TooLarge,
-    /// A later page is too large. The key was deleted, so that nobody finds a part of its value.
+    /// A later page of the value exceeds the size limit for requests. The key was deleted, so that
+    /// nobody reads a partial value.
     Abandoned,
-    /// Nothing was written, because the key has ended at the source.
+    /// Nothing was written, because the key was deleted or has expired at the source.
     Vanished,
 }
 
-/// Writes each key once. A large key is alone in its group, and renews its claim in `journal`.
+/// Makes one attempt to write each key. A large key is the only one in `updates`; while it is
+/// written, `journal` is saved regularly so that its `Claimed` record stays valid.
 pub(super) async fn attempt(
     cluster: &mut ClusterSession,
     journal: &mut Journal,
@@ -191,7 +197,7 @@ async fn fits(cluster: &ClusterSession, key: &str, writes: &[String]) -> Result<
         .await
 }
 
-/// Returns a key's version after its writes, or the reason why it has not reached its goal.
+/// Returns a key's version after its writes, or the failure if the last write was not applied.
 fn last_version(outcomes: &[WriteOutcome]) -> Result<KeyVersion, Attempt> {
     match outcomes {
         [.., WriteOutcome::Applied(version)] => Ok(*version),

@@ -8,15 +8,15 @@ use crate::tools::import::entry::parts::quoted;
 use crate::tools::import::live::record::KeyVersion;
 use crate::tools::import::live::source::keys::{Page, SourceKey};
 
-/// The port limits a TTL to these 100 years too.
+/// The longest TTL that the import sets: 100 years, which is also the limit of the Redis port.
 const TTL_MAX_MS: u64 = 3_155_760_000_000;
 
 pub(super) fn delete(key: &str, found: KeyVersion) -> String {
     conditional(key, Some(found), r#""delete":true"#)
 }
 
-/// Returns the writes that give `key` the first page of `original`, and its deadline. They
-/// delete no value unless the store has room for all pages.
+/// Returns the writes that replace `key` with the first page of the source's value, and set its
+/// deadline. An existing value is deleted only if the store has room for the whole new value.
 pub(super) async fn replace(
     to: &Destination,
     key: &str,

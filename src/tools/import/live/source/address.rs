@@ -21,12 +21,13 @@ use super::url::{self, SourceUrl};
 use crate::terminal::eprint_line;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-/// A string of 8 MiB takes half of this on the slowest supported link.
+/// The time limit for a reply. A string of 8 MiB takes half of this on the slowest supported
+/// network.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(70);
 
 /// The credentials that the URL does not hold.
 pub(crate) struct SourceCredentials {
-    /// A password before the URL's host takes precedence.
+    /// Used only if the URL has no password before its host.
     pub(crate) password: Option<String>,
     pub(crate) tls: SourceTls,
 }
@@ -38,16 +39,17 @@ pub(crate) enum SourceTls {
         /// The files of the client's certificate and of its key.
         identity: Option<(PathBuf, PathBuf)>,
     },
-    /// The user has chosen the checks.
+    /// A TLS configuration with the certificate checks that the user has chosen.
     Custom(Arc<ClientConfig>),
 }
 
 /// A Redis server. It is displayed without its credentials.
 pub(crate) struct SourceAddress {
     client: Client,
-    /// Replaces the TLS of `client`, which cannot take other checks.
+    /// A TLS configuration to use instead of that of `client`, whose library does not accept custom
+    /// certificate checks.
     custom_tls: Option<Arc<ClientConfig>>,
-    /// `None` stands for all databases.
+    /// The database to copy. `None` stands for all databases.
     pub(crate) database: Option<u32>,
 }
 

@@ -15,40 +15,41 @@ use crate::redis::portable;
 use crate::time::{SystemClock, WallClock};
 use crate::tools::import::live::filter::KeyFilter;
 
-/// The most keys of a group. Each may take two of the 1,000 writes of a batch.
+/// The most keys that are copied together. Each may need two writes, and a batch holds 1,000.
 pub(crate) const GROUP_KEYS: usize = 500;
-/// A group ends at this estimated size.
+/// A group of keys that are read together ends at this estimated size.
 const GROUP_BYTES: usize = 1 << 20;
-/// The most parts of a small key or a page. That many short parts fit into a push between replicas.
+/// The most fields or members in one write; a key with more is copied in pages. That many short
+/// ones fit into one replication message.
 const PAGE_PARTS: usize = 500;
 /// The most bytes of a page, unless it has only one part.
 pub(super) const PAGE_BYTES: usize = 64 << 10;
-/// The size that is assumed for a part if the server refuses MEMORY USAGE.
+/// The size that is assumed for each field or member if the server refuses MEMORY USAGE.
 const ASSUMED_PART_BYTES: usize = 1 << 10;
 
 /// A key's type and size.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Shape {
     pub(crate) kind: RedisType,
-    /// The bytes of a string, or the parts of a collection.
+    /// The number of bytes of a string, or of fields, members or elements of a collection.
     pub(crate) length: usize,
     estimated_bytes: usize,
 }
 
 impl Shape {
     fn is_large(self) -> bool {
-        // A stream needs a further request for its greatest ID.
+        // A stream always counts as large, because reading its greatest ID takes a further request.
         self.kind == RedisType::Stream
             || self.estimated_bytes > PAGE_BYTES
             || self.kind != RedisType::String && self.length > PAGE_PARTS
     }
 }
 
-/// As much of a value as one write takes.
+/// A piece of a value that is copied by one write: a whole string, or some parts of a collection.
 #[derive(Debug)]
 pub(crate) enum Page {
     String(Vec<u8>),
-    /// Each part as it stands in a patch. No name is repeated.
+    /// Fields, members or elements, each as its JSON text in a patch. No name is repeated.
     Parts(Vec<String>),
 }
 
@@ -64,11 +65,12 @@ impl Page {
     }
 }
 
+/// A key of the source Redis, without its value.
 #[derive(Debug)]
 pub(crate) struct SourceKey {
     pub(crate) name: Vec<u8>,
     pub(crate) shape: Shape,
-    /// In milliseconds since 1970, by this machine's clock.
+    /// The time at which the key expires, in milliseconds since 1970 by this machine's clock.
     pub(crate) deadline_ms: Option<u64>,
 }
 
@@ -80,15 +82,16 @@ pub(crate) enum Scanned {
     Uncopyable { name: Vec<u8>, reason: String },
 }
 
-/// A scan of the names in one database. It may return a name twice, but not within a step.
+/// A SCAN of the key names in one database. It may return a name twice, but not in the same call of
+/// `next`.
 pub(crate) struct NameScan<'a> {
     source: &'a Source,
     filter: &'a KeyFilter,
     /// `None` once the server has returned all names.
     cursor: Option<u64>,
-    /// `None` for all types.
+    /// The type of the keys to return. `None` for all types.
     kind: Option<RedisType>,
-    /// The server examines a few more keys than this in one step.
+    /// The COUNT argument of each SCAN. The server may examine a few more keys than this.
     step_keys: usize,
 }
 
@@ -129,7 +132,8 @@ impl<'a> NameScan<'a> {
     }
 }
 
-/// A scan of one database. It may return a key twice, but not within a group.
+/// A scan of the keys of one database, with the values of the small ones. It may return a key
+/// twice, but not within one group of small keys.
 pub(crate) struct KeyScan<'a> {
     source: &'a Source,
     names: NameScan<'a>,
@@ -190,7 +194,7 @@ impl<'a> KeyScan<'a> {
         for (name, kind) in typed {
             match take_shape(&mut replies, kind) {
                 Err(reason) => self.ready.push_back(Scanned::Uncopyable { name, reason }),
-                // The key has just ended.
+                // PTTL returns -2 if the key was deleted or has expired since the scan.
                 Ok((_, -2)) => {}
                 Ok((shape, ttl_ms)) => {
                     let deadline_ms = u64::try_from(ttl_ms).ok().map(|it| now_ms + it);
@@ -250,7 +254,8 @@ impl<'a> KeyScan<'a> {
     }
 }
 
-/// Returns `None` if the key has just ended.
+/// Takes the reply to TYPE. Returns `None` if the key was deleted or has expired since the scan,
+/// and fails if the cluster cannot store the type.
 fn take_type(replies: &mut Replies, takes_elements: bool) -> Result<Option<RedisType>, String> {
     let name: String = replies.take()?;
     let kinds = [
@@ -312,7 +317,8 @@ fn take_shape(replies: &mut Replies, kind: RedisType) -> Result<(Shape, i64), St
     ))
 }
 
-/// Returns no page if the key has just ended.
+/// Takes the reply with a key's value, and cuts it into pages. Returns no page if the key was
+/// deleted or has expired since the scan.
 fn take_value(replies: &mut Replies, kind: RedisType) -> Result<Vec<Page>, String> {
     if kind == RedisType::String {
         let bytes: Option<Vec<u8>> = replies.take()?;
@@ -321,8 +327,8 @@ fn take_value(replies: &mut Replies, kind: RedisType) -> Result<Vec<Page>, Strin
     pages_of(kind, 0, &replies.take::<Vec<Vec<u8>>>()?)
 }
 
-/// Cuts the items of a reply into pages. Those of a list begin at the index `start`. In a hash or
-/// a sorted set, each name is followed by its content.
+/// Cuts the items of a reply into pages. For a list, `start` is the index of the first item. For a
+/// hash or a sorted set, the items alternate between a name and its value or score.
 fn pages_of(kind: RedisType, start: u64, items: &[Vec<u8>]) -> Result<Vec<Page>, String> {
     if kind == RedisType::List {
         let element = |(index, item): (u64, &Vec<u8>)| {
@@ -358,13 +364,13 @@ fn paginate(parts: impl IntoIterator<Item = String>) -> Vec<Page> {
     pages.into_iter().map(Page::Parts).collect()
 }
 
-/// A scan of one large key. A string has one page.
+/// Reads the value of one large key, one page at a time. A string has a single page.
 pub(crate) struct Pages<'a> {
     source: &'a Source,
     key: &'a SourceKey,
     /// The cursor of a scan, or the next index of a list; `None` once the server has returned all.
     cursor: Option<u64>,
-    /// The last entry of a stream so far.
+    /// The ID of the last stream entry that has been read.
     latest: Option<StreamId>,
     ready: Vec<Page>,
 }
@@ -421,7 +427,8 @@ impl<'a> Pages<'a> {
         Ok(())
     }
 
-    /// The last page keeps the stream's greatest ID, if no entry has that.
+    /// Reads the next `count` entries of a stream. If the stream's greatest ID belongs to no
+    /// remaining entry, the last page gets an empty entry that preserves this ID.
     async fn read_entries(&mut self, count: usize) -> Result<(), String> {
         let parse =
             |id: &str| StreamId::parse(id.as_bytes(), 0).ok_or("Redis sent an unexpected ID");
@@ -446,7 +453,8 @@ impl<'a> Pages<'a> {
         }
         self.cursor.take_if(|_| self.latest == Some(StreamId::MAX));
         if self.cursor.is_none() {
-            // The key may have just ended.
+            // An error reply to XINFO is ignored, because the key may just have been deleted or
+            // have expired.
             let mut commands = pipe();
             commands.cmd("XINFO").arg("STREAM").arg(&self.key.name);
             let info = self

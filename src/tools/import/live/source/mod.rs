@@ -15,7 +15,8 @@ use self::address::SourceAddress;
 use crate::core::collect::CollectTree;
 use crate::tools::admin::{AttemptError, Patience};
 
-/// A server that the previous command has started listens within this time.
+/// The time for which a refused connection is retried. The user's previous command may have just
+/// started the server.
 const START_TIME: Duration = Duration::from_secs(1);
 
 /// A connection to one database. It never reconnects, because a server that has restarted would
@@ -96,7 +97,8 @@ fn describe(name: &str, error: &RedisError) -> String {
 fn describe_certificate(address: &SourceAddress, error: &RedisError) -> Option<String> {
     let text = error.to_string();
     let (_, cause) = text.split_once("invalid peer certificate: ")?;
-    // rustls has no text for the errors of its parser, and prints their wrappers too.
+    // rustls has no message for the errors of its certificate parser, and prints them as
+    // `Other(OtherError(…))`. That wrapper is removed.
     let unwrapped = cause.strip_prefix("Other(OtherError(");
     let cause = unwrapped.map_or(cause, |it| it.trim_end_matches(')'));
     let words = cause.to_ascii_lowercase().replace(' ', "");
@@ -132,7 +134,7 @@ impl Replies {
     }
 }
 
-/// The fields of INFO.
+/// The fields of the reply to Redis' INFO command, by name.
 #[derive(Clone)]
 pub(super) struct ServerInfo(BTreeMap<String, String>);
 
@@ -146,12 +148,12 @@ impl ServerInfo {
         )
     }
 
-    /// Returns an empty text for a missing field.
+    /// Returns the value of the field `name`, or an empty text if it is missing.
     pub(super) fn text(&self, name: &str) -> &str {
         self.0.get(name).map_or("", String::as_str)
     }
 
-    /// Returns 0 for a missing field.
+    /// Returns the field `name` as a number, or 0 if it is missing.
     pub(super) fn number(&self, name: &str) -> u64 {
         self.text(name).parse().unwrap_or(0)
     }
@@ -163,7 +165,7 @@ impl ServerInfo {
         parts.find(|it| it.0 == name).map(|it| it.1)
     }
 
-    /// Returns 0 for a missing part.
+    /// Returns the part `name` of `field` as a number, or 0 if it is missing.
     fn figure(&self, field: &str, name: &str) -> u64 {
         let part = self.part(field, name);
         part.and_then(|it| it.parse().ok()).unwrap_or(0)
@@ -222,7 +224,8 @@ impl ServerInfo {
         self.figure(&field, "subexpiry") + self.figure(&field, "keys_with_volatile_items")
     }
 
-    /// Iterates over the commands that have run, with names such as `CLIENT LIST`.
+    /// Iterates over the commands that have run, each with its number of calls. The names have the
+    /// form `CLIENT LIST`.
     pub(super) fn calls(&self) -> impl Iterator<Item = (String, u64)> {
         let calls = self.0.keys().filter_map(|field| {
             let name = field.strip_prefix("cmdstat_")?.replace('|', " ");

@@ -18,23 +18,24 @@ use crate::tools::admin::Patience;
 const MASTER_TIMEOUT: Duration = Duration::from_secs(5);
 /// A replica that is behind, and applies nothing for this long, has stalled.
 const STALL_TIMEOUT: Duration = Duration::from_secs(3);
-/// A longer chain of replicas is taken for a circle.
+/// The longest chain of replicas that is followed to its master. A longer one is assumed to be a
+/// cycle.
 const CHAIN_MAX: usize = 8;
 
-/// The marks by which a pass recognizes the source of an earlier one.
+/// The addresses and IDs by which the import recognizes the source of an earlier run.
 ///
-/// A promoted replica remembers its former master as `master_replid2`. That is no mark, because a
-/// restored backup and a detached replica have it too, and both lack the latest logouts.
+/// The ID of a promoted replica's former master, `master_replid2`, is left out. A restored backup
+/// and a detached replica have that ID too, and both lack the latest deletes, such as logouts.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Lineage {
-    /// The source, and its master and replicas as it names them.
+    /// The addresses of the source, and of the master and replicas that it reports.
     pub(crate) addresses: BTreeSet<String>,
-    /// The IDs of the processes and of the replication stream. A master takes a new stream when it
-    /// gets its first replica.
+    /// The `run_id` and `master_replid` values of the servers. A master gets a new `master_replid`
+    /// when its first replica connects.
     pub(crate) ids: BTreeSet<String>,
 }
 
-/// The relation between a source and its master.
+/// Whether the source Redis is known to be up to date with its master.
 pub(crate) enum Currency {
     /// The source is a master, or has all that its master had.
     Current,
@@ -51,7 +52,7 @@ impl Lineage {
     }
 
     fn add(&mut self, address: &SourceAddress, info: &ServerInfo) {
-        // Some imitations of Redis report zeros.
+        // IDs of only zeros are ignored, because some imitations of Redis report them.
         let ids = ["run_id", "master_replid"].map(|it| info.text(it).to_owned());
         self.ids
             .extend(ids.into_iter().filter(|it| it.contains(|c| c != '0')));
@@ -60,8 +61,8 @@ impl Lineage {
         self.addresses.extend(peers.map(|it| it.to_string()));
     }
 
-    /// Waits until `source` has the writes that its master has now, and adds that master's marks.
-    /// Fails if the source has stalled.
+    /// Waits until `source` has the writes that its master has now, and adds the master's addresses
+    /// and IDs to this lineage. Fails if the source has stalled.
     pub(crate) async fn await_master(
         &mut self,
         address: &SourceAddress,

@@ -19,7 +19,8 @@ const SCHEMES: &[&str] = &[
     "tls",
 ];
 
-/// `docker run --env-file` and pasting leave these around a value.
+/// The characters that are stripped from around a URL. `docker run --env-file` and pasting can
+/// leave them there.
 const QUOTES: [char; 10] = ['"', '\'', '`', '<', '>', '“', '”', '‘', '’', '\u{feff}'];
 
 const EXPECTED: &str = "expected redis[s]://[USER:PASSWORD@]HOST[:PORT][/DATABASE]; if the \
@@ -37,7 +38,7 @@ pub(super) struct SourceUrl {
     pub(super) user: Option<String>,
     /// The password in the query.
     pub(super) password: Option<String>,
-    /// The parts that have no effect.
+    /// A warning for each part of the URL that is ignored.
     pub(super) warnings: Vec<String>,
 }
 
@@ -56,7 +57,8 @@ pub(super) fn is_url(text: &str) -> bool {
     (has_scheme || has_port || has_password || text.contains("://")) && !Path::new(text).exists()
 }
 
-/// A password at the end of a bare URL may itself end with a quote.
+/// Strips the quotes around `text`, but only if it starts with one. An unquoted URL may end with a
+/// password whose last character is a quote.
 fn unquoted(text: &str) -> &str {
     let text = text.trim();
     if text.starts_with(QUOTES) {
@@ -87,7 +89,8 @@ impl SourceUrl {
         let pairs = url.query_pairs();
         let query = Query::of(pairs.map(|(name, value)| (name.into_owned(), value.into_owned())));
         let is_socket = url.scheme().ends_with("unix");
-        // A password with / or ? has ended the host early, and its start would be shown as a port.
+        // An `@` after the host means that a / or ? in the password has ended the host early. The
+        // URL is refused, because messages would show the start of the password as a port.
         if !is_socket && url.path().contains('@') || query.ignored.iter().any(|it| it.contains('@'))
         {
             return Err(MALFORMED);
@@ -150,9 +153,10 @@ fn why_unreadable(text: &str) -> &'static str {
 /// The parameters of a URL, whose names differ between libraries.
 #[derive(Default)]
 struct Query {
-    /// Takes precedence over the path.
+    /// The parameter `db` or `database`. It takes precedence over a database in the URL's path.
     database: Option<String>,
-    /// Symfony's name for the database, over which the path takes precedence.
+    /// The parameter `dbindex` (Symfony's name) or `dbnum`. A database in the URL's path takes
+    /// precedence over it.
     index: Option<String>,
     user: Option<String>,
     password: Option<String>,
@@ -186,7 +190,8 @@ impl Query {
     }
 
     fn warnings(&self) -> Vec<String> {
-        // The rest of a password that contains & looks like a parameter.
+        // With a password in the query, the ignored parameters are not named. They may be the rest
+        // of a password that contains &.
         if self.password.is_some() && !self.ignored.is_empty() {
             return vec![
                 "the URL has parameters that are ignored; write a & of the password as %26"

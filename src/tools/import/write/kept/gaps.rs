@@ -14,7 +14,8 @@ use crate::tools::import::entry::ImportEntry;
 use crate::tools::import::entry::collection::{CollectionPart, CollectionType, is_sorted_set};
 use crate::tools::import::entry::parts::quoted;
 
-/// The member `patched` of a batch read's result.
+/// What a batch read reports about a key that patches have changed: the member `patched` of its
+/// result.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(super) struct ReportedForm {
@@ -33,7 +34,7 @@ impl ReportedForm {
     }
 }
 
-/// The member `collection` of a batch read's result.
+/// What a batch read reports about a Redis collection: the member `collection` of its result.
 #[derive(Debug, Deserialize)]
 pub(super) struct ReportedCollection {
     #[serde(rename = "type")]
@@ -42,16 +43,16 @@ pub(super) struct ReportedCollection {
     has: Vec<bool>,
 }
 
-/// The parts that a key lacks, each as JSON text.
+/// The parts of an exported entry that the existing key lacks, each as JSON text.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Gap {
-    /// Each is the members of one patch.
+    /// The increments that restore a counter, each as the JSON members of one patch.
     Increments(Vec<String>),
     Fields(Vec<String>),
     Members(Vec<String>),
-    /// The key has all parts, but only one of it and the entry expires.
+    /// The key has all parts, but it has a TTL and the entry has none, or the reverse.
     Deadline,
-    /// No patch can add these parts.
+    /// The key lacks something that no patch can add. The text describes it.
     Unfillable(&'static str),
 }
 
@@ -59,7 +60,8 @@ impl Gap {
     pub(super) const OTHER_TYPE: Self =
         Self::Unfillable("its earlier value, which has another type");
 
-    /// Compares a slice with a collection that patches have created since the export.
+    /// Returns the parts of `slice` that the `stored` collection lacks, if any. Patches must have
+    /// created that collection since the export.
     pub(super) fn of_slice(
         kind: CollectionType,
         slice: &[CollectionPart<'_>],
@@ -111,8 +113,10 @@ impl Gap {
         }
     }
 
-    /// Each increment has an ID, so it counts once even if a client or an import repeats it. An
-    /// initial value is taken back, because the key would have refused it.
+    /// Returns the increments that add the exported `total` to a counter that was created anew.
+    /// Each has an ID, so it counts once even if a client or an import repeats it. The new
+    /// counter's initial value is subtracted, because it would not have counted if the key had
+    /// still existed.
     fn of_counter(entry: &ImportEntry, total: i128, form: &ReportedForm) -> Option<Self> {
         let named = entry
             .ids
@@ -140,7 +144,7 @@ impl Gap {
         ))
     }
 
-    /// Completes "the key lacks".
+    /// Describes the gap in words that complete the sentence "the key lacks …".
     pub(super) fn description(&self, entry: &ImportEntry) -> String {
         match self {
             Self::Increments(_) => "its earlier count".to_owned(),

@@ -22,15 +22,17 @@ use crate::tools::import::plan::pending::remaining_s;
 use crate::tools::import::report::ImportOutcome;
 
 const TOUCH_LEVEL: u64 = 3;
-/// A larger collection is compared in slices, so the replica need not build its value.
+/// A collection with more bytes than this is compared with its key in slices, so that the replica
+/// need not build the whole value.
 const WHOLE_MAX_BYTES: usize = 8 << 10;
 
 /// The treatment of existing keys under `--missing` or `--merge`.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct KeptKeys {
-    /// A key that was created up to this Unix time has not been lost since the export.
+    /// The Unix time of the export. A key that was created at or before this time cannot have been
+    /// lost since.
     pub(crate) exported_ms: u64,
-    /// False if the keys that lack parts are only named.
+    /// True if missing parts are added to existing keys. Otherwise such keys are only reported.
     pub(crate) merges: bool,
     pub(crate) is_dry_run: bool,
 }
@@ -42,6 +44,7 @@ struct BatchRead {
     metadata: Box<RawValue>,
 }
 
+/// The result of a batch read for one existing key.
 #[derive(Deserialize)]
 struct StoredKey {
     value: Option<Box<RawValue>>,
@@ -51,7 +54,8 @@ struct StoredKey {
     collection: Option<ReportedCollection>,
 }
 
-/// The share of an entry that is compared with its key.
+/// How much of an imported entry is compared with the stored key: the whole value, or one slice of
+/// a collection.
 #[derive(Clone, Copy)]
 enum Extent<'a> {
     Whole,
@@ -67,8 +71,8 @@ enum ReadFailure {
 }
 
 impl KeptKeys {
-    /// Returns the outcomes of entries whose keys exist. `metadata` covers the states that have
-    /// shown that.
+    /// Compares `entries` with their keys, which already exist, and returns their outcomes.
+    /// `metadata` is the causal metadata of the response that showed the keys to exist.
     pub(crate) async fn examine(
         self,
         at: &Destination,
@@ -79,7 +83,8 @@ impl KeptKeys {
         let mut small = Vec::new();
         for (place, entry) in entries {
             if entry.elements.is_some() {
-                // The elements that the key lacks may be jobs that have run since.
+                // A list or a stream is never merged: the elements that it lacks may be jobs that
+                // have run since the export.
                 outcomes.push((*place, ImportOutcome::Kept));
             } else if entry.value.len() > WHOLE_MAX_BYTES
                 && let Some(outcome) = self.examine_in_slices(at, entry, metadata).await
@@ -133,7 +138,8 @@ impl KeptKeys {
         ImportOutcome::KeptUnexamined(reason.to_owned())
     }
 
-    /// Returns the form of a key that patches have created since the export.
+    /// Returns the replica's report on `stored` if patches have created the key since the export,
+    /// and otherwise `None`.
     fn recreated_form(self, stored: &StoredKey) -> Option<&ReportedForm> {
         let form = stored.patched.as_ref();
         form.filter(|it| it.created_ms > Some(self.exported_ms))
@@ -176,8 +182,9 @@ impl KeptKeys {
         )
     }
 
-    /// Adds parts until the key has no gap. A field must not replace a client's newer one, so its
-    /// patch is conditional. Members and increments commute with those of clients.
+    /// Sends patches until the key lacks no part of the entry. A patch of fields is conditional, so
+    /// that it cannot replace a client's newer field. Members and increments need no condition,
+    /// because they commute with the writes of clients.
     async fn merge(
         self,
         at: &Destination,
@@ -204,7 +211,8 @@ impl KeptKeys {
                     (format!(r#""add":[{}]"#, first_of(members, bytes_max)), None)
                 }
                 (Gap::Increments(patches), _) => {
-                    // The last one marks the counter as restored.
+                    // The last increment marks the counter as restored, so it is sent only after
+                    // all others have succeeded.
                     let (named, last) = patches.split_at(patches.len() - 1);
                     send_patches(at, entry, named, metadata).await?;
                     return send_patches(at, entry, last, metadata).await;
@@ -250,7 +258,8 @@ impl KeptKeys {
         Ok(())
     }
 
-    /// Returns one result for each key. Only a merge waits for a cluster that cannot answer yet.
+    /// Reads `keys` in one batch, and returns one result for each. Transient failures are retried
+    /// only under `--merge`.
     async fn read(
         self,
         at: &Destination,
@@ -296,9 +305,9 @@ impl KeptKeys {
     }
 }
 
-/// Returns the `expire` that gives the key the entry's deadline. An import does not raise the
-/// level for it. The key does not tell whether its patch had `ttl` or `expire`, so a later
-/// deadline stays.
+/// Returns the `expire` member of a patch that restores the entry's deadline. Returns `None` below
+/// level 3, because an import does not raise the level for this. A key that expires later than the
+/// entry also gets `None`, because it does not show whether its own patch had `ttl` or `expire`.
 async fn lost_deadline(
     at: &Destination,
     entry: &ImportEntry,
@@ -318,7 +327,7 @@ async fn lost_deadline(
     is_possible.then(|| json!(seconds).to_string())
 }
 
-/// Joins the first parts that fit into one patch, and at least one.
+/// Joins as many of the first `parts` as fit into one patch, but at least one.
 fn first_of(parts: &[String], bytes_max: usize) -> String {
     let mut bytes = 0;
     let fitting = parts.iter().take(PARTS_MAX).take_while(|part| {

@@ -9,7 +9,8 @@ use crate::tools::import::entry::collection::Collection;
 use crate::tools::import::report::ImportOutcome;
 
 impl KeptKeys {
-    /// Returns `None` if the entry is no collection, or if the cluster cannot read single parts.
+    /// Compares a collection with its existing key, one slice at a time. Returns `None` if the
+    /// entry is no collection, or if the cluster cannot read single parts.
     pub(super) async fn examine_in_slices(
         self,
         at: &Destination,
@@ -28,7 +29,8 @@ impl KeptKeys {
         )
     }
 
-    /// Fails if the key cannot be read.
+    /// Compares each slice with the key, and adds the missing parts under `--merge`. Fails if the
+    /// key cannot be read.
     async fn settle_slices(
         self,
         at: &Destination,
