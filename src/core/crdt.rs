@@ -4,10 +4,12 @@
 //! therefore its *version* (the last PUT or DELETE) plus a map of *cells*, one for each field,
 //! member, element or writer's running total. A patch carries only the cells that it changes, as in
 //! a delta-state CRDT (Almeida, Shoker and Baquero, 2018), and merging them is commutative,
-//! associative and idempotent: of two cells with one name, the larger write ID wins. Unlike in the
-//! textbook types, a version erases all older cells, and cells can expire. Protocol §22 has the
-//! rules. For example, if A adds 5 to a counter of 10 while B adds 3, each writes a cell of its
-//! own. Once they have exchanged these cells, both read 10 + 5 + 3 = 18.
+//! associative and idempotent: of two cells with one name, the larger write ID wins. Redis *shares*
+//! (one writer's total for a field) are the exception: the later first write wins, then a
+//! tombstone, and only then the larger write ID. Unlike in the textbook types, a version erases all
+//! older cells, and cells can expire. Protocol §22 has the rules. For example, if A adds 5 to a
+//! counter of 10 while B adds 3, each writes a cell of its own. Once they have exchanged these
+//! cells, both read 10 + 5 + 3 = 18.
 //!
 //! [`KeyCells`] has three kinds of state:
 //!
@@ -88,20 +90,21 @@ use super::write::incarnation::Incarnation;
 use super::write::patch::WHOLE_BYTES_MAX;
 use super::write::{Content, Dependencies, Value, Version, Write, fingerprint};
 
-/// The most cells in one of the writes that recreate a key.
+/// The most cells in each write that [`KeyCells::to_writes`] returns.
 const CELLS_PER_WRITE_MAX: usize = 1_000;
 
 /// The most cells that [`KeyCells::contributors`] examines, which keeps its step short.
 const CONTRIBUTIONS_EXAMINED_MAX: usize = 10_000;
 
-/// The CRDT state of one key. A clone shares the parts until either side changes them.
+/// The CRDT state of one key: its last PUT or DELETE (the version), and the cells that patches have
+/// written since. A clone shares the cells until either side changes them.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct KeyCells {
     incarnations: Incarnations,
     /// `None` while the key has no cell other than TTL overrides and strings.
     parts: Option<Arc<Parts>>,
     /// The merged dependencies of all patches and touches. They are kept when a cell is
-    /// overwritten, because a counter's total depends on the causes of all its increments.
+    /// overwritten, because a counter's total depends on the dependencies of all its increments.
     deps: Causes,
 }
 
@@ -142,12 +145,14 @@ impl KeyCells {
         visible_from
     }
 
-    /// The merge rule: true if `cell` is later than the stored cell with its name, and the version
-    /// does not erase it. A `Continue` is dropped if the cell that it continues is gone.
+    /// The merge rule: true if `cell` wins against the stored cell with its name, and the key's
+    /// version does not erase it. The larger write ID wins, except between shares. A `Continue` is
+    /// dropped if the cell that it continues is gone.
     fn accepts(&self, change: &CellChange, cell: &Cell) -> bool {
         let is_later = if cell.share().is_some() {
-            // A share is one writer's total for one field. Its tombstone must win against all its
-            // increments, or the removed count would return.
+            // Shares (one writer's total for one field) are ordered by their first write, then
+            // tombstones last, then by write ID. A tombstone must win against all increments of its
+            // share, or the removed count would return.
             let old = self
                 .parts
                 .as_ref()
@@ -234,7 +239,8 @@ impl KeyCells {
         }
     }
 
-    /// Notes in the TTL override of `incarnation` whether anything belongs to that incarnation.
+    /// Updates the `is_used` flag of the TTL override of `incarnation`, which tells whether any
+    /// value still belongs to that incarnation.
     fn review_ttl_override(&mut self, incarnation: Option<Incarnation>) {
         if let Some(incarnation) =
             incarnation.filter(|_| self.incarnations.ttl_overrides().len() > 1)
@@ -272,11 +278,11 @@ impl KeyCells {
         self.len()
     }
 
-    /// Updates the parts after the version or string on which they build has changed or gone.
-    /// Returns the number of parts whose sums it has recomputed.
+    /// Updates the sums over the parts after the key's whole value (its version or Redis string)
+    /// has changed or been removed. Returns the number of parts whose sums it has recomputed.
     fn follow_value(&mut self) -> usize {
-        // The tombstone of a DELETE may be collected while its key is being filled again. That
-        // changes no sum, so a large key skips the recount.
+        // A large key skips the recount if no sum depends on the removed version. This happens when
+        // the tombstone of a DELETE is collected while its key is being filled again.
         if let Some(parts) = &mut self.parts
             && self.incarnations.value_id().is_none()
             && parts.is_large()
@@ -297,8 +303,8 @@ impl KeyCells {
         Some(sweep)
     }
 
-    /// Removes the values whose deadline is at most `upto`. The cells stay whole, because a
-    /// concurrent touch or PUT may still move their deadline, but count as tombstones.
+    /// Expires the values whose deadline is at most `upto`. Expired cells count as tombstones but
+    /// keep their content, because a concurrent touch or PUT may still move their deadline.
     pub(crate) fn expire(&mut self, upto: Timestamp) {
         let before = self.incarnations.lifetime();
         self.incarnations.expire(upto);
@@ -315,7 +321,7 @@ impl KeyCells {
         }
     }
 
-    /// Makes the times of the next collections exact, after tombstones have gone.
+    /// Recomputes when the remaining tombstones can be garbage-collected, after some were removed.
     pub(crate) fn refresh_collection_times(&mut self) {
         if let Some(parts) = &mut self.parts {
             Arc::make_mut(parts).refresh_collection_times();
@@ -327,8 +333,8 @@ impl KeyCells {
         self.parts.take_if(|parts| parts.cells().len() == 0);
     }
 
-    /// Drops the clock entries that are stable and at most `gc_horizon`, and raises the `base` of
-    /// the dependencies to stand for them. Returns the freed bytes.
+    /// Drops the dependency clock entries that are stable and at most `gc_horizon`, and raises the
+    /// `base` timestamp of the dependencies to cover them. Returns the freed bytes.
     pub(crate) fn prune(&mut self, gc_horizon: Timestamp, stable: &Watermark) -> usize {
         let unpruned = self.parts.as_mut().filter(|it| it.writes.has_entries());
         let parts = unpruned.map(Arc::make_mut);
@@ -355,7 +361,7 @@ impl KeyCells {
         self.incarnations.version_id()
     }
 
-    /// True if the key has been touched, or saved with a new deadline.
+    /// True if a touch (such as EXPIRE) or a Redis SET has given the key a new deadline.
     pub(crate) fn has_ttl_override(&self) -> bool {
         self.incarnations.ttl_overrides().len() > 0
     }
@@ -370,8 +376,8 @@ impl KeyCells {
         self.live_parts(now).map_or(0, parts::LiveParts::cell_bytes)
     }
 
-    /// Returns the cluster members that have written the key's totals, shares and list or stream
-    /// elements. Of a large key, it examines only the first cells.
+    /// Returns the nodes that have written the key's per-writer counts (totals and shares) and its
+    /// list or stream elements. In a large key, it examines only the first cells.
     pub(crate) fn contributors(&self) -> BTreeSet<Member> {
         let is_contribution = |it: &&stored::StoredCell| {
             let is_count = it.is_share() || matches!(it.name(), NameRef::Total(_));
@@ -410,8 +416,8 @@ impl KeyCells {
         self.incarnations.record_content()
     }
 
-    /// Returns the content of the version as its PUT has written it, if a TTL override or a string
-    /// takes precedence over that content.
+    /// Returns the content that the key's last PUT wrote, if a TTL override or a Redis string takes
+    /// precedence over that content.
     pub(crate) fn original_content(&self) -> Option<Content> {
         self.incarnations.original_content()
     }
@@ -461,7 +467,8 @@ impl KeyCells {
             .flat_map(move |it| it.live_at(now))
     }
 
-    /// Returns the longest time to live of the parts that [`KeyCells::expire`] would remove.
+    /// Returns the longest time to live among the values that [`KeyCells::expire`] would remove at
+    /// `upto`.
     pub(crate) fn longest_ttl_ms(&self, upto: Timestamp) -> u64 {
         let version = self
             .incarnations
@@ -489,15 +496,17 @@ impl KeyCells {
         self.ends().last
     }
 
-    /// Sums the hashes of the cells, and of the version's fields or members that cells override, if
-    /// their deadline is in `ends`. TTL overrides have no hash, so a touch changes no fingerprint.
+    /// Returns the sum of the hashes of the cells whose deadline is in `ends`, including the hashes
+    /// of the version's fields or members that cells override. TTL overrides have no hash, so a
+    /// touch changes no fingerprint.
     pub(crate) fn hash_of(&self, key: &Key, ends: RangeInclusive<Timestamp>) -> u64 {
         let leader = self
             .incarnations
             .leader()
             .filter(|it| !it.is_removed && ends.contains(&it.deadline));
         let string = leader.map_or(0, |it| {
-            // This cancels the hash of a PUT's record, which another replica may have collected.
+            // The string replaces the PUT's value, so the hash that the store adds for the PUT is
+            // subtracted. Another replica may already have collected that PUT.
             let put = self
                 .incarnations
                 .version_incarnation()
@@ -508,7 +517,7 @@ impl KeyCells {
         string.wrapping_add(self.parts_hash_of(ends))
     }
 
-    /// Like [`KeyCells::hash_of`], without the string.
+    /// Like [`KeyCells::hash_of`], but leaves out the hash of the key's Redis string.
     fn parts_hash_of(&self, ends: RangeInclusive<Timestamp>) -> u64 {
         let Some(parts) = &self.parts else {
             return 0;
@@ -518,8 +527,9 @@ impl KeyCells {
         if is_selected(self.incarnations.lifetime().live_until()) {
             sum = sum.wrapping_add(parts.hidden().hash);
         }
-        // Of the parts that expire with a string, readers see only the shares of the string's
-        // incarnation. Another replica may have collected the rest.
+        // Cells that a Redis string hides are taken out of the hash, because another replica may
+        // have collected them. Only the shares (per-writer increments) of the string's own
+        // incarnation stay visible.
         if let Some(leader) = self.incarnations.leader() {
             let is_unseen = |it: &&ExpiryBucket| {
                 it.sums.shares == 0 || it.key.incarnation != leader.incarnation
@@ -552,7 +562,8 @@ impl KeyCells {
         let has_value = self.live_until() > Timestamp::ZERO;
         let mut tombstones = self.garbage().tombstone_summary();
         if !has_value {
-            // The collection of a dead key frees all its structures.
+            // All bytes of a key without a value count as tombstone bytes, because garbage
+            // collection will free them all.
             tombstones.tombstone_bytes = bytes as u64;
         } else if let Some(parts) = self.parts.as_ref().filter(|parts| parts.is_small()) {
             tombstones.tombstone_bytes = parts.packed_share(tombstones.tombstone_bytes);
@@ -567,8 +578,8 @@ impl KeyCells {
         }
     }
 
-    /// True if the store packs the key while it is idle. A key that has only been touched is not
-    /// packed, because it would not shrink.
+    /// True if the key is small enough for the store to keep it in a compact (packed) form while it
+    /// is idle. A key that has only TTL overrides is not packed, because it would not shrink.
     pub(crate) fn is_small(&self) -> bool {
         match &self.parts {
             Some(parts) => parts.is_small(),
@@ -576,7 +587,7 @@ impl KeyCells {
         }
     }
 
-    /// True if the key has one string and nothing else.
+    /// True if the key consists of one Redis string cell, and at most that string's TTL override.
     pub(crate) fn is_lone_string(&self) -> bool {
         self.parts.is_none() && self.incarnations.lone_string().is_some()
     }
@@ -609,7 +620,7 @@ impl KeyCells {
         self.deps.to_dependencies()
     }
 
-    /// True while the clocks have entries that [`KeyCells::prune`] may drop later.
+    /// True while the key's dependency clocks have entries that [`KeyCells::prune`] may drop later.
     pub(crate) fn has_unpruned(&self) -> bool {
         self.deps.has_entries() || (self.parts.as_ref()).is_some_and(|it| it.writes.has_entries())
     }
@@ -628,8 +639,8 @@ impl KeyCells {
         })
     }
 
-    /// Returns the writes that recreate all cells. Each write is small, because a set's member
-    /// takes far more memory in a write than in the store.
+    /// Returns writes that together recreate all cells of the key. Each write has few cells,
+    /// because a set's member takes far more memory in a write than in the store.
     pub(crate) fn to_writes(&self, key: &Key) -> impl Iterator<Item = Write> {
         let parts = self.stored_cells().map(stored::StoredCell::to_cell);
         let mut changes = self

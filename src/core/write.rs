@@ -54,20 +54,20 @@ pub enum Content {
     Tombstone,
     /// A value with an expiry deadline. The key reads as absent at and after the deadline.
     Expiring(Value, Timestamp),
-    /// The tombstone that replaces an expired value. It keeps the deadline. An eviction writes one
-    /// whose deadline is its own timestamp.
+    /// The tombstone that replaces an expired value, with the value's deadline. An eviction also
+    /// writes this tombstone, with its own timestamp as the deadline.
     Expired(Timestamp),
-    /// Changes to the key's cells, which leave its version in place. In a push they are those of
-    /// one patch. In a repair or the log they may be those of many, and the version has the largest
-    /// write ID and all dependencies.
+    /// Changes to the key's cells, which leave its last PUT or DELETE in place. A pushed write has
+    /// the changes of one patch. A repair or the log may bundle many patches, under their largest
+    /// write ID and their merged dependencies.
     Patch(Arc<[CellChange]>),
     /// The result of reading a key that has cells. It is never stored or sent.
     #[serde(skip)]
     Merged(Arc<Merged>),
 }
 
-/// A key's version and cells, as read at one time. The enclosing [`Version`] has the key's largest
-/// write ID, and depends on all its other writes.
+/// The result of merging a key's version and cells for a read at one time. The enclosing
+/// [`Version`] has the key's largest write ID, and depends on all its other writes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Merged {
     /// The value, or `None` if the key is absent. It is `null` in place of an object or a set that
@@ -81,7 +81,7 @@ pub struct Merged {
     pub expired_upto: Timestamp,
     /// A hash of the key and of the writes that make up its value.
     pub fingerprint: u64,
-    /// The writes to the key, without their dependencies.
+    /// The writes that were made to the key itself, excluding the writes on which they depend.
     pub writes: Dependencies,
 }
 
@@ -155,7 +155,8 @@ impl Dependencies {
         self.clock.merge(&other.clock);
     }
 
-    /// True if this set includes all of `other` that may concern the keys of `range`.
+    /// True if this set includes every dependency in `other` that may be a write to a key in
+    /// `range`.
     pub fn includes_in(&self, other: &Self, range: ShardRange) -> bool {
         let overlaps = |it: ShardRange| {
             it == range || !it.is_sibling_of(range) && SlotSet::of_range(it).intersects_range(range)
@@ -234,7 +235,8 @@ impl Version {
     }
 }
 
-/// A decoded [`Version`] whose text still lies in the encoded bytes, and has not been checked.
+/// A decoded [`Version`] that borrows its value from the encoded bytes. The value is not validated
+/// yet.
 #[derive(Debug, Deserialize)]
 pub(crate) struct BorrowedVersion<'a> {
     id: WriteId,
@@ -254,7 +256,7 @@ enum BorrowedContent<'a> {
 }
 
 impl BorrowedVersion<'_> {
-    /// Returns the version, with the value that `to_value` makes of its text.
+    /// Converts to an owned version. `to_value` turns the borrowed bytes into a value.
     pub(crate) fn try_into_version<E>(
         self,
         to_value: impl FnOnce(&[u8]) -> Result<Value, E>,
@@ -271,7 +273,8 @@ impl BorrowedVersion<'_> {
         Ok(Version { id, deps, content })
     }
 
-    /// Returns the version without a check of its text, which this node has persisted itself.
+    /// Converts to an owned version without validating the value. Use it only for data that this
+    /// node has persisted itself.
     pub(crate) fn into_trusted(self) -> Version {
         let trust = |bytes: &[u8]| Ok::<_, Infallible>(Value::trusted_within(&Bytes::new(), bytes));
         let Ok(version) = self.try_into_version(trust);
@@ -289,7 +292,7 @@ pub struct Write {
 }
 
 impl Write {
-    /// The part of [`Write::weight`] for each entry in the clock of the dependencies.
+    /// The bytes that [`Write::weight`] counts for each entry in the write's dependency clock.
     pub const DEPENDENCY_WEIGHT: usize = 56;
     /// The memory that a cell of a write takes beyond its size in a message.
     pub const CELL_WEIGHT: usize = 192;
@@ -366,7 +369,7 @@ pub struct PushedWrite {
 }
 
 impl PushedWrite {
-    /// Returns a write that is a span of its own.
+    /// Returns a pushed write that is applied by itself, and not atomically with others.
     pub fn alone(write: Write, previous_timestamp: Timestamp) -> Self {
         Self {
             write,
@@ -375,7 +378,8 @@ impl PushedWrite {
         }
     }
 
-    /// True if `next` directly follows this write in its span.
+    /// True if `next` directly follows this write in the same span (a run of writes that are
+    /// applied atomically).
     pub fn is_continued_by(&self, next: &Self) -> bool {
         self.is_continued && next.previous_timestamp == self.write.id().timestamp
     }

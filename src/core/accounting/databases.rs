@@ -8,10 +8,10 @@ use crate::core::sharding::placement::{SLOTS, Slot};
 /// The start of all keys of the Redis port. The number of the database and a slash follow.
 pub const REDIS_KEY_ROOT: &str = "redis/";
 
-/// The number of databases.
+/// The number of Redis databases, which SELECT numbers from 0.
 pub const DATABASES: u8 = 16;
 
-/// The keys of one database, in some slots.
+/// The key counts of one Redis database, summed over some slots.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DatabaseSize {
     /// The keys that have a value.
@@ -30,7 +30,7 @@ pub fn is_redis_key(key: &Key) -> bool {
 pub struct DatabaseSizes(pub Box<[DatabaseSize; DATABASES as usize]>);
 
 impl DatabaseSizes {
-    /// Adds the sizes of other slots.
+    /// Adds the counts of `other`, which covers other slots, to each database.
     pub fn merge(&mut self, other: &Self) {
         for (size, other) in self.0.iter_mut().zip(other.0.iter()) {
             size.keys = size.keys.saturating_add(other.keys);
@@ -54,8 +54,8 @@ struct SlotCount {
     expiring: u32,
 }
 
-/// For each database, the counts of all slots; empty if the database has never had a key. They
-/// include the expired keys that are not removed yet.
+/// The key counts of each Redis database, indexed by slot. A database's vector is empty if it has
+/// never had a key. The counts include the expired keys that are not removed yet.
 #[derive(Debug, Default)]
 pub(crate) struct DatabaseCounts([Vec<SlotCount>; DATABASES as usize]);
 

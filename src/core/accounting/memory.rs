@@ -13,8 +13,8 @@ const INTERVAL_MAX_MS: Millis = 2_000;
 /// The most copies of the largest value that repairs, the log and its replay hold together.
 const COPIES_OF_A_VALUE: u64 = 8;
 
-/// The strongest countermeasure that a node takes against a shortage of memory. Each includes the
-/// ones before it.
+/// The strongest countermeasure that a node takes against a shortage of memory. Each countermeasure
+/// includes those listed before it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub enum MemoryPressure {
     /// The node has room.
@@ -22,11 +22,12 @@ pub enum MemoryPressure {
     None,
     /// The store copies its values to new allocations, so that the allocator can free sparse pages.
     Defragment,
-    /// Exports end if the memory has grown since their start.
+    /// Running exports are aborted if the resident memory has grown since their start.
     EndExports,
-    /// The store evicts, even below its limit.
+    /// The store evicts cache keys, even if it is below its own byte limit.
     Evict,
-    /// The cache stops growing. Once little of it is left, the store counts as full.
+    /// The evictable keys (the cache) may not grow. Once few of them are left, the store counts as
+    /// full.
     RefuseGrowth,
     /// The node takes no value from a client or a peer.
     RefuseValues,
@@ -42,7 +43,7 @@ impl MemoryPressure {
         Self::RefuseValues,
     ];
 
-    /// Returns the resident bytes at which the measure begins under this limit.
+    /// Returns the resident bytes at which this countermeasure begins, given the memory `limit`.
     pub fn mark(self, limit: u64) -> u64 {
         let percent = match self {
             Self::None => 0,
@@ -72,14 +73,14 @@ pub fn store_ceiling(limit: u64, store_max_bytes: u64, body_max_bytes: u64) -> u
     ceiling.max(store_max_bytes.saturating_add(store_max_bytes / 8))
 }
 
-/// The latest measurement of the process.
+/// The process's latest measured memory use, and the countermeasure that follows from it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct MemoryUse {
-    /// The resident bytes that no file backs.
+    /// The resident bytes of anonymous memory, which excludes mapped files.
     pub resident: u64,
     /// The memory of the machine or the cgroup.
     pub limit: u64,
-    /// The measure that is in force.
+    /// The countermeasure that is in force.
     pub pressure: MemoryPressure,
 }
 
@@ -93,8 +94,8 @@ impl MemoryUse {
         }
     }
 
-    /// Returns the state after a measurement. A measure ends a hundredth of the limit below the
-    /// threshold at which it began, so that it does not flap.
+    /// Returns the state after measuring `resident` bytes. A countermeasure ends only 1% of the
+    /// limit below the threshold at which it began, so that it does not flap.
     #[must_use]
     pub fn at(self, resident: u64) -> Self {
         let applies = |it: &MemoryPressure| {
@@ -122,7 +123,7 @@ impl MemoryUse {
         self
     }
 
-    /// Returns the time until the next measurement.
+    /// Returns the time until the next measurement, which shrinks as the memory nears the limit.
     pub fn interval_ms(self) -> Millis {
         let room = MemoryPressure::EndExports
             .mark(self.limit)

@@ -5,7 +5,8 @@
 
 use std::cell::Cell;
 
-/// Comparing this many adjacent timestamps or hashes counts as one key.
+/// The number of scanned entries (adjacent timestamps or hashes) that cost as much work as looking
+/// up one key.
 const SCANS_PER_KEY: u64 = 32;
 /// Parsing or encoding this many bytes counts as one scanned entry.
 const BYTES_PER_SCAN: usize = 8;
@@ -31,13 +32,14 @@ impl JobPace {
 /// The work that a store has done, and the point at which the current step must end.
 #[derive(Debug)]
 pub struct WorkMeter {
-    /// `done` and `limit` are in scanned entries, of which `SCANS_PER_KEY` make one key.
+    /// The work so far. Like `limit`, it is counted in scanned entries, of which `SCANS_PER_KEY`
+    /// equal the lookup of one key.
     done: Cell<u64>,
     limit: Cell<u64>,
 }
 
 impl Default for WorkMeter {
-    /// Returns a meter whose step never ends.
+    /// Returns a meter with an unlimited budget.
     fn default() -> Self {
         Self {
             done: Cell::new(0),
@@ -58,7 +60,7 @@ impl WorkMeter {
         self.done.get() >= self.limit.get()
     }
 
-    /// Returns the work so far, in keys.
+    /// Returns all work so far, measured in key lookups.
     pub fn total(&self) -> u64 {
         self.done.get() / SCANS_PER_KEY
     }

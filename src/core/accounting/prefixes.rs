@@ -38,7 +38,7 @@ impl KeyPrefixes {
         self.0.iter().map(String::as_str)
     }
 
-    /// Like [`iter`](Self::iter), in the spelling of the setting.
+    /// Like [`iter`](Self::iter), but yields the empty prefix as `*`, as settings spell it.
     pub fn names(&self) -> impl Iterator<Item = &str> {
         self.iter()
             .map(|it| if it.is_empty() { Self::ALL_KEYS } else { it })

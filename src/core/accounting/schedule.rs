@@ -11,7 +11,8 @@ use std::collections::BTreeSet;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::sharding::placement::{SLOTS, Slot};
 
-/// The work that a version or a cell needs at a later time.
+/// A kind of deferred work on a stored value or cell: its expiry, or the garbage collection of its
+/// tombstone.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Cleanup {
     /// A value becomes a tombstone at its deadline.
@@ -50,11 +51,12 @@ impl<T> std::ops::IndexMut<Cleanup> for ByCleanup<T> {
     }
 }
 
-/// Slots in the order of their times. [`Timestamp::MAX`] stands for a slot that is not queued.
+/// A priority queue of slots, ordered by the time at which each is due for a cleanup.
+/// [`Timestamp::MAX`] stands for a slot that is not queued.
 #[derive(Debug, Default)]
 pub(crate) struct SlotQueue {
     order: BTreeSet<(Timestamp, Slot)>,
-    /// Indexed by slot. Empty until the first slot is queued.
+    /// The due time of each slot, indexed by slot. Empty until the first slot is queued.
     times: Vec<Timestamp>,
 }
 

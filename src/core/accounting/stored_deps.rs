@@ -10,10 +10,12 @@ use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::Writer;
 use crate::core::write::Dependencies;
 
-/// Enough for a client that has seen recent writes of three replicas.
+/// The most clock entries that are stored inline, without an allocation. It suffices for a client
+/// that has seen recent writes of three replicas.
 pub(super) const INLINE_ENTRIES: usize = 3;
 
-/// The [`Dependencies`] of one version.
+/// The [`Dependencies`] of one stored version: inline if the clock is short, and otherwise on the
+/// heap.
 #[derive(Debug, Clone)]
 pub(crate) enum StoredDeps {
     Inline {

@@ -5,7 +5,8 @@
 pub struct StoreSummary {
     /// The number of keys that have a value, including expired values that are not removed yet.
     pub keys: u64,
-    /// The number of tombstones: of versions, and of cells that hide no part of a version.
+    /// The number of tombstones of keys and of cells. A cell's tombstone does not count while it
+    /// hides a field or member of the key's last PUT.
     pub tombstones: u64,
     /// The number of `tombstones` that a DELETE or a removal has left in keys that are not
     /// evictable.
@@ -16,7 +17,7 @@ pub struct StoreSummary {
     pub bytes: u64,
     /// The part of `bytes` that tombstones take.
     pub tombstone_bytes: u64,
-    /// The number of those `keys` that are evictable.
+    /// The number of `keys` that are evictable.
     pub evictable_keys: u64,
     /// The part of `bytes` that evictable keys take, with their tombstones.
     pub evictable_bytes: u64,
@@ -36,7 +37,7 @@ impl StoreSummary {
         self.keys + self.tombstones + self.cells
     }
 
-    /// Returns this summary for keys that are all evictable.
+    /// Returns a copy of this summary in which all keys and bytes count as evictable.
     pub(crate) fn as_evictable(&self) -> Self {
         Self {
             evictable_keys: self.keys,

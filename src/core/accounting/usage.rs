@@ -16,13 +16,14 @@ use crate::core::id::Key;
 
 const SEPARATORS: [char; 2] = ['/', ':'];
 
-/// With more prefixes than this, or more bytes in their names, a tally folds the smaller half.
+/// A tally with more prefixes than this, or with more than `NAMES_MAX_BYTES` in their names, moves
+/// the smaller half of its prefixes into `other`.
 const PREFIXES_MAX: usize = 2_000;
 const NAMES_MAX_BYTES: usize = 256 << 10;
 
 const LARGEST_KEYS: usize = 10;
 
-/// The size of some keys, as one replica counts it against its limit.
+/// The count and the bytes of a set of keys, as one replica counts them against its store limit.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub struct UsageFigures {
@@ -58,16 +59,16 @@ pub struct KeySize {
     pub bytes: u64,
 }
 
-/// The usage under one prefix, in some slots.
+/// The storage that the keys under one prefix use in some slots, broken down by longer prefixes.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UsageTally {
-    /// All keys.
+    /// The usage of all keys under the prefix.
     pub total: UsageFigures,
-    /// The keys by their start, up to and including the next separator.
+    /// The usage for each longer prefix, which extends up to and including the next `/` or `:`.
     pub prefixes: BTreeMap<String, UsageFigures>,
-    /// The keys without a further separator.
+    /// The usage of the keys that have no further `/` or `:` after the prefix.
     pub direct: UsageFigures,
-    /// The keys of the small prefixes that were dropped from `prefixes` to bound its size.
+    /// The usage under the small prefixes that were dropped from `prefixes` to bound its size.
     pub other: UsageFigures,
     /// The largest keys that exist, the largest first.
     pub largest: Vec<KeySize>,
@@ -108,7 +109,7 @@ impl UsageTally {
         }
     }
 
-    /// Folds all but `count` prefixes into `other`.
+    /// Keeps the `count` largest prefixes, and adds the figures of the rest to `other`.
     pub fn keep_largest(&mut self, count: usize) {
         let mut ranked = by_size(std::mem::take(&mut self.prefixes));
         for (_, figures) in ranked.drain(count.min(ranked.len())..) {
@@ -152,7 +153,7 @@ fn next_level<'a>(prefix: &str, key: &'a str) -> Option<&'a str> {
 #[serde(rename_all = "kebab-case")]
 pub(crate) struct UsageReport {
     pub(crate) total: UsageFigures,
-    /// The largest first.
+    /// The longer prefixes, in descending order of bytes.
     pub(crate) prefixes: Vec<PrefixUsage>,
     pub(crate) direct: UsageFigures,
     pub(crate) other: UsageFigures,

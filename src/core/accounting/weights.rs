@@ -10,54 +10,61 @@ use crate::core::id::Key;
 use crate::core::id::text::INLINE_BYTES;
 use crate::core::write::{Value, Version};
 
-/// A record, its place in the slot's hash table, and its entry in the key index.
+/// The bytes of a key's record, including its entries in the slot's hash table and in the key
+/// index.
 pub(crate) const RECORD: usize = 88;
-/// A record's cleanup mark: the time at which it expires or can be collected.
+/// The bytes for a record's cleanup time, at which it expires or can be garbage-collected.
 pub(crate) const MARK: usize = 10;
-/// The entry for a version's dependencies, until they are pruned.
+/// The bytes for a version's dependencies, which are stored until they are pruned.
 const DEPENDENCIES: usize = 128;
 /// The extra allocation for dependencies that have too many entries to be stored inline.
 const SHARED_DEPENDENCIES: usize = 48;
 /// The allocation of a clock in a key with cells, without its entries.
 pub(crate) const CLOCK: usize = 32;
 pub(crate) const CLOCK_ENTRY: usize = 48;
-/// The version and the first TTL override of a key with cells, and its entry in the slot.
+/// The fixed bytes of a key with cells: its version, its first TTL override, and its entry in the
+/// slot.
 pub(crate) const KEY_CELLS: usize = 256;
-/// Each TTL override beyond a key's first. It counts twice, because the second override also moves
-/// the first to the heap.
+/// The bytes of each TTL override beyond a key's first. The size is doubled, because the second
+/// override also moves the first to the heap.
 pub(crate) const TTL_OVERRIDE: usize = 2 * 96;
-/// The sums of a key with cells other than TTL overrides, and the entry of such a key in the key
-/// index.
+/// The extra bytes of a key that has cells other than TTL overrides: the running sums over those
+/// cells, and the key's entry in the key index.
 pub(crate) const PARTS: usize = 448;
-/// A packed key without its cells, and its entries in the slot and in the key index.
+/// The fixed bytes of a packed key (one whose cells are encoded in a single buffer), including its
+/// entries in the slot and in the key index.
 pub(crate) const PACKED_KEY: usize = 208;
-/// The version and the first TTL override of a packed key, if it has either.
+/// The bytes for the version and the first TTL override of a packed key, if it has either.
 pub(crate) const PACKED_INCARNATIONS: usize = 160;
-/// A packed cell, without its name and value.
+/// The bytes of a cell in a packed key, without the cell's name and value.
 pub(crate) const PACKED_CELL: usize = 14;
-/// The name of a packed total.
+/// The bytes for the name of a counter's per-writer total in a packed key.
 pub(crate) const PACKED_TOTAL: usize = 18;
-/// The further bytes of a packed share: its author, its first write and its amount.
+/// The extra bytes of a share (one writer's total for a field) in a packed key: its author, its
+/// first write and its amount.
 pub(crate) const PACKED_SHARE: usize = 28;
-/// A key with only a string, and its entries in the slot and in the key index.
+/// The fixed bytes of a key that has only a Redis string, including its entries in the slot and in
+/// the key index.
 pub(crate) const LONE_STRING: usize = 176;
-/// The TTL override of a key with only a string, unless the string's latest SET wrote it.
+/// The bytes for the TTL override of a key that has only a Redis string. They do not apply if the
+/// string's latest SET wrote the override.
 pub(crate) const SEPARATE_TOUCH: usize = 32;
-/// An expiry bucket: the sums over the cells that expire together.
+/// The bytes of an expiry bucket, which holds the sums over the cells that expire together.
 pub(crate) const BUCKET: usize = 128;
-/// A cell's entry in its key.
+/// The bytes of a cell's entry in its key's list of cells.
 pub(crate) const CELL_ENTRY: usize = 48;
-/// A member's entry in the order of its sorted set.
+/// The bytes of a member's entry in the score index of its sorted set.
 pub(crate) const RANK: usize = 40;
 /// The allocation of a [`Cell`](crate::core::write::cell::Cell), or of a template.
 pub(crate) const CELL: usize = 208;
 
-/// Returns the memory of a shared text with this many bytes.
+/// Returns the heap memory of a reference-counted string with this many bytes.
 pub(crate) fn allocation(bytes: usize) -> usize {
     (size_of::<usize>() + bytes).next_multiple_of(16)
 }
 
-/// Returns the memory that a key takes beyond its record.
+/// Returns the heap memory for a key name with this many bytes. A short name is stored inline, and
+/// takes none.
 pub(crate) fn text(bytes: usize) -> usize {
     if bytes <= INLINE_BYTES {
         0
@@ -66,7 +73,7 @@ pub(crate) fn text(bytes: usize) -> usize {
     }
 }
 
-/// Returns the weight of a record, apart from its cleanup mark and its dependencies.
+/// Returns the bytes that a key's record counts, apart from its cleanup time and its dependencies.
 pub(crate) fn record(key: &Key, value: Option<&Value>) -> usize {
     RECORD + text(key.as_bytes().len()) + value.map_or(0, |it| allocation(it.size()))
 }
@@ -98,10 +105,11 @@ pub(crate) fn tombstone_max(key: &Key) -> usize {
     record(key, None) + MARK + DEPENDENCIES + SHARED_DEPENDENCIES
 }
 
-/// Estimates the memory of a collection that patches write, from the size of its JSON.
+/// Estimates the memory of a collection that is stored as `parts` cells, from the size of its JSON
+/// text.
 pub fn collection_weight(parts: usize, text_bytes: usize, is_sorted: bool) -> usize {
     let beyond_entry = match text_bytes / parts.max(1) {
-        // A short text lies within its entry, and a long value keeps a cell of its own.
+        // A short value is stored inline, and a long one needs a whole `Cell` besides its text.
         0..=24 => 0,
         bytes @ 25..=512 => allocation(bytes),
         bytes => allocation(bytes) + CELL,

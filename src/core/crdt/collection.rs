@@ -20,7 +20,8 @@ use crate::core::write::incarnation::Incarnation;
 use crate::core::write::label;
 use crate::core::write::score::Score;
 
-/// The live version of a key and its cells. An absent key has neither.
+/// A read-only view of a hash, set, sorted set, list or stream: the key's live version (its last
+/// PUT) and its live cells. An absent key has neither.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Collection<'a> {
     pub(super) value_type: ValueType,
@@ -28,11 +29,11 @@ pub(super) struct Collection<'a> {
     pub(super) cells: Option<LiveParts<'a>>,
 }
 
-/// A part that exists, with its stored label.
+/// An existing field, member or element: its label as stored, and the state of its cells.
 type FoundPart<'a> = (Cow<'a, str>, PartState<'a>);
 
-/// Combines the cells of one label with the version's field or member of that label, which counts
-/// unless a cell overrides it.
+/// Combines the cells of one field or member with `original`, the same field or member in the key's
+/// version. The original counts unless a cell overrides it.
 fn with_original<'a>(
     state: PartState<'a>,
     original: impl FnOnce() -> Option<PartRef<'a>>,
@@ -59,7 +60,8 @@ impl<'a> Collection<'a> {
                     summed.unwrap_or_else(|| self.score_lists().map(ScoreList::len).sum());
                 match in_cells + self.scores_of_version().count() {
                     scores @ 1.. if scores == self.len() => RedisType::SortedSet,
-                    // Concurrent removals can leave a version without a member.
+                    // A sorted set whose members were all removed concurrently still has its
+                    // version, and keeps its type.
                     0 if self.version.is_some_and(VersionParts::has_scores) && self.len() == 0 => {
                         RedisType::SortedSet
                     }
@@ -102,13 +104,14 @@ impl<'a> Collection<'a> {
         buckets.filter(move |it| it.key.value_type == self.value_type)
     }
 
-    /// Returns the part with the Redis port's `label`. If an HTTP client has written the part, its
-    /// leading `$` may be stored unescaped, so that spelling is tried too.
+    /// Returns the field, member or element with this label. The Redis port escapes a leading `$`
+    /// in a label, but an HTTP client may have stored it unescaped, so both spellings are tried.
     pub(super) fn find(self, label: &str) -> Option<MergedPart<'a>> {
         merged(self.find_state(label)?)
     }
 
-    /// Like [`Collection::find`], without adding the shares.
+    /// Like [`Collection::find`], but returns the part's value and its per-writer increments
+    /// (shares) without adding them up.
     pub(super) fn find_state(self, label: &str) -> Option<FoundPart<'a>> {
         self.get(label)
             .or_else(|| self.get(&label::with_plain_dollar(label)?))
@@ -144,7 +147,8 @@ impl<'a> Collection<'a> {
             }),
             (_, Some(label)) => Some(self.name_of(label)),
             (ValueType::Elements(_), None) => Some(self.name_of("")),
-            // No label has this byte, so all fields sort before it.
+            // UTF-8 never has the byte 0xff, so this name sorts after all fields and before all
+            // members.
             (_, None) => Some(NameRef::Field(&[u8::MAX], FieldCopy::Common)),
         };
         let mut cells = self
@@ -201,8 +205,9 @@ impl<'a> Collection<'a> {
         Some(cells.nth(random.checked_rem(cells.len())?)?.label())
     }
 
-    /// Returns all members or elements in order. The version's members are sorted on each call, but
-    /// the Redis port puts only a few into a version.
+    /// Returns all members or elements in rank order. The members that are stored in the key's
+    /// version are sorted on each call, which is cheap because the Redis port puts only a few
+    /// there.
     pub(super) fn ranking(self) -> Ranking<'a> {
         let mut originals = ScoreList::default();
         for (score, label) in self.scores_of_version() {

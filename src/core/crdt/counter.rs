@@ -48,11 +48,11 @@ pub(super) struct Counter<'a>(pub(super) LiveParts<'a>);
 
 /// Reads.
 impl<'a> Counter<'a> {
-    /// Returns the counter's value: the version or the initial value, plus all live totals and
-    /// increments.
+    /// Returns the counter's value: the number of the last PUT, or else the initial value, plus all
+    /// live per-writer totals and increments.
     pub(super) fn sum(self) -> i128 {
         let start = match self.0.version() {
-            // The version takes the place of the initial value.
+            // If the key has a live PUT, its number counts and the initial value does not.
             Some(_) => self.0.parts.base().amount,
             None => self.initial().unwrap_or(0),
         };
@@ -73,7 +73,8 @@ impl<'a> Counter<'a> {
     }
 
     fn initials(self) -> impl Iterator<Item = &'a StoredCell> {
-        // Below level 4, all incarnations share one cell.
+        // Below cluster level 4, one `$initial` cell serves all incarnations. From level 4 on, each
+        // incarnation has its own.
         let shared = self
             .0
             .get(NameRef::Increment(ReservedId::Initial.label().as_bytes()));
@@ -91,8 +92,9 @@ impl<'a> Counter<'a> {
             .map(StoredCell::amount)
     }
 
-    /// Returns the ID and the amount of each increment that has one, by ID. The initial value is
-    /// left out, because it would not count beside the PUT of an import.
+    /// Returns the ID and the amount of each increment that has a client's ID, sorted by ID.
+    /// `$initial` is left out: an import writes the counter by a PUT, which overrides the initial
+    /// value.
     pub(super) fn named_increments(self) -> Vec<(&'a str, i128)> {
         let cells = self
             .0
@@ -105,7 +107,7 @@ impl<'a> Counter<'a> {
 
 /// Writes.
 impl<'a> Counter<'a> {
-    /// Completes the plan of an increment.
+    /// Checks an increment for type and overflow, and records in `plan` which cell it writes.
     pub(super) fn plan(
         self,
         amount: i64,
@@ -131,8 +133,8 @@ impl<'a> Counter<'a> {
         Ok(())
     }
 
-    /// Chooses the total that an increment without an ID adds to, and the writer's old totals that
-    /// the same write folds into one.
+    /// Chooses the running total to which an increment without an ID adds. Also plans to combine
+    /// (fold) the writer's old totals into one, in the same write.
     fn plan_total(self, query: PatchQuery, counter: i128, plan: &mut PatchPlan) {
         let PatchQuery { context, now, .. } = query;
         let totals = self.open_totals(query, plan);
@@ -161,8 +163,8 @@ impl<'a> Counter<'a> {
             }
             plan.fold = Some(Box::new(fold));
         }
-        // A PUT or DELETE that this replica has not received yet would erase an older total, and
-        // this increment with it. Only a recent total is therefore continued.
+        // Only a recent total is continued. A PUT or DELETE that this replica has not received yet
+        // would erase an older total, and this increment with it.
         let window_start = |ms| Timestamp::from_ms(now.ms().saturating_sub(ms));
         let closed_upto = (context.window_ms.map(window_start).unwrap_or_default())
             .max(query.options.waived_upto);
@@ -189,7 +191,7 @@ impl<'a> Counter<'a> {
             }
             _ => false,
         };
-        // Totals sort by their first write, and only shares follow them.
+        // The totals sort after the `InitialOf` cells, in the order of their first writes.
         let totals = self
             .0
             .between(NameRef::InitialOf(&Incarnation::GREATEST), None)
@@ -203,8 +205,8 @@ impl<'a> Counter<'a> {
     }
 }
 
-/// Checks that the counter stays within 64 bits. If concurrent increments have taken it beyond
-/// them, it may only move back.
+/// Checks that adding `amount` keeps the counter within 64 bits. If concurrent increments have
+/// already taken the counter out of that range, its magnitude must not grow.
 fn check_range(before: i128, amount: i64) -> Result<(), PatchError> {
     let after = before.saturating_add(amount.into());
     let is_allowed = i64::try_from(after).is_ok() || after.unsigned_abs() <= before.unsigned_abs();

@@ -24,14 +24,14 @@ use crate::core::request::PARTS_PER_STEP;
 use crate::core::write::cell::CellName;
 use crate::core::write::incarnation::Incarnation;
 
-/// A unit of collection in a key with cells.
+/// A set of one key's cells, perhaps with its version, that are garbage-collected together.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Garbage {
-    /// The version or the string that gives the key's value, if there is one. The cells that expire
-    /// with it are collected too, and so are all other strings and a PUT over which it has won.
+    /// The version or the string that gives the key's value, if there is one. Collecting it also
+    /// removes the cells that expire with it, all other strings, and a PUT that it has superseded.
     Value,
-    /// The version, while a string of another incarnation gives the key's value. The cells whose
-    /// `if-exists` relied on the version are collected with it.
+    /// The key's version, when a Redis string of another incarnation has superseded it. The cells
+    /// of patches whose `if-exists` relied on the version are collected with it.
     OutvotedVersion,
     /// The expired cells of an incarnation.
     Incarnation(Incarnation),
@@ -55,16 +55,17 @@ impl Garbage {
 
 type NamedIds = Vec<(CellName, WriteId)>;
 
-/// One step of the search for garbage in a large key.
+/// The result of one step of the incremental search for garbage in a large key.
 #[derive(Debug)]
 pub(crate) struct Sweep {
     pub(crate) found: NamedIds,
     pub(crate) examined: usize,
-    /// The name after which the search goes on; `None` if it begins again.
+    /// The cell name after which the next step resumes; `None` if that step starts from the
+    /// beginning.
     pub(super) last: Option<CellName>,
 }
 
-/// The parts of one key, as the collection sees them.
+/// A read-only view of one key that finds its garbage, and when each item can be collected.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct KeyGarbage<'a> {
     pub(super) incarnations: &'a Incarnations,
@@ -72,7 +73,8 @@ pub(crate) struct KeyGarbage<'a> {
 }
 
 impl<'a> KeyGarbage<'a> {
-    /// Returns for each kind of tombstone a time at or before that of the first collection.
+    /// Returns, for each kind of cleanup, a lower bound on the time at which the key first has
+    /// garbage to collect.
     pub(super) fn collection_times(self) -> ByCleanup<Timestamp> {
         self.times_where(|_| true)
     }
@@ -139,10 +141,12 @@ impl<'a> KeyGarbage<'a> {
         due
     }
 
-    /// Returns the start of the version or incarnation that `garbage` ends, if it ends one.
+    /// Returns when the version or incarnation in `garbage` was created, or `None` if `garbage`
+    /// belongs to neither.
     fn began(self, garbage: &Garbage) -> Option<Timestamp> {
         match garbage {
-            // A node that is away may have touched any of the incarnations, so the oldest counts.
+            // The oldest incarnation counts, because an unreachable node may have extended the
+            // deadline of any of them.
             Garbage::Value => {
                 let version = self
                     .incarnations
@@ -173,9 +177,9 @@ impl<'a> KeyGarbage<'a> {
         }
     }
 
-    /// Like [`Self::collection_times`], for the garbage of one kind whose [start](Self::began)
-    /// satisfies `includes`. Tombstones and TTL overrides have no start, and are tested as `None`.
-    /// The condition must change at most once as the time grows.
+    /// Like [`Self::collection_times`], for the garbage of one kind whose [creation
+    /// time](Self::began) satisfies `includes`. Tombstones and TTL overrides are tested as `None`.
+    /// `includes` must be monotonic in the time.
     pub(crate) fn first_collection(
         self,
         cleanup: Cleanup,
@@ -314,8 +318,9 @@ impl<'a> KeyGarbage<'a> {
             })
     }
 
-    /// Returns the counts of the tombstones, the expired cells and the unused TTL overrides. Those
-    /// that stay because a live part needs them are left out, as the collection cannot free them.
+    /// Returns the counts and bytes of the key's garbage: tombstones, expired cells and unused TTL
+    /// overrides. Garbage that must stay for the sake of a live part is left out, because it cannot
+    /// be freed yet.
     pub(super) fn tombstone_summary(self) -> StoreSummary {
         let mut summary = StoreSummary::default();
         if let Some(strings) = self.incarnations.strings() {
@@ -370,15 +375,16 @@ impl<'a> KeyGarbage<'a> {
         self.parts.map(Parts::buckets)
     }
 
-    /// True if no part or TTL override may be collected before the version is.
+    /// True if the key's parts and TTL overrides must not be garbage-collected until its version
+    /// has been.
     fn awaits_version(self) -> bool {
         self.incarnations.lifetime().is_removed()
             || self.incarnations.is_version_outvoted()
                 && self.incarnations.version_incarnation().is_some()
     }
 
-    /// Returns the version and the strings that have ended or do not give the key's value, each
-    /// with its kind of cleanup and the time from which it can be collected.
+    /// Returns the version and the strings that have expired, were deleted or are superseded. Each
+    /// comes with its kind of cleanup and the time from which it can be collected.
     fn ended_values(self) -> impl Iterator<Item = (Cleanup, Timestamp, Garbage)> {
         self.outvoted_strings()
             .chain(self.ended_value())

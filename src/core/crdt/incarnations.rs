@@ -30,7 +30,8 @@ use crate::core::write::incarnation::Incarnation;
 use crate::core::write::value::OptionalValue;
 use crate::core::write::{Content, Value, Version};
 
-/// The version as its write has left it, apart from the removal of an expired value.
+/// The key's last PUT or DELETE as it was written, ignoring TTL overrides. Its value is dropped
+/// when it expires.
 #[derive(Debug, Clone)]
 struct OwnVersion {
     id: WriteId,
@@ -40,7 +41,8 @@ struct OwnVersion {
 }
 
 impl OwnVersion {
-    /// Returns the remains of a version whose value a string has replaced.
+    /// Returns a version without a value, to stand for a PUT whose value a Redis string has
+    /// replaced.
     fn rewritten(id: WriteId) -> Self {
         Self {
             id,
@@ -50,8 +52,8 @@ impl OwnVersion {
     }
 }
 
-/// The deadline of the version or the leading string, after any TTL override, and whether its value
-/// is still stored.
+/// The effective deadline of the key's whole value (its version or winning Redis string), and
+/// whether that value is still stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct ValueLifetime {
     /// Zero without a version and for a DELETE, and [`Timestamp::MAX`] if there is no deadline.
@@ -69,7 +71,7 @@ impl ValueLifetime {
         }
     }
 
-    /// True if the version had a value, which an expiry has removed.
+    /// True if the version had a value that has expired and been removed.
     pub(super) fn is_removed(self) -> bool {
         !self.has_value && self.deadline > Timestamp::ZERO
     }
@@ -80,13 +82,15 @@ impl ValueLifetime {
 pub(super) enum DeadlineSource {
     /// The cell expires with the version, because its patch required the key to exist.
     VersionByBasis,
-    /// The cell expires with the version, because it is dated before the version's deadline.
+    /// The cell expires with the version, because it was first written before the version's
+    /// deadline.
     VersionByDate,
     /// The cell expires with its own incarnation.
     Incarnation,
 }
 
-/// The version, the TTL overrides and the strings of one key.
+/// The state that decides a key's whole value and its deadlines: the last PUT or DELETE (the
+/// version), the TTL overrides, and the Redis string cells.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Incarnations {
     version: Option<OwnVersion>,
@@ -97,7 +101,8 @@ pub(super) struct Incarnations {
 
 /// Changes.
 impl Incarnations {
-    /// Reverses [`Incarnations::lone_string`].
+    /// Builds the state of a key that has only this string cell and `ttl_override`. It is the
+    /// inverse of [`Incarnations::lone_string`].
     pub(super) fn of_lone_string(cell: Cell, ttl_override: Option<TtlOverride>) -> Self {
         let mut incarnations = Self {
             version: match cell.name {
@@ -155,8 +160,8 @@ impl Incarnations {
         self.ttl_overrides.set_used(incarnation, is_used);
     }
 
-    /// Frees the version's value if a rewrite (a string cell) has replaced it, and determines which
-    /// string leads.
+    /// Determines which string gives the key's value. Also frees the version's value if a `Rewrite`
+    /// cell has replaced it.
     fn review_strings(&mut self) {
         let Some(mut strings) = self.strings.take().filter(|it| it.len() > 0) else {
             return;
@@ -196,8 +201,8 @@ impl Incarnations {
     }
 
     /// Removes the version's value and each TTL override's copy of it, if its own deadline is at
-    /// most `upto`. A value whose TTL override has ended earlier stays, because a later TTL
-    /// override may lack a copy.
+    /// most `upto`. The version's value stays even if an override has set an earlier deadline,
+    /// because a later override may arrive without a copy.
     pub(super) fn expire(&mut self, upto: Timestamp) {
         let is_due = |deadline| deadline <= upto && deadline < Timestamp::MAX;
         if let Some(version) = self.version.as_mut().filter(|it| is_due(it.deadline)) {
@@ -238,7 +243,8 @@ impl Incarnations {
         self.version_id() > Some(first_id)
     }
 
-    /// True if `cell` can exist beside the version.
+    /// True if the key's version does not erase `cell`. A `Rewrite` cell survives only with the
+    /// version that it names.
     pub(super) fn admits(&self, cell: &Cell) -> bool {
         match cell.name {
             CellName::Rewrite(id) => self.version_id() == Some(id),
@@ -275,7 +281,8 @@ impl Incarnations {
             .or_else(|| self.version_id())
     }
 
-    /// Returns the value of the leading string or the version, even if its deadline has passed.
+    /// Returns the value of the winning Redis string, or else of the version, even if its deadline
+    /// has passed.
     pub(super) fn value(&self) -> Option<&Value> {
         match self.leader() {
             Some(leader) => leader.cell.value().filter(|_| !leader.is_removed),
@@ -305,11 +312,12 @@ impl Incarnations {
         }
     }
 
-    /// Returns the GC horizon from which no concurrent write can extend the version's incarnation.
+    /// Returns the time that the GC horizon must reach before the expired version can be collected.
+    /// After that, no concurrent write can extend its deadline.
     pub(super) fn version_due_at(&self) -> Option<Timestamp> {
         let id = self.version_id()?;
-        // The TTL override may have shortened the incarnation, and a concurrent touch may still
-        // undo that.
+        // The GC horizon must also pass the TTL override's own write. The override may have
+        // shortened the deadline, and a concurrent touch could still undo that.
         let written = self
             .ttl_override(Incarnation::begun_by(id))
             .map_or(id, |ttl_override| ttl_override.id);
@@ -351,7 +359,8 @@ impl Incarnations {
         })
     }
 
-    /// Returns the source of the deadline of a cell that is no tombstone.
+    /// Returns whether `cell` expires with the key's version or with its own incarnation. `cell`
+    /// must not be a tombstone.
     pub(super) fn source(&self, cell: &StoredCell) -> DeadlineSource {
         match cell.tag() {
             Some(tag) if tag.basis.binds_to(self.version_id()) => DeadlineSource::VersionByBasis,
@@ -403,7 +412,7 @@ impl Incarnations {
     }
 }
 
-/// The strings.
+/// Queries about the key's Redis string cells.
 impl Incarnations {
     pub(super) fn strings(&self) -> Option<&Strings> {
         self.strings.as_deref()
@@ -432,13 +441,14 @@ impl Incarnations {
             .is_some_and(|it| matches!(it.cell.name, CellName::String(_)))
     }
 
-    /// True if the value is that of a string cell, or a raw string.
+    /// True if the key's value is a Redis string: a string cell, or a version with raw bytes in
+    /// place of JSON.
     pub(super) fn has_string_value(&self) -> bool {
         self.leader().is_some() || self.value().is_some_and(Value::is_raw)
     }
 
-    /// Returns the string and its TTL override, if the key has no other string or TTL override, and
-    /// no version except one whose value the string replaces.
+    /// Returns the key's string and its TTL override, if these are all that the key has. A version
+    /// whose value the string has replaced is allowed too.
     pub(super) fn lone_string(&self) -> Option<(&WinningString, Option<&TtlOverride>)> {
         let leader = self.leader()?;
         let ttl_override = self
@@ -450,13 +460,14 @@ impl Incarnations {
     }
 }
 
-/// The TTL overrides and the strings as cells, in the order of their names.
+/// Access to the TTL overrides and the strings as cells, in the order of their names.
 impl Incarnations {
     pub(super) fn cell_count(&self) -> usize {
         self.ttl_overrides.len() + self.strings().map_or(0, Strings::len)
     }
 
-    /// Iterates over the cells beyond `after`, but may omit those that are not later than `since`.
+    /// Iterates over the cells whose names sort after `after`. It may skip cells that were written
+    /// at or before `since`.
     pub(super) fn written_since<'a>(
         &'a self,
         after: Option<NameRef<'a>>,
@@ -492,7 +503,8 @@ impl Incarnations {
             .chain(strings)
     }
 
-    /// Passes some of the cells' writes to `visit`, including the latest of each writer.
+    /// Calls `visit` with the latest write ID of each writer among these cells, and perhaps with
+    /// earlier IDs too.
     pub(super) fn visit_ids(&self, mut visit: impl FnMut(WriteId)) {
         self.ttl_overrides.visit_ids(&mut visit);
         if let Some(strings) = &self.strings {

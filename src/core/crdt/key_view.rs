@@ -25,8 +25,8 @@ use crate::core::write::cell::{NameRef, ValueType};
 use crate::core::write::element::ElementKind;
 use crate::core::write::patch::WHOLE_BYTES_MAX;
 
-/// A read-only view of a key that exists. An owned view is a snapshot, which shares its parts with
-/// the store.
+/// A read-only view of an existing key, as the Redis port sees it at one time. An owned view is a
+/// snapshot, which shares its cells with the store.
 #[derive(Debug, Clone)]
 pub struct KeyView<'a> {
     value_type: ValueType,
@@ -94,7 +94,8 @@ impl<'a> KeyView<'a> {
                 memory: 0,
             },
         };
-        // An array with other items than strings takes no patches.
+        // The cells count only if they have the view's type. For example, an array with items other
+        // than strings is not a set, so cells do not apply to it.
         view.cells = (value_type == Some(view.value_type)).then_some(cells);
         Some(view)
     }
@@ -132,12 +133,12 @@ impl<'a> KeyView<'a> {
         ))
     }
 
-    /// Returns the start of the value of a list or a stream, up to its first element.
+    /// Returns the JSON text that precedes the first element of a list or a stream.
     pub(crate) fn opening(&self, kind: ElementKind) -> String {
         Elements(self.collection()).opening(kind)
     }
 
-    /// Iterates in order over the parts beyond `label`.
+    /// Iterates in order over the fields, members or elements whose labels sort after `label`.
     pub(crate) fn parts_after<'b>(
         &'b self,
         label: Option<&'b str>,
@@ -145,7 +146,8 @@ impl<'a> KeyView<'a> {
         self.collection().after(label).flatten()
     }
 
-    /// Returns the encoded [answer](crate::core::request::Answer). That may take long.
+    /// Returns the encoded [answer](crate::core::request::Answer) to `query`. For a large
+    /// collection, this call may take long.
     pub fn answer(&self, query: &KeyQuery) -> Value {
         self.answer_up_to(query, WHOLE_BYTES_MAX)
     }
@@ -203,7 +205,7 @@ impl<'a> KeyView<'a> {
     /// Returns the write that carries out `edit`. `view` is `None` if the key is absent.
     ///
     /// # Errors
-    /// The outcome, if nothing must be written.
+    /// Returns the request's final outcome if the edit is rejected or has nothing to write.
     pub fn resolve(
         view: Option<&Self>,
         key: &Key,

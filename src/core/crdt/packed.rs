@@ -20,9 +20,9 @@ use crate::core::write::Content;
 /// A [`KeyCells`] whose parts are encoded into one buffer.
 #[derive(Debug, Clone)]
 pub(crate) struct PackedCells {
-    /// `None` without a version and TTL overrides.
+    /// `None` if the key has no version, TTL override or string.
     incarnations: Option<Box<Incarnations>>,
-    /// Begins with the [`Header`].
+    /// The encoded cells, preceded by a [`Header`].
     parts: Box<[u8]>,
     deps: Causes,
     writes: Causes,

@@ -50,11 +50,12 @@ use crate::core::write::cell::{
 use crate::core::write::incarnation::Incarnation;
 use crate::core::write::score::has_marker;
 
-/// A key with more cells or bytes is never packed, because each request would unpack all of it.
+/// The store keeps a key in packed (encoded) form only up to this many cells and `SMALL_BYTES_MAX`
+/// bytes, because each request unpacks the whole key.
 pub(crate) const SMALL_CELLS_MAX: usize = 16;
 pub(crate) const SMALL_BYTES_MAX: usize = 3 << 10;
 
-/// Sums over the fields or members of the version that a cell overrides.
+/// Sums over the fields or members of the key's last PUT that cells have overwritten or removed.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Hidden {
     pub(super) count: usize,
@@ -63,14 +64,15 @@ pub(super) struct Hidden {
     pub(super) bytes: usize,
 }
 
-/// Sums over the tombstones that hide no part of the version's value.
+/// Sums over the tombstone cells that can be garbage-collected. A tombstone that hides a field or
+/// member of the key's last PUT must stay, and is left out.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Tombstones {
     pub(super) count: usize,
     /// The number of tombstones that a removal has left, as opposed to an expiry.
     pub(super) removals: usize,
     pub(super) weight: usize,
-    /// For each kind of tombstone, a time at or before that of the first collection.
+    /// For each kind of cleanup, a lower bound on the time at which a tombstone can be collected.
     pub(super) due: ByCleanup<Timestamp>,
 }
 
@@ -111,7 +113,8 @@ pub(super) struct Parts {
     cells: CellList,
     buckets: ExpiryBuckets,
     overlaps: OverlapState,
-    /// `None` until a field has had a share.
+    /// The cached index of the fields that have per-writer increments (shares). `None` until a
+    /// field has had a share.
     tally: Option<Box<TallySlot>>,
     hidden: Hidden,
     tombstones: Tombstones,
@@ -126,7 +129,7 @@ pub(super) struct Parts {
     /// since.
     pub(super) writes: Causes,
     pub(super) newest: Option<WriteId>,
-    /// The last name that the collection of a large key has examined.
+    /// The name after which the incremental garbage search of a large key resumes.
     pub(super) swept_upto: Option<Box<CellName>>,
 }
 
@@ -243,8 +246,8 @@ impl Parts {
         }
     }
 
-    /// Returns the cells that the version of `incarnations` does not erase, with all sums
-    /// recomputed. Takes time in proportion to their number.
+    /// Returns a copy of these parts without the cells that the key's version erases, and with all
+    /// sums recomputed. Takes time in proportion to the number of cells.
     pub(super) fn recounted(&self, incarnations: &Incarnations) -> Self {
         let mut new = Self::over(incarnations);
         let erased_before = incarnations
@@ -268,9 +271,9 @@ impl Parts {
         self.base = Base::default();
     }
 
-    /// Adapts the sums to a new TTL override of the `overridden` incarnation, or to the removal of
-    /// a value. `before` is the version's earlier state. Returns the earliest time at which a
-    /// reader sees a difference.
+    /// Updates the sums after the `overridden` incarnation has got a new TTL override, or the key's
+    /// value has expired. `before` is the value's lifetime before that change. Returns the earliest
+    /// time at which a reader sees a difference.
     pub(super) fn follow(
         &mut self,
         before: ValueLifetime,
@@ -284,8 +287,8 @@ impl Parts {
         // The cells that expired with a removed value are recognized by that value's deadline, so
         // they need a recount if the deadline changes.
         let keeps_base = lifetime == before || lifetime.has_value && before.has_value;
-        // To avoid a recount, a large key keeps the `Base` of a value that has expired. That is
-        // safe, because no cell is collected before the expired version is.
+        // To avoid a recount, a large key keeps its parsed version (`Base`) after the value has
+        // expired. This is safe, because no cell is collected before the expired version is.
         let outlasts_value =
             self.is_large() && lifetime.is_removed() && lifetime.deadline == before.deadline;
         if !(keeps_sources && keeps_base || outlasts_value) {
@@ -305,13 +308,14 @@ impl Parts {
         Timestamp::ZERO
     }
 
-    /// Makes the cells whose deadline is at most `upto` count as removed, as far as a step allows.
+    /// Marks the cells whose deadline is at most `upto` as expired. One call handles a bounded
+    /// number of expiry buckets, so some may be left for the next.
     pub(super) fn expire(&mut self, upto: Timestamp, incarnations: &Incarnations) {
         self.buckets.expire(upto);
         self.review_tally(incarnations);
     }
 
-    /// Makes the times of the next collections exact, after tombstones have gone.
+    /// Recomputes when the remaining tombstones can be garbage-collected, after some were removed.
     pub(super) fn refresh_collection_times(&mut self) {
         self.tombstones.due = self.cells.collection_times(&self.base);
     }
@@ -373,7 +377,7 @@ impl Parts {
     }
 }
 
-/// The upkeep of the tally, the index of the fields that have shares.
+/// Maintenance of the tally, an index of the fields that have per-writer increments (shares).
 impl Parts {
     fn note_share(&mut self, cell: &StoredCell) {
         if let NameRef::Field(label, FieldCopy::Share(_)) = cell.name() {
@@ -381,8 +385,8 @@ impl Parts {
         }
     }
 
-    /// Builds the tally before the first share that is live at `now` is stored. Without live
-    /// shares, building it is quick.
+    /// Builds the tally before a share is stored, unless the key already has a live share at `now`.
+    /// Doing so early is cheap, because without live shares no field has to be examined.
     fn prepare_tally(&mut self, now: Timestamp, incarnations: &Incarnations) {
         if !self.buckets.live_at(now).any(has_field_shares) {
             let old = self.swap_tally(None);
@@ -423,7 +427,8 @@ impl Parts {
         result
     }
 
-    /// Drops the tally if an expiry or a TTL override has changed which parts are live at its time.
+    /// Drops the cached tally if it is stale: an expiry or a TTL override has changed which cells
+    /// are live at the time for which it was built.
     fn review_tally(&mut self, incarnations: &Incarnations) {
         let tally = self.swap_tally(None);
         self.swap_tally(tally.filter(|it| it.serves(LiveParts::at(it.as_of, self, incarnations))));
@@ -452,13 +457,14 @@ fn bucket_key(
     }
 }
 
-/// The packed form.
+/// Conversion to and from the packed form, in which a small key's cells lie in one buffer.
 impl Parts {
     pub(super) fn is_small(&self) -> bool {
         self.stays_small(0, 0)
     }
 
-    /// True if the key is still small after it gains `cells`, which take `bytes` in a message.
+    /// True if the key is still small enough to pack after it gains `cells`, which take `bytes` in
+    /// a message.
     pub(super) fn stays_small(&self, cells: usize, bytes: usize) -> bool {
         self.cells.len() + cells <= SMALL_CELLS_MAX
             && self.bytes + self.base.weight() + bytes <= SMALL_BYTES_MAX
@@ -540,7 +546,7 @@ impl Parts {
         self.cells.len() > PARTS_PER_STEP
     }
 
-    /// True if no sum would change without the version.
+    /// True if removing the key's version would change none of the sums over the cells.
     pub(super) fn is_independent_of_version(&self) -> bool {
         self.hidden.count == 0
             && self.buckets.followers().next().is_none()
@@ -567,8 +573,9 @@ impl Parts {
         }
     }
 
-    /// Counts the fields that have a copy in more than one of `buckets`, or also in the version if
-    /// `has_version` is true. Takes time in proportion to the fields outside the largest bucket.
+    /// Counts the fields that have a copy in more than one place. The places are `buckets` and, if
+    /// `has_version` is true, the key's version. Takes time in proportion to the fields outside the
+    /// largest bucket.
     fn find_overlaps(
         &self,
         mut buckets: Vec<&ExpiryBucket>,
@@ -578,8 +585,8 @@ impl Parts {
         buckets.retain(|it| it.key.value_type == ValueType::Object && it.sums.plain() > 0);
         buckets.sort_unstable_by_key(|it| it.sums.plain());
         let all = IncarnationFilter::of(buckets.iter().map(|it| it.key.incarnation));
-        // The largest bucket needs no scan if each of its duplicate fields must also be in another
-        // bucket, whose scan finds the field.
+        // The largest bucket is skipped if each of its duplicated fields must also be in another
+        // bucket. The scan of that other bucket then finds the field.
         buckets
             .pop_if(|it| it.sums.copies == 0 || it.sums.copies == it.sums.plain() && !has_version);
         let mut labels = BTreeSet::new();
@@ -619,7 +626,8 @@ impl Parts {
             .collect()
     }
 
-    /// Returns the label of a field, if a change of the cell `name` may change the overlaps.
+    /// Returns the label of the field `name`, if that field has another copy, so that changing this
+    /// cell may change the counts of duplicated fields.
     fn contested_label(&self, name: NameRef<'_>) -> Option<Vec<u8>> {
         let (
             OverlapState::Counted(_),
@@ -660,7 +668,7 @@ impl Parts {
         self.bytes
     }
 
-    /// Returns the bucket of one of these cells, unless it is a tombstone.
+    /// Returns the expiry bucket that counts `cell`, or `None` if the cell is a tombstone.
     pub(super) fn bucket_of(
         &self,
         cell: &StoredCell,
@@ -678,7 +686,8 @@ impl Parts {
         ))
     }
 
-    /// Returns all cells but the tombstones that hide no part of the version's value.
+    /// Returns the cells that can affect the key's value: those with a value, and the tombstones
+    /// that hide a field or member of the key's version.
     pub(super) fn effective_cells(&self) -> impl Iterator<Item = &StoredCell> {
         self.cells
             .effective(None, None, IncarnationFilter::ALL, &self.base)

@@ -25,8 +25,8 @@ use crate::core::write::patch::{KEY_BYTES_MAX, Patch, PatchError};
 use crate::core::write::plan::{PatchPlan, PlannedIncarnation, PlannedShare};
 use crate::core::write::{Value, Write, boxes};
 
-/// Below level 3, a patch that would grow a key with its tombstones beyond this size is refused. A
-/// node of protocol 8 takes no larger page in a repair.
+/// Below cluster level 3, a patch is refused if the key, including its tombstones, would exceed
+/// this size. A node of protocol 8 could not receive a larger key in a repair.
 const UNTAGGED_KEY_BYTES_MAX: usize = 2 * KEY_BYTES_MAX;
 
 /// Checks one patch, touch or save (a Redis SET) against its key, and makes its [`PatchPlan`].
@@ -68,7 +68,8 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Returns the plan of a write without any part or string.
+    /// Returns the initial plan, with the deadline and the incarnation but no field, member or
+    /// string yet.
     fn begin(&self) -> PatchPlan {
         let mut plan = PatchPlan {
             deadline: self.deadline(),
@@ -80,15 +81,15 @@ impl<'a> Planner<'a> {
         plan
     }
 
-    /// Like [`Planner::plan`], for a save of new bytes.
+    /// Like [`Planner::plan`], for a Redis SET that changes the string's bytes.
     pub(crate) fn plan_string(&self, value: Value) -> (PatchPlan, usize) {
         let mut plan = self.begin();
         let room = Save::over(self.cells, self.query.now).plan(value, &mut plan);
         self.with_room(plan, room)
     }
 
-    /// Like [`Planner::plan`], for a touch. A touch that names no deadline writes the current one
-    /// again.
+    /// Like [`Planner::plan`], for a touch, which writes only the key's deadline. A touch that
+    /// names no deadline writes the current one again.
     pub(crate) fn plan_touch(&self) -> (PatchPlan, usize) {
         let mut plan = self.begin();
         if self.query.options.expire.is_none() {
@@ -97,7 +98,8 @@ impl<'a> Planner<'a> {
         self.with_room(plan, 0)
     }
 
-    /// Like [`Planner::plan`], for an increment that adds to a share, such as HINCRBY.
+    /// Like [`Planner::plan`], for a Redis increment such as HINCRBY, which adds to this writer's
+    /// running total (its share).
     pub(crate) fn plan_addition(&self, addition: CheckedAddition) -> (PatchPlan, usize) {
         let mut plan = self.begin();
         if addition.label.is_some() {
@@ -117,9 +119,10 @@ impl<'a> Planner<'a> {
             .map_or_else(|| Cow::Owned(Parts::over(self.incarnations)), Cow::Borrowed)
     }
 
-    /// Makes a write that refills an emptied collection join the collection's unexpired
-    /// incarnation, with no deadline unless the write sets one (ADR 59). In an outage, the set of a
-    /// cache tag would otherwise keep one TTL override for each time that it was emptied.
+    /// Makes a write that refills an emptied collection reuse the collection's unexpired
+    /// incarnation. The key then has no deadline unless the write sets one (ADR 59). Otherwise a
+    /// set that is often emptied, such as a cache tag's, would gain one TTL override each time
+    /// during an outage.
     fn rejoin_incarnation(&self, plan: &mut PatchPlan) {
         let ttl_overrides = self.incarnations.ttl_overrides();
         if plan.incarnation == PlannedIncarnation::New
@@ -155,8 +158,9 @@ impl<'a> Planner<'a> {
         (plan, room + key)
     }
 
-    /// Returns the plan, and the most bytes that its write adds to the store or takes on its way
-    /// there. If the request has `if-exists`, the caller must have checked that the key exists.
+    /// Returns the plan, and the bytes to reserve for it: the most that the write takes in the
+    /// store or while it is queued. If the request has `if-exists`, the caller must have checked
+    /// that the key exists.
     pub(crate) fn plan(&self) -> Result<(PatchPlan, usize), PatchError> {
         let now = self.query.now;
         let Some(patch) = self.query.patch else {
@@ -166,8 +170,8 @@ impl<'a> Planner<'a> {
             && self.incarnations.value_at(now).is_some()
             && let Some((string, _)) = &self.cells.value_at(now)
         {
-            // HTTP shows a string in a box, a JSON object with one field. The client may still use
-            // the name that this field had before a SET replaced the value.
+            // HTTP shows a Redis string as a JSON object with one field. A SET may have changed
+            // that field's name since the client read it, so the old name is accepted too.
             let is_renamed =
                 self.incarnations.leader().is_some() && !self.incarnations.is_version_outvoted();
             return Ok(self.plan_string(patch_box(string, patch, is_renamed)?));
@@ -195,8 +199,9 @@ impl<'a> Planner<'a> {
         if let (None, [share]) = (self.query.patch, &*plan.shares) {
             return matches!(share, PlannedShare::Continue(..));
         }
-        // A full store must still accept the saves and touches of a session, or it would log an
-        // active user out. Unless its value grows, a string gains at most one TTL override.
+        // A write that does not enlarge a Redis string counts as fitting, although it may add one
+        // TTL override. A full store must still accept the writes of a session, or it would log an
+        // active user out.
         if self
             .incarnations
             .leader()
@@ -227,7 +232,8 @@ impl<'a> Planner<'a> {
             }
     }
 
-    /// True for a touch, and for a save whose string is no larger than the value that it replaces.
+    /// True if the write cannot enlarge the value: it only moves the deadline, or it sets a string
+    /// that is no larger than the old value.
     pub(crate) fn keeps_size(&self, plan: &PatchPlan) -> bool {
         match &plan.string {
             Some(string) => Save::over(self.cells, self.query.now).growth(&string.value) == 0,
@@ -269,8 +275,8 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Returns the incarnations with a live part, in order. The incarnation of a live version comes
-    /// with the version's value.
+    /// Returns the incarnations that have a live value at `now`, for which a touch must write TTL
+    /// overrides. The incarnation of a live version is paired with the version's value.
     fn live_incarnations(&self, now: Timestamp) -> Vec<(Incarnation, Option<Value>)> {
         if let Some(leader) = self
             .incarnations
@@ -296,12 +302,12 @@ impl<'a> Planner<'a> {
         incarnations
     }
 
-    /// Returns the basis of an `if-exists` patch that has found no version, but cells of
-    /// `incarnation`.
+    /// Returns the `Basis` (the evidence that the key exists) for an `if-exists` patch, when the
+    /// key has no live version but has cells of `incarnation`.
     fn basis_among_cells(&self, incarnation: Incarnation, now: Timestamp) -> Basis {
         let parts = self.cells.live_parts(now);
-        // In a large key, the incarnation's first cell may lie behind a million cells of another,
-        // so the few templates are searched first.
+        // A large key's few templates (metadata that cells share) are searched before its cells. A
+        // scan could pass a million cells before it finds one of this incarnation.
         let large = parts.iter().filter(|it| it.parts.is_large());
         let mut tags = large.flat_map(|it| it.parts.cells().templates().latest_tags());
         let is_live = |basis: &Basis| {
@@ -323,7 +329,8 @@ impl<'a> Planner<'a> {
         live: LiveParts,
         plan: &mut PatchPlan,
     ) -> Result<(), PatchError> {
-        // The Redis port reads a collection in parts, so only the store's limit bounds its size.
+        // A Redis collection is exempt from the size limit of a key, because the Redis port never
+        // has to read it whole.
         let is_collection = self.query.context.has_strings && is_redis_key(self.key);
         if is_collection && self.lead.is_none() && !patch.is_increment() && !patch.only_removes() {
             self.rejoin_incarnation(plan);
@@ -396,7 +403,7 @@ impl<'a> Planner<'a> {
     }
 }
 
-/// Applies an HTTP client's patch to the JSON object in which HTTP shows a string (its box), and
+/// Applies an HTTP client's patch to the JSON object that represents a Redis string over HTTP, and
 /// returns the new value.
 fn patch_box(string: &Value, patch: &Patch, is_renamed: bool) -> Result<Value, PatchError> {
     let Patch::Fields(fields) = patch else {

@@ -5,11 +5,12 @@ use crate::core::id::writer::Writer;
 use crate::core::request::WriteOptions;
 use crate::core::write::patch::Patch;
 
-/// The state of a replica, as far as its patches depend on it.
+/// The state of the local replica that the planning of a patch needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "three of them are levels")]
 pub struct PatchContext {
-    /// The replica's writer. No other may overwrite its totals.
+    /// The replica's writer ID. Only this writer may overwrite the counter totals that it has
+    /// begun.
     pub writer: Writer,
     /// Another replica may have erased the totals that began at or below this timestamp, so the
     /// writer does not continue them.
@@ -19,13 +20,15 @@ pub struct PatchContext {
     pub window_ms: Option<u64>,
     /// All owners have the writes up to this timestamp.
     pub gc_horizon: Timestamp,
-    /// True from level 3 on, where cells name their incarnation and TTL overrides exist.
+    /// True from cluster level 3 on, where cells name their incarnation and TTL overrides exist.
     pub has_incarnations: bool,
-    /// True from level 4 on, where string cells and Redis collections of any size exist.
+    /// True from cluster level 4 on, where string cells and Redis collections of any size exist.
     pub has_strings: bool,
-    /// True from level 5 on, where shares, lists and streams exist.
+    /// True from cluster level 5 on, where lists, streams and shares (per-writer totals for a
+    /// field) exist.
     pub has_shares: bool,
-    /// True once the writer may continue the shares of its node's earlier writers.
+    /// True once the writer may keep adding to the shares that its node began under an earlier
+    /// writer ID, for example before a restart.
     pub inherits_shares: bool,
 }
 
@@ -44,8 +47,8 @@ impl PatchContext {
         }
     }
 
-    /// True if a plan that was made in `earlier` is still right. A later window or horizon only
-    /// affects later plans.
+    /// True if a plan that was made in the context `earlier` is still valid in this one. Changes of
+    /// `window_ms` and `gc_horizon` do not invalidate a plan.
     pub fn continues(self, earlier: Self) -> bool {
         let key = |it: Self| {
             (
@@ -60,10 +63,11 @@ impl PatchContext {
     }
 }
 
-/// A patch or a touch, and the circumstances in which a replica would write it.
+/// The input for planning a patch or a touch: the client's request, the time, and the replica's
+/// state.
 #[derive(Debug, Clone, Copy)]
 pub struct PatchQuery<'a> {
-    /// The client's patch; `None` for a touch alone.
+    /// The client's patch; `None` if the request only moves the key's deadline.
     pub patch: Option<&'a Patch>,
     /// The time to live if the patch creates the key, in milliseconds.
     pub ttl_ms: Option<u64>,

@@ -28,9 +28,10 @@ use crate::core::write::{Content, Dependencies, Merged, Value, Version, fingerpr
 /// How much of a key with cells a reader needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Detail {
-    /// The value, which takes time in proportion to its size.
+    /// The whole value. Merging it takes time in proportion to its size.
     Value,
-    /// The value only if it is a counter. Any other reads as `null`.
+    /// The value only if it is cheap to get, as for a counter. A collection that would need a merge
+    /// reads as `null`.
     Outline,
 }
 
@@ -45,7 +46,8 @@ impl Detail {
     }
 }
 
-/// The version, string or bucket of cells that determines a key's type and deadline.
+/// The type, incarnation and deadline of a live key. They come from its version or Redis string, or
+/// else from one of its expiry buckets.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Lead {
     /// The type of the cells, or `None` if the version or a string determines the type.
@@ -87,9 +89,9 @@ impl KeyCells {
         })
     }
 
-    /// Returns the state of the key at `now`. `version` is the key's own, and `id` is any write
-    /// that the result should include. `merge` gets the fingerprint, and returns the result of
-    /// [`KeyCells::merge`] or an equal one.
+    /// Returns the key at `now` as one merged version. `version` is the key's stored version, and
+    /// the result's ID is at least `id`. The callback `merge` gets the value's fingerprint, and
+    /// must return the same value as [`KeyCells::merge`], perhaps from a cache.
     pub(crate) fn read(
         &self,
         key: &Key,
@@ -189,9 +191,9 @@ impl KeyCells {
         ends
     }
 
-    /// Returns a cell that has patched the string's box (its JSON wrapper) after the leading string
-    /// was written. A node that was cut off before it heard of level 4 stores a SET as such a
-    /// patch, and the last SET must win.
+    /// Returns a later patch of the JSON object that wraps the key's Redis string, if there is one.
+    /// Such a patch is a SET from a partitioned node that is still below cluster level 4. It
+    /// overrides the string, because the last SET must win.
     pub(super) fn later_box_field(&self, now: Timestamp) -> Option<&StoredCell> {
         let leader = self.incarnations.leader()?;
         let cells = self
@@ -220,8 +222,9 @@ impl KeyCells {
         }
         let value_type = lead.value_type(live.parts);
         let has_cells = live.buckets().any(|it| it.key.value_type == value_type);
-        // The version's text is returned unchanged. If a tombstone that hides nothing caused a
-        // merge, the text could change when that tombstone is collected.
+        // If no cell affects the value, the version's text is returned byte for byte. A merge could
+        // reformat the text, which would then change again when an irrelevant tombstone is
+        // collected.
         if let Some(version) = live
             .version()
             .filter(|_| !has_cells && live.parts.hidden().count == 0)

@@ -14,19 +14,23 @@ use crate::core::id::writer::WriteId;
 use crate::core::write::Write;
 use crate::core::write::cell::{Cell, CellChange, CellName, NameRef};
 
-/// The bytes that a page is charged for a cell that is examined and not sent.
+/// The bytes that count against a repair page's size for each cell that is examined but not sent.
+/// This bounds the work for one page.
 const SKIPPED_CELL_BYTES: usize = 8;
 
-/// The most TTL overrides that a repair page sends ahead of a large key's fragments, which list all
-/// of them. Until its override arrives, an incarnation needs a bucket for each deadline of its
-/// cells. The latest incarnations may be large, so their overrides are sent early.
+/// A repair sends up to this many of a large key's latest TTL overrides ahead of its cells. The
+/// paged cells include all overrides again.
+///
+/// Until its override arrives, an incarnation needs an expiry bucket for each deadline among its
+/// cells, and the latest incarnations may have many cells.
 const EARLY_TTL_OVERRIDES: usize = 64;
 
-/// The state of a peer that asks for cells.
+/// A peer's repair request for the cells of a key: which writes the peer already has.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct CellQuery<'a> {
     pub(crate) clock: &'a VectorClock,
-    /// The peer has all cells up to this timestamp. `None` in a full repair, which lists them too.
+    /// The peer has all cells that were written up to this timestamp. `None` in a full repair,
+    /// which also lists the cells that the peer has.
     pub(crate) complete_upto: Option<Timestamp>,
     /// True if TTL overrides and strings are paged by name like the other cells. Otherwise they are
     /// all sent ahead of the first range.
@@ -49,7 +53,7 @@ pub(crate) struct CellRange {
     pub(crate) examined: usize,
 }
 
-/// The names and first IDs of the cells that a peer has for one key.
+/// The cells that a peer has listed for one key in a full repair, by name and first write ID.
 #[derive(Debug)]
 pub(crate) struct ListedCells<'a> {
     listed: BTreeSet<(NameRef<'a>, WriteId)>,
@@ -81,7 +85,8 @@ impl<'a> ListedCells<'a> {
 }
 
 impl KeyCells {
-    /// Estimates the size of the TTL overrides and strings in a page, without their values.
+    /// Estimates the bytes that the key's TTL overrides and strings take in a repair page, without
+    /// their values.
     pub(crate) fn incarnation_bytes(&self) -> usize {
         self.incarnations.cell_count() * Write::CELL_WEIGHT
     }
@@ -111,8 +116,8 @@ impl KeyCells {
             .collect()
     }
 
-    /// Returns the next cells that a peer needs, beyond the name `after`, until they reach
-    /// `bytes_max`.
+    /// Returns the next page of cells that `peer` needs, starting after the name `after`. The page
+    /// ends once it reaches `bytes_max`.
     pub(crate) fn range_for(
         &self,
         peer: CellQuery,
@@ -151,7 +156,8 @@ impl KeyCells {
         range
     }
 
-    /// Returns the TTL overrides and strings that a full repair removes from a range of names.
+    /// Returns the TTL overrides and strings in a range of names that `peer` has removed, so that a
+    /// full repair removes them here too.
     pub(crate) fn unlisted_incarnations(
         &self,
         peer: &ListedCells,
@@ -162,8 +168,9 @@ impl KeyCells {
         peer.omitted(headers.take_while(|it| upto.is_none_or(|last| it.name <= last.into())))
     }
 
-    /// Returns the parts that a full repair removes from a range of names. Tombstones that hide
-    /// nothing are left to the collection, which takes any number of them in bounded steps.
+    /// Returns the parts in a range of names that `peer` has removed, so that a full repair removes
+    /// them here too. Tombstones that hide nothing are left to garbage collection, which works in
+    /// bounded steps.
     pub(crate) fn unlisted_parts(
         &self,
         peer: &ListedCells,

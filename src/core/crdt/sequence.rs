@@ -14,14 +14,16 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use triomphe::Arc;
 
-/// A node with more children is split.
+/// A B-tree node with more children than this is split.
 const CHILDREN_MAX: usize = 16;
-/// The number of items on either side of the finger that a nearby search tries first.
+/// The number of items on either side of the previous search result that a nearby search tries
+/// first.
 const FINGER_REACH: usize = 2;
 
-/// Sums and bounds over some items. The default is the summary of no items.
+/// An aggregate, such as sums and bounds, over adjacent items of a [`Sequence`]. The default is the
+/// summary of no items.
 pub(super) trait Summary<T>: Debug + Clone + Default {
-    /// A longer vector of items is split.
+    /// The most items in a leaf. A leaf with more is split.
     const ITEMS_MAX: usize;
     /// Extra input for summarizing an item. All calls on one sequence must pass the same context.
     type Context;
@@ -30,7 +32,8 @@ pub(super) trait Summary<T>: Debug + Clone + Default {
 
     fn add(&mut self, other: &Self);
 
-    /// True if `self` has only bounds, and adding `other` would move none.
+    /// True if adding `other` would leave `self` unchanged. Only a summary that consists of bounds,
+    /// and has no sums, may return true.
     fn covers(&self, _other: &Self) -> bool {
         false
     }
@@ -76,7 +79,8 @@ enum Root<T, S> {
     Long(Box<Node<T, S>>, Finger),
 }
 
-/// The result of the latest [nearby search](Sequence::nearby_partition_point). It is only a hint.
+/// The index that the latest [nearby search](Sequence::nearby_partition_point) has returned. The
+/// next search starts there, but does not rely on it.
 #[derive(Debug, Default)]
 struct Finger(AtomicUsize);
 
@@ -222,8 +226,8 @@ impl<T: Clone, S: Summary<T>> Sequence<T, S> {
         }
     }
 
-    /// Like [`Sequence::partition_point`], but quicker if the result is near the previous one. The
-    /// steps of one write look for the same place several times.
+    /// Like [`Sequence::partition_point`], but quicker if the result is near the previous result.
+    /// That is common, because one write looks up the same position several times.
     pub(super) fn nearby_partition_point(&self, is_before: impl Fn(&T) -> bool) -> usize {
         let Root::Long(root, Finger(finger)) = &self.0 else {
             return self.partition_point(is_before);
@@ -250,12 +254,13 @@ impl<T: Clone, S: Summary<T>> Sequence<T, S> {
         self.search_in(indexes, |_| true)
     }
 
-    /// Iterates in order over the items, but may omit those whose summary is not `wanted`.
+    /// Iterates in order over the items, and skips each subtree whose summary fails `wanted`. The
+    /// caller must still filter the items.
     pub(super) fn search<F: Fn(&S) -> bool>(&self, wanted: F) -> Search<'_, T, S, F> {
         self.search_in(0..self.len(), wanted)
     }
 
-    /// Like [`Sequence::search`], among some indexes.
+    /// Like [`Sequence::search`], within a range of indexes.
     pub(super) fn search_in<F: Fn(&S) -> bool>(
         &self,
         indexes: Range<usize>,
@@ -280,7 +285,8 @@ impl<T: Clone, S: Summary<T, Context = ()>> Sequence<T, S> {
         self.edit(index, None, &(), |items, at| change(&mut items[at]))
     }
 
-    /// Returns the summary of the items that meet a condition.
+    /// Returns the summary of the items that meet a condition. `share` tells from a summary whether
+    /// none, all or an unknown portion of its items meet it.
     pub(super) fn sum_where(&self, share: impl Fn(&S) -> Portion) -> S {
         let mut sum = S::default();
         match &self.0 {
@@ -309,12 +315,12 @@ impl<T: Clone, S: Summary<T, Context = ()>> FromIterator<T> for Sequence<T, S> {
     }
 }
 
-/// See [`Sequence::search`].
+/// The iterator that [`Sequence::search`] returns.
 pub(super) struct Search<'a, T, S, F> {
     items: std::slice::Iter<'a, T>,
-    /// `None` in a short sequence.
+    /// The root of the B-tree; `None` if the sequence is a plain vector.
     root: Option<&'a Node<T, S>>,
-    /// The indexes beyond `items`.
+    /// The indexes that remain to be searched once `items` is exhausted.
     rest: Range<usize>,
     wanted: F,
 }
@@ -388,7 +394,8 @@ impl<T: Clone, S: Summary<T>> Node<T, S> {
         result
     }
 
-    /// Takes the upper half from a node that is too full.
+    /// Splits an overfull node, and returns its upper half. Returns `None` if the node is not
+    /// overfull.
     fn split(&mut self, context: &S::Context) -> Option<Self> {
         let upper = match &mut self.inner {
             NodeContent::Items(items) => NodeContent::Items(upper_half(items, S::ITEMS_MAX)?),
@@ -512,15 +519,16 @@ fn upper_half<T: Clone>(items: &mut Arc<Vec<T>>, length_max: usize) -> Option<Ar
     })
 }
 
-/// Makes room for one more item. Doubling would leave a quarter of all memory unused.
+/// Makes room for one more item. The capacity grows by only an eighth, because doubling would leave
+/// a quarter of the memory unused on average.
 fn grow_by_one<T>(items: &mut Vec<T>) {
     if items.len() == items.capacity() {
         items.reserve_exact(items.len() / 8 + 1);
     }
 }
 
-/// Frees the spare room of a vector, once that is a quarter of it. The items move, because
-/// shrinking in place would not make the allocator take back the rest.
+/// Frees a vector's spare capacity once that reaches a quarter. The items move to a new allocation,
+/// because the allocator would not reclaim the memory of a vector that shrinks in place.
 fn shrink<T>(items: &mut Vec<T>) {
     if items.len() <= items.capacity() / 4 * 3 {
         let mut fitting = Vec::with_capacity(items.len());

@@ -33,7 +33,8 @@ use crate::core::write::incarnation::{Basis, Incarnation, IncarnationTag};
 use crate::core::write::score::{SCORE_BYTES_MAX, Score, has_marker};
 use crate::core::write::share::Share;
 
-/// A field with a longer value keeps its own cell, so that repairs need not copy that value.
+/// The longest field value that is copied into a cell's compact text. A field with a longer value
+/// keeps its whole [`Cell`], so that repairs can send it without a copy.
 const COPIED_BYTES_MAX: usize = 8 * SCORE_BYTES_MAX;
 
 /// A field, member, element or part of a counter, as the store keeps it.
@@ -41,7 +42,8 @@ const COPIED_BYTES_MAX: usize = 8 * SCORE_BYTES_MAX;
 pub(super) struct StoredCell {
     text: PartText,
     timestamp: Timestamp,
-    /// The cell itself, or a template, whose label, value and timestamp mean nothing.
+    /// The whole cell, or a template: a cell that holds the metadata which many stored cells share.
+    /// A template's label, value and timestamp are placeholders.
     pub(super) shared: Arc<Cell>,
 }
 
@@ -57,8 +59,8 @@ impl From<Arc<Cell>> for StoredCell {
     }
 }
 
-/// Returns the text for a cell like `cell` with this label and value. It is `Unused` if such a cell
-/// takes no template.
+/// Returns the compact text that holds `label` and `json` for a cell like `cell`. Returns `Unused`
+/// if such a cell is stored whole, without a shared template.
 fn text_of(cell: &Cell, label: &str, json: &[u8]) -> PartText {
     let text = match (&cell.name, cell.share()) {
         (CellName::Share(..), Some(share)) => PartText::new(label, &share_bytes(share)),
@@ -88,7 +90,8 @@ pub(super) fn field_of(json: &[u8]) -> CellContent {
     CellContent::Field(Value::trusted_within(&Bytes::new(), json))
 }
 
-/// Returns the part of a deadline that `text` does not hold.
+/// Returns `deadline` without the low bits that are stored in `text`. The cell's template stores
+/// the result.
 fn without_offset(deadline: Option<Timestamp>, text: &PartText) -> Option<Timestamp> {
     deadline.map(|it| it.with_ms(it.ms() & !u64::from(text.offset_ms())))
 }
@@ -118,10 +121,12 @@ impl StoredCell {
         }
     }
 
-    /// Returns a template for a cell that takes one.
+    /// Returns a template for this cell: a copy without its label, value and timestamp, which
+    /// similar cells can share.
     pub(super) fn to_template(&self) -> Arc<Cell> {
         let own = &self.shared;
-        // A cell that is unpacked or counted again has a template already.
+        // If the timestamps differ, `shared` is already a template. This is so for a cell that was
+        // unpacked or is being recounted.
         if own.id.timestamp != self.timestamp {
             return own.clone();
         }
@@ -149,7 +154,7 @@ impl StoredCell {
         matches!(self.shared.name, CellName::Member(_))
     }
 
-    /// True for a share, and for its tombstone.
+    /// True for a share (one writer's running total for a field), and for the tombstone of a share.
     pub(super) fn is_share(&self) -> bool {
         self.shared.share().is_some()
     }
@@ -228,8 +233,8 @@ impl StoredCell {
         }
     }
 
-    /// Returns the score and the text for the index of ranks, if the cell is a member of a sorted
-    /// set or an element. The text of a long element lacks its value.
+    /// Returns the cell's entry for the rank index, if it is a sorted-set member or a list or
+    /// stream element. For a long element, the text has only the label.
     pub(super) fn score(&self) -> Option<(Score, Cow<'_, PartText>)> {
         let score = match self.name() {
             NameRef::Field(label, FieldCopy::Common) => Score::of_field(label, self.json())?,
@@ -295,9 +300,10 @@ impl StoredCell {
         self.shared.amount()
     }
 
-    /// Returns the cleanup that a tombstone needs, and `None` for any other cell. The tombstone of
-    /// a list or stream element counts as an expiry, so it is not kept for a node that is away. A
-    /// queue's many tombstones would otherwise displace those of all other deletes.
+    /// Returns the kind of cleanup that a tombstone needs, and `None` for any other cell. The
+    /// tombstone of a list or stream element counts as an expiry, so it is not retained for
+    /// unreachable nodes. A queue's many tombstones would otherwise displace those of all other
+    /// deletes.
     pub(super) fn cleanup(&self) -> Option<Cleanup> {
         match self.shared.content {
             CellContent::Expired => Some(Cleanup::CollectExpired),
@@ -317,7 +323,7 @@ impl StoredCell {
         name.bytes() - name.label().len() + self.name().label().len() + self.json().len()
     }
 
-    /// Returns the memory of the cell, without a template.
+    /// Returns the memory of the cell, not counting a template that it shares with other cells.
     pub(super) fn weight(&self) -> usize {
         if self.takes_template() {
             let is_ranked =

@@ -15,18 +15,19 @@ use crate::core::write::Value;
 
 const LENGTH_BYTES: usize = 4;
 
-/// The part that all answers have in common: the key's type, length and deadline.
+/// The header that every answer to a key query has: the key's type, length and deadline.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AnswerHead {
-    /// The type of the key. A query for another type has no meaningful parts.
+    /// The type of the key. If the query was meant for another type, the answer's parts are
+    /// meaningless.
     pub kind: RedisType,
-    /// The number of the collection's parts; zero for a string.
+    /// The number of fields, members or elements in the collection; zero for a string.
     pub len: usize,
     /// The key's deadline in Unix milliseconds.
     pub deadline_ms: Option<u64>,
     /// The time left until that deadline.
     pub ttl_ms: Option<u64>,
-    /// The result of a query for a number, if there is one.
+    /// The numeric result of a query for a rank, a count or the key's memory, if there is one.
     pub number: Option<usize>,
     /// Tells whether parts were left out.
     pub extent: Extent,
@@ -39,14 +40,14 @@ pub enum Extent {
     Complete,
     /// The page has reached the limit of its query.
     PageFull,
-    /// The answer has reached its largest size.
+    /// The answer was cut off at its limit of bytes or of work.
     Cut,
 }
 
 /// A field or a member in an answer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AnswerPart<'a> {
-    /// The name of the field, the member or the position of the element, as it is stored.
+    /// The stored name of the field or member, or the encoded position of the element.
     pub label: &'a str,
     /// The JSON of a field's value or a score.
     #[serde(serialize_with = "as_bytes")]
@@ -72,7 +73,8 @@ pub struct Answer {
 }
 
 impl Answer {
-    /// Iterates over the answers in `buffer`. It ends early if they are damaged.
+    /// Iterates over the answers that are encoded in `buffer`. The iteration stops at a damaged
+    /// answer.
     pub fn split(buffer: &Value) -> impl Iterator<Item = Self> {
         let mut rest = buffer.as_ref();
         std::iter::from_fn(move || {
@@ -138,7 +140,8 @@ impl AnswerWriter {
     }
 
     pub(crate) fn finish(mut self) -> Value {
-        // A large `Value` adopts the buffer only if it is nearly full, and appends one byte to it.
+        // Spare capacity is trimmed, because a large `Value` takes over a buffer without copying
+        // only if it is nearly full. One byte stays free for the value's trailer.
         self.bytes.shrink_to((self.bytes.len() + 1).max(1 << 20));
         Value::of_buffer(self.bytes)
     }

@@ -12,15 +12,17 @@ use crate::core::sharding::map::ShardMap;
 /// The most keys that a snapshot reads, and the most writes of a batch that is not ordered.
 pub const BATCH_MAX: usize = 1_000;
 
-/// The most writes of an ordered batch. Each may take a call of its own.
+/// The most writes of an ordered batch. The limit is lower, because each write may need a separate
+/// request to its owner.
 pub const ORDERED_BATCH_MAX: usize = 100;
 
-/// The most cells that a batch sends to the store at once. In the store, a cell takes five times
-/// the memory of its parsed form.
+/// The most cells that a batch sends to the store at once. The limit bounds memory: in the store, a
+/// cell takes five times as much as in the parsed request.
 pub const GROUP_CELLS_MAX: usize = 2_000;
 
-/// Returns the runs that may start now, as indexes into `writes`. `pending` lists the writes that
-/// are left, in order. An ordered batch has one run: the first writes that share a shard.
+/// Returns the writes that may start now, grouped by shard, as indexes into `writes`. `pending`
+/// lists the writes that are left, in order. For an ordered batch, only the leading writes that
+/// share one shard may start.
 pub fn next_runs(
     writes: &[ClientWrite],
     pending: &[usize],
@@ -38,7 +40,8 @@ pub fn next_runs(
     runs
 }
 
-/// Divides a run into waves, as indexes into `writes`. Writes to one key are in successive waves.
+/// Divides one owner's writes into waves that run one after another, as indexes into `writes`. The
+/// writes of a wave may run concurrently, so writes to one key go into successive waves.
 pub fn waves(writes: &[ClientWrite], is_ordered: bool) -> Vec<Vec<usize>> {
     if is_ordered {
         return (0..writes.len()).map(|index| vec![index]).collect();
@@ -56,8 +59,8 @@ pub fn waves(writes: &[ClientWrite], is_ordered: bool) -> Vec<Vec<usize>> {
     waves
 }
 
-/// Divides a wave into the groups that go to the store at once. Each has at most
-/// [`GROUP_CELLS_MAX`] cells, or else one patch.
+/// Divides `wave`, a set of independent writes, into the groups that go to the store at once. A
+/// group has at most [`GROUP_CELLS_MAX`] cells, unless it is a single larger patch.
 pub fn groups<'a>(
     writes: &'a [ClientWrite],
     mut wave: &'a [usize],

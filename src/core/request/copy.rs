@@ -12,12 +12,12 @@ use crate::core::id::timestamp::Timestamp;
 use crate::core::write::Value;
 use crate::core::write::patch::Patch;
 
-/// One write of a copy.
+/// One of the writes by which RENAME or an import copies a large collection to a key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CopyStep {
-    /// A PUT that is refused unless the whole copy will fit.
+    /// The first write: a PUT that is refused unless the whole collection will fit into the store.
     Begin {
-        /// A collection of the first parts.
+        /// The value of the PUT, which holds the first parts of the collection.
         value: Value,
         /// The bytes that the whole source collection takes in the store.
         total_bytes: u64,
@@ -25,15 +25,15 @@ pub enum CopyStep {
     /// A patch that adds to the PUT of `Begin`. Its outcome is `Absent` if a later version has
     /// replaced the copy, and a conflict if the owner lacks the PUT.
     Continue {
-        /// The timestamp of the PUT.
+        /// The timestamp of the PUT that began the copy.
         version: Timestamp,
         /// Adds further parts.
         patch: Arc<Patch>,
     },
-    /// A forced DELETE, which is refused unless the value's replacement will fit. Only from
-    /// protocol 12 on.
+    /// A forced DELETE that clears the key for a copy. It is refused unless the new collection will
+    /// fit into the store. It needs peer protocol 12.
     Clear {
-        /// The memory of the replacement.
+        /// The bytes that the new collection will take in the store.
         total_bytes: u64,
     },
 }

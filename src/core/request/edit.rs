@@ -16,7 +16,8 @@ use crate::core::write::score::Score;
 pub const PARTS_PER_STEP: usize = 1_000;
 
 /// A change of a Redis collection. A field or member may be named repeatedly, and the changes then
-/// take effect in order. The number that an edit *counts* is returned in its outcome.
+/// take effect in order. Each variant says what it *counts*: that number is returned for the Redis
+/// reply.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Edit {
     /// Sets fields of a hash, and counts the new ones.
@@ -30,13 +31,13 @@ pub enum Edit {
     /// Removes and counts the first [`PARTS_PER_STEP`] members of a range.
     RemoveRange(MemberRange),
     /// Increments a number, by adding to this writer's running total (its share). This variant and
-    /// all later ones need level 5.
+    /// all later ones need cluster level 5.
     Add(Addition),
     /// Removes the members of a set or sorted set, so that concurrent additions survive. Deletes
-    /// the key instead if it has another type or a version, or exceeds one patch. Counts 1 if the
-    /// key existed.
+    /// the key instead if it has another type, was written by a PUT, or is too large for one patch.
+    /// Counts 1 if the key existed.
     Empty,
-    /// Adds elements at one end of a list, and counts the whole list.
+    /// Adds elements at one end of a list, and counts the list's new length.
     Push(Push),
     /// Sets elements by their labels, and counts the new ones.
     SetElements(ElementKind, Vec<(Arc<str>, Value)>),
@@ -49,7 +50,7 @@ pub enum Edit {
 pub struct Push {
     /// The end at which they are added, one after the other.
     pub end: ListEnd,
-    /// Their stored values.
+    /// The values of the new elements, in their stored form.
     pub values: Vec<Value>,
     /// A random number that keeps the elements' labels distinct from those of concurrent pushes.
     pub nonce: u64,
@@ -78,7 +79,7 @@ pub struct ScoreOptions {
     pub must_exist: Option<bool>,
     /// GT is `Some(true)`, and LT `Some(false)`.
     pub must_rise: Option<bool>,
-    /// True if changed scores count too.
+    /// True if the reply counts changed scores as well as new members (the option CH).
     pub counts_changes: bool,
 }
 
@@ -113,12 +114,12 @@ impl Edit {
         )
     }
 
-    /// True if a full store takes the edit.
+    /// True if the edit is accepted even when the store is full.
     pub fn needs_no_room(&self) -> bool {
         self.only_removes() || matches!(self, Self::Push(push) if push.is_move)
     }
 
-    /// True if the edit needs level 5.
+    /// True if the edit needs cluster level 5, which adds per-writer increments, lists and streams.
     pub fn needs_shares(&self) -> bool {
         match self {
             Self::SetFields(_)

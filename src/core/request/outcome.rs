@@ -21,19 +21,19 @@ pub enum KeyOutcome {
     Deleted,
     /// A forced DELETE found no value, and wrote its tombstone.
     DeletedAbsent,
-    /// A patch or a touch was written.
+    /// A patch, or a change of the key's deadline (a touch), was written.
     Patched {
         /// True if the key did not exist before, and exists afterwards.
         is_created: bool,
     },
-    /// An edit was written. The value is the count for the Redis reply, such as the number of new
-    /// fields.
+    /// An edit of a Redis collection was written. The value is the count for the Redis reply, such
+    /// as the number of new fields.
     Edited(u32),
     /// An [addition](super::Addition) was written, and has led to this number.
     Added(Decimal),
     /// The key has changed since the client read it. Nothing was written.
     Conflict,
-    /// The key does not take the patch. Nothing was written.
+    /// The patch does not fit the key's type, range or size limit. Nothing was written.
     Rejected(PatchError),
 }
 
@@ -52,8 +52,8 @@ impl KeyOutcome {
         }
     }
 
-    /// Returns the number with which Redis replies: the parts that an edit has counted, or 1 for
-    /// a deletion or a touch that has found its key.
+    /// Returns the integer for the Redis reply: an edit's count, 1 for a successful deletion, patch
+    /// or touch, and otherwise 0.
     pub fn count(self) -> u32 {
         match self {
             Self::Edited(count) => count,
@@ -61,13 +61,14 @@ impl KeyOutcome {
         }
     }
 
-    /// True if the key's state has kept the write from being made, which ends an ordered batch.
+    /// True if the write was refused because of the key's state. Such an outcome ends an ordered
+    /// batch.
     pub fn is_conflict(self) -> bool {
         matches!(self, Self::Conflict | Self::Rejected(_))
     }
 }
 
-/// An outcome as the store reports it.
+/// The store's result for one key: the outcome, and the version that the client has observed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KeyResult {
     /// The result of the read, the check or the write.

@@ -11,18 +11,18 @@ use crate::core::write::Value;
 use crate::core::write::element::ElementKind;
 use crate::core::write::score::Score;
 
-/// The types of Redis that the port has.
+/// The Redis data types that the Redis port supports.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RedisType {
     /// Any value that is not a collection.
     String,
-    /// A JSON object, unless it represents a Redis string (a box) or a sorted set.
+    /// A JSON object, unless it represents a Redis string or a sorted set.
     Hash,
     /// A JSON array.
     Set,
     /// An object that has scores, and no other field.
     SortedSet,
-    /// A list. Lists and streams need level 5.
+    /// A list. Lists and streams need cluster level 5.
     List,
     /// A stream, which exists even without an entry.
     Stream,
@@ -38,7 +38,7 @@ impl From<ElementKind> for RedisType {
 }
 
 impl RedisType {
-    /// Returns `None` unless the type consists of elements.
+    /// Returns the element kind of a list or a stream, and `None` for any other type.
     pub fn element_kind(self) -> Option<ElementKind> {
         match self {
             Self::List => Some(ElementKind::List),
@@ -47,7 +47,7 @@ impl RedisType {
         }
     }
 
-    /// Returns the reply of TYPE.
+    /// Returns the name with which the Redis command TYPE replies.
     pub fn name(self) -> &'static str {
         match self {
             Self::String => "string",
@@ -65,39 +65,39 @@ impl RedisType {
 pub enum KeyQuery {
     /// Asks only for the type, the length and the deadline.
     Outline,
-    /// The memory of the key, as the answer's number.
+    /// Asks for the key's memory in bytes, which the answer has in `number`.
     Memory,
-    /// The stored bytes of a string, as the content of the only part.
+    /// Asks for the stored bytes of a string, which the answer has as its only part.
     String,
     /// Asks for these fields or members. The answer has one part for each, in order and without its
     /// label, or `None` if the key lacks it.
     Named {
         /// The fields or members to look up. A label may occur more than once.
         labels: Vec<Arc<str>>,
-        /// False leaves the contents empty.
+        /// True if the answer must include the values, and not only tell which parts exist.
         has_contents: bool,
     },
-    /// Parts in the order of their labels.
+    /// Asks for one page of the fields or members, in the order of their labels.
     Page {
-        /// `None` starts at the first part.
+        /// The label after which the page starts. `None` starts at the first part.
         after: Option<Arc<str>>,
         /// The most parts to return. A small collection is returned whole regardless, as in Redis.
         limit: usize,
-        /// False leaves the contents empty.
+        /// True if the answer must include the values, and not only the labels.
         has_contents: bool,
     },
     /// Random members of a set.
     Sample {
-        /// Decides the choice.
+        /// The seed for the random choice.
         seed: u64,
-        /// The most members.
+        /// The most members to return.
         count: usize,
         /// True if a member may be chosen again.
         may_repeat: bool,
     },
-    /// The rank of a member of a sorted set, as the answer's number.
+    /// Asks for the rank of a member of a sorted set, which the answer has in `number`.
     Rank(Arc<str>),
-    /// The number of members in a range, as the answer's number.
+    /// Asks for the number of members in a range, which the answer has in `number`.
     Count(MemberRange),
     /// The members or elements in a range.
     Range {
@@ -108,23 +108,24 @@ pub enum KeyQuery {
         is_reversed: bool,
         /// The number of members to skip.
         offset: usize,
-        /// The most members.
+        /// The most members to return.
         limit: usize,
     },
-    /// Like `Sample`, for any collection, and with contents. It needs level 5.
+    /// Like `Sample`, but for any collection, and the answer includes the values. It needs cluster
+    /// level 5.
     PartSample {
-        /// Decides the choice.
+        /// The seed for the random choice.
         seed: u64,
-        /// The most parts.
+        /// The most parts to return.
         count: usize,
         /// True if a part may be chosen again.
         may_repeat: bool,
     },
-    /// The elements of a list that equal a given value. The content of each is its index, in
-    /// digits. This query and `GreatestId` need level 5.
+    /// Asks for the elements of a list that equal a given value. The answer has the index of each
+    /// match, as decimal text. This query and `GreatestId` need cluster level 5.
     Find(ElementSearch),
-    /// The greatest ID that a stream has had: its last entry without the content, or the mark that
-    /// the removal of that entry has left.
+    /// Asks for the greatest ID that a stream has had, even if that entry was removed. The answer
+    /// has the label with that ID, and no content.
     GreatestId,
 }
 
@@ -137,7 +138,7 @@ pub struct ElementSearch {
     pub is_reversed: bool,
     /// The number of matches to skip.
     pub offset: usize,
-    /// The most matches.
+    /// The most matches to return.
     pub limit: usize,
     /// The most elements to compare.
     pub length_max: usize,
@@ -168,7 +169,8 @@ impl KeyQuery {
 /// having the same score.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MemberRange {
-    /// The first and the last rank. -1 is that of the highest score.
+    /// The members from the first to the last rank, inclusive. Negative ranks count from the end,
+    /// so -1 is the highest score.
     Ranks(i64, i64),
     /// The members between two scores.
     Scores(RangeBound<Score>, RangeBound<Score>),
@@ -188,7 +190,8 @@ impl MemberRange {
         }
     }
 
-    /// Returns the rest of the range after its first `count` members were removed.
+    /// Returns the range that selects the remaining members, after the first `count` members of
+    /// this range were removed. Returns `None` if the removal has used up a range of ranks.
     pub fn after_removal(self, count: u32) -> Option<Self> {
         let Self::Ranks(first, last) = self else {
             return Some(self);

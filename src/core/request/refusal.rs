@@ -11,11 +11,12 @@ pub enum ClientRefusal {
     UnmetDependencies {
         /// The dependencies that are missing.
         missing: Dependencies,
-        /// True if all of them are on their way over steady links.
+        /// True if all missing writes are expected soon, because the links to their writers are
+        /// healthy.
         on_their_way: bool,
     },
-    /// The replica has not finished its initial copy of the data. Lists and feeds also get this
-    /// refusal while the store builds its first key index.
+    /// The replica has not finished its initial copy of the data. Key listings and watches also get
+    /// this refusal while the store builds its first key index.
     #[error("the replica is starting")]
     Starting,
     /// An operator has removed this replica from the view (the list of live nodes).
@@ -46,21 +47,22 @@ pub enum ClientRefusal {
     /// The store is full, but evictions are about to make room. The write may be retried.
     #[error("the store is full, and its evictions are behind")]
     Evicting,
-    /// The node's disk does not complete its work. This refusal applies only to writes.
+    /// The node's disk has stopped completing operations. This refusal applies only to writes.
     #[error("the disk hangs")]
     DiskHung,
-    /// An actor's mailbox is full, the replica has too many feeds, or too many requests are waiting
-    /// while the node checks its wall clock against its peers' clocks.
+    /// An actor's mailbox is full, the replica serves too many watches, or too many requests are
+    /// waiting while the node checks its wall clock against its peers' clocks.
     #[error("overloaded")]
     Overloaded,
-    /// A transaction or a script holds the node's writes back. The request must wait for its end.
+    /// A long-running Redis transaction or script is blocking the node's other writes. The request
+    /// can be retried once it has ended.
     #[error("a long script or transaction is running")]
     LongSpan,
     /// The values of the requested keys exceed this number of bytes.
     #[error("the values exceed {0} bytes")]
     ValuesTooLarge(usize),
-    /// A patch needs a higher level (set of write kinds), and these members block it: they are not
-    /// connected with a version that supports that level.
+    /// The patch needs a higher cluster level (the set of write kinds in use). The listed members
+    /// prevent raising it, because they are disconnected or run too old a version.
     #[error("some members must be up and upgraded")]
     LevelBlocked(Vec<Address>),
 }

@@ -23,25 +23,26 @@ pub struct ClientWrite {
     /// Makes the write conditional: the key must still have this
     /// [read token](crate::core::metadata::read_token). `None` writes unconditionally.
     pub if_unchanged: Option<u64>,
-    /// The rarer options, which version 8 of the peer protocol cannot carry.
+    /// The less common options, which version 8 of the peer protocol cannot carry.
     pub options: WriteOptions,
 }
 
-/// The rarer options of a [`ClientWrite`]. The default has none.
+/// The less common options of a [`ClientWrite`]. By default, none is set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct WriteOptions {
-    /// Makes a patch move the key's deadline. A [`Change::Touch`] always has it.
+    /// The new deadline that the write gives its key, if any. A [`Change::Touch`] always has one.
     pub expire: Option<Expire>,
     /// Keeps a patch or an edit from creating its key.
     pub if_exists: bool,
     /// Makes a DELETE write its tombstone even if the key is absent.
     pub force: bool,
-    /// The latest write that `Prefer: available` has skipped for an increment, or zero. That write
-    /// may be a reset, so the increment must not continue an older total.
+    /// For an increment, the timestamp of the latest dependency that `Prefer: available` has
+    /// skipped, or zero. The skipped write may have reset the counter, so the increment must not
+    /// add to a running total that began before it.
     pub waived_upto: Timestamp,
 }
 
-/// The deadline that a touch sets.
+/// A new expiry for a key, as EXPIRE or PERSIST sets it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Expire {
     /// The key expires after this many milliseconds.
@@ -56,7 +57,7 @@ impl Expire {
 }
 
 impl WriteOptions {
-    /// True if the write needs level 3.
+    /// True if the options need cluster level 3, which adds movable deadlines and `if-exists`.
     pub fn needs_incarnations(self) -> bool {
         self.expire.is_some() || self.if_exists
     }
@@ -74,11 +75,13 @@ pub enum Change {
     /// Moves the deadline of the key, if it exists, and leaves its value.
     Touch,
     /// Stores a Redis string, as SET does. The key's owner chooses the actual write. Without
-    /// [`WriteOptions::expire`], the key keeps its deadline. Only a node at level 4 may send it.
+    /// [`WriteOptions::expire`], the key keeps its deadline. It needs cluster level 4.
     Save(Value),
-    /// Changes a Redis collection. The key's owner chooses the actual write. It needs level 4.
+    /// Changes a Redis collection. The key's owner chooses the actual write. It needs cluster level
+    /// 4.
     Edit(Arc<Edit>),
-    /// Begins or continues the copy of a collection that exceeds one write. It needs level 4.
+    /// Begins or continues the copy of a collection that is too large for one write. It needs
+    /// cluster level 4.
     Copy(Arc<CopyStep>),
 }
 
@@ -109,21 +112,22 @@ impl ClientWrite {
         Self::new(key, Change::Patch(patch.into()))
     }
 
-    /// Returns an unconditional touch.
+    /// Returns an unconditional write that only moves the key's deadline.
     pub fn touch(key: Key, expire: Expire) -> Self {
         let mut write = Self::new(key, Change::Touch);
         write.options.expire = Some(expire);
         write
     }
 
-    /// Returns an unconditional save. Without `expire`, the key keeps its deadline.
+    /// Returns an unconditional write of a Redis string, as by SET. Without `expire`, the key keeps
+    /// its deadline.
     pub fn save(key: Key, value: Value, expire: Option<Expire>) -> Self {
         let mut write = Self::new(key, Change::Save(value));
         write.options.expire = expire;
         write
     }
 
-    /// Returns an unconditional edit.
+    /// Returns an unconditional change of a Redis collection.
     pub fn edit(key: Key, edit: Edit) -> Self {
         Self::new(key, Change::Edit(edit.into()))
     }
@@ -140,7 +144,8 @@ impl ClientWrite {
             }
     }
 
-    /// True if the write stems from a node at level 4, and needs that level.
+    /// True if the write needs cluster level 4, which adds Redis strings and collections. Only a
+    /// node at that level makes such a write.
     pub fn needs_strings(&self) -> bool {
         match &self.change {
             Change::Save(_) | Change::Edit(_) | Change::Copy(_) => true,
@@ -149,7 +154,8 @@ impl ClientWrite {
         }
     }
 
-    /// True if the write stems from a node at level 5, and needs that level.
+    /// True if the write needs cluster level 5, which adds per-writer increments, lists and
+    /// streams. Only a node at that level makes such a write.
     pub fn needs_shares(&self) -> bool {
         matches!(&self.change, Change::Edit(edit) if edit.needs_shares())
     }
@@ -175,22 +181,23 @@ impl ClientWrite {
             }
     }
 
-    /// True if the write may run without the dependencies that `Prefer: available` waives. A
-    /// condition would be compared with an outdated version.
+    /// True if the write may skip missing dependencies under `Prefer: available`. A conditional
+    /// write may not, because its condition could be checked against an outdated version.
     pub fn may_waive(&self) -> bool {
         self.if_unchanged.is_none()
     }
 
-    /// Records that the write runs without dependencies, of which the latest has this timestamp.
+    /// Records that the write skips missing dependencies, the latest of which has the timestamp
+    /// `upto`. Only an increment needs this record.
     pub fn waive(&mut self, upto: Timestamp) {
         if self.change.is_increment() {
             self.options.waived_upto = upto;
         }
     }
 
-    /// True if a write that has skipped dependencies under `Prefer: available` must run again with
-    /// them after this outcome. A DELETE that found nothing must, because a skipped write may still
-    /// bring the key.
+    /// True if a write that skipped dependencies under `Prefer: available` must be retried with
+    /// them, given its `outcome`. This holds for a DELETE that found no key, because a skipped
+    /// write may still create the key.
     pub fn is_waiver_voided_by(&self, outcome: KeyOutcome) -> bool {
         self.change == Change::Delete && outcome == KeyOutcome::Absent
     }
@@ -204,7 +211,8 @@ impl ClientWrite {
             Change::Patch(patch) => Some(patch.bytes()),
             Change::Edit(edit) => (!edit.needs_no_room()).then(|| edit.bytes()),
             Change::Copy(step) => Some(step.bytes()),
-            // Only the check tells the size of the value that the TTL override copies.
+            // A touch may copy the key's value, but that size is unknown until the store checks the
+            // key.
             Change::Touch => Some(0),
         }
     }
@@ -227,7 +235,7 @@ impl Change {
         )
     }
 
-    /// True for a patch of a list or a stream, which only protocol 12 has.
+    /// True for a patch of a list or a stream, which needs version 12 of the peer protocol.
     pub fn patches_elements(&self) -> bool {
         self.as_patch()
             .is_some_and(|it| matches!(**it, Patch::Elements(..)))

@@ -22,15 +22,17 @@ use serde::Deserialize;
 use super::patch::object_fields;
 use super::value::Value;
 
-/// The field of the box in which HTTP shows a raw string.
+/// The name of the only field in the JSON object (the box) in which HTTP shows a raw Redis string.
 pub const RAW_FIELD: &str = "$10000000";
 
 const BOX_DIGITS: usize = 8;
 
-/// A text whose escapes add more than this, and more than its own length, is stored in base64.
+/// A text is encoded in base64 if JSON escapes would add more than this many bytes, and also more
+/// than the text's own length.
 const ESCAPES_FREE_BYTES: usize = 1_024;
 
-/// Parses an integer of 64 bits in its one canonical spelling, which `007`, `+7` and `-0` are not.
+/// Parses a 64-bit integer in its canonical spelling. Rejects spellings such as `007`, `+7` and
+/// `-0`.
 pub(crate) fn integer(text: &[u8]) -> Option<i64> {
     let (sign, digits) = match text {
         b"0" => return Some(0),
@@ -44,12 +46,14 @@ pub(crate) fn integer(text: &[u8]) -> Option<i64> {
     })
 }
 
-/// True for the name of a box's field.
+/// True if `name` is `$` and eight hexadecimal digits. Such a field marks its JSON object as a box,
+/// the wrapper of a Redis string.
 pub(crate) fn is_box_name(name: &[u8]) -> bool {
     matches!(name, [b'$', digits @ ..] if digits.len() == BOX_DIGITS && digits.iter().all(u8::is_ascii_hexdigit))
 }
 
-/// Returns the name of the first field, if `value` is a box.
+/// Returns the name of the first field, if `value` is a box: a JSON object that wraps a Redis
+/// string.
 pub(crate) fn box_field(value: &Value) -> Option<&str> {
     let fields = value.as_ref().strip_prefix(b"{")?.trim_ascii_start();
     match fields.get(..BOX_DIGITS + 3)? {
@@ -60,9 +64,9 @@ pub(crate) fn box_field(value: &Value) -> Option<&str> {
     }
 }
 
-/// Returns `object` with these fields set or removed, or `None` if it is no object. If `is_renamed`
-/// and `object` is a box, any name in `patch` that has the form of a box's field refers to the
-/// box's first field.
+/// Returns `object` with the fields of `patch` set or removed, or `None` if it is not an object. If
+/// `is_renamed` is true and `object` wraps a Redis string, any name in `patch` that passes
+/// [`is_box_name`] refers to the wrapper's first field.
 pub(crate) fn with_fields(
     object: &Value,
     patch: &[(Arc<str>, Option<Value>)],
@@ -107,18 +111,19 @@ pub(crate) fn escape_bytes(text: &str) -> usize {
     sums.map(usize::from).sum()
 }
 
-/// A string, by the form that it takes in JSON.
+/// A Redis string, classified by how JSON encodes it: as escaped text, or as base64.
 #[derive(Debug, Clone, Copy)]
 enum StringForm<'a> {
     Text { text: &'a str, escape_bytes: usize },
     Binary(&'a [u8]),
 }
 
-/// The JSON form of a string that is no integer, or of the content of a field.
+/// The JSON encoding of a Redis string or of a hash field's value. Integer strings are encoded
+/// elsewhere.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct JsonForm<'a> {
     content: StringForm<'a>,
-    /// The name of the field, if the form is a box.
+    /// The field name, if the string is wrapped in a JSON object (a box).
     field: Option<&'a str>,
 }
 

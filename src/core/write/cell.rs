@@ -1,8 +1,9 @@
 //! Cells: the small named versions from which counters, objects and sets merge (protocol §22).
 //!
-//! Of two cells with one name, the one with the larger write ID wins. A key's version erases the
-//! cells that are older than it. Cells are never folded into the version, because a replica that
-//! returns could then not tell which of its increments the others have counted.
+//! Of two cells with one name, the one with the larger write ID wins. Shares (one writer's total
+//! for a field) are first ordered by their first write, and then a tombstone wins. A key's version
+//! erases the cells that are older than it. Cells are never folded into the version, because a
+//! replica that returns could then not tell which of its increments the others have counted.
 
 use std::sync::Arc;
 
@@ -19,14 +20,15 @@ use crate::core::write::incarnation::IncarnationTag;
 use crate::core::write::share::Share;
 use crate::core::write::value::Value;
 
-/// The state of a cell.
+/// The content of a cell: a value of one of the CRDT types, or a tombstone.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CellContent {
-    /// A counter's total or increment. No history of 64-bit increments can overflow it.
+    /// A counter's per-writer total, or a single increment. No history of 64-bit increments can
+    /// overflow it.
     Amount(i128),
     /// The value of a field, an element or a string.
     Field(Value),
-    /// The set has the member.
+    /// Marks a member as present in its set.
     Member,
     /// The tombstone of a removed field, member or string, or of a counter's total that was folded
     /// into another total.
@@ -34,8 +36,8 @@ pub enum CellContent {
     /// A TTL override whose deadline has passed, and whose copy of the value is dropped. Nodes of
     /// protocol 8 also leave this tombstone in place of any other expired cell.
     Expired,
-    /// A TTL override, with a copy of the value if its incarnation is that of a PUT. Another
-    /// replica may have removed that value before the TTL override arrives.
+    /// A new deadline for an incarnation. If a PUT began the incarnation, the cell has a copy of
+    /// its value, because another replica may have expired that value before this cell arrives.
     TtlOverride(Option<Value>),
     /// One writer's running total for one field or number, or its tombstone.
     Share(Box<Share>),
@@ -51,7 +53,8 @@ impl CellContent {
     }
 }
 
-/// One part of a key's value, as one write has left it.
+/// One independently merged part of a key, such as a field, a set member or a writer's counter
+/// total, with the ID of its latest write.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cell {
     /// Identifies the cell within its key.
@@ -70,8 +73,9 @@ pub struct Cell {
 }
 
 impl Cell {
-    /// Returns the write that dates the cell: a later version erases the cell. For a total or a
-    /// share, this is its first increment, and for a string its first save.
+    /// Returns the write ID that is compared with the key's version: a PUT or DELETE with a larger
+    /// ID erases the cell. For a total or a share, this is its first increment, and for a string
+    /// its first SET.
     pub fn first_id(&self) -> WriteId {
         match self.name {
             CellName::Total(first) | CellName::String(first) => first,
@@ -79,7 +83,8 @@ impl Cell {
         }
     }
 
-    /// Returns the content of a share or its tombstone.
+    /// Returns the cell's share (one writer's total for a field), even if that is a tombstone.
+    /// Returns `None` for any other cell.
     pub fn share(&self) -> Option<&Share> {
         match &self.content {
             CellContent::Share(share) => Some(share),
@@ -95,7 +100,7 @@ impl Cell {
         }
     }
 
-    /// True if only nodes at level 3 can store the cell.
+    /// True if the cell names an incarnation, so that storing it needs cluster level 3.
     pub fn has_incarnation(&self) -> bool {
         self.tag.is_some() || matches!(self.name, CellName::TtlOverride(_))
     }
@@ -108,14 +113,15 @@ impl Cell {
         }
     }
 
-    /// True if only nodes at level 4 can store the cell.
+    /// True if storing the cell needs cluster level 4, which adds Redis strings and per-incarnation
+    /// cells.
     pub fn needs_strings(&self) -> bool {
         matches!(self.name, CellName::FieldOf(..) | CellName::InitialOf(_))
             || self.name.string_origin().is_some()
             || self.value().is_some_and(Value::is_raw)
     }
 
-    /// True if only nodes at level 5 can store the cell.
+    /// True if storing the cell needs cluster level 5, which adds shares, lists and streams.
     pub fn needs_shares(&self) -> bool {
         matches!(self.name, CellName::Share(..) | CellName::Element(..))
     }
@@ -129,8 +135,8 @@ impl Cell {
         }
     }
 
-    /// Returns the size of the cell in a message, in bytes. The fixed part has room for a tag,
-    /// unless the write IDs are unusually long.
+    /// Returns the size of the cell in a message, in bytes. The fixed overhead in this figure
+    /// covers the incarnation tag, unless the write IDs are unusually long.
     pub fn bytes(&self) -> usize {
         self.name.bytes() + self.content.bytes()
     }
@@ -145,7 +151,8 @@ pub(crate) fn hash_with_id(bytes: &[u8], id: WriteId) -> u64 {
 /// The effect of a push, a repair or a log record on one cell.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum CellChange {
-    /// Stores the cell, unless the key has a later one with its name or a later version.
+    /// Stores the cell, unless the key has a later cell with the same name, or a later PUT or
+    /// DELETE.
     Set(Arc<Cell>),
     /// Like `Set`, for a total, share or string whose first write the replica has already applied.
     /// If the replica lacks the cell, the cell was erased there, and the change is dropped.
@@ -176,8 +183,8 @@ impl CellChange {
         }
     }
 
-    /// Returns the first write of a share or of a string's incarnation. Unlike a total, these cells
-    /// may be overwritten by other writers than the first.
+    /// Returns the write that began a share or a Redis string, and `None` for any other cell.
+    /// Unlike a counter's total, these cells may later be overwritten by other writers.
     pub fn origin(&self) -> Option<WriteId> {
         match self.identity() {
             (CellName::Share(..), first) => Some(first),

@@ -16,7 +16,8 @@ pub(crate) const FIXED_BYTES: usize = 80;
 const INCARNATION_BYTES: usize = 20;
 /// The most bytes that a write ID takes in a message.
 pub(crate) const WRITE_ID_BYTES: usize = 48;
-/// The most bytes that a share takes beyond a field without a value.
+/// The most bytes that a share (one writer's total for a field) takes in a message, beyond those of
+/// a field without a value.
 pub(crate) const SHARE_BYTES: usize = WRITE_ID_BYTES + 48;
 
 /// The type of a value. If a key without a version has cells of several types, the type that is
@@ -35,8 +36,8 @@ pub enum ValueType {
     Elements(ElementKind),
 }
 
-/// Identifies a cell within its key. The variants after `TtlOverride` need level 4, and the last
-/// two level 5.
+/// Identifies a cell within its key. The variants after `TtlOverride` need cluster level 4, and the
+/// last two level 5.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CellName {
     /// A top-level field of an object.
@@ -45,9 +46,10 @@ pub enum CellName {
     Member(Arc<str>),
     /// One increment, named by the client's `id`.
     Increment(Arc<str>),
-    /// The running total of one writer's increments, named by the first of them.
+    /// The running total of one writer's increments, named by the write ID of the first increment.
     Total(WriteId),
-    /// The deadline of an incarnation, as the latest touch has set it. Only from level 3 on.
+    /// The deadline of an incarnation, as the latest touch (such as EXPIRE) has set it. It needs
+    /// cluster level 3.
     TtlOverride(Incarnation),
     /// A Redis string, named by the SET that began its incarnation. Any node may overwrite it.
     String(WriteId),
@@ -110,8 +112,9 @@ impl CellName {
         self.value_type() != ValueType::Other
     }
 
-    /// Returns the size of a cell with this name and without a value, in bytes. The incarnation in
-    /// a part's name is left out, so that a key takes as many parts at every level.
+    /// Returns the size of a cell with this name and without a value, in bytes. An incarnation in a
+    /// part's name is not counted, so that the size limit allows a key the same number of parts at
+    /// every cluster level.
     pub fn bytes(&self) -> usize {
         FIXED_BYTES
             + match self {
@@ -135,16 +138,19 @@ impl PartialOrd for CellName {
     }
 }
 
-/// Tells the cells of one field apart.
+/// Distinguishes the cells that one field can have: a common copy, per-writer increments (shares),
+/// and a copy for each incarnation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum FieldCopy<'a> {
-    /// The copy that all incarnations share. Only this copy hides the version's field.
+    /// The copy that belongs to no particular incarnation. Only this copy permanently hides the
+    /// same field in the key's version.
     Common,
     Share(&'a ShareName),
     OfIncarnation(&'a Incarnation),
 }
 
-/// A borrowed [`CellName`]. It defines the order, in which the copies of a field are neighbours.
+/// A borrowed [`CellName`]. Its derived order is the sort order of cells, in which all cells of one
+/// field are adjacent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum NameRef<'a> {
     Field(&'a [u8], FieldCopy<'a>),
@@ -184,7 +190,7 @@ impl<'a> From<&'a CellName> for NameRef<'a> {
 
 impl<'a> NameRef<'a> {
     pub(crate) fn to_name(self) -> CellName {
-        // Every label stems from a `str`.
+        // The conversion loses nothing, because every label was borrowed from a `str`.
         let text = || String::from_utf8_lossy(self.label()).into();
         match self {
             Self::Field(_, FieldCopy::Share(name)) => CellName::Share(Some(text()), *name),

@@ -9,12 +9,13 @@ use serde::{Deserialize, Serialize};
 
 const DECIMALS: usize = 17;
 const ONE: i128 = 100_000_000_000_000_000;
-/// Amounts and their results stay below 10^19. That includes all integers of 64 bits, and leaves
-/// room for the concurrent increments of 80 writers.
+/// The exclusive limit on a number's magnitude: 10^19, in units of 10^-17. It admits all 64-bit
+/// integers, and leaves room in an `i128` for the concurrent increments of 80 writers.
 const UNITS_END: u128 = 10_u128.pow(36);
-/// A smaller score would keep fewer than nine digits if it were rounded.
+/// The least score, in units of 10^-17, that may be rounded. A smaller score would keep fewer than
+/// nine digits.
 const ROUNDED_SCORE_MIN: u128 = 10_u128.pow(9);
-/// Redis takes no longer text for a number.
+/// The length of the longest text that Redis parses as a number.
 pub(crate) const NUMBER_BYTES_MAX: usize = 5_119;
 
 /// A fixed-point number: a multiple of 10^-17. It is aligned to only 4 bytes, so that it does not
@@ -46,8 +47,8 @@ impl Decimal {
         self.0.unsigned_abs() < UNITS_END
     }
 
-    /// Returns the sum. It wraps, because one writer's share may grow without bound while another's
-    /// shrinks, and their sum is then still right.
+    /// Returns the sum, wrapping on overflow. One writer's total may grow without bound while
+    /// another's shrinks, and wrapping keeps the sum of both correct.
     #[must_use]
     pub fn plus(self, other: Self) -> Self {
         Self(self.0.wrapping_add(other.0))
@@ -100,7 +101,7 @@ impl fmt::Display for Decimal {
     }
 }
 
-/// Returns the nearest number, and true if that is exactly the one in `text`.
+/// Parses `text` and rounds it to 17 decimals. The flag is true if the rounding has lost nothing.
 fn round(text: &[u8]) -> Option<(Decimal, bool)> {
     if text.len() > NUMBER_BYTES_MAX {
         return None;

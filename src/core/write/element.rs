@@ -18,32 +18,35 @@ use serde::{Deserialize, Serialize};
 
 use crate::core::id::timestamp::Timestamp;
 
-/// The digits in ascending order. JSON needs no escape for any.
+/// The 64 digits in which labels encode numbers, in ascending order. None needs an escape in JSON.
 const DIGITS: &[u8; 64] = b"-0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZ_abcdefghijklmnopqrstuvwxyz";
 
-/// Sorts after every digit.
+/// The prefix of a mark, the hidden element that keeps the ID of a removed stream entry. It sorts
+/// after every digit.
 pub(crate) const MARK: &str = "~";
 
-/// The digits of a position, a fraction or a nonce. A tombstone's label then needs no allocation.
+/// The number of digits for each number in a list element's label. It is small enough that a
+/// tombstone's label needs no allocation.
 const WIDTH: usize = 10;
-/// The digits of one half of an entry's ID.
+/// The number of digits for each half of a stream entry's ID.
 const ID_WIDTH: usize = 11;
 
-/// No position, fraction or nonce reaches this number.
+/// The exclusive upper bound on each number in a list element's label.
 const END: u64 = 1 << (6 * WIDTH);
 const MIDDLE: u64 = END / 2;
-/// The most pushes in one millisecond whose positions do not run ahead of the time.
+/// The number of list positions for each millisecond. A push takes its position from the current
+/// time, so more pushes than this in one millisecond use the positions of later times.
 const POSITIONS_PER_MS: u64 = 1 << 10;
-/// The distance from its neighbour at which an insertion is placed if only one side bounds it. A
-/// long series of insertions then needs only one fraction in its labels.
+/// The gap that an inserted element leaves to its neighbour, if it has a neighbour on only one
+/// side. A long series of insertions then lengthens the labels by only one number.
 const FRACTION_STEP: u64 = 1 << 28;
 
 /// The type of a key that consists of elements.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum ElementKind {
-    /// Its elements are strings.
+    /// A Redis list, whose elements are strings.
     List,
-    /// Its elements are entries, each an array of names and values.
+    /// A Redis stream, whose elements are entries, each an array of names and values.
     Stream,
 }
 
@@ -80,9 +83,9 @@ fn label_at(position: u64, nonce: u64) -> Arc<str> {
     with_nonce(label, nonce)
 }
 
-/// Iterates over the labels for new elements at `end`, where the current element has the label
-/// `outermost`. Their positions follow from `now`, but always lie beyond that element, so
-/// concurrent pushes merge in the order of time.
+/// Iterates over the labels for elements that are pushed at `end`. `outermost` is the label of the
+/// element that is now at that end. The new positions lie beyond it, and are derived from `now`, so
+/// that concurrent pushes merge in the order of time.
 pub(crate) fn pushed_labels(
     end: ListEnd,
     outermost: Option<&str>,
@@ -101,13 +104,14 @@ pub(crate) fn pushed_labels(
     })
 }
 
-/// Returns the label under which an import writes the element with this index. It is the same in
-/// each attempt, and lies between the pushes at the two ends.
+/// Returns the label under which an import writes the list element with this index. The label is
+/// the same if the import is repeated. It sorts after all pushes at the head, and before all pushes
+/// at the tail.
 pub fn imported_label(index: u32) -> Arc<str> {
     label_at(MIDDLE + u64::from(index), 0)
 }
 
-/// Returns a label between two neighbours. `None` stands for an end of the list.
+/// Returns a label that sorts between `lower` and `upper`. `None` stands for an end of the list.
 pub(crate) fn label_between(lower: Option<&str>, upper: Option<&str>, nonce: u64) -> Arc<str> {
     let mut lows = numbers(lower.unwrap_or_default(), WIDTH);
     let mut highs = upper.map(|it| numbers(it, WIDTH));
@@ -128,7 +132,8 @@ pub(crate) fn label_between(lower: Option<&str>, upper: Option<&str>, nonce: u64
             return with_nonce(label, nonce);
         }
         push_number(&mut label, floor, WIDTH);
-        // The label now precedes the upper one, whatever follows.
+        // After a gap of 1, the label already sorts before `upper`, so the remaining numbers of
+        // `upper` are ignored.
         highs.take_if(|_| gap == 1);
     }
 }
@@ -136,7 +141,7 @@ pub(crate) fn label_between(lower: Option<&str>, upper: Option<&str>, nonce: u64
 /// The ID of a stream's entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
 pub struct StreamId {
-    /// Usually the Unix time of the entry.
+    /// The first half of the ID, usually the entry's Unix time in milliseconds.
     pub ms: u64,
     /// Counts the entries of one millisecond.
     pub sequence: u64,
@@ -164,7 +169,8 @@ impl StreamId {
         })
     }
 
-    /// Returns the ID in the label of an entry or a mark.
+    /// Decodes the ID from the label of a stream entry, or of the mark that a removed entry has
+    /// left.
     pub fn of_label(label: &str) -> Self {
         let mut halves = numbers(label.trim_start_matches(MARK), ID_WIDTH);
         Self {
@@ -192,7 +198,8 @@ impl StreamId {
         with_nonce(self.digits(), nonce)
     }
 
-    /// Returns the label of the mark for this ID.
+    /// Returns the label of the mark, the hidden element that keeps this ID after its entry is
+    /// removed.
     pub fn mark_label(self) -> Arc<str> {
         [MARK, &self.digits()].concat().into()
     }

@@ -10,7 +10,8 @@ use serde::{Deserialize, Serialize};
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{Generation, WriteId};
 
-/// The name of an incarnation.
+/// Identifies an incarnation: the parts of a key that stem from one creation of the key, and share
+/// one deadline.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Incarnation {
     /// The timestamp of the write that began the incarnation. For cells without an
@@ -42,8 +43,8 @@ impl Incarnation {
         }
     }
 
-    /// Returns the timestamp of the write that began the incarnation, or zero if the cells are
-    /// older than all incarnations with an [`IncarnationTag`].
+    /// Returns the timestamp of the write that began the incarnation. Returns zero for cells
+    /// without an [`IncarnationTag`], which count as older than all others.
     pub fn began(self) -> Timestamp {
         if self.generation == Generation::UNKNOWN {
             Timestamp::ZERO
@@ -61,7 +62,8 @@ impl Incarnation {
     }
 }
 
-/// The part of a key that satisfied the `if-exists` condition of a cell's patch.
+/// The evidence by which a patch with `if-exists` found that its key existed. It decides whether
+/// the patch's cells expire with the key's version.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
 pub enum Basis {
     /// The patch had no `if-exists`. It may create the key.
@@ -74,8 +76,8 @@ pub enum Basis {
 }
 
 impl Basis {
-    /// True if the cell may live only as long as the key's version. `version` is `None` if the key
-    /// has none.
+    /// True if a cell with this basis must not outlive the key's version (its last PUT or DELETE).
+    /// `version` is `None` if the key has none.
     pub fn binds_to(&self, version: Option<WriteId>) -> bool {
         match self {
             Self::Nothing => false,
@@ -85,11 +87,12 @@ impl Basis {
     }
 }
 
-/// Ties a cell to an incarnation. Cells from below level 3 have none.
+/// Records the incarnation to which a cell belongs. Cells that were written below cluster level 3
+/// have no tag.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct IncarnationTag {
     /// The incarnation that the cell's patch has joined or begun.
     pub incarnation: Incarnation,
-    /// The part of the key that satisfied the patch's `if-exists`, if it had that condition.
+    /// The evidence that the key existed, if the patch had `if-exists`.
     pub basis: Basis,
 }

@@ -33,8 +33,8 @@ pub(crate) fn escape(name: &[u8]) -> Cow<'_, str> {
     text.into()
 }
 
-/// Like [`escape`], but also escapes a leading `$`, which would make a hash look like a boxed
-/// string or a sorted set.
+/// Like [`escape`], but also escapes a leading `$`. Such field names are reserved for the JSON
+/// objects that represent Redis strings and sorted sets.
 pub(crate) fn escape_field(name: &[u8]) -> Cow<'_, str> {
     match name {
         [b'$', rest @ ..] => format!("{}{}", escape_of(b'$'), escape(rest)).into(),
@@ -50,7 +50,7 @@ pub(crate) fn with_plain_dollar(label: &str) -> Option<String> {
         .map(|rest| format!("${rest}"))
 }
 
-/// Orders labels as Redis orders their names.
+/// Compares two labels by their unescaped bytes, which is the order that Redis uses.
 pub(crate) fn compare(one: &[u8], other: &[u8]) -> Ordering {
     if one.is_ascii() && other.is_ascii() {
         return one.cmp(other);
@@ -79,12 +79,13 @@ fn shared_characters_len(one: &[u8], other: &[u8]) -> usize {
     len
 }
 
-/// Iterates over the result of [`unescape`].
+/// Iterates over the unescaped bytes of `label`. Unlike [`unescape`], it does not allocate.
 fn name_bytes(mut label: &[u8]) -> impl Iterator<Item = u8> {
     std::iter::from_fn(move || {
         let byte;
         (byte, label) = match label {
-            // The UTF-8 of an escape has the byte in its last eight payload bits.
+            // An escape takes three bytes in UTF-8. The original byte is the low eight bits of its
+            // code point.
             [ESCAPE_LEAD, high @ 0xbc..=0xbf, low, rest @ ..] => ((high << 6) | (low & 0x3f), rest),
             [first, rest @ ..] => (*first, rest),
             [] => return None,

@@ -13,23 +13,26 @@ use crate::core::write::element::ElementKind;
 use crate::core::write::value::Value;
 
 /// A patch that would grow the visible parts of a key beyond this many bytes is refused, because a
-/// response sends a key whole. At level 4, the collections of the Redis port are exempt.
+/// response sends a key whole. From cluster level 4 on, Redis collections are exempt.
 pub const KEY_BYTES_MAX: usize = 8 << 20;
 
-/// The most bytes of a key that one response carries. HTTP reads a larger Redis collection only in
-/// parts, and no answer to a peer is larger. Concurrent patches can give other keys about this
-/// size.
+/// The most bytes of one key that a response to a client or a peer carries. HTTP can read a larger
+/// Redis collection only in parts. The limit exceeds [`KEY_BYTES_MAX`], because concurrent patches
+/// can take a key beyond that size.
 pub const WHOLE_BYTES_MAX: usize = 4 * KEY_BYTES_MAX;
 
 /// The most fields or members in one patch.
 pub const PARTS_MAX: usize = 10_000;
 
-/// The increment IDs that have a rule of their own.
+/// The increment IDs that the store reserves: `$initial` for a counter's starting value, and
+/// `$restored` for a count from a backup.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ReservedId {
-    /// A counter's initial value. It counts only while its key has no live version (ADR 41).
+    /// A counter's initial value. It counts only while the key has no live value from a PUT (ADR
+    /// 41).
     Initial,
-    /// The increment by which `causet import --merge` adds a backup's count, and only once.
+    /// The increment by which `causet import --merge` adds the count from a backup. The fixed ID
+    /// makes a repeated import count once.
     Restored,
 }
 
@@ -50,14 +53,14 @@ pub enum Patch {
     Increment {
         /// The number to add.
         amount: i64,
-        /// Increments with the same ID count once.
+        /// An idempotency key: increments with the same ID count once.
         id: Option<Arc<str>>,
     },
     /// Sets top-level fields of an object. `None` removes the field.
     Fields(Vec<(Arc<str>, Option<Value>)>),
     /// Changes a set. True adds the member, and false removes it.
     Members(Vec<(Arc<str>, bool)>),
-    /// Like `Fields`, for the elements of a list or a stream. It needs level 5.
+    /// Like `Fields`, for the elements of a list or a stream. It needs cluster level 5.
     Elements(ElementKind, Vec<(Arc<str>, Option<Value>)>),
 }
 
@@ -95,7 +98,8 @@ impl Patch {
         matches!(self, Self::Increment { .. })
     }
 
-    /// True if the patch only removes fields or members. Like a DELETE, it then needs no room.
+    /// True if the patch only removes fields or members. Like a DELETE, it then needs no free space
+    /// in the store.
     pub fn only_removes(&self) -> bool {
         match self {
             Self::Increment { .. } => false,

@@ -16,46 +16,53 @@ use crate::core::write::score::has_marker;
 use crate::core::write::share::{Share, ShareAuthor, ShareName};
 use crate::core::write::value::Value;
 
-/// The facts about a key that a replica needs to write a patch or a touch.
+/// The decisions about a patch or a touch that depend on the key's state. Together with the write
+/// ID, they determine the cells that are written.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct PatchPlan {
     /// The key's deadline after the write, which the new cells copy.
     pub deadline: Option<Timestamp>,
     /// The incarnation of the new cells.
     pub incarnation: PlannedIncarnation,
-    /// The incarnations that a touch extends. The version's incarnation comes with a copy of the
-    /// version's value.
+    /// The incarnations that get a TTL override with the new deadline. The incarnation of the key's
+    /// version is paired with a copy of the version's value.
     pub ttl_overrides: Vec<(Incarnation, Option<Value>)>,
     /// True if the incarnation that the patch begins gets a TTL override too.
     pub ttl_overrides_new_incarnation: bool,
-    /// The writer's total that an increment without an ID continues.
+    /// The writer's running total to which an increment without an ID adds. `None` begins a new
+    /// total.
     pub total: Option<RunningTotal>,
     /// The writer's old totals, which every replica has, that this write combines into one.
     pub fold: Option<Box<Fold>>,
     /// The amount that is already stored under the increment's ID. A retry writes it again, and so
     /// counts once.
     pub repeated_amount: Option<i128>,
-    /// The key's version and TTL overrides, on which the write depends. It leaves out those that
-    /// are stable, or that the same writer has made.
+    /// The IDs of the key's version, TTL overrides and strings, on which the write depends. IDs
+    /// that are stable or from the same writer are left out.
     pub causes: Vec<WriteId>,
-    /// The write must be dated after this time, or it would belong to an expired version.
+    /// The write's timestamp must be later than this deadline of the key's expired version.
+    /// Otherwise the new cells would expire with that version.
     pub after: Timestamp,
     /// The write depends on the stable writes up to this time.
     pub base: Timestamp,
     /// The string cell of a Redis SET. If it is present, any patch is ignored.
     pub string: Option<Box<PlannedString>>,
-    /// The strings or fields of other incarnations, which become tombstones.
+    /// The cells that the write turns into tombstones, such as the strings or field copies of other
+    /// incarnations.
     pub ended: Vec<CellName>,
-    /// The share that an increment writes, or those that a patch ends.
+    /// The changes to shares (per-writer totals): the share to which an increment adds, or the
+    /// shares that a patch removes.
     pub shares: Box<[PlannedShare]>,
-    /// True if the patch's fields, or its initial value, are named after their incarnation.
+    /// True if the names of the patch's fields, or of its `$initial` increment, include their
+    /// incarnation. Each incarnation then has its own copy.
     pub is_named_by_incarnation: bool,
 }
 
 /// The string cell that a save (a Redis SET) writes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PlannedString {
-    /// `None` if the save begins an incarnation, which is named after its write ID.
+    /// The cell to overwrite. `None` if the SET begins an incarnation, whose cell is named after
+    /// the new write ID.
     pub name: Option<CellName>,
     /// The new value.
     pub value: Value,
@@ -64,30 +71,31 @@ pub struct PlannedString {
 /// The planned change of one share, which is one writer's running total for a field or number.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PlannedShare {
-    /// Begins a share of this field, or else of the key's number, in the incarnation of the plan.
+    /// Begins a share for the field with this label, or for the key's own number if the label is
+    /// `None`. The share belongs to the plan's incarnation.
     Begin(Option<Arc<str>>, ShareAuthor, Decimal),
-    /// Continues or ends a share.
+    /// Overwrites an existing share with a new amount or with its tombstone.
     Continue(CellName, Share),
 }
 
 /// The incarnation to which the cells of a patch belong.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub enum PlannedIncarnation {
-    /// The cells have no tag, because the level is below 3.
+    /// The cells name no incarnation, because the cluster level is below 3.
     #[default]
     Untagged,
     /// The key is absent, and the patch begins an incarnation.
     New,
-    /// The cells get this tag.
+    /// The cells join an existing incarnation, and get this tag.
     Joined(IncarnationTag),
 }
 
-/// A total that its writer may continue, and the counter to which it belongs.
+/// A writer's running total in a counter, to which that writer may add further increments.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RunningTotal {
     /// The first increment, which names the cell.
     pub first: WriteId,
-    /// The amount of the cell, after any fold into it.
+    /// The amount of this total, including any older totals that the same write combines into it.
     pub amount: i128,
     /// The value of the whole counter.
     pub counter: i128,
@@ -96,7 +104,8 @@ pub struct RunningTotal {
     pub valid: Range<Timestamp>,
 }
 
-/// Several totals of one writer, each named by its first increment, that become one.
+/// A compaction that combines several counter totals of one writer into one. Each total is named by
+/// its first increment.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Fold {
     /// The earliest total, which remains.
@@ -108,7 +117,8 @@ pub struct Fold {
 }
 
 impl PatchPlan {
-    /// Returns the cells of a request with the write ID `id`. A touch alone has no `patch`.
+    /// Returns the cell changes for the request, given its write ID `id`. `patch` is `None` if the
+    /// request only moves the deadline.
     pub fn changes(&self, patch: Option<&Patch>, id: WriteId) -> Arc<[CellChange]> {
         let cells = CellFactory { plan: self, id };
         let ttl_override = |(incarnation, copy): &(Incarnation, Option<Value>)| {
@@ -148,7 +158,8 @@ impl PatchPlan {
         }
     }
 
-    /// Returns the name under which a part is written, given that its patch begins no incarnation.
+    /// Returns the cell name under which `part` is written, which may include the incarnation that
+    /// the patch joins. If the patch begins an incarnation, `part` is returned unchanged.
     pub fn name_of(&self, part: CellName) -> CellName {
         match &self.incarnation {
             PlannedIncarnation::Joined(tag) => self.name_in(tag.incarnation, part),
@@ -172,7 +183,8 @@ impl PatchPlan {
         }
     }
 
-    /// Updates the plan after `patch` was written under it.
+    /// Updates the plan after `patch` was written under it, so that a further increment can reuse
+    /// the plan.
     pub fn advance(&mut self, patch: &Patch) {
         self.ttl_overrides.clear();
         self.fold = None;
@@ -182,9 +194,9 @@ impl PatchPlan {
         }
     }
 
-    /// True if a check of `patch` at `now` would accept it and continue this plan's total, given
-    /// that nothing but the patches of this plan has changed the key, and that the options of all
-    /// are the same.
+    /// True if the increment `patch` can reuse this plan at `now`, without another check in the
+    /// store. The caller must ensure that only this plan's patches have changed the key, and that
+    /// all of them have the same options.
     pub fn also_serves(&self, patch: &Patch, now: Timestamp) -> bool {
         let (Some(total), Patch::Increment { amount, id: None }) = (&self.total, patch) else {
             return false;
@@ -275,7 +287,8 @@ impl CellFactory<'_> {
         CellChange::Set(self.make(self.name_of(name), CellContent::Amount(amount)))
     }
 
-    /// Returns the changes of the fold, apart from that of the total which the increment continues.
+    /// Returns the changes that combine the writer's old totals into one. The combined total is
+    /// left out if the increment itself writes it.
     fn folded(&self) -> Vec<CellChange> {
         let Some(fold) = &self.plan.fold else {
             return Vec::new();

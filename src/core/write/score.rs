@@ -9,14 +9,14 @@ use serde::{Deserialize, Serialize};
 
 use super::value::Value;
 
-/// The start of each member's label. The Redis port escapes a leading `$` in a hash's field, so no
-/// field can look like a member.
+/// The prefix of the field name under which a sorted set stores each member. The Redis port escapes
+/// a leading `$` in a hash's field, so no hash field can look like a member.
 pub const SCORE_MARKER: &str = "$z:";
 
-/// A longer text is no score.
+/// The longest JSON text that is parsed as a score.
 pub(crate) const SCORE_BYTES_MAX: usize = 64;
 
-/// A double other than NaN. The two zeros are equal.
+/// The score of a sorted-set member: a double other than NaN. Positive and negative zero are equal.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 #[serde(try_from = "f64")]
 pub struct Score(f64);
@@ -26,7 +26,8 @@ impl Score {
     /// alone.
     pub(crate) const ZERO: Self = Self(0.0);
 
-    /// Returns the score of a field, if that is a member of a sorted set.
+    /// Parses the score from a stored field. Returns `None` unless the field represents a member of
+    /// a sorted set.
     pub fn of_field(label: &[u8], json: &[u8]) -> Option<Self> {
         match json {
             [b'"', text @ .., b'"'] if has_marker(label) && json.len() <= SCORE_BYTES_MAX => {
@@ -41,12 +42,12 @@ impl Score {
         }
     }
 
-    /// Returns the fewest digits that identify the score.
+    /// Returns the shortest text that parses back to this score.
     pub(crate) fn to_text(self) -> String {
         format!("{:?}", self.0)
     }
 
-    /// Returns the value of the member's field.
+    /// Returns the score as the JSON string that is stored in the member's field.
     pub fn to_value(self) -> Value {
         let text = self.to_text();
         Value::from_trusted(&["\"", text.strip_suffix(".0").unwrap_or(&text), "\""].concat())

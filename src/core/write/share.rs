@@ -13,7 +13,7 @@ use super::incarnation::Incarnation;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{WriteId, Writer};
 
-/// Tells the shares of one field apart.
+/// Identifies one of a field's shares (per-writer running totals), by incarnation and writer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ShareName {
     /// The incarnation in which the share counts.
@@ -30,14 +30,14 @@ impl ShareName {
     };
 }
 
-/// Identifies a share's writer by a hash, which is short enough not to enlarge the names of cells.
-/// Only that writer computes the hash.
+/// A hash that identifies the writer of a share. A whole writer ID would enlarge every cell name.
+/// Only the writer itself computes the hash.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ShareAuthor([u8; 8]);
 
 impl ShareAuthor {
-    /// Hashes `writer` together with `ended_upto`. The writer may not continue the shares that
-    /// began by that time, so its new shares need other names.
+    /// Hashes `writer` together with `ended_upto`. The writer must not add to shares that began at
+    /// or before that time, and hashing the time gives its new shares different names.
     pub fn new(writer: Writer, ended_upto: Timestamp) -> Self {
         let bytes = postcard::to_stdvec(&(writer, ended_upto)).unwrap_or_default();
         Self(xxh3_64(&bytes).to_le_bytes())

@@ -7,13 +7,14 @@ use super::patch::object_fields;
 use super::value::compression;
 use super::value::{Trailer, Value};
 
-/// A shorter string is never compressed, because it would save too little for the work.
+/// Strings shorter than this are never compressed, because the saving would not be worth the work.
 const COMPRESSED_MIN_BYTES: usize = 2 << 10;
 
 /// Creation.
 impl Value {
-    /// Returns the value that level 4 stores for a string. A canonical integer becomes JSON, so
-    /// that it takes increments. If `is_boxed`, HTTP wraps even a text in a JSON object (a box).
+    /// Returns the stored form of a Redis string, from cluster level 4 on. A canonical integer
+    /// becomes a JSON number, so that it can be incremented. If `is_boxed`, HTTP shows the string
+    /// wrapped in a JSON object (a box), even if it is text.
     pub fn of_string(bytes: &[u8], is_boxed: bool) -> Self {
         Self::of_integer(bytes)
             .or_else(|| compress(bytes, is_boxed))
@@ -25,7 +26,8 @@ impl Value {
         boxes::integer(bytes).map(|it| Self::from_trusted(itoa::Buffer::new().format(it)))
     }
 
-    /// Returns a raw string that may keep the buffer of `bytes`.
+    /// Returns `bytes` as an uncompressed raw string. A large buffer may be taken over without a
+    /// copy.
     pub(crate) fn of_buffer(bytes: Vec<u8>) -> Self {
         let trailer = Trailer {
             is_compressed: false,
@@ -49,7 +51,8 @@ impl Value {
 
 /// Conversions. Each takes time in proportion to the expanded size.
 impl Value {
-    /// Compresses a string, if that saves a quarter.
+    /// Returns the raw string in compressed form, if that saves at least a quarter of its size.
+    /// Otherwise returns the value unchanged.
     pub(crate) fn compressed(&self) -> Self {
         let plain = self.payload().filter(|(_, it)| !it.is_compressed);
         let compressed = plain.and_then(|(bytes, it)| compress(bytes, it.is_boxed));
@@ -73,8 +76,8 @@ impl Value {
         self.clone()
     }
 
-    /// Appends the bytes of a compressed string, for which `output` must have the capacity. Returns
-    /// false if they are damaged.
+    /// Decompresses the string and appends its bytes to `output`, which must have enough capacity.
+    /// Returns false if the compressed data is damaged.
     pub(crate) fn expand_onto(&self, output: &mut Vec<u8>) -> bool {
         self.payload()
             .is_some_and(|(frame, _)| compression::expand_onto(frame, output))
@@ -92,7 +95,8 @@ impl Value {
         }
     }
 
-    /// Reverses [`Value::to_json`]. JSON that would not come back byte for byte stays as it is.
+    /// Converts JSON to a raw string, as the inverse of [`Value::to_json`]. JSON that would not
+    /// survive the round trip byte for byte is returned unchanged.
     pub(crate) fn to_raw(&self) -> Self {
         let is_boxed = boxes::box_field(self).is_some();
         match self.string_bytes() {
@@ -123,7 +127,7 @@ impl Value {
 
 /// Queries.
 impl Value {
-    /// True unless the Redis port takes the value for a hash or a set.
+    /// True if the Redis port treats the value as a string, and not as a hash or a set.
     pub fn is_string(&self) -> bool {
         self.is_raw()
             || !matches!(self.as_ref(), [b'{' | b'[', ..])
@@ -157,7 +161,8 @@ impl Value {
             (Some((one, first)), Some((two, second))) => {
                 first.is_compressed == second.is_compressed && one == two
             }
-            // No JSON form is shorter than its string, so this spares a needless expansion.
+            // A string's JSON form is never shorter than the string. Comparing the sizes can thus
+            // avoid decompressing.
             (Some(_), None) if self.expanded_size() > other.size() => false,
             (None, Some(_)) => other.is_same_string(self),
             _ => self

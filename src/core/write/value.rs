@@ -21,13 +21,16 @@ use triomphe::Arc;
 
 use self::nesting::is_nested_within;
 
-/// Above this size, copying a value costs more than the cache misses of a new allocation.
+/// The largest buffer that is overwritten with a key's next value. Above this size, the copy costs
+/// more than the cache misses of a new allocation.
 const REUSE_MAX_BYTES: usize = 1_024;
 
-/// A smaller value is always copied out of its message, whose buffer may be much larger than it.
+/// The least size at which a value may keep the buffer of the message that brought it. A smaller
+/// value is always copied, because that buffer may be much larger.
 const ADOPT_MIN_BYTES: usize = 256 << 10;
 
-/// The allocator gives a larger value pages of its own, so moving it would free nothing.
+/// Defragmentation moves only values up to this size. The allocator gives a larger value pages of
+/// its own, so moving it would free nothing.
 const MOVED_MAX_BYTES: usize = 512 << 10;
 
 /// Fills the rest of a reused buffer. No value ends with this byte.
@@ -58,18 +61,20 @@ impl Trailer {
     }
 }
 
-/// The JSON text that a client sent, or a raw string. Cheap to clone.
+/// A stored value: the JSON text that a client sent, or the raw bytes of a Redis string. Cheap to
+/// clone.
 #[derive(Clone)]
 pub struct Value(Buffer);
 
 /// The memory that holds a value's bytes.
 #[derive(Clone)]
 enum Buffer {
-    /// The text, followed by any number of [`PADDING`] bytes. It is no `str`, because safe code
-    /// cannot overwrite one. The standard `Arc` would add a count of weak references.
+    /// The value's own allocation: its bytes, followed by any number of [`PADDING`] bytes. It is
+    /// not a `str`, because safe code cannot overwrite one in place. The `Arc` is not the standard
+    /// one, which would add a weak count.
     Own(Arc<[u8]>),
-    /// A part of a message. The `Arc` keeps a value at two words. Only an absent
-    /// [`OptionalValue`] has `None`.
+    /// A slice of the message buffer in which the value arrived. The `Arc` keeps a value at two
+    /// machine words. Only an absent [`OptionalValue`] has `None`.
     Adopted(Option<Arc<Bytes>>),
 }
 
@@ -89,7 +94,7 @@ impl Value {
         is_shallow(text).then(|| Self::trusted_within(message, text.as_bytes()))
     }
 
-    /// Like [`Value::within`], for bytes that this node has persisted.
+    /// Like [`Value::within`], but without validation, for bytes that this node has persisted.
     pub(crate) fn trusted_within(message: &Bytes, bytes: &[u8]) -> Self {
         if bytes.len() < ADOPT_MIN_BYTES || !nearly_fills(bytes.len(), message.len()) {
             return Self(Buffer::Own(bytes.into()));
@@ -108,8 +113,8 @@ impl Value {
         is_well_formed.then(|| Self::trusted_within(message, bytes))
     }
 
-    /// Like [`Value::within`], for a peer's bytes. Clients receive a text unchanged, so it must be
-    /// exactly one JSON value.
+    /// Like [`Value::within`], but fully validates bytes from a peer. Clients receive a text
+    /// unchanged, so it must be exactly one JSON value.
     pub(crate) fn from_peer<E: Error>(message: &Bytes, bytes: &[u8]) -> Result<Self, E> {
         if Trailer::split(bytes).is_some() {
             return Self::validated_within(message, bytes)
@@ -129,12 +134,13 @@ impl Value {
         Self(Buffer::Adopted(Some(Arc::new(payload.into()))))
     }
 
-    /// Returns the parts of a raw string, and `None` for JSON.
+    /// Splits a raw Redis string into its payload and its flags. Returns `None` for JSON.
     pub(super) fn payload(&self) -> Option<(&[u8], Trailer)> {
         Trailer::split(self.as_ref())
     }
 
-    /// True for a raw string, which only nodes at level 4 can store.
+    /// True for a Redis string that is stored as raw bytes, and not as JSON. Storing one needs
+    /// cluster level 4.
     pub fn is_raw(&self) -> bool {
         self.payload().is_some()
     }
@@ -172,7 +178,8 @@ impl Value {
         std::ptr::eq(self.as_ref(), other.as_ref())
     }
 
-    /// Moves an unshared text to a new allocation, and returns the number of copied bytes.
+    /// Moves the bytes to a new allocation to defragment the heap, unless they are shared or large.
+    /// Returns the number of copied bytes.
     pub(crate) fn reallocate(&mut self) -> usize {
         let is_unshared = match &self.0 {
             Buffer::Own(buffer) => buffer.is_unique(),
@@ -268,7 +275,8 @@ impl fmt::Debug for Value {
 }
 
 impl Serialize for Value {
-    /// Postcard writes bytes exactly as it writes a string, and bytes need no check for UTF-8.
+    /// A binary format gets the value as bytes, which avoids a UTF-8 check. Postcard encodes bytes
+    /// and strings alike.
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         if serializer.is_human_readable() && !self.is_raw() {
             serializer.serialize_str(self.json())

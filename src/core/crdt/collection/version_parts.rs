@@ -9,7 +9,7 @@ use crate::core::write::patch::token_ranges;
 use crate::core::write::score::Score;
 use crate::core::write::{Value, boxes};
 
-/// A field or member, wherever it is stored.
+/// The label and the JSON value of one field or member, from either a cell or the key's version.
 #[derive(Debug, Clone)]
 pub(crate) struct PartRef<'a, J = &'a [u8]> {
     pub(crate) label: Cow<'a, str>,
@@ -17,7 +17,8 @@ pub(crate) struct PartRef<'a, J = &'a [u8]> {
     pub(crate) json: J,
 }
 
-/// A part whose JSON may be the sum of its shares.
+/// A field or member as a reader sees it. Its JSON is owned if per-writer increments (shares) had
+/// to be added to the stored value.
 pub(crate) type MergedPart<'a> = PartRef<'a, Cow<'a, [u8]>>;
 
 impl<J: AsRef<[u8]>> PartRef<'_, J> {
@@ -47,7 +48,7 @@ impl TextRange {
 /// memory.
 #[derive(Debug)]
 pub(crate) struct PartRanges {
-    /// In the order of the labels. If a label repeats, only its last occurrence is listed.
+    /// The ranges, sorted by label. If a label repeats, only its last occurrence is listed.
     ranges: Box<[TextRange]>,
     has_scores: bool,
 }

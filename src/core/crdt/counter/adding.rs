@@ -63,8 +63,8 @@ impl CheckedAddition {
         })
     }
 
-    /// Adds to `plan` the share that the increment continues or begins. The plan's incarnation must
-    /// already be set.
+    /// Records in `plan` which share (this writer's running total) the increment continues or
+    /// begins. The plan's incarnation must already be set.
     pub(crate) fn plan(
         self,
         cells: &KeyCells,
@@ -99,7 +99,8 @@ impl CheckedAddition {
     }
 }
 
-/// Returns the latest of the live `cells` that is a share which the writer may continue.
+/// Returns the latest share (running total) among the live `cells` to which this writer may keep
+/// adding.
 fn own_share<'a>(
     cells: impl Iterator<Item = &'a StoredCell>,
     incarnation: Incarnation,
@@ -145,7 +146,8 @@ fn string_number(view: &KeyView, is_integer: bool) -> Option<Decimal> {
     }
 }
 
-/// False if patches have made the key's string, so that readers would ignore a share.
+/// True if readers would add a share (a per-writer increment) to the key's string. They would not
+/// if patches of a JSON object have produced that string.
 fn shows_shares(cells: &KeyCells, now: Timestamp) -> bool {
     let state = cells.live_parts(now).zip(cells.lead(now));
     state.is_none_or(|(live, lead)| {

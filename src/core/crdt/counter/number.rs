@@ -11,13 +11,13 @@ use crate::core::write::decimal::{Decimal, NUMBER_BYTES_MAX};
 pub(crate) struct Number<'a>(pub(crate) LiveParts<'a>);
 
 impl Number<'_> {
-    /// Returns the key's number plus its live shares. Returns `None` if the key has no share, or
-    /// its value is no number.
+    /// Returns the key's number plus its live shares, the per-writer totals of INCRBYFLOAT. Returns
+    /// `None` if the key has no share, or its value is not a number.
     pub(crate) fn sum(self, value_type: ValueType) -> Option<Sum> {
         self.plus(total_of(self.0.number_shares())?, value_type)
     }
 
-    /// Returns the key's number plus `shares`, or `None` if its value is no number.
+    /// Returns the key's number plus `shares`, or `None` if the key's value is not a number.
     pub(crate) fn plus(self, shares: Decimal, value_type: ValueType) -> Option<Sum> {
         let live = self.0;
         if value_type == ValueType::Counter {
@@ -27,8 +27,8 @@ impl Number<'_> {
                 false,
             );
         }
-        // Below level 4, a SET patches the JSON object that wraps a string (its box). The version's
-        // value is then out of date.
+        // A patched version is out of date, so its number is not used. Below cluster level 4, a
+        // Redis SET is stored as such a patch, of the JSON object that wraps the string.
         let is_patched = live.parts.hidden().count > 0;
         let value = live
             .version()

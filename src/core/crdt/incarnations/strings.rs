@@ -25,7 +25,7 @@ pub(crate) struct StringIncarnation<'a> {
     pub(crate) cell: &'a Arc<Cell>,
     pub(crate) incarnation: Incarnation,
     pub(crate) deadline: Timestamp,
-    /// The latest save or touch.
+    /// The ID of the latest write that has set the string (a save) or its deadline (a touch).
     activity: WriteId,
 }
 
@@ -42,12 +42,14 @@ impl<'a> StringIncarnation<'a> {
         })
     }
 
-    /// True if the incarnation is that of the key's version.
+    /// True if the string replaces the value of the key's version, and so belongs to the version's
+    /// incarnation.
     pub(crate) fn is_rewrite(self) -> bool {
         matches!(self.cell.name, CellName::Rewrite(_))
     }
 
-    /// Returns the GC horizon from which no concurrent write can extend the incarnation.
+    /// Returns the time that the GC horizon must reach before the string can be collected. After
+    /// that, no concurrent write can extend its deadline.
     pub(crate) fn due_at(self) -> Timestamp {
         self.deadline.max(self.activity.timestamp)
     }
@@ -61,11 +63,13 @@ pub(crate) struct WinningString {
     pub(crate) deadline: Timestamp,
     /// See [`StringIncarnation::due_at`].
     pub(crate) due_at: Timestamp,
-    /// True once the string counts as removed. It is then hidden even from a slow clock.
+    /// True once the string has been expired. It then stays hidden even from a reader whose clock
+    /// is before the deadline.
     pub(crate) is_removed: bool,
 }
 
-/// The tombstones of the strings that a save has ended.
+/// The count and the write times of the string tombstones, which a SET leaves in place of the key's
+/// other strings.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct EndedStrings {
     pub(crate) count: usize,
@@ -81,7 +85,7 @@ impl EndedStrings {
     }
 }
 
-/// A summary of a run of string cells, by which a search can skip the run.
+/// A summary of adjacent string cells, by which a search can skip them all.
 #[derive(Debug, Clone, Default)]
 struct StringSummary {
     /// The latest write of each writer.
@@ -111,9 +115,10 @@ impl Summary<Arc<Cell>> for StringSummary {
 /// The string cells of one key, and the one among them that gives the key's value.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Strings {
-    /// In the order of their names: the oldest incarnation first, and a rewrite last.
+    /// The cells, sorted by name: the oldest incarnation first, and a `Rewrite` last.
     cells: Sequence<Arc<Cell>, StringSummary>,
-    /// `None` if all are tombstones, or if the version leads.
+    /// The string that gives the key's value. `None` if all strings are tombstones, or if the key's
+    /// version gives the value.
     leader: Option<WinningString>,
 }
 
@@ -133,8 +138,8 @@ impl Strings {
         }
     }
 
-    /// Drops the cells that cannot exist beside a version: the oldest strings, and perhaps a
-    /// rewrite.
+    /// Drops the cells that a new version erases, as `admits` decides. These can only be the oldest
+    /// strings and the `Rewrite`.
     pub(super) fn retain_admitted(&mut self, admits: impl Fn(&Cell) -> bool) {
         if self.has_rewrite() && !admits(&self.cells[self.len() - 1]) {
             self.cells.remove(self.len() - 1, &());
@@ -144,8 +149,9 @@ impl Strings {
         }
     }
 
-    /// Chooses the string with the latest save or touch as the leader. No string leads if
-    /// `version_touch`, the latest touch of the key's PUT, is later still.
+    /// Chooses the string that gives the key's value (the leader): the one that was last set or
+    /// touched. There is no leader if `version_touch`, the latest touch of the key's PUT, is later
+    /// still.
     pub(super) fn elect(&mut self, ttl_overrides: &TtlOverrides, version_touch: Option<WriteId>) {
         let removed_at = self
             .leader
@@ -166,7 +172,8 @@ impl Strings {
             });
     }
 
-    /// Makes the leader count as removed if its deadline satisfies `has_passed`.
+    /// Marks the string that gives the key's value as removed, if its deadline satisfies
+    /// `has_passed`.
     pub(crate) fn expire(&mut self, has_passed: impl Fn(Timestamp) -> bool) {
         if let Some(leader) = &mut self.leader {
             leader.is_removed |= has_passed(leader.deadline);
@@ -193,7 +200,8 @@ impl Strings {
             .ok_or(at)
     }
 
-    /// Iterates over the cells beyond `after`, but may omit those that are not later than `since`.
+    /// Iterates over the cells whose names sort after `after`. It may skip cells that were written
+    /// at or before `since`.
     pub(crate) fn written_since<'a>(
         &'a self,
         after: Option<NameRef<'a>>,
@@ -207,7 +215,8 @@ impl Strings {
         })
     }
 
-    /// Passes some of the cells' writes to `visit`, including the latest of each writer.
+    /// Calls `visit` with the latest write ID of each writer among the strings, and perhaps with
+    /// earlier IDs too.
     pub(crate) fn visit_ids(&self, mut visit: impl FnMut(WriteId)) {
         match self.cells.summary() {
             Some(summary) => summary.writes.write_ids().for_each(visit),
@@ -266,9 +275,9 @@ impl Strings {
             .filter_map(|cell| StringIncarnation::of(cell, ttl_overrides))
     }
 
-    /// Returns the names of the strings that a save at `now` turns into tombstones, unless it
-    /// overwrites them. The oldest is spared if it has expired, because a site that is cut off may
-    /// keep it alive by touches.
+    /// Returns the names of the strings that a SET at `now` turns into tombstones, unless it
+    /// overwrites them. The oldest string is left out if it has expired, because a partitioned site
+    /// may still be extending its deadline.
     pub(crate) fn rivals<'a>(
         &'a self,
         ttl_overrides: &'a TtlOverrides,

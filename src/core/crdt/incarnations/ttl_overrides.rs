@@ -12,17 +12,19 @@ use crate::core::write::Value;
 use crate::core::write::cell::{Cell, CellContent, CellName, NameRef};
 use crate::core::write::incarnation::Incarnation;
 
-/// A TTL override's copy of the version's value.
+/// A TTL override's copy of the version's value. It restores the value at a replica that had
+/// expired it before the override arrived.
 #[derive(Debug, Clone)]
 pub(crate) enum ValueCopy {
-    /// The touch saw no live version in the incarnation, or a string has replaced its value.
+    /// The override has no copy: its touch saw no live version in the incarnation, or a string has
+    /// replaced the version's value.
     Missing,
     Held(Value),
-    /// The deadline of the TTL override has passed.
+    /// The copy was dropped, because the deadline of the TTL override has passed.
     Removed,
 }
 
-/// The latest touch of one incarnation.
+/// The deadline that the latest touch (such as EXPIRE) has set for one incarnation of a key.
 #[derive(Debug, Clone)]
 pub(crate) struct TtlOverride {
     pub(crate) incarnation: Incarnation,
@@ -66,7 +68,8 @@ impl TtlOverride {
 #[derive(Debug, Clone)]
 pub(crate) struct ListedTtlOverride {
     ttl_override: TtlOverride,
-    /// False once nothing belongs to the incarnation. [`TtlOverrides::set_used`] changes it.
+    /// False once no version or cell belongs to the override's incarnation.
+    /// [`TtlOverrides::set_used`] changes it.
     is_used: bool,
 }
 
@@ -85,10 +88,10 @@ impl UnusedTtlOverrides {
     }
 }
 
-/// A summary of a run of TTL overrides, by which a search can skip the run.
+/// A summary of adjacent TTL overrides, by which a search can skip them all.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct TtlOverrideSummary {
-    /// The latest touch of each writer.
+    /// The timestamp of each writer's latest override.
     writes: Clock,
     has_copy: bool,
     unused: UnusedTtlOverrides,
@@ -141,8 +144,8 @@ fn search(list: &TtlOverrideList, incarnation: Incarnation) -> Result<usize, usi
 
 /// Changes.
 impl TtlOverrides {
-    /// Stores a TTL override in place of any other of its incarnation. One that enters the list
-    /// counts as used.
+    /// Stores a TTL override, replacing any for the same incarnation. A new entry of the list
+    /// starts with `is_used` set.
     pub(crate) fn set(&mut self, ttl_override: TtlOverride) {
         let listed = |ttl_override| ListedTtlOverride {
             ttl_override,
@@ -235,8 +238,8 @@ impl TtlOverrides {
         }
     }
 
-    /// Iterates from the index `start` on, but may omit the TTL overrides that are not later than
-    /// `since`.
+    /// Iterates over the TTL overrides from the index `start` on. It may skip overrides that were
+    /// written at or before `since`.
     pub(crate) fn written_since(
         &self,
         start: usize,
@@ -254,7 +257,8 @@ impl TtlOverrides {
         listed.chain(self.only()).filter(|it| it.held().is_some())
     }
 
-    /// Passes some of the TTL overrides' writes to `visit`, including the latest of each writer.
+    /// Calls `visit` with the latest write ID of each writer among the TTL overrides, and perhaps
+    /// with earlier IDs too.
     pub(crate) fn visit_ids(&self, mut visit: impl FnMut(WriteId)) {
         match self {
             Self::One(only) => visit(only.id),
@@ -268,8 +272,8 @@ impl TtlOverrides {
         }
     }
 
-    /// Summarizes the TTL overrides whose incarnations have nothing left. A single override has no
-    /// flag for that, so `is_used` is asked.
+    /// Summarizes the TTL overrides whose incarnations have no version and no cells left. The
+    /// callback `is_used` decides this for a single inline override, which stores no flag.
     pub(crate) fn unused(&self, is_used: impl Fn(Incarnation) -> bool) -> UnusedTtlOverrides {
         let mut unused = UnusedTtlOverrides::default();
         match self {

@@ -15,10 +15,12 @@ use crate::core::request::{
 };
 use crate::core::write::Value;
 
-/// The most parts of a collection that a scan returns whole, as Redis does by default.
+/// A scan returns a collection of up to this many parts whole, whatever its limit, as Redis does by
+/// default.
 const UNPAGED_PARTS_MAX: usize = 512;
 
-/// The number of random places that a sample tries for each member, before it lists all members.
+/// The number of random positions that sampling probes for each requested member, before it falls
+/// back to listing all members.
 const DRAWS_PER_MEMBER: usize = 64;
 
 /// Limits the work of answering queries: the parts that may still be examined, and the bytes that
@@ -32,7 +34,8 @@ pub(crate) struct AnswerBudget {
 }
 
 impl AnswerBudget {
-    /// Returns the budget of one step of the store.
+    /// Returns the budget for answers that the store computes itself. It is small, so that other
+    /// requests do not wait long.
     pub(crate) fn of_step() -> Self {
         Self {
             parts: 2 * PARTS_PER_STEP,
@@ -41,7 +44,8 @@ impl AnswerBudget {
         }
     }
 
-    /// Returns the budget of one answer that is written outside the store's steps.
+    /// Returns the budget for one answer that is computed outside the store. It limits only the
+    /// bytes.
     pub(super) fn of_response(bytes: usize) -> Self {
         Self {
             parts: usize::MAX,
@@ -56,8 +60,8 @@ impl AnswerBudget {
         Ok(())
     }
 
-    /// Charges one part of `bytes`. The last part may exceed the budget, so that no part is too
-    /// large for an answer.
+    /// Deducts one part with this many `bytes` from the budget. The last part may exceed the
+    /// budget, so that even a very large part can be returned.
     fn write(&mut self, bytes: usize) -> Result<(), Extent> {
         let left = self
             .bytes
@@ -68,7 +72,8 @@ impl AnswerBudget {
     }
 }
 
-/// One answer in progress. An `Err` of its methods ends it early.
+/// The state for writing the answer to one query. A method returns `Err` to end the answer early,
+/// with the reason.
 #[derive(Debug)]
 pub(crate) struct Answering<'a, 'w> {
     pub(crate) collection: Collection<'a>,

@@ -25,7 +25,8 @@ pub struct ResolvedEdit {
     pub patch: ClientWrite,
     /// The number for the reply.
     pub count: u32,
-    /// True if the key needs a DELETE, because its version would stay without any part.
+    /// True if the edit removes the last field or member of a key that a PUT wrote. The key then
+    /// needs a DELETE, or it would remain as an empty collection.
     pub leaves_empty_version: bool,
 }
 
@@ -54,7 +55,8 @@ pub(super) fn resolve(
         return Err(KeyOutcome::Absent);
     }
     let mut write = ClientWrite::patch(key.clone(), patch);
-    // A hash may be a session, of which no part must outlast a concurrent logout.
+    // Setting fields requires that the hash still exists, so a concurrent DELETE also removes them.
+    // The hash may be a session, and no field may survive a logout.
     write.options.if_exists = existing.is_some() && matches!(edit, Edit::SetFields(_));
     Ok(ResolvedEdit {
         patch: write,
@@ -134,7 +136,8 @@ fn range_removal(collection: Collection, kind: RedisType, range: &MemberRange) -
     )
 }
 
-/// Returns the last content for each stored label, and the number of new labels.
+/// Removes duplicate labels from `parts`, keeping the last content, and respells each label as it
+/// is stored. Returns these parts, and how many of them the collection lacks.
 fn additions<'a, T>(
     collection: Collection,
     parts: impl DoubleEndedIterator<Item = (&'a Arc<str>, T)>,

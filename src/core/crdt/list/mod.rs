@@ -16,12 +16,13 @@ use crate::core::write::Value;
 use crate::core::write::element::{ElementKind, ListEnd, MARK, StreamId, is_mark, pushed_labels};
 use crate::core::write::patch::Patch;
 
-/// A collection that is a list or a stream, or is absent.
+/// A collection, read as a list or a stream. The key may be absent.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Elements<'a>(pub(super) Collection<'a>);
 
 impl<'a> Elements<'a> {
-    /// Returns the value of one of the collection's ranked elements.
+    /// Returns the JSON value of `element`. A long value is not in the rank index, and is looked up
+    /// by its label.
     pub(super) fn json<'m>(self, element: &'m RankedMember) -> Cow<'m, [u8]>
     where
         'a: 'm,
@@ -51,7 +52,8 @@ impl<'a> Elements<'a> {
         self.0.after(Some(MARK)).flatten().map(|it| it.label.into())
     }
 
-    /// Returns the label of the entry or mark with a stream's greatest ID.
+    /// Returns the label with the greatest ID that the stream has had. It belongs to the last
+    /// entry, or to the hidden mark that keeps the ID of a removed entry.
     pub(super) fn greatest(self) -> Option<Arc<str>> {
         let labels = self.label_at(ListEnd::Tail).into_iter().chain(self.marks());
         labels.max_by_key(|it| StreamId::of_label(it))
@@ -78,7 +80,7 @@ impl<'a> Elements<'a> {
         Patch::Elements(kind, changes)
     }
 
-    /// Returns the value that HTTP and exports show.
+    /// Returns the list or stream as the JSON text that HTTP and exports show.
     pub(super) fn merge(self, kind: ElementKind) -> String {
         let mut json = self.opening(kind);
         let elements = self.0.after(None).flatten();
@@ -88,7 +90,7 @@ impl<'a> Elements<'a> {
         json + closing(kind)
     }
 
-    /// Returns the start of the value, up to its first element.
+    /// Returns the JSON text that precedes the first element.
     pub(super) fn opening(self, kind: ElementKind) -> String {
         match kind {
             ElementKind::List => "[".to_owned(),
@@ -100,7 +102,8 @@ impl<'a> Elements<'a> {
     }
 }
 
-/// Appends an element to the value that HTTP and exports show. Marks are left out.
+/// Appends an element to the JSON text of a list or stream. Skips a mark, the hidden element that
+/// keeps the ID of a removed entry.
 pub(crate) fn push_element(
     text: &mut String,
     kind: ElementKind,

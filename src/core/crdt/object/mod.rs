@@ -19,7 +19,7 @@ pub(super) struct Object<'a>(pub(super) LiveParts<'a>);
 
 impl Object<'_> {
     /// Adds tombstones to `plan` for all other live cells of the fields that `patch` writes: their
-    /// copies in other incarnations, and their shares.
+    /// copies in other incarnations, and their per-writer increments (shares).
     pub(super) fn end_other_copies(self, patch: &Patch, plan: &mut PatchPlan) {
         let mut shares = Vec::new();
         for (name, _) in patch.parts() {
@@ -41,14 +41,15 @@ impl Object<'_> {
         plan.shares = shares.into();
     }
 
-    /// Returns the fields of the version in their order, followed by the other fields by name.
+    /// Returns the object's JSON text: the fields of the last PUT in their original order, followed
+    /// by the added fields, sorted by name.
     pub(super) fn merge(self) -> String {
         let version = self.0.version().map_or("", Value::json);
         let original = object_fields(version).unwrap_or_default();
         let name = |index: &usize| &*original[*index].0;
         let mut by_name: Vec<usize> = (0..original.len()).collect();
         by_name.sort_unstable_by_key(|index| (name(index), *index));
-        // A name that repeats has its first place and its last value.
+        // If the JSON repeats a name, the field keeps its first position and its last value.
         let mut values = vec![None; original.len()];
         for repeats in by_name.chunk_by(|a, b| name(a) == name(b)) {
             values[repeats[0]] = repeats

@@ -10,27 +10,29 @@ use crate::core::id::writer::WriteId;
 use crate::core::write::cell::{FieldCopy, NameRef, ValueType, hash_with_id};
 use crate::core::write::patch::{array_strings, object_fields};
 
-/// A larger integer is no counter. Any sum of 64-bit increments is far smaller, so an exported
-/// counter can be patched again after its import.
+/// A stored integer counts as a counter only below this magnitude. Any sum of 64-bit increments is
+/// far smaller, so an exported counter still takes increments after its import.
 const COUNTER_MAX: u128 = 1 << 120;
-/// The quotes and the comma around a member or the name of a field.
+/// The bytes of the two quotes and the comma around a member or a field's name in JSON.
 const PUNCTUATION_BYTES: usize = 3;
 
-/// The type and the parts of a version's value. Without a value, it has no parts.
+/// The value of the key's last PUT, parsed into what cells need: its type, its number, and hashes
+/// of its field names or members.
 #[derive(Debug, Clone)]
 pub(crate) struct Base {
     id: Option<WriteId>,
     pub(crate) value_type: ValueType,
     /// The value of a counter, and otherwise zero.
     pub(crate) amount: i128,
-    /// The sorted hashes of the fields' names, or of the members. A collision would only keep a
-    /// tombstone for too long, and at all replicas alike.
+    /// The sorted hashes of the field names or members. A hash collision is harmless: it only keeps
+    /// a tombstone for too long, and does so at all replicas alike.
     hashes: Box<[u64]>,
-    /// For each hash, at most the size of its field or member in the text.
+    /// For each entry of `hashes`, a lower bound on the size of that field or member in the JSON
+    /// text.
     sizes: Box<[u32]>,
 }
 
-/// A field or member of a version.
+/// The hash and the size of one field or member in the value of the key's last PUT.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct BasePart {
     /// A hash of its name and of the version's write ID.
@@ -56,7 +58,7 @@ impl Base {
             id: incarnations.version_id(),
             ..Self::default()
         };
-        // A string has no parts, whatever its form.
+        // A Redis string has no fields or members, even if it is stored as a JSON object.
         if let Some(value) = incarnations
             .value()
             .filter(|_| !incarnations.has_string_value())
@@ -109,7 +111,8 @@ impl Base {
         if self.hashes.is_empty() || name.value_type() != self.value_type {
             return None;
         }
-        // An incarnation's copy of a field overrides the version only while it is live.
+        // Only these two kinds of cell hide the version's part for good. A field copy that belongs
+        // to one incarnation overrides it only until that copy expires.
         let (NameRef::Field(label, FieldCopy::Common) | NameRef::Member(label)) = name else {
             return None;
         };
@@ -125,7 +128,7 @@ impl Base {
         !self.hashes.is_empty() && self.part(cell.name()).is_some()
     }
 
-    /// Returns the memory that this form takes beyond that of the version.
+    /// Returns the heap memory of the hashes and sizes.
     pub(crate) fn weight(&self) -> usize {
         size_of_val(&*self.hashes) + size_of_val(&*self.sizes)
     }

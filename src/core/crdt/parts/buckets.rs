@@ -16,12 +16,12 @@ use crate::core::id::timestamp::Timestamp;
 use crate::core::write::cell::{CellName, ValueType};
 use crate::core::write::incarnation::Incarnation;
 
-/// The most buckets of a key that one step expires, except to finish an incarnation. A repair or a
-/// replay can bring any number.
+/// The most buckets of a key that one step expires, although the step always finishes the current
+/// incarnation. The limit is needed because a repair or a log replay can add any number of buckets.
 const EXPIRED_AT_ONCE: usize = 256;
 
-/// The properties that all cells of a bucket share. The order keeps each incarnation's buckets
-/// together.
+/// The properties that all cells of an expiry bucket share. The sort order keeps each incarnation's
+/// buckets adjacent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct BucketKey {
     /// True if the cells expire with the version, whichever incarnation they name.
@@ -41,11 +41,11 @@ impl BucketKey {
     }
 }
 
-/// Sums over some cells.
+/// The count, hash, size and counter amount of a set of cells.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Sums {
     pub(crate) count: usize,
-    /// The number of the fields that are named after their incarnation.
+    /// The number of `FieldOf` cells: copies of a field that belong to one incarnation.
     pub(crate) copies: usize,
     pub(crate) shares: usize,
     pub(crate) hash: u64,
@@ -57,7 +57,7 @@ pub(crate) struct Sums {
 }
 
 impl Sums {
-    /// Returns the number of the cells that are no shares.
+    /// Returns the number of cells other than shares (per-writer increments).
     pub(crate) fn plain(&self) -> usize {
         self.count - self.shares
     }
@@ -102,12 +102,15 @@ pub(crate) struct ExpiryBucket {
     pub(crate) sums: Sums,
     /// An upper bound of the timestamps of the cells.
     pub(crate) latest: Timestamp,
-    /// True once the cells count as removed. They are then hidden even from a slow clock.
+    /// True once the cells have been expired. They then stay hidden even from a reader whose clock
+    /// is before the deadline.
     pub(crate) is_expired: bool,
-    /// Once all buckets of the incarnation have expired, the time from which it can be collected.
-    /// Otherwise [`Timestamp::MAX`], as always for the buckets that follow the version.
+    /// The time from which the incarnation can be garbage-collected, once all its buckets have
+    /// expired. Until then, and always for a bucket that expires with the version, it is
+    /// [`Timestamp::MAX`].
     pub(crate) due_at: Timestamp,
-    /// The cells that are members of a sorted set, or elements; `None` until there is one.
+    /// The rank index of the bucket's sorted-set members, or list or stream elements. `None` until
+    /// the bucket has one.
     pub(crate) scores: Option<Box<ScoreList>>,
 }
 
@@ -121,7 +124,8 @@ impl ExpiryBucket {
         }
     }
 
-    /// True if the bucket's incarnation has ended, and the cells will be collected with it.
+    /// True if all buckets of this incarnation have expired, so that the cells await garbage
+    /// collection. Cells that hide a part of the version are excluded.
     fn is_garbage(&self) -> bool {
         self.due_at < Timestamp::MAX && !self.key.hides
     }
@@ -136,8 +140,8 @@ impl ExpiryBucket {
     }
 }
 
-/// True if cells with this deadline have expired with the version. Without the version's value,
-/// they would show only a fragment of the key.
+/// True if cells with this deadline must count as expired because the version's value is gone.
+/// Without that value, they would show only a fragment of the key.
 fn ends_with(lifetime: ValueLifetime, deadline: Timestamp) -> bool {
     !lifetime.has_value && deadline == lifetime.deadline || deadline == Timestamp::ZERO
 }
@@ -148,7 +152,7 @@ pub(crate) fn last_time<'a>(buckets: impl Iterator<Item = &'a ExpiryBucket>) -> 
     times.max().unwrap_or_default()
 }
 
-/// Sums over the cells whose incarnations have ended, and that await collection.
+/// Sums over the cells of fully expired incarnations, which await garbage collection.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct EndedIncarnations {
     pub(crate) cells: usize,
@@ -157,7 +161,7 @@ pub(crate) struct EndedIncarnations {
     began: TimeBounds,
 }
 
-/// Bounds and sums over a run of buckets, by which a search can skip the run.
+/// Bounds and sums over adjacent buckets, by which a search can skip them all.
 #[derive(Debug, Clone, Copy, Default)]
 struct BucketSummary {
     /// The deadlines of the buckets that have not expired.
@@ -199,7 +203,7 @@ impl Summary<ExpiryBucket> for BucketSummary {
     }
 }
 
-/// The buckets of one key, in the order of their keys.
+/// All expiry buckets of one stored key, sorted by [`BucketKey`].
 #[derive(Debug, Clone, Default)]
 pub(crate) struct ExpiryBuckets(Sequence<ExpiryBucket, BucketSummary>);
 
@@ -384,9 +388,9 @@ impl ExpiryBuckets {
         buckets.filter(move |it| !it.is_expired && ends.contains(&it.key.deadline))
     }
 
-    /// Returns the buckets that one step expires, of those whose deadline is at most `upto`: all
-    /// that expire with the version, and the buckets of the first incarnations, up to about
-    /// `EXPIRED_AT_ONCE`.
+    /// Returns the buckets to expire in one step, among those whose deadline is at most `upto`.
+    /// These are all that expire with the version, and whole incarnations up to about
+    /// `EXPIRED_AT_ONCE` buckets.
     pub(crate) fn expiring(&self, upto: Timestamp) -> Vec<BucketKey> {
         let upto = upto.min(Timestamp::MAX.previous());
         let mut keys: Vec<BucketKey> = Vec::new();
@@ -449,15 +453,15 @@ impl ExpiryBuckets {
         hidden.ends.last.max(self.total().passed.last)
     }
 
-    /// Returns the sums of the ended incarnations whose beginning satisfies `includes`.
+    /// Returns the sums over the fully expired incarnations whose start time satisfies `includes`.
     pub(crate) fn ended(&self, includes: impl Fn(Timestamp) -> bool) -> EndedIncarnations {
         self.0
             .sum_where(|it| it.ended.began.portion_where(&includes))
             .ended
     }
 
-    /// Iterates over the ended incarnations whose beginning satisfies `includes` and that can be
-    /// collected by `upto`, each with the time from which it can.
+    /// Iterates over the fully expired incarnations that can be collected by `upto` and whose start
+    /// time satisfies `includes`. Each comes with the time from which it can be collected.
     pub(crate) fn due_incarnations(
         &self,
         upto: Timestamp,
@@ -513,9 +517,9 @@ impl ExpiryBuckets {
     }
 }
 
-/// The packed form.
+/// Conversion to and from the packed form, in which a small key's cells lie in one buffer.
 impl ExpiryBuckets {
-    /// Writes the state that does not follow from the cells.
+    /// Encodes the state of each bucket that cannot be recomputed from the cells.
     pub(crate) fn pack(&self, packer: &mut Packer) {
         for bucket in self.iter() {
             packer.put_time(bucket.latest);

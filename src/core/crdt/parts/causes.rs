@@ -14,15 +14,17 @@ use crate::core::write::cell::CellChange;
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Causes {
     base: Timestamp,
-    /// `None` in place of an empty clock. Packing and unpacking a key pass it on without a copy.
+    /// `None` in place of an empty clock. The `Arc` lets a key be packed and unpacked without
+    /// copying the clock.
     clock: Option<Arc<Clock>>,
 }
 
 impl Causes {
     /// Adds the dependencies of a write that has made these `changes`.
     ///
-    /// A reader depends on the IDs of the key's cells, and an ID implies its writer's earlier
-    /// writes. A write that depends only on its own writer therefore adds nothing to the clock.
+    /// The clock stays unchanged if the write depends only on its own writer's earlier writes. A
+    /// reader depends on the IDs of the key's cells anyway, and each ID implies those earlier
+    /// writes.
     pub(crate) fn merge_for(&mut self, changes: &[CellChange], deps: &Dependencies) {
         self.base = self.base.max(deps.base);
         let is_implied = |(writer, upto)| {
@@ -44,8 +46,8 @@ impl Causes {
         Arc::make_mut(self.clock.get_or_insert_default())
     }
 
-    /// Drops the clock entries that are stable and at most `gc_horizon`, and raises `base` to stand
-    /// for them. Returns the freed bytes.
+    /// Drops the clock entries that are stable and at most `gc_horizon`, and raises `base` to cover
+    /// them. Returns the freed bytes.
     pub(crate) fn prune(&mut self, gc_horizon: Timestamp, stable: &Watermark) -> usize {
         let weight = self.weight();
         let Some(clock) = self.clock.as_mut().map(Arc::make_mut) else {

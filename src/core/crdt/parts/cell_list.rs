@@ -15,9 +15,11 @@ use crate::core::id::timestamp::Timestamp;
 use crate::core::write::cell::{FieldCopy, NameRef};
 use crate::core::write::incarnation::Incarnation;
 
-/// An approximate set of incarnations, by their start times: it passes those that began at
-/// `oldest`, and all that began at or after `others_from`. That excludes most ended incarnations,
-/// because they are older than the live ones, apart from one that another site has kept alive.
+/// A cheap filter for incarnations, which may have false positives. It passes the incarnations that
+/// began at `oldest`, or at or after `others_from`.
+///
+/// Scans use it to skip expired incarnations, which are mostly older than the live ones. `oldest`
+/// allows for one old incarnation that another site has kept alive.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct IncarnationFilter {
     oldest: Timestamp,
@@ -57,10 +59,10 @@ impl IncarnationFilter {
     }
 }
 
-/// Bounds over a run of cells, by which a search can skip the run.
+/// A summary of adjacent cells, by which a search can skip them all.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct CellBounds {
-    /// The beginnings of the incarnations of the cells with a value.
+    /// The earliest and the latest start time of the incarnations of the cells that have a value.
     began: TimeBounds,
     /// True if a cell overrides a part of the version.
     hides: bool,
@@ -113,7 +115,7 @@ impl Summary<StoredCell> for CellBounds {
     }
 }
 
-/// A set of cells with distinct names. All calls must pass the same [`Base`].
+/// The cells of one key, sorted by their distinct names. All calls must pass the same [`Base`].
 #[derive(Debug, Clone, Default)]
 pub(crate) struct CellList {
     cells: Sequence<StoredCell, CellBounds>,
@@ -133,8 +135,8 @@ impl CellList {
         self.cells.iter()
     }
 
-    /// Iterates within a range of names over the cells that pass `incarnations`, or override a part
-    /// of the version.
+    /// Iterates over the cells in a range of names that can affect a read: those that pass the
+    /// filter `incarnations`, and those that override a field or member of the key's version.
     pub(crate) fn effective<'a>(
         &'a self,
         after: Option<NameRef<'_>>,
@@ -147,7 +149,8 @@ impl CellList {
         cells.filter(move |it| incarnations.passes(it) || base.is_hidden_by(it))
     }
 
-    /// Iterates over the cells beyond `after`, but may omit those that do not pass `incarnations`.
+    /// Iterates over the cells whose names sort after `after`. It may skip cells that do not pass
+    /// the filter `incarnations`.
     pub(crate) fn around<'a>(
         &'a self,
         after: Option<NameRef<'_>>,
@@ -158,7 +161,8 @@ impl CellList {
         })
     }
 
-    /// Iterates over the cells beyond `after`, but may omit those that are not later than `since`.
+    /// Iterates over the cells whose names sort after `after`. It may skip cells that were written
+    /// at or before `since`.
     pub(crate) fn written_since<'a>(
         &'a self,
         after: Option<NameRef<'a>>,
@@ -168,7 +172,8 @@ impl CellList {
             .search_in(self.indexes(after, None), move |it| Some(it.newest) > since)
     }
 
-    /// Iterates over the cells, but may omit those that are earlier than `time`.
+    /// Iterates over the cells that were written at or after `time`, and perhaps over earlier ones
+    /// too.
     pub(super) fn written_from(&self, time: Timestamp) -> impl Iterator<Item = &StoredCell> {
         self.cells.search(move |it| it.newest >= time)
     }
@@ -228,7 +233,7 @@ impl CellList {
     /// Stores a cell, and returns the one that had its name.
     pub(crate) fn insert(&mut self, mut cell: StoredCell, base: &Base) -> Option<StoredCell> {
         self.templates.share(&mut cell);
-        // Sorted input needs one comparison.
+        // A cell that sorts last is appended without a search, which makes sorted input fast.
         let is_last = self.cells.last().is_none_or(|it| it.name() < cell.name());
         let index = if is_last {
             self.len()

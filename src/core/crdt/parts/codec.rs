@@ -24,12 +24,13 @@ enum PackedName<T> {
     Field(T),
     Member(T),
     Increment(T),
-    /// The write ID follows.
+    /// A counter's per-writer total. Its first write ID follows in the buffer.
     Total,
-    /// The incarnation follows, here and after `InitialOf`.
+    /// One incarnation's copy of a field. The incarnation follows in the buffer, as it does after
+    /// `InitialOf`.
     FieldOf(T),
     InitialOf,
-    /// The incarnation and the author follow.
+    /// A writer's total for a field or number. Its incarnation and author follow in the buffer.
     Share(Option<T>),
     Element(ElementKind, T),
 }
@@ -40,7 +41,7 @@ enum PackedName<T> {
 enum PackedContent<T> {
     Field(T),
     Other(CellContent),
-    /// The first write ID follows.
+    /// The amount of a share. The share's first write ID follows in the buffer.
     Share(Option<Decimal>),
 }
 
@@ -48,7 +49,7 @@ enum PackedContent<T> {
 enum PackedBasis {
     Nothing,
     Version,
-    /// The write ID follows.
+    /// The write ID of [`Basis::Patch`] follows in the buffer.
     Patch,
 }
 
@@ -66,8 +67,8 @@ impl Header {
     }
 }
 
-/// The values that can be encoded as a one-byte position: those that have occurred so far, and
-/// those that the packed key keeps outside its buffer.
+/// The tables for dictionary encoding, which replaces a repeated value by its one-byte index. They
+/// hold the values encoded so far, and those that the packed key stores outside its buffer.
 struct Dictionary {
     times: Vec<Timestamp>,
     writers: Vec<Writer>,
@@ -164,7 +165,8 @@ impl Packer {
             }
             (None, []) => self.put(&PackedContent::<()>::Other(cell.shared.content.clone())),
             (None, json) => {
-                // This is the encoding of a slice, which would be written byte by byte.
+                // The length and then the bytes are postcard's encoding of a slice. Serializing the
+                // slice itself would write it byte by byte.
                 self.put(&PackedContent::Field(json.len()));
                 self.bytes.extend_from_slice(json);
             }
@@ -208,7 +210,8 @@ impl Packer {
 pub(crate) struct Unpacker<'a> {
     bytes: &'a [u8],
     seen: Dictionary,
-    /// The template of the latest field or member, which the next one usually shares.
+    /// The template (shared metadata) of the last decoded field or member. The next cell can
+    /// usually reuse it.
     template: Option<Arc<Cell>>,
 }
 

@@ -73,8 +73,8 @@ impl<'a> LiveParts<'a> {
         cells.filter(move |it| self.includes(it))
     }
 
-    /// Returns the cells in a range of names that have a value or hide a part of the version, and
-    /// perhaps some expired ones.
+    /// Returns the cells in a range of names that can affect a read: the live cells, and those that
+    /// hide a field or member of the key's version. It may also return some expired cells.
     pub(in crate::core::crdt) fn effective(
         self,
         after: Option<NameRef<'a>>,
@@ -109,9 +109,9 @@ impl<'a> LiveParts<'a> {
         })
     }
 
-    /// Iterates over the live shares that add to the key's own number, as INCRBYFLOAT writes them.
-    /// If a string cell gives the value, only the shares of its incarnation count. The string does
-    /// not erase the other shares, but another replica may have collected them.
+    /// Iterates over the live shares (per-writer totals of INCRBYFLOAT) that add to the key's
+    /// number. If a string cell gives the value, only the shares of its incarnation count, because
+    /// another replica may already have collected the others.
     pub(in crate::core::crdt) fn number_shares(self) -> impl Iterator<Item = &'a StoredCell> {
         let leading = self
             .version()
@@ -127,7 +127,8 @@ impl<'a> LiveParts<'a> {
             .filter(move |it| leading.is_none_or(|own| it.incarnation() == own))
     }
 
-    /// Returns the cells of one type that have a value or hide a part of the version.
+    /// Returns the cells of one type that have a value, or hide a field or member of the key's
+    /// version.
     pub(in crate::core::crdt) fn overrides(
         self,
         value_type: ValueType,
@@ -140,7 +141,7 @@ impl<'a> LiveParts<'a> {
         self.parts.buckets().live_at(self.now)
     }
 
-    /// Returns the value on which the cells build, unless it has expired.
+    /// Returns the key's whole value, from its last PUT or its Redis string, unless it has expired.
     pub(in crate::core::crdt) fn version(self) -> Option<&'a Value> {
         self.incarnations.value_at(self.now)
     }

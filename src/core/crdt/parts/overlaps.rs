@@ -7,13 +7,14 @@
 use super::buckets::BucketKey;
 use crate::core::crdt::incarnations::Incarnations;
 
-/// The most buckets for which a key keeps counts. It counts again once it has half as many.
+/// A key with more expiry buckets than this stops counting its duplicated fields. It resumes once
+/// it has half as many buckets.
 pub(super) const COUNTED_BUCKETS_MAX: usize = 32;
 
 /// Whether a key keeps counts of its overlaps, the fields that have several copies.
 #[derive(Debug, Clone, Default)]
 pub(crate) enum OverlapState {
-    /// No field is named after its incarnation, so none has two copies.
+    /// The key has had no per-incarnation copy of a field, so no field can have two copies.
     #[default]
     Impossible,
     Counted(Box<Overlaps>),
@@ -27,8 +28,9 @@ pub(crate) enum Holder {
     Bucket(BucketKey),
 }
 
-/// For each combination of two or more holders, the number of fields that exactly those have.
-/// Holders are in the order of their cells' names.
+/// Counts of the fields that have several copies. Each entry is a combination of two or more
+/// holders, and the number of fields with a copy in exactly those. The holders are sorted by their
+/// cells' names.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Overlaps(Vec<(Vec<Holder>, usize)>);
 
@@ -62,7 +64,8 @@ impl Overlaps {
         self.0.iter().any(|(it, _)| it.contains(&Holder::Version))
     }
 
-    /// Returns the number of live copies beyond the first of each field.
+    /// Returns the number of duplicate live copies of fields. Subtracting it from the number of all
+    /// live copies gives the number of distinct fields.
     pub(crate) fn surplus(&self, is_live: impl Fn(Holder) -> bool) -> usize {
         let surplus = |(holders, fields): &(Vec<Holder>, usize)| {
             fields * holders.iter().filter(|it| is_live(**it)).skip(1).count()

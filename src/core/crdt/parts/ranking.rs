@@ -18,8 +18,8 @@ use crate::core::write::score::Score;
 #[derive(Debug, Clone)]
 pub(crate) struct RankedMember {
     score: Score,
-    /// The label and the JSON value. The JSON is left out if the score is a sum of shares, or if an
-    /// element is long.
+    /// The label and the JSON value. The JSON is left out for a long element, and for a score that
+    /// is a sum of per-writer increments.
     pub(crate) text: PartText,
 }
 
@@ -39,7 +39,7 @@ impl RankedMember {
     }
 }
 
-/// Distinct members, in order.
+/// The members of a sorted set, ordered by score and then by name.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct ScoreList(Sequence<RankedMember>);
 
@@ -87,7 +87,7 @@ impl Ranking<'_> {
         self.0.iter().map(|it| it.len()).sum()
     }
 
-    /// Returns the number of members that precede this one.
+    /// Returns the number of members that sort before `member` with this `score`.
     pub(crate) fn rank(&self, score: Score, member: &[u8]) -> usize {
         self.0.iter().map(|it| it.rank(score, member)).sum()
     }

@@ -11,11 +11,11 @@ use crate::core::write::cell::{FieldCopy, NameRef};
 use crate::core::write::decimal::{Decimal, NUMBER_BYTES_MAX};
 use crate::core::write::score::{Score, has_marker};
 
-/// The sum of a numeric value and its shares.
+/// The sum of a stored number and its shares, the per-writer totals of increments.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Sum {
     Exact(Decimal),
-    /// The value does not fit into a [`Decimal`].
+    /// A floating-point sum, for a value that does not fit into a [`Decimal`].
     Rounded(Score),
 }
 
@@ -57,21 +57,22 @@ impl Sum {
     }
 }
 
-/// Returns the total of the shares among `cells`, or `None` if there is none.
+/// Returns the sum of the shares (per-writer increments) among `cells`, or `None` if there is no
+/// share.
 pub(crate) fn total_of<'a>(cells: impl Iterator<Item = &'a StoredCell>) -> Option<Decimal> {
     cells
         .filter_map(|it| it.share()?.amount)
         .reduce(Decimal::plus)
 }
 
-/// The cells of one field or member, as a reader finds them.
+/// The combined state of all cells of one field or member, as a reader sees them.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct PartState<'a> {
-    /// A live cell; `None` if there is none.
+    /// One of the live cells; `None` if there is none.
     pub(crate) cell: Option<&'a StoredCell>,
-    /// The JSON of the latest live copy, or of the version's part.
+    /// The JSON value from the latest live cell, or else from the key's version.
     pub(crate) value: Option<&'a [u8]>,
-    /// The total of the live shares.
+    /// The sum of the live shares (per-writer increments).
     pub(crate) shares: Option<Decimal>,
     /// True if a cell overrides the version's field or member of this name.
     pub(crate) overrides_version: bool,
@@ -139,7 +140,8 @@ impl<'a> PartState<'a> {
         own
     }
 
-    /// Returns the number of a field, which is zero if the field is absent.
+    /// Returns the field's value plus its shares, where a missing value counts as zero. Returns
+    /// `None` if the value is not a number.
     pub(crate) fn sum(self, label: &[u8]) -> Option<Sum> {
         let shares = self.shares.unwrap_or_default();
         match self.value {

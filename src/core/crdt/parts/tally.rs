@@ -21,8 +21,8 @@ use crate::core::id::timestamp::Timestamp;
 use crate::core::write::cell::{FieldCopy, NameRef, ValueType};
 use crate::core::write::score::Score;
 
-/// Identifies the set of a key's live parts by their number. Parts only expire as time passes, so
-/// equal counts mean equal sets.
+/// The number of a key's live cells, and whether its version is live. A cached tally is valid while
+/// this is unchanged: cells only expire as time passes, so equal counts mean the same cells.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct LiveCount {
     cells: usize,
@@ -65,12 +65,13 @@ impl TallyEntry {
     }
 }
 
-/// An index over the live fields of a key with shares, as they are at `as_of`.
+/// An index of a key's live fields at the time `as_of`, with their per-writer increments (shares)
+/// added in. It supplies the field count and the sorted-set order.
 #[derive(Debug, Clone)]
 pub(in crate::core::crdt) struct Tally {
     pub(in crate::core::crdt) as_of: Timestamp,
     count: LiveCount,
-    /// The number of the fields that have nothing but shares.
+    /// The number of fields that exist only through increments, and have no stored value.
     pub(in crate::core::crdt) added_fields: usize,
     /// The members of a sorted set, by score including shares. Readers use this list in place of
     /// the buckets' lists.
@@ -140,11 +141,11 @@ pub(in crate::core::crdt) fn has_field_shares(bucket: &ExpiryBucket) -> bool {
     bucket.sums.shares > 0 && bucket.key.value_type == ValueType::Object
 }
 
-/// The cache for a key's tally. A reader fills it, and may do so on another thread.
+/// The cache for a key's [`Tally`]. It has a mutex, because a reader on another thread may fill it.
 #[derive(Debug, Default)]
 pub(in crate::core::crdt) struct TallySlot {
     tally: Mutex<Option<Tally>>,
-    /// True once a sorted-set score of the key has had a share.
+    /// True once a score in this sorted set has been incremented through a share.
     pub(in crate::core::crdt) has_scores: bool,
 }
 
@@ -162,7 +163,8 @@ impl TallySlot {
         self.tally.get_mut().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Passes the tally of `live` to `read`.
+    /// Calls `read` with the tally for `live`. Rebuilds the cached tally first if it is missing or
+    /// stale.
     pub(in crate::core::crdt) fn read<T>(
         &self,
         live: LiveParts,
@@ -181,7 +183,8 @@ impl TallySlot {
 }
 
 impl LiveParts<'_> {
-    /// Passes the key's tally to `read`. Returns `None` unless a field has a live share.
+    /// Calls `read` with the key's tally, the index of its incremented fields. Returns `None`
+    /// unless a field has a live share (a per-writer increment).
     pub(in crate::core::crdt) fn tally<T>(self, read: impl FnOnce(&Tally) -> T) -> Option<T> {
         let slot = self.parts.tally()?;
         self.buckets()

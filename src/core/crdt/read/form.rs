@@ -14,7 +14,7 @@ use crate::core::write::patch::ReservedId;
 pub struct PatchedForm {
     /// The type of the value. It is never `ValueType::Other`.
     pub value_type: ValueType,
-    /// The time of the patch that created the key. `None` if the value builds on a PUT.
+    /// The time of the patch that created the key. `None` if a PUT created it.
     pub created: Option<Timestamp>,
     /// True if a touch has set the deadline.
     pub is_touched: bool,
@@ -33,7 +33,7 @@ impl KeyCells {
         let value_type = lead.value_type(live.parts);
         let buckets = live.buckets().filter(|it| it.key.value_type == value_type);
         let began = buckets.map(|it| it.key.incarnation.began()).min();
-        // No patch of an HTTP client could make a fraction.
+        // A number with a fraction gets no description, because no HTTP patch could produce it.
         let is_fraction = Number(live)
             .sum(lead.value_type(live.parts))
             .is_some_and(|it| it.text().contains('.'));

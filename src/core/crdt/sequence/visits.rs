@@ -13,7 +13,8 @@ pub(crate) fn count(visits: usize) {
     }
 }
 
-/// Returns this thread's visits of cells, buckets and their summaries since the previous call.
+/// Returns how many cells, buckets and summaries this thread has visited since the previous call.
+/// Tests use it to bound the work of a command.
 pub fn take_cell_visits() -> usize {
     VISITS.take()
 }

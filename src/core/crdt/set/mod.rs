@@ -14,7 +14,7 @@ use crate::core::write::patch::array_strings;
 pub(super) struct Set<'a>(pub(super) LiveParts<'a>);
 
 impl Set<'_> {
-    /// Returns the members in the order of their bytes, each once.
+    /// Returns the set as a JSON array, with its distinct members in byte order.
     pub(super) fn merge(self) -> String {
         let version = self.0.version().map_or("", Value::json);
         let mut original = array_strings(version).unwrap_or_default();

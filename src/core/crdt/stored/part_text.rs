@@ -7,9 +7,10 @@ use triomphe::Arc;
 
 use crate::core::accounting::weights;
 
-/// With this many bytes, a [`PartText`] takes three words.
+/// The most bytes of text that are stored inline. A [`PartText`] then takes three machine words.
 const INLINE_BYTES: usize = 21;
-/// An inline text that ends by this index has its offset from there on.
+/// The index of the last four inline bytes. They hold the cell's deadline offset, unless the text
+/// is long enough to need them.
 const OFFSET_START: usize = INLINE_BYTES - size_of::<u32>();
 
 /// A label, followed by the JSON of a field's value. Cheap to clone.
@@ -25,12 +26,13 @@ pub(crate) enum PartText {
         offset_ms: u32,
         bytes: Arc<[u8]>,
     },
-    /// The cell holds its own name and content.
+    /// There is no compact text, because the cell is stored whole with its name and content.
     Unused,
 }
 
 impl PartText {
-    /// Returns a text with an offset of zero. `json` must be shorter than 64 KiB.
+    /// Returns the text for `label` and `json`, with a deadline offset of zero. `json` must be
+    /// shorter than 64 KiB.
     #[expect(clippy::cast_possible_truncation, reason = "an inline text is short")]
     pub(crate) fn new(label: &str, json: &[u8]) -> Self {
         let label = label.as_bytes();
@@ -52,7 +54,8 @@ impl PartText {
         }
     }
 
-    /// Sets the offset if the text has room for it. Otherwise the offset stays zero.
+    /// Stores the deadline offset (the low 32 bits of the deadline's milliseconds), if the text has
+    /// room for it. Otherwise the offset stays zero.
     pub(super) fn with_offset(mut self, ms: u32) -> Self {
         match &mut self {
             Self::Inline { end, bytes, .. } if usize::from(*end) <= OFFSET_START => {

@@ -9,8 +9,9 @@ use crate::core::crdt::sequence::Sequence;
 use crate::core::write::cell::{Cell, CellContent, CellName};
 use crate::core::write::incarnation::IncarnationTag;
 
-/// A key's templates in sorted order, each with the number of cells that use it. Some texts have no
-/// room for a deadline, so a key may have as many templates as cells.
+/// A key's templates (the metadata that similar cells share) in sorted order, each with the number
+/// of cells that use it. A key may have as many templates as cells, because a cell without room for
+/// its deadline needs a template with that exact deadline.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Templates(Sequence<(Arc<Cell>, usize)>);
 
@@ -44,7 +45,8 @@ fn compare(template: &Arc<Cell>, cell: &StoredCell) -> Ordering {
 }
 
 impl Templates {
-    /// Gives a new cell its template, if it takes one.
+    /// Makes a new cell point to the matching shared template, which is created if needed. A cell
+    /// that is stored whole is left alone.
     pub(crate) fn share(&mut self, cell: &mut StoredCell) {
         if !cell.takes_template() {
             return;
@@ -60,7 +62,8 @@ impl Templates {
         });
     }
 
-    /// Reverses [`Templates::share`].
+    /// Decrements the use count of the cell's template, and drops the template when it reaches
+    /// zero.
     pub(crate) fn release(&mut self, cell: &StoredCell) {
         if cell.takes_template() {
             let index = self.position(cell);

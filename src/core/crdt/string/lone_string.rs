@@ -42,16 +42,17 @@ struct StringRecord {
     value: Value,
     origin: SharedId,
     save: SharedId,
-    /// The deadline of the cell itself.
+    /// The deadline that the string's SET wrote, ignoring any later TTL override.
     deadline: Timestamp,
     deps: Causes,
     /// The write ID and the deadline of the TTL override. `None` if there is no override, or if
-    /// they are the same as the save's.
+    /// they equal `save` and `deadline`.
     touch: Option<Box<(SharedId, Timestamp)>>,
 }
 
-/// A key that has one string cell and at most its TTL override. The flags lie outside the boxed
-/// record, because they would push it into a larger size class of the allocator.
+/// The compact form of a key that has one Redis string cell and at most its TTL override. The flags
+/// lie outside the boxed record, because they would push it into a larger size class of the
+/// allocator.
 #[derive(Debug, Clone)]
 pub(crate) struct LoneString {
     record: Box<StringRecord>,
@@ -67,7 +68,8 @@ fn contents(cells: &KeyCells) -> Option<(&WinningString, Option<&TtlOverride>)> 
         .filter(|_| cells.parts.is_none())
 }
 
-/// Returns the TTL override, unless it has the write ID and the deadline of the string.
+/// Returns the TTL override if it must be stored separately, because its write ID or deadline
+/// differs from the string's.
 fn separate_touch<'a>(
     leader: &WinningString,
     ttl_override: Option<&'a TtlOverride>,
@@ -108,7 +110,8 @@ impl LoneString {
         })
     }
 
-    /// Returns the memory of this form without the value and the clock, if `cells` can take it.
+    /// Returns the memory that `cells` would take as a [`LoneString`], without the value and the
+    /// clock. Returns `None` if the key cannot be stored in this form.
     pub(crate) fn weight_for(cells: &KeyCells) -> Option<usize> {
         let (leader, ttl_override) = contents(cells)?;
         Some(
@@ -147,9 +150,9 @@ impl LoneString {
         }
     }
 
-    /// Like [`KeyCells::apply`], for a save or a touch that has a deadline, continues this string's
-    /// incarnation, and is later than its cells. Returns `None` and changes nothing for any other
-    /// write.
+    /// Applies a SET or a touch without unpacking, with the result of [`KeyCells::apply`]. The
+    /// write must have a deadline, continue this string's incarnation, and be later than its cells.
+    /// For any other write, it returns `None` and changes nothing.
     pub(crate) fn apply(
         &mut self,
         changes: &[CellChange],
@@ -181,8 +184,8 @@ impl LoneString {
         })
     }
 
-    /// Returns the new value, if any, and the TTL override of a write that [`LoneString::apply`]
-    /// takes.
+    /// Extracts the new value, if any, and the TTL override from `changes`. Returns `None` if
+    /// [`LoneString::apply`] cannot handle the write.
     fn continuation<'c>(&self, changes: &'c [CellChange]) -> Option<(Option<&'c Value>, &'c Cell)> {
         let origin = self.record.origin.get();
         let (value, ttl_override) = match changes {
@@ -219,7 +222,7 @@ impl LoneString {
     }
 }
 
-/// Queries. Each has the result of its namesake in [`KeyCells`].
+/// Queries. Each returns the same result as the [`KeyCells`] method of the same name.
 impl LoneString {
     /// Returns the state of the key at `now`, or `None` if the key is absent or has a version.
     pub(crate) fn read(&self, key: &Key, now: Timestamp) -> Option<Version> {

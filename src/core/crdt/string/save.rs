@@ -12,12 +12,12 @@ use crate::core::write::boxes::is_box_name;
 use crate::core::write::cell::{CellName, NameRef, ValueType};
 use crate::core::write::plan::{PatchPlan, PlannedString};
 
-/// The write that a save becomes.
+/// The kind of write that a Redis SET becomes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum SaveKind {
     Put,
     Touch,
-    /// A string cell or a rewrite.
+    /// A `String` cell, or a `Rewrite` cell that replaces the value of the key's last PUT.
     Cell,
 }
 
@@ -33,7 +33,8 @@ impl<'a> Save<'a> {
         Self { cells, now }
     }
 
-    /// Returns the write for `value`, after which the key has this `deadline`.
+    /// Chooses the kind of write for a SET of `value`. `deadline` is the key's deadline after the
+    /// SET.
     pub(crate) fn kind(self, value: &Value, deadline: Option<Timestamp>) -> SaveKind {
         let lead = self.cells.lead(self.now);
         // A key without a deadline before or after the save is plain last-writer-wins data.
@@ -116,7 +117,7 @@ impl<'a> Save<'a> {
         self.cells.incarnations.value_at(self.now)
     }
 
-    /// Returns the parts that have a value, even if they have expired.
+    /// Returns the key's parts that are not tombstones, including expired ones.
     fn parts(self) -> impl Iterator<Item = &'a StoredCell> {
         let cells = self.cells.parts.iter().flat_map(|it| it.effective_cells());
         cells.filter(|it| !it.is_tombstone())

@@ -8,10 +8,12 @@ use std::io::Cursor;
 
 use zstd_safe::{CCtx, DCtx};
 
-/// Higher levels take several times as long, and save little more of a web page.
+/// The Zstandard compression level. Higher levels take several times as long, and compress a web
+/// page only a little better.
 const LEVEL: i32 = 1;
 
-/// No request can bring a longer value, so a frame that claims more is damaged.
+/// The longest decompressed value. No request can bring a longer one, so a frame that claims more
+/// is damaged.
 const LENGTH_MAX: usize = 1 << 30;
 
 thread_local! {
@@ -19,7 +21,8 @@ thread_local! {
     static EXPANDER: RefCell<DCtx<'static>> = RefCell::new(DCtx::create());
 }
 
-/// Returns one frame with `bytes`, unless it would exceed `size_max`.
+/// Compresses `bytes` into one Zstandard frame. Returns `None` if the frame would exceed
+/// `size_max`.
 pub(crate) fn compress(bytes: &[u8], size_max: usize) -> Option<Vec<u8>> {
     let mut frame = Vec::with_capacity(size_max);
     COMPRESSOR
@@ -28,21 +31,22 @@ pub(crate) fn compress(bytes: &[u8], size_max: usize) -> Option<Vec<u8>> {
     Some(frame)
 }
 
-/// Returns the length of the content, or `None` if `frame` does not begin like a frame.
+/// Returns the decompressed length from the frame's header, or `None` if the header is invalid.
 pub(crate) fn length_of(frame: &[u8]) -> Option<usize> {
     let length = zstd_safe::get_frame_content_size(frame).ok()??;
     usize::try_from(length).ok().filter(|it| *it <= LENGTH_MAX)
 }
 
-/// Returns the content of the frame with which `bytes` begin, or `None` if that is damaged.
+/// Decompresses the Zstandard frame at the start of `bytes`. Returns `None` if the frame is
+/// damaged.
 pub(crate) fn expand(bytes: &[u8]) -> Option<Vec<u8>> {
     let frame = bytes.get(..zstd_safe::find_frame_compressed_size(bytes).ok()?)?;
-    // The spare byte is for the trailer of a value.
+    // The spare byte lets a `Value` append its trailer of flags without reallocating.
     let mut content = Vec::with_capacity(length_of(frame)? + 1);
     expand_onto(frame, &mut content).then_some(content)
 }
 
-/// Appends the content of `frame` within the capacity of `output`. Returns false if it is damaged.
+/// Decompresses `frame` into the spare capacity of `output`. Returns false if the frame is damaged.
 pub(crate) fn expand_onto(frame: &[u8], output: &mut Vec<u8>) -> bool {
     let end = output.len() as u64;
     let mut rest = Cursor::new(output);

@@ -35,7 +35,8 @@ impl Scan {
         if escapes != 0 {
             return false;
         }
-        // The product holds the running sums of eight bytes. An odd sum lies within a string.
+        // The multiplication computes the prefix sums of eight quote flags at once. A byte with an
+        // odd sum lies within a JSON string.
         let mut sum = u8::from(self.in_string);
         for word in quotes.as_chunks_mut::<8>().0 {
             let flags = u64::from_le_bytes(*word) + u64::from(sum);
@@ -45,7 +46,7 @@ impl Scan {
         let mut opening = 0_u8;
         let mut closing = 0_u8;
         for (quotes, byte) in quotes.iter().zip(block) {
-            // A square bracket differs from a brace by one bit.
+            // Setting bit 0x20 turns a square bracket into a brace, so one comparison matches both.
             opening = opening.wrapping_add(u8::from(byte | 0x20 == b'{') & !quotes);
             closing = closing.wrapping_add(u8::from(byte | 0x20 == b'}') & !quotes);
         }
