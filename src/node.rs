@@ -65,8 +65,8 @@ use crate::service::{HandleParts, NodeHandle, Router, Succession, peer};
 use crate::time::{Uptime, WallClock};
 use crate::transport::{LinkStream, PeerTransport};
 
-/// How long a shutdown waits for the links to write their goodbyes. A peer that misses the goodbye
-/// notices the closed connection instead.
+/// How long a shutdown waits for the links to send their goodbye frames. A peer that misses the
+/// goodbye notices the closed connection instead.
 const GOODBYE_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// A node's network, clock, randomness, disk and protocol versions. The simulator replaces all
@@ -83,8 +83,8 @@ pub struct Environment {
     pub recovered: Option<RecoveredState>,
     /// The protocol versions that the node speaks.
     pub versions: VersionRange,
-    /// If true, a new cluster starts at the highest level. If false, it behaves like an upgraded
-    /// cluster, whose level rises only on request.
+    /// If true, a new cluster starts at the highest level (the set of write kinds in use). If
+    /// false, it behaves like an upgraded cluster, whose level rises only on request.
     pub may_found: bool,
     /// The observer of all writes and reads; `None` outside simulations.
     pub tap: Option<Rc<dyn WriteTap>>,
@@ -105,8 +105,8 @@ pub struct Node {
     disk: Option<Rc<dyn Disk>>,
     flush_timeout: Duration,
     seed: u64,
-    /// The channels for the `Site` actor. `None` if the node has no site, or once that actor has
-    /// started.
+    /// The channels that the `Site` actor takes when it starts. `None` afterwards, and if the node
+    /// runs without `--redis-site`.
     site_inputs: RefCell<Option<SiteInputs>>,
 }
 
@@ -320,7 +320,8 @@ impl Node {
         Router::new(self.handle.clone(), self.transport.clone())
     }
 
-    /// Starts the node's Redis port without sockets. Call it once, on the node's own thread.
+    /// Starts the node's Redis front end for use within this process, without sockets. Call it
+    /// once, on the node's own thread.
     pub fn embed_redis(&self, settings: &Settings) -> EmbeddedPort {
         let handle = self.handle.clone();
         let transport = self.transport.clone();
@@ -344,7 +345,8 @@ impl Node {
         self.links.accept(stream);
     }
 
-    /// Refuses further requests, and waits until another owner has the node's writes.
+    /// Refuses further requests, and waits until another replica of the shard has this node's
+    /// writes.
     pub async fn pass_writes_on(&self, succession: &Succession) {
         self.handle.begin_shutdown();
         request(&self.drain, |reply| Drain { reply }).await;
@@ -386,7 +388,7 @@ impl Node {
 async fn request<M: Send + 'static>(edge: &Edge<M>, message: impl FnOnce(Reply<()>) -> M) {
     let (reply, response) = oneshot::channel();
     edge.tell(message(reply));
-    // An actor that has already stopped has nothing left to do.
+    // The error can be ignored: it means that the actor has already stopped.
     let _ = response.await;
 }
 

@@ -42,19 +42,19 @@ pub struct LinkEdges {
     pub heartbeat_tick: Edge<HeartbeatTick>,
     /// Pushes a write to the peer.
     pub push_write: Edge<PushWrite>,
-    /// Pushes the writes of a span to the peer.
+    /// Pushes the writes of a span (a set of writes that is applied atomically) to the peer.
     pub push_span: Edge<PushSpan>,
     /// Asks the peer to acknowledge the pushes at once.
     pub expedite_pushes: Edge<ExpeditePushes>,
     /// Tells the peer which evictable keys were read recently.
     pub share_reads: Edge<ShareReads>,
-    /// Returns a large write that the peer is fetching.
+    /// Looks up a large write that the peer wants to fetch.
     pub read_large_write: Edge<ReadLargeWrite>,
     /// Sends a client's request to the peer.
     pub forward_on_link: Edge<ForwardOnLink>,
     /// Sends a repair request to the peer.
     pub fetch_repair: Edge<FetchRepair>,
-    /// Hands over a connection that the peer has opened.
+    /// Passes the link a connection that the peer has opened.
     pub accept_link: Edge<AcceptLink>,
     /// Dials the peer once.
     pub probe_peer: Edge<ProbePeer>,
@@ -73,7 +73,7 @@ pub type LinkStarter = Rc<dyn Fn(Address, Announcement) -> LinkEdges>;
 pub struct BroadcasterParts {
     /// Starts the actor of a new link.
     pub start_link: LinkStarter,
-    /// Decides which links get which heartbeats.
+    /// The rules for how often each link sends a heartbeat.
     pub cadence: CadenceRules,
     /// To `Causality`: a repair request failed because its peer has no link.
     pub repair_fetched: Edge<RepairFetched>,
@@ -90,7 +90,7 @@ impl std::fmt::Debug for BroadcasterParts {
     }
 }
 
-/// A started `PeerLink` actor, and the role and the stride that it was last given.
+/// A started `PeerLink` actor: its channels, and the settings that `Broadcaster` last sent to it.
 #[derive(Debug)]
 struct RunningLink {
     edges: LinkEdges,
@@ -132,8 +132,9 @@ impl Broadcaster {
         }
     }
 
-    /// Returns the link to `peer`, and starts it if necessary. Returns `None` before the first
-    /// heartbeat, after the goodbye, while the disk hangs, and for a guest beyond `GUESTS_MAX`.
+    /// Returns the link to `peer`, and starts it if necessary. No link starts before the first
+    /// heartbeat, after the goodbye at shutdown, while the disk hangs, or for a non-member beyond
+    /// `GUESTS_MAX`. The result is then `None`.
     fn link_to(&mut self, peer: Address) -> Option<&mut RunningLink> {
         if !self.links.contains_key(&peer) {
             let guests = self.links.len().saturating_sub(self.roles.len());
@@ -156,7 +157,8 @@ impl Broadcaster {
         self.links.get_mut(&peer)
     }
 
-    /// Starts the links to the listed peers, and tells each link whose role has changed.
+    /// Starts a link to each peer that `View` has listed, and sends `SetRole` to each link whose
+    /// peer's role has changed.
     fn assign_roles(&mut self) {
         for peer in self.roles.keys().copied().collect::<Vec<_>>() {
             self.link_to(peer);
@@ -169,7 +171,8 @@ impl Broadcaster {
         }
     }
 
-    /// Encodes a heartbeat, and gives it to the links that are due.
+    /// Encodes a heartbeat once, and passes it to each link that sends a heartbeat in this
+    /// interval.
     fn send_heartbeat(&mut self, heartbeat: &Heartbeat) {
         let table = self.heartbeat.as_ref().map(|last| last.table.clone());
         let table = table.filter(|table| Arc::ptr_eq(table.cluster(), &heartbeat.cluster));
@@ -183,7 +186,8 @@ impl Broadcaster {
         let is_for_all = self.cadence.includes_slow_links(self.parts.uptime.now());
         for (peer, link) in &mut self.links {
             let stride = self.cadence.stride(*peer);
-            // A link skips heartbeats only after it has announced a stride above 1 to its peer.
+            // A link may skip heartbeats only after it has told its peer to expect fewer of them,
+            // by announcing a stride (intervals per heartbeat) above 1.
             if std::mem::replace(&mut link.stride, stride) == 1 || stride == 1 || is_for_all {
                 let announcement = Announcement {
                     heartbeat: encoded.clone(),

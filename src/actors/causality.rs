@@ -71,7 +71,8 @@ use crate::time::{Uptime, WallClock};
 pub struct CausalityConfig {
     /// The configuration of the protocol state machine.
     pub replica: ReplicaConfig,
-    /// The bounds of the memory that a span holds.
+    /// The limits on the memory of a span: the writes of concurrent Redis transactions and scripts,
+    /// which are applied atomically.
     pub spans: SpanLimits,
     /// The maximum number of requests that may wait for dependencies at once. The same number may
     /// also wait for peers to confirm this node's wall clock.
@@ -85,14 +86,17 @@ pub struct CausalityConfig {
     pub wait_default_ms: Option<u64>,
     /// The time between heartbeats, in milliseconds. It is halved while the replica is starting.
     pub heartbeat_ms: u64,
-    /// Clients' writes are refused while values of more bytes than this wait for the disk.
+    /// The most bytes of values that may wait to be written to disk. Beyond this limit, clients'
+    /// writes are refused.
     pub disk_backlog_bytes: usize,
-    /// A page of a full repair is shortened if it might remove more entries than this.
+    /// The most entries that one page of a full repair may remove from the store. A page that might
+    /// remove more is shortened.
     pub page_removals_max: u64,
-    /// The level to which the node raises the cluster as soon as all members allow it.
+    /// The level (the set of write kinds in use) to which the node raises the cluster as soon as
+    /// all members support it.
     pub level: Level,
-    /// If true, a new cluster starts at the highest level. If false, it behaves like an upgraded
-    /// cluster, whose level rises only on request.
+    /// If true, a new cluster starts at the highest level (the set of write kinds in use). If
+    /// false, it behaves like an upgraded cluster, whose level rises only on request.
     pub may_found: bool,
 }
 
@@ -105,21 +109,21 @@ pub struct CausalityEdges {
     pub apply_writes: Edge<ApplyWrites>,
     /// Has `Store` apply this node's evictions.
     pub apply_evictions: Edge<ApplyEvictions>,
-    /// Has `Store` acknowledge a peer's batch once it is persisted.
+    /// Has `Store` acknowledge a batch of a peer's writes once the batch is on disk.
     pub acknowledge_push: Edge<AcknowledgePush>,
     /// Has `Store` apply one page of missing writes that this node has fetched from a peer.
     pub apply_page: Edge<ApplyPage>,
-    /// Has `Store` stage the cells of large keys that a repair fetches in fragments.
+    /// Has `Store` buffer the cells (named parts) of large keys that a repair fetches in fragments.
     pub stage_cells: Edge<StageCells>,
     /// Has `Store` answer a GET.
     pub read_key: Edge<ReadKey>,
     /// Has `Store` check a write against the state of its key.
     pub check_write: Edge<CheckWrite>,
-    /// Has `Store` read a part of a snapshot.
+    /// Has `Store` read this shard's part of a multi-key snapshot.
     pub read_part: Edge<ReadPart>,
-    /// Has `Store` open the feed of a watch.
+    /// Has `Store` open a feed, the stream of this shard's changes for a client's watch.
     pub open_feed: Edge<OpenFeed>,
-    /// Tells the feeds in `Store` of the replica's progress.
+    /// Reports the replica's progress to the feeds (change streams for watches) in `Store`.
     pub advance_feeds: Edge<AdvanceFeeds>,
     /// Has `Store` answer a peer's repair request.
     pub read_page: Edge<ReadPage>,
@@ -141,19 +145,20 @@ pub struct CausalityEdges {
     pub persist: Edge<Persist>,
     /// Has `Store` report the tombstones that it dropped before the restart.
     pub restore_dropped: Edge<RestoreDropped>,
-    /// Has `Store` end its report of dropped tombstones, and answer the operator.
+    /// Has `Store` clear its warning that it has dropped tombstones, and answer the operator.
     pub dismiss_losses: Edge<DismissLosses>,
     /// Sends this actor a message that starts a checkpoint. The message queues behind those already
     /// in the mailbox, so one checkpoint covers all their changes.
     pub persist_tick: Edge<PersistTick>,
     /// Has `Broadcaster` send a local write to the other replicas that hold its key.
     pub push_write: Edge<PushWrite>,
-    /// Has `Broadcaster` send all writes of a span to the other replicas, in one message.
+    /// Has `Broadcaster` send all writes of a span (an atomic set of writes) to the other replicas,
+    /// in one message.
     pub push_span: Edge<PushSpan>,
-    /// Tells the journal in `Store` which writes belong together.
+    /// Tells the journal of recent writes in `Store` which writes form an atomic set (a span).
     pub record_spans: Edge<RecordSpans>,
-    /// Leads back to this actor. A group uses it to report that it has left its span, or is
-    /// blocked.
+    /// A channel to this actor itself. A Redis transaction or script uses it to report that it has
+    /// left its span (an atomic set of writes), or is blocked.
     pub group_changed: Edge<GroupChanged>,
     /// Has `Broadcaster` ask the other replicas to acknowledge this node's writes at once.
     pub expedite_pushes: Edge<ExpeditePushes>,
@@ -194,8 +199,8 @@ pub struct CausalityParts {
     pub roles: KeyRoles,
     /// The edges to the other actors.
     pub edges: CausalityEdges,
-    /// The shared value in which the actor publishes the state of long spans (those that have been
-    /// open for 100 ms or more).
+    /// The shared value in which the actor publishes the state of long spans. A span is an atomic
+    /// set of writes, and is long once it has been open for 100 ms.
     pub long_spans: SharedValue<LongSpans>,
     /// The node's metrics.
     pub metrics: Metrics,
@@ -207,7 +212,8 @@ pub struct CausalityParts {
     pub tap: Option<Rc<dyn WriteTap>>,
 }
 
-/// The channels on which the actor answers the requests that pass through the replica.
+/// A marker type that tells the generic replica which reply channel this actor uses for each kind
+/// of request.
 #[derive(Debug)]
 struct ReplyChannels;
 
@@ -226,16 +232,19 @@ pub struct Causality {
     gate: Gate<ClientChannel>,
     spans: Spans<ReplyChannels, OpenGroup, ClientRequest>,
     heartbeats: HeartbeatRepeater,
-    /// The handle that the groups of the open span share. `None` while no span is open.
+    /// The handle to the open span (an atomic set of writes), shared by the Redis transactions and
+    /// scripts that write in it. `None` while no span is open.
     span_handle: Option<Arc<SpanHandle>>,
     has_span_timer: bool,
-    /// The work that must run once the replica has processed the events that the open span holds
-    /// back.
+    /// Follow-up work for the events that are queued until the open span ends. It runs once the
+    /// replica has processed those events.
     sequels: Vec<Sequel>,
-    /// The number of commands that wait for the keys of the latest group. A deferred checkpoint
-    /// waits longer if there are many, and resets the number.
+    /// The number of Redis commands that wait for the keys of the latest transaction or script. If
+    /// there are many, a deferred checkpoint waits longer to include their writes. Deferring a
+    /// checkpoint resets the number.
     followers: usize,
-    /// The replica's effects. The queue is empty between messages, and kept for its allocation.
+    /// The effects that the replica has requested and the actor has yet to perform. The queue is
+    /// empty between messages; it is a field only to reuse its allocation.
     effects: VecDeque<ReplicaEffect<ReplyChannels>>,
     reported: peers::Reported,
     waiters: Waiters,

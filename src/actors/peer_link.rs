@@ -71,8 +71,8 @@ pub struct PeerLinkConfig {
     pub link: LinkRules,
     /// The limits on queued writes and on the size of a batch.
     pub outbox: OutboxLimits,
-    /// How long a call may make no progress on a fast network. A long round trip to the peer
-    /// extends the timeout.
+    /// How long an HTTP call to the peer may make no progress on a fast network. A long round trip
+    /// to the peer extends the timeout.
     pub call_timeout: Duration,
 }
 
@@ -85,7 +85,7 @@ pub struct PeerLinkEdges {
     pub acknowledgement_requested: Edge<AcknowledgementRequested>,
     /// To `Causality`: the peer has acknowledged pushes.
     pub push_acknowledged: Edge<PushAcknowledged>,
-    /// To `Causality`: some of the peer's writes are delayed, or no longer are.
+    /// To `Causality`: some of the peer's writes are delayed on the link, or the delay has ended.
     pub pushes_delayed: Edge<PushesDelayed>,
     /// To `Causality`: the response to a repair request, or the reason why there is none.
     pub repair_fetched: Edge<RepairFetched>,
@@ -93,11 +93,11 @@ pub struct PeerLinkEdges {
     pub reads_shared: Edge<ReadsShared>,
     /// To `View`: the peer's heartbeat.
     pub receive_heartbeat: Edge<ReceiveHeartbeat>,
-    /// To `View`: the members that the peer hears.
+    /// To `View`: the peer's report on which members it has a working link to.
     pub liveness_reported: Edge<LivenessReported>,
     /// To `View` and to `Causality`: the link's status has changed.
     pub link_changed: [Edge<LinkChanged>; 2],
-    /// To `Broadcaster`: the link to a guest has no connection any more.
+    /// To `Broadcaster`: the link to a guest (a node that is not a member) has no connection.
     pub link_idle: Edge<LinkIdle>,
 }
 
@@ -112,12 +112,13 @@ pub struct PeerLinkParts {
     pub transport: Rc<dyn PeerTransport>,
     /// This node's identity, and its record of refused connections.
     pub sender: Rc<dyn Sender>,
-    /// The protocol versions that the link offers while the cluster is at the lowest level. A
-    /// higher level rules out the older ones.
+    /// The protocol versions that the link offers while the cluster is at the lowest level (the set
+    /// of write kinds in use). At a higher level, the link omits the versions that lack that level.
     pub versions: VersionRange,
     /// Executes the requests that the peer forwards.
     pub executor: RequestExecutor,
-    /// Tells the Redis port of each new connection. It is closed at a node without a site.
+    /// Tells the Redis port of each new connection. The channel is closed if the node runs without
+    /// `--redis-site`.
     pub relay_opened: tokio::sync::mpsc::UnboundedSender<RelayOpened>,
     /// The node's metrics.
     pub metrics: Metrics,
@@ -139,17 +140,19 @@ pub struct PeerLink {
     /// The repairs in progress, by the request's generation and number.
     pending_repairs: BTreeMap<(Generation, u64), PendingRepair>,
     patience: RepairPatience,
-    /// True once this node has said goodbye. The link then opens and accepts no connection.
+    /// True once this node has begun to tell the peer that it is shutting down. The link then
+    /// neither opens nor accepts connections.
     has_left: bool,
-    /// The request to say goodbye. It is dropped once the goodbye has been written.
+    /// The pending request to tell the peer of this node's shutdown. It is dropped once the goodbye
+    /// frame has been written to the socket, which signals the requester.
     goodbye: Option<SayGoodbye>,
     reporter: Reporter,
     parts: PeerLinkParts,
 }
 
 impl PeerLink {
-    /// Creates the link to `peer`, as a guest. It does nothing until it gets a role or a
-    /// connection.
+    /// Creates the link to `peer`, and treats the peer as a guest (a non-member) at first. The link
+    /// does nothing until it gets a role or a connection.
     pub fn new(peer: Address, announcement: Announcement, parts: PeerLinkParts) -> Self {
         let transport = parts.transport.clone();
         let sender = parts.sender.clone();
@@ -175,7 +178,8 @@ impl PeerLink {
         self.parts.uptime.now()
     }
 
-    /// Does all I/O that is possible now, and arranges a wake-up for the rest.
+    /// Does all socket I/O that is possible without blocking, and registers the task to be woken
+    /// when more is possible.
     fn drive(&mut self, context: &mut task::Context<'_>) {
         loop {
             self.connect(context);
@@ -211,8 +215,9 @@ impl PeerLink {
         }
     }
 
-    /// Makes `established` the link's connection. A node that already has a connection dials only
-    /// in order to move the session to a new one.
+    /// Makes `established` the link's connection. It either continues the current session or begins
+    /// a new one. If this node dialled although it had a connection, the purpose was to continue
+    /// the session.
     fn adopt(&mut self, established: Established) {
         let is_move = established.has_dialled || established.is_continuation;
         match self.connection.as_mut().map(|it| &mut it.carrier) {
@@ -227,7 +232,7 @@ impl PeerLink {
         }
     }
 
-    /// Begins a session on `established`, in place of the current one.
+    /// Drops the current connection, if any, and begins a new session on `established`.
     fn begin_session(&mut self, established: Established) {
         self.drop_connection();
         self.reporter
@@ -258,7 +263,8 @@ impl PeerLink {
         }
         if let Some(rejection) = failure.rejection() {
             self.parts.sender.note_returned(rejection);
-            // The peer's name may have to be looked up again.
+            // The connection reached the wrong node or cluster, so the peer's host name may have to
+            // be resolved again.
             self.parts.transport.disconnect(self.peer);
         }
         // If both nodes dial at once, one attempt fails while the other is still in progress. That
@@ -271,7 +277,8 @@ impl PeerLink {
     fn disconnect(&mut self, ending: &Ending) {
         self.reporter.report_ending(ending);
         self.drop_connection();
-        // The pooled connections of calls have probably failed in the same way.
+        // The pooled HTTP connections to the peer are closed too, because they have probably failed
+        // in the same way as the link.
         self.parts.transport.disconnect(self.peer);
         if let Ending::Goodbye = ending {
             return self.link.record_absence(Contact::Left, self.now());
@@ -308,8 +315,8 @@ impl PeerLink {
         self.connection.as_mut().map(|it| &mut it.session)
     }
 
-    /// Stops offering the protocol versions that do not support the node's level, and closes the
-    /// connection if it uses such a version.
+    /// Stops offering the protocol versions that do not support the node's level (the set of write
+    /// kinds in use). Closes the connection if it uses such a version.
     fn follow_level(&mut self) {
         let versions = self.parts.versions.at(self.announcement.heartbeat.level);
         let version = self.link.status(self.now()).version;
@@ -318,8 +325,9 @@ impl PeerLink {
         }
     }
 
-    /// Sends the latest heartbeat, and dials if the connection's secret is outdated. Without a
-    /// connection, dials a member or gives up a guest.
+    /// Sends the latest heartbeat, and dials again if the connection uses an outdated cluster
+    /// secret. Without a connection, dials the peer if it is a member, and otherwise reports the
+    /// link as idle.
     fn tick(&mut self) {
         self.count_call_progress();
         self.update_call_timeout();
@@ -342,7 +350,8 @@ impl PeerLink {
     }
 }
 
-/// Runs [`PeerLink::drive`] whenever the actor wakes. It never ends.
+/// A future that never completes. Each time the actor is polled, it runs [`PeerLink::drive`], which
+/// does the socket I/O.
 struct Driver;
 
 impl ActorFuture<PeerLink> for Driver {

@@ -51,22 +51,23 @@ const TICK: Duration = Duration::from_millis(TICK_MS);
 /// The parts from which a [`Site`] is built.
 #[derive(Debug)]
 pub struct SiteParts {
-    /// The shared value in which the actor publishes its view. It holds the initial state.
+    /// The shared value in which the actor publishes snapshots of its state. Its value at the start
+    /// is the actor's initial state.
     pub view: SharedValue<SiteView>,
     /// The members, as `View` publishes them.
     pub topology: SharedValue<Topology>,
     /// To `Causality`: asks for the replica's health.
     pub read_health: Edge<ReadHealth>,
-    /// The receiver of the actor's events.
+    /// The channel on which the actor sends events to the Redis port.
     pub port: SitePort,
-    /// The clock that the readers of the view use too.
+    /// The monotonic clock. Threads that read `view` must use the same clock.
     pub uptime: Uptime,
     /// The node's metrics.
     pub metrics: Metrics,
 }
 
-/// The actor that chooses the homes of the Redis port, and owns the connections for relayed
-/// commands.
+/// The actor that chooses the homes (the nodes that run a site's Redis commands), and owns the
+/// connections on which commands are relayed to them.
 #[derive(Debug)]
 pub struct Site {
     parts: SiteParts,
@@ -75,21 +76,23 @@ pub struct Site {
     handovers: Handovers,
     detours: Detours,
     gauges: HomeGauges,
-    /// The links' new connections. They wait here until the first `ReplicaHealth` arrives, because
-    /// a report to a peer needs the wall time in it. `None` afterwards.
+    /// The channel on which the links announce new connections. The actor starts to read it, and
+    /// leaves `None` here, when the first `ReplicaHealth` arrives. Its reports to peers need the
+    /// wall time from that message.
     unopened: Option<mpsc::UnboundedReceiver<RelayOpened>>,
 }
 
-/// The present connection to a peer.
+/// The actor's state for one connected peer.
 #[derive(Debug)]
 struct Peer {
     channel: Arc<RelayChannel>,
-    /// For each scope, true while this node awaits the peer's handover.
+    /// For each scope (a class of keys with its own home), true while this node's request for a
+    /// handover from the peer is in progress.
     is_asked: [bool; Scope::ALL.len()],
 }
 
 impl Site {
-    /// Returns an actor that serves the `connections` of the node's links.
+    /// Creates the actor. The node's links announce their new connections on `connections`.
     pub fn new(parts: SiteParts, connections: mpsc::UnboundedReceiver<RelayOpened>) -> Self {
         Self {
             homes: parts.view.get().homes.clone(),
@@ -102,7 +105,8 @@ impl Site {
         }
     }
 
-    /// Applies an event, and performs all that follows from the new state.
+    /// Runs `event` on the actor's state. Then updates the detours and handovers, and publishes a
+    /// new `SiteView`.
     fn step(&mut self, context: &mut Context<Self>, event: impl FnOnce(&mut Self, Millis)) {
         let now = self.parts.uptime.now();
         self.homes.detect_pause(now);
@@ -157,11 +161,12 @@ impl Site {
         }
     }
 
-    /// Polls `Causality` for the replica's health. The polling is separate from the ticks, so that
-    /// a long mailbox at `Causality` is not mistaken for a pause of the process.
+    /// Polls `Causality` for the replica's health. The polling is separate from this actor's ticks,
+    /// so that a slow reply from `Causality` is not mistaken for a pause of the whole process.
     fn follow_health(&mut self, context: &mut Context<Self>) {
         let (reply, health) = oneshot::channel();
-        // If the mailbox is full, the reply channel is dropped, and the next poll follows.
+        // If the mailbox is full, the message and its reply channel are dropped. The future below
+        // then schedules the next poll as usual.
         let _ = self.parts.read_health.offer(ReadHealth { reply });
         context.spawn(health.into_actor(self).map(|health, site, context| {
             if let Ok(health) = health {
@@ -185,7 +190,7 @@ impl Site {
         }
     }
 
-    /// Serves a new connection, in place of any other to its peer.
+    /// Starts to serve a new connection, which replaces any earlier connection to the same peer.
     fn open(&mut self, opened: RelayOpened, is_detour: bool, context: &mut Context<Self>) {
         let channel = Arc::new(RelayChannel::new(opened.peer, opened.outgoing));
         context.add_stream(stream_of(Connection::start(
@@ -275,8 +280,9 @@ impl StreamHandler<(Arc<RelayChannel>, ConnectionEvent)> for Site {
                 self.step(context, |site, now| {
                     site.handovers.add_request(channel, id, scope, now);
                 });
-                // A successor with a release before 0.7.0 stops waiting after `HANDOVER_MS`. The
-                // next regular tick could answer too late, so an extra step runs at that time.
+                // A new home that runs a release before 0.7.0 waits only `HANDOVER_MS` for the
+                // response. The next regular tick could answer too late, so an extra step runs at
+                // that time.
                 context.run_later(Duration::from_millis(HANDOVER_MS), |site, context| {
                     site.step(context, |_, _| {});
                 });
@@ -288,8 +294,9 @@ impl StreamHandler<(Arc<RelayChannel>, ConnectionEvent)> for Site {
                         site.homes.disconnect(channel.peer, now);
                     });
                 }
-                // The channel closes after the step, so that the commands which it fails see a view
-                // without this connection.
+                // Closing the channel fails the commands that wait on it. It is closed only after
+                // the new view is published, so that those commands see a view without this
+                // connection.
                 channel.close();
             }
         }

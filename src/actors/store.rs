@@ -53,8 +53,8 @@ use crate::metrics::{Metrics, as_gauge};
 /// thread, so that the work does not block the actors.
 const INLINE_ENTRIES_MAX: u64 = 1_000;
 
-/// One step applies peers' writes up to this [weight](Write::weight), which is a few thousand small
-/// ones.
+/// The total [weight](Write::weight) of peers' writes after which the store yields the thread. It
+/// corresponds to a few thousand small writes.
 const STEP_WEIGHT: usize = 1 << 20;
 
 /// The initial state and limits of a [`Store`], and its channels to the `Causality` actor.
@@ -73,20 +73,21 @@ pub struct StoreParts {
     /// The evictable keys that hold sessions (`--redis-sessions`). Concurrent writes to them merge
     /// by the rules for sessions.
     pub sessions: KeyPrefixes,
-    /// The keys that are assigned to a site.
+    /// The prefixes of the keys whose Redis commands run at one designated site, such as job
+    /// queues.
     pub assigned: KeyPrefixes,
-    /// The size of the steps of background jobs.
+    /// How much work a background job does at a time, and how long it then pauses.
     pub pace: JobPace,
-    /// The limits of the feeds for watches.
+    /// The limits on feeds, the streams of changes that serve clients' watches.
     pub feed_limits: FeedLimits,
-    /// The first ID for feeds, their readers and open repair pages; later IDs count up from it. It
-    /// must be far from the IDs of the node's earlier runs.
+    /// The first ID for watch feeds, their readers and partly sent repair pages; later IDs count up
+    /// from it. It must be far from the IDs of the node's earlier runs.
     pub first_feed_id: u64,
     /// To `Causality`: the result of the check of a write.
     pub write_checked: Edge<WriteChecked>,
     /// To `Causality`: the store or its disk has become full, or has space again.
     pub store_full: Edge<StoreLimitCrossed>,
-    /// To `Causality`: the room that is left for writes.
+    /// To `Causality`: the free space that the store has left for writes.
     pub usage_changed: Edge<StoreUsageChanged>,
     /// To `Causality`: the tombstones have used up their budget, or are within it again.
     pub tombstones_full: Edge<TombstoneLimitCrossed>,
@@ -100,7 +101,8 @@ pub struct StoreParts {
     pub share_reads: Edge<ShareReads>,
     /// The node's metrics.
     pub metrics: Metrics,
-    /// The observer of removals without a write; `None` outside simulations.
+    /// The simulator's observer of entries that the store removes without a write, as in garbage
+    /// collection. `None` outside simulations.
     pub tap: Option<Rc<dyn WriteTap>>,
 }
 
@@ -110,13 +112,13 @@ pub struct Store {
     versions: VersionStore,
     limits: LimitReporter,
     room: RoomReporter,
-    /// The number of entries that `Causality` was last told of.
+    /// The number of entries that the store last reported to `Causality`.
     reported_entries: u64,
     jobs: Jobs,
     counts: VecDeque<PendingCount>,
     awaiting_persist: AwaitingPersist,
-    /// The kinds of tombstone that were dropped although a member that is away may need them. They
-    /// are reported to the operator, and saved in every checkpoint.
+    /// The kinds of tombstone that the store has dropped although a long-absent member may still
+    /// need them. They are reported to the operator, and saved in every checkpoint.
     dropped: DroppedTombstones,
     watching: Watching,
     served_pages: ServedPages,
@@ -174,8 +176,9 @@ impl Store {
         ctx.spawn(install);
     }
 
-    /// Applies peers' writes, in several steps if there are many. The links run between the steps,
-    /// but the store handles no other message, so no reader sees a part of a span.
+    /// Applies peers' writes. If there are many, it yields the thread in between, so that the links
+    /// can run. The store handles no other message meanwhile, so no reader sees only a part of an
+    /// atomic set of writes.
     fn apply_in_steps(&mut self, writes: Vec<Write>, ctx: &mut Context<Self>) {
         if step_length(&writes) == writes.len() {
             self.versions.apply_pushed(writes);
@@ -196,7 +199,8 @@ impl Store {
         ctx.wait(others_served.map(|(), store, ctx| store.apply_next_step(rest, ctx)));
     }
 
-    /// Ends a message that has applied writes for which no client waits.
+    /// Does the work that follows writes for which no client waits: updates the watches, reports
+    /// the store's size, and checks whether keys must be evicted.
     fn finish_writes(&mut self, ctx: &mut Context<Self>) {
         self.serve_feeds();
         self.report_sizes();
@@ -213,8 +217,8 @@ impl Store {
         });
     }
 
-    /// Updates the size gauges. Notifies `Causality` if the store has just reached its byte limit
-    /// or tombstone limit, or has just fallen below one, and if its room has changed notably.
+    /// Updates the size gauges. Notifies `Causality` if the store has crossed its byte limit or its
+    /// tombstone limit in either direction, or if its free space has changed notably.
     fn report_sizes(&mut self) {
         let free_bytes = self.versions.usage().free_bytes(self.parts.limits);
         if self.room.is_due(free_bytes) {
@@ -248,7 +252,8 @@ impl Store {
     }
 }
 
-/// Returns how many writes from the start of `writes` belong to the next step.
+/// Returns how many writes from the start of `writes` the store applies before it yields the
+/// thread.
 fn step_length(writes: &[Write]) -> usize {
     let mut weight = 0;
     let is_last = |write: &Write| {
@@ -291,7 +296,8 @@ impl Handler<Mail<ApplyEvictions>> for Store {
     fn handle(&mut self, mail: Mail<ApplyEvictions>, ctx: &mut Context<Self>) {
         let writes = self.open_mutation(mail).writes;
         self.jobs.note_evicted();
-        // No writes mean that `Causality` could not evict now. The next write or tick tries again.
+        // An empty list means that `Causality` could not evict at the moment. The next write or
+        // tick tries again.
         if !writes.is_empty() {
             self.versions.apply_evictions(writes);
             self.finish_writes(ctx);

@@ -55,9 +55,9 @@ pub struct ViewParts {
     pub wall_clock: Arc<dyn WallClock>,
     /// To `Broadcaster`: the peers that need a link.
     pub links_changed: Edge<LinksChanged>,
-    /// To `Broadcaster`: this node's report on the other members.
+    /// To `Broadcaster`: this node's report on which members are up or down.
     pub announce_liveness: Edge<AnnounceLiveness>,
-    /// To `Broadcaster`: a forgotten node to dial.
+    /// To `Broadcaster`: dial a node that the cluster has stopped waiting for, in case it is back.
     pub probe_peer: Edge<ProbePeer>,
     /// To `Causality`: the membership has changed.
     pub view_changed: Edge<ViewChanged>,
@@ -73,9 +73,9 @@ pub struct ViewParts {
 pub struct View {
     /// The peer list that was last sent to `Broadcaster`.
     sent_links: Option<LinksChanged>,
-    /// True if a round trip or a zone may have changed since the topology was published. Publishing
-    /// waits for the next tick, because the round trips of a busy machine change many times a
-    /// second.
+    /// True if a peer's round-trip time or zone may have changed since the topology was published.
+    /// Publishing waits for the next tick, because on a busy machine the round-trip times change
+    /// many times a second.
     is_topology_outdated: bool,
     /// The earliest uptime for the next warning that the cluster cannot forget (stop waiting for)
     /// any down member.

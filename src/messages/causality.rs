@@ -43,8 +43,8 @@ pub struct DeliverBatch {
     pub reply: Reply<PushResponse>,
 }
 
-/// `PeerLink` → `Causality`: a peer waits for the responses to the batches delivered so far, so
-/// they must be persisted without delay.
+/// `PeerLink` → `Causality`: a peer is waiting for this node to acknowledge its pushed writes. The
+/// writes delivered so far must therefore be persisted without delay.
 #[derive(Debug)]
 pub struct AcknowledgementRequested;
 
@@ -103,7 +103,8 @@ pub struct DigestReport {
     pub merge_mark: Option<Timestamp>,
     /// The node makes no more writes at or below this timestamp.
     pub closed_timestamp: Timestamp,
-    /// The forgotten members that the cluster still tries to contact. They may have other writes.
+    /// The former members that the cluster has stopped waiting for, but still tries to contact.
+    /// They may have writes that this node lacks.
     pub probed_members: Vec<Member>,
     /// The key counts, total size and hash of the data that this node owns.
     pub summary: StoreSummary,
@@ -128,7 +129,7 @@ pub struct ReadStatus {
 /// The response to [`ReadStatus`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct NodeStatus {
-    /// The status that heartbeats carry.
+    /// Whether the node is starting, serving, removed or stopping, as its heartbeats report it.
     pub serving: ServingStatus,
     /// True while the node refuses writes and has no links, because its disk hangs.
     pub is_disk_hung: bool,
@@ -146,14 +147,16 @@ pub struct RaiseLevel {
     pub reply: Reply<Result<Level, Vec<Address>>>,
 }
 
-/// Service → `Causality` → `Store`: ends this node's reports of lost data and dropped tombstones.
+/// Service → `Causality` → `Store`: clears this node's warnings about lost data and dropped
+/// tombstones, at an operator's request.
 #[derive(Debug)]
 pub struct DismissLosses {
     /// Receives a reply once the dismissal is as durable as an acknowledged write.
     pub reply: Reply<()>,
 }
 
-/// Service → `Causality`: asks whether the node has caught up since its start.
+/// Service → `Causality`: asks whether the node, since its start, has fetched the writes that it
+/// had missed.
 #[derive(Debug)]
 pub struct ReadCatchUp {
     /// Receives the status as of the last heartbeat tick.
@@ -164,7 +167,7 @@ pub struct ReadCatchUp {
 /// node that runs a site's Redis commands.
 #[derive(Debug)]
 pub struct ReadHealth {
-    /// Receives the facts.
+    /// Receives the replica's health.
     pub reply: Reply<ReplicaHealth>,
 }
 
@@ -173,7 +176,7 @@ pub struct ReadHealth {
 pub struct ReadWaiver {
     /// The dependencies that the client sent.
     pub deps: Arc<Dependencies>,
-    /// Receives the dependencies that only members which are down can satisfy.
+    /// Receives the dependencies to skip: the missing writes that only down members can supply.
     pub reply: Reply<Waiver>,
 }
 
@@ -182,10 +185,10 @@ pub struct ReadWaiver {
 /// repair to get them.
 #[derive(Debug)]
 pub struct ReadBacklog {
-    /// The members outside this node's site. They do not count as substitutes for the site's
-    /// owners.
+    /// The members outside this node's site. They are not considered as alternatives to the site's
+    /// own replicas of a key.
     pub outsiders: BTreeSet<Member>,
-    /// Receives the writes for which the node session should not wait.
+    /// Receives the writes that Redis commands should not wait for.
     pub reply: Reply<Backlog>,
 }
 
@@ -195,7 +198,7 @@ pub struct ReadBacklog {
 pub struct PinTime {
     /// The client's metadata. The pinned time is no earlier than its timestamp.
     pub metadata: Metadata,
-    /// Receives `None` while the node is checking its wall clock.
+    /// Receives the pinned time, or `None` while the node is still checking its wall clock.
     pub reply: Reply<Option<TimePin>>,
 }
 
@@ -204,7 +207,8 @@ pub struct PinTime {
 pub struct StoreLimitCrossed {
     /// True while the byte limit is reached or the disk is full.
     pub full: bool,
-    /// True if the disk is a cause. Even a write that fits in place of an old one is then refused.
+    /// True if the disk is full. Even a write that replaces a value of the same size is then
+    /// refused.
     pub disk_full: bool,
 }
 
@@ -242,7 +246,7 @@ pub type Persisted = WrittenCheckpoint;
 /// `Store` → `Causality`: the tombstones have used up their budget, or are within it again.
 #[derive(Debug, Clone, Copy)]
 pub struct TombstoneLimitCrossed {
-    /// True if the budget is used up, by number or by bytes.
+    /// True if the tombstones have reached the limit on their number or on their bytes.
     pub full: bool,
 }
 
@@ -267,8 +271,8 @@ pub struct PushAcknowledged {
     pub upto: Timestamp,
 }
 
-/// Service → `Causality`: subscribes to the number of replicas that have some of this node's
-/// writes.
+/// Service → `Causality`: subscribes to the number of replicas that have the given writes, which
+/// this node has made.
 #[derive(Debug)]
 pub struct AwaitCopies {
     /// The key and ID of each write. The reported count is that of the write with the fewest copies

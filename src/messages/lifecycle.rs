@@ -13,7 +13,7 @@ pub struct MemoryMeasured(pub MemoryUse);
 pub struct Halt;
 
 /// `Causality` → `View` and `Broadcaster`: the disk has begun to hang, or works again. While it
-/// hangs, the node has no links and forgets no member.
+/// hangs, the node closes its links, and does not decide to stop waiting for any member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DiskStateChanged {
     /// True if the disk hangs.

@@ -32,8 +32,9 @@ pub struct PushWrite {
     pub compression: Option<SharedCompression>,
 }
 
-/// `Causality` → `Broadcaster` → `PeerLink`: sends the writes of a span, which all have the same
-/// recipients. They travel in one message, so that a large span does not fill a mailbox.
+/// `Causality` → `Broadcaster` → `PeerLink`: sends the writes of a span (an atomic set of writes),
+/// which all have the same recipients. They travel in one message, so that a large span does not
+/// fill a mailbox.
 #[derive(Debug, Clone)]
 pub struct PushSpan(pub Arc<[PushWrite]>);
 
@@ -46,8 +47,9 @@ pub struct ShareReads {
     pub recipients: Arc<BTreeSet<Address>>,
 }
 
-/// `Causality` → `Broadcaster` → `PeerLink`: a client waits for copies of a write. The links ask
-/// their peers to acknowledge at once, and not only with the next heartbeat.
+/// `Causality` → `Broadcaster` → `PeerLink`: a client is waiting for its write to reach other
+/// replicas. The links ask their peers to acknowledge at once, and not only with the next
+/// heartbeat.
 #[derive(Debug, Clone)]
 pub struct ExpeditePushes {
     /// The peers to which this node pushes its writes.
@@ -64,7 +66,7 @@ pub struct SendHeartbeat {
 /// `Broadcaster` → `PeerLink`: sends a heartbeat. A link without a connection dials instead.
 #[derive(Debug, Clone)]
 pub struct HeartbeatTick {
-    /// The state to announce.
+    /// The heartbeat and the liveness report to send.
     pub announcement: Announcement,
 }
 
@@ -78,14 +80,16 @@ pub struct FetchRepair {
     pub request: RepairRequest,
 }
 
-/// Node → `Broadcaster` → `PeerLink`: another node has opened a connection and sent its hello.
+/// Node → `Broadcaster` → `PeerLink`: another node has opened a connection and sent its hello, the
+/// first message of the handshake.
 #[derive(Debug)]
 pub struct AcceptLink {
     /// The connection. Dropping it refuses the link.
     pub offered: OfferedLink,
 }
 
-/// Service → `Broadcaster` → `PeerLink`: a peer fetches a large write that its link has announced.
+/// Service → `Broadcaster` → `PeerLink`: looks up a large write for a peer. The link only announces
+/// such a write, and the peer then fetches it over HTTP.
 #[derive(Debug)]
 pub struct ReadLargeWrite {
     /// The peer's request.
@@ -107,16 +111,17 @@ pub struct ForwardOnLink {
     pub reply: Reply<Option<ForwardResponse>>,
 }
 
-/// `PeerLink` → the Redis port of a node with a site: a link has a new connection, on which Redis
-/// commands can be relayed. Both channels close when it ends.
+/// `PeerLink` → the Redis port, if the node has `--redis-site`: a link has a new connection, on
+/// which Redis commands can be relayed. Both channels close when the connection ends.
 #[derive(Debug)]
 pub struct RelayOpened {
     /// The peer at the other end of the connection.
     pub peer: Address,
-    /// The frames for the peer. The link takes them as fast as its socket does.
+    /// The frames to send to the peer. The link drains the channel only as fast as its socket
+    /// accepts data.
     pub outgoing: mpsc::Sender<RelayFrame>,
-    /// The peer's frames. The receiver must empty the channel on the actors' thread, so that it
-    /// holds only a few reads from the socket.
+    /// The frames from the peer. The channel is unbounded, so the receiver must drain it on the
+    /// actors' thread. It then holds only the frames of a few socket reads.
     pub incoming: mpsc::UnboundedReceiver<RelayFrame>,
 }
 
@@ -124,7 +129,8 @@ pub struct RelayOpened {
 /// that they drop it from their views at once. The links make no new connections afterwards.
 #[derive(Debug, Clone)]
 pub struct SayGoodbye {
-    /// Each link holds a clone until it has written its goodbye. The channel then closes.
+    /// Signals completion by closing. Each link holds a clone of this sender until it has written
+    /// its goodbye, so the channel closes once all links have done so.
     pub pending: mpsc::Sender<Infallible>,
 }
 
@@ -136,16 +142,17 @@ pub struct LinksChanged {
     pub links: Vec<(Address, bool)>,
 }
 
-/// `View` → `Broadcaster`: the report that the links send with their next heartbeats. `View` sends
-/// it at startup and whenever it changes.
+/// `View` → `Broadcaster`: sets the liveness report that the links send with their next heartbeats.
+/// `View` sends it at startup and whenever the report changes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AnnounceLiveness {
-    /// This node's zone, and the members that it hears or considers down.
+    /// This node's zone, the members to which it has a working link, and those that it considers
+    /// down.
     pub report: Arc<LivenessReport>,
 }
 
-/// `View` → `Broadcaster`: dials a forgotten node once, in case it is running again. Does nothing
-/// if the address has a link.
+/// `View` → `Broadcaster`: dials a node that the cluster has stopped waiting for, in case it is
+/// running again. It is dialled once, and only if the address has no link.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ProbePeer {
     /// The address to dial.
@@ -162,8 +169,8 @@ pub struct LinkChanged {
     pub status: Option<LinkStatus>,
 }
 
-/// `PeerLink` → `View`: a peer's report on the other members has changed. A new connection delivers
-/// the report again, after its first heartbeat.
+/// `PeerLink` → `View`: a peer's report on which members are up or down has changed. A new
+/// connection delivers the report again, after its first heartbeat.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LivenessReported {
     /// The peer that reports.
@@ -172,7 +179,8 @@ pub struct LivenessReported {
     pub report: Arc<LivenessReport>,
 }
 
-/// `PeerLink` → `Causality`: some of a peer's writes are delayed on the link, or no longer are.
+/// `PeerLink` → `Causality`: some of a peer's writes are delayed on the link, or the delay has
+/// ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PushesDelayed {
     /// The peer's address.

@@ -13,10 +13,10 @@ use crate::budget::Charge;
 use crate::core::id::{Address, Scope};
 use crate::core::wire::relay::{Chunk, DetourId, DetourStep, RelayFrame, RelayId};
 
-/// A whole request or response.
+/// A relayed request or response, reassembled from its chunks.
 #[derive(Debug)]
 pub struct RelayMessage {
-    /// The head and the body.
+    /// The encoded message: a header, followed by the body.
     pub bytes: Bytes,
     /// Counts the bytes against the response budget until the message is dropped. `None` for a
     /// message that arrived in a single chunk.
@@ -32,8 +32,9 @@ pub enum RelayFailure {
     Unanswered,
 }
 
-/// A callback: a request from an owner that runs delegated commands to the home that delegated
-/// them. It comes with the connection and the request ID for the response.
+/// A callback request, with the connection and the request ID for its response. A home (the node
+/// that runs a site's Redis commands) can delegate commands to an owner of their keys. A callback
+/// is a request from that owner back to the home.
 pub(crate) type CallbackRequest = (Arc<RelayChannel>, RelayId, RelayMessage);
 
 type RelayResult = Result<RelayMessage, RelayFailure>;
@@ -43,20 +44,23 @@ type RelayResult = Result<RelayMessage, RelayFailure>;
 struct Awaited {
     latest: RelayId,
     replies: BTreeMap<RelayId, oneshot::Sender<RelayResult>>,
-    /// For each delegation in progress, the channel to the task that handles its callbacks.
+    /// For each request in progress that delegates commands to the peer, the channel to the task
+    /// that handles the peer's callbacks.
     callbacks: BTreeMap<RelayId, mpsc::Sender<CallbackRequest>>,
     is_closed: bool,
 }
 
-/// The sending end of a connection that the `Site` actor owns.
+/// Sends requests and responses for relayed Redis commands on one connection to a peer, and matches
+/// the peer's responses to their requests. The `Site` actor owns the connection.
 #[derive(Debug)]
 pub struct RelayChannel {
     /// The peer at the other end of the connection.
     pub peer: Address,
     outgoing: mpsc::Sender<RelayFrame>,
     awaited: Mutex<Awaited>,
-    /// Two positions in the change history of this node's script cache: at the start of the
-    /// connection, and up to which the peer has been sent the changes.
+    /// Positions in the change history of this node's script cache. `scripts_at_start` is the
+    /// position when the connection opened, and `scripts_sent` is the position up to which the peer
+    /// has been sent the changes.
     pub(crate) scripts_at_start: OnceLock<u64>,
     pub(crate) scripts_sent: tokio::sync::Mutex<u64>,
 }
@@ -83,7 +87,7 @@ impl RelayChannel {
         }
     }
 
-    /// Queues frames. Returns false if the connection has ended before the last one.
+    /// Queues frames for the peer. Returns false if the connection ends before all are queued.
     pub(crate) async fn send(&self, frames: impl IntoIterator<Item = RelayFrame>) -> bool {
         for frame in frames {
             if self.outgoing.send(frame).await.is_err() {
@@ -93,17 +97,18 @@ impl RelayChannel {
         true
     }
 
-    /// Sends commands, and waits for the response.
+    /// Sends Redis commands for the peer to run, and waits for the response.
     ///
     /// # Errors
-    /// If the peer declines or abandons them, or the connection ends.
+    /// If the peer declines or abandons the commands, or the connection ends.
     pub async fn relay(&self, request: Bytes) -> RelayResult {
         self.call(|id| Chunk::split(id, request).map(RelayFrame::Request))
             .await
     }
 
-    /// Like [`RelayChannel::relay`], but delegates the commands: their home sends them to an owner
-    /// of their keys. That owner's requests back to the home arrive on `callbacks`.
+    /// Like [`RelayChannel::relay`], but for commands that this node, as their home, delegates to
+    /// an owner of their keys. Requests that the owner sends back while it runs them arrive on
+    /// `callbacks`.
     pub(crate) async fn delegate(
         &self,
         request: Bytes,
@@ -116,7 +121,8 @@ impl RelayChannel {
         .await
     }
 
-    /// Sends a request to the task at the peer that waits for the response to `delegation`.
+    /// Sends a request back to the peer that has delegated commands to this node, and waits for the
+    /// response. `delegation` is the ID of the peer's request.
     pub(crate) async fn call_back(&self, delegation: RelayId, request: Bytes) -> RelayResult {
         self.call(|id| {
             Chunk::split(id, request).map(move |it| RelayFrame::Callback(delegation, it))
@@ -141,8 +147,8 @@ impl RelayChannel {
         }
     }
 
-    /// Sends one step of a detour (a connection through a third node). A failure is not reported,
-    /// because the detour ends together with this connection.
+    /// Sends one message of a detour (a connection through a third node). A failure is not
+    /// reported, because the detour ends together with this connection.
     pub(crate) async fn send_detour(&self, id: DetourId, step: DetourStep) {
         self.send([RelayFrame::Detour(id.into(), step)]).await;
     }
@@ -156,7 +162,8 @@ impl RelayChannel {
             .await;
     }
 
-    /// Tells the peer, without waiting, that nothing of its request has run.
+    /// Tells the peer that its request `id` was declined and no command of it has run. The frame is
+    /// sent from a background task.
     pub(crate) fn decline(self: Arc<Self>, id: RelayId) {
         actix_rt::spawn(async move { self.send([RelayFrame::Busy(id)]).await });
     }

@@ -1,4 +1,5 @@
-//! The messages of the `Site` actor, its events for the Redis port, and the view that it publishes.
+//! The messages of the `Site` actor, its events for the Redis port, and the snapshot of its state
+//! that it publishes.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -16,15 +17,16 @@ use crate::core::id::{Address, Scope, Zone};
 use crate::core::redis::home::{Homes, NextHop, TakeoverRefusal};
 use crate::core::wire::relay::{RelayId, RelayedHistory, WaiterMessage};
 
-/// Service → `Site`: stops sending plain commands (those that cannot grant a lock) to a home for a
-/// while, because the home has refused a command that this node could run.
+/// Service → `Site`: stops sending plain commands (those that cannot grant a lock) to a home (the
+/// node that runs a site's Redis commands) for a while. The cause is that the home has refused a
+/// command that this node could run.
 #[derive(Debug)]
 pub struct AvoidHome {
-    /// The scope of the refused command.
+    /// The scope of the refused command: site, global or assigned keys.
     pub scope: Scope,
     /// The home that has refused the command.
     pub home: Address,
-    /// Signalled once the view shows the change.
+    /// Signalled once the published `SiteView` includes the change.
     pub reply: Reply<()>,
 }
 
@@ -32,21 +34,22 @@ pub struct AvoidHome {
 /// commands), before a planned stop.
 #[derive(Debug)]
 pub struct LeaveSite {
-    /// Signalled once the new homes serve, or the time for a handover has passed.
+    /// Signalled once other nodes have taken over as homes, or the handover has timed out.
     pub reply: Reply<()>,
 }
 
-/// Service → `Site`: lets this node's site take over the queues of another site, which is
+/// Service → `Site`: lets this node's site take over the Redis job queues of another site, which is
 /// unreachable.
 #[derive(Debug)]
 pub struct TakeOver {
     /// The unreachable site.
     pub site: Zone,
-    /// Receives the result, once the view shows it.
+    /// Receives the result, once the published `SiteView` includes the change.
     pub reply: Reply<Result<(), TakeoverRefusal>>,
 }
 
-/// The right to run commands as a home. A handover waits until all its clones are dropped.
+/// A permit that a Redis command holds while this node runs it as its site's home. A handover of
+/// that role to another node waits until all clones of the permit are dropped.
 #[derive(Debug, Clone)]
 pub struct HomePermit {
     _in_use: Arc<oneshot::Sender<Infallible>>,
@@ -65,17 +68,18 @@ impl HomePermit {
     }
 }
 
-/// A snapshot of the `Site` actor's state, published after each of its steps. A reader must not
-/// keep it across a wait, because the permits in it would delay a handover.
+/// A snapshot of the `Site` actor's state, published after each event. A reader must not keep it
+/// across a wait, because it holds permits, and a handover to another node waits for them.
 #[derive(Debug)]
 pub struct SiteView {
-    /// The state machine that chooses the home of each scope.
+    /// The state machine that chooses the homes: the nodes that run this node's Redis commands.
     pub homes: Homes,
     /// True if this node passes on the frames of two other nodes whose own link is broken.
     pub(crate) carries_detours: bool,
     /// The present connection to each peer.
     pub channels: BTreeMap<Address, Arc<RelayChannel>>,
-    /// A permit for each scope in which this node considers itself the home.
+    /// For each scope (a class of keys), the permit to run its Redis commands. `None` unless this
+    /// node considers itself the scope's home.
     pub(crate) permits: [Option<HomePermit>; Scope::ALL.len()],
 }
 
@@ -90,11 +94,11 @@ impl SiteView {
         }
     }
 
-    /// Returns a permit to run a command, if this node is the command's home. A view from before a
-    /// pause of the process admits no command.
+    /// Returns a permit to run a Redis command, if this node is the command's home (the node chosen
+    /// to run it). No permit is given if the process has been paused since this snapshot was taken.
     ///
     /// # Errors
-    /// The next hop of the command, if this node may not run it.
+    /// Where to send the command instead, if this node may not run it.
     pub fn admit(
         &self,
         scope: Scope,
@@ -104,10 +108,10 @@ impl SiteView {
         self.permit_after(self.homes.next_hop(scope, is_decision, now), scope, now)
     }
 
-    /// Like [`SiteView::admit`], for keys that are assigned to `site`.
+    /// Like [`SiteView::admit`], for a command whose keys are assigned to `site`.
     ///
     /// # Errors
-    /// The next hop of the command, if this node may not run it.
+    /// Where to send the command instead, if this node may not run it.
     pub fn admit_assigned(
         &self,
         site: &Zone,
@@ -133,32 +137,33 @@ pub struct SitePort {
     /// The events for the port. The channel is unbounded, but the port empties it on the actors'
     /// thread, so it holds only the events of a few socket reads.
     pub events: mpsc::UnboundedSender<SiteEvent>,
-    /// The budget for the messages that are arriving.
+    /// The memory budget for incoming messages while they are reassembled from chunks.
     pub budget: ResponseBudget,
-    /// The size of the largest request or response.
+    /// The size limit for a relayed request or response, in bytes.
     pub relay_max_bytes: usize,
     /// A response up to this size is accepted even beyond the budget, because dropping it would
     /// leave the outcome of its writes unknown.
     pub assured_response_bytes: usize,
-    /// The size of the largest script.
+    /// The size limit for a script from a peer, in bytes.
     pub script_max_bytes: usize,
-    /// The size of the largest published message.
+    /// The size limit for a Pub/Sub message from a peer, in bytes.
     pub publication_max_bytes: usize,
 }
 
 impl SitePort {
     pub(crate) fn tell(&self, event: SiteEvent) {
-        // The port's task ends only with its thread.
+        // The error can be ignored: the receiving task ends only when its thread does.
         let _ = self.events.send(event);
     }
 }
 
-/// `Site` → the Redis port. The events of one connection come in the order of its frames.
+/// An event that the `Site` actor sends to the Redis port. The events of one connection arrive in
+/// the order of its frames.
 #[derive(Debug)]
 pub enum SiteEvent {
-    /// A new connection has shown that its peer has a site, with this name.
+    /// The first report on a new connection has arrived. It names the peer's site.
     PeerLinked(Arc<RelayChannel>, Zone),
-    /// A peer has ended its connection in a planned stop.
+    /// A peer has closed its connection during a graceful shutdown.
     PeerStopped(Address),
     /// A peer has relayed commands. The port must run them, and respond.
     CommandsRelayed(RelayedCommands),
@@ -166,18 +171,18 @@ pub enum SiteEvent {
     ScriptShared(RelayMessage),
     /// A peer's client has sent SCRIPT FLUSH.
     ScriptsFlushed,
-    /// A peer has published a message. It is empty if it was too large.
+    /// A peer has sent a Pub/Sub message. The bytes are empty if the message was too large.
     MessagePublished(Arc<RelayChannel>, RelayId, Bytes),
     /// A peer has sent a message about a blocked command, such as BLPOP.
     WaiterSignalled(Address, WaiterMessage),
-    /// A peer of this site has reported the writes that the site has made while standing in for
-    /// another site.
+    /// A peer of this site has reported the writes that this site made while it ran commands on
+    /// behalf of another site.
     StandInsShared(Clock),
-    /// This node is ready to hand a scope over to the peer that asked for it. The port must respond
-    /// with its causal history.
+    /// A peer has asked to take over the Redis commands of a scope (a class of keys), and this node
+    /// is ready to give them up. The port must respond with its causal history.
     HomeReleased(Arc<RelayChannel>, RelayId, Scope),
-    /// A peer has handed a scope over, and sent its causal history. The handover is complete once
-    /// the port has adopted that history and replied.
+    /// A peer has handed over the Redis commands of a scope (a class of keys), and has sent its
+    /// causal history. The handover is complete once the port has adopted that history and replied.
     HistoryReceived(Scope, RelayedHistory, Reply<()>),
 }
 
@@ -188,10 +193,11 @@ pub struct RelayedCommands {
     pub channel: Arc<RelayChannel>,
     /// The peer's number for the request.
     pub id: RelayId,
-    /// The head and the commands.
+    /// The encoded request: a header, followed by the commands.
     pub message: RelayMessage,
     /// When the request arrived. The commands are dropped if the process is paused after this time.
     pub received_at: Millis,
-    /// True if the peer is the commands' home, and this node an owner of their keys.
+    /// True if the peer, as the home that is responsible for the commands, has delegated them to
+    /// this node because this node owns their keys.
     pub is_delegated: bool,
 }

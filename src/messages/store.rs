@@ -35,7 +35,8 @@ pub struct ApplyWrites {
     pub writes: Vec<Write>,
 }
 
-/// Applies the writes that an [`EvictKeys`](super::causality::EvictKeys) has led to.
+/// Applies the deletes that `Causality` has created in response to an
+/// [`EvictKeys`](super::causality::EvictKeys).
 #[derive(Debug)]
 pub struct ApplyEvictions {
     /// One tombstone for each evicted key. Empty if the node cannot write now.
@@ -67,18 +68,20 @@ pub struct ApplyPage {
 pub struct ApplyLocalWrite {
     /// The write. Its timestamp is later than that of every write applied at this node.
     pub write: Write,
-    /// The outcome, if the check of the write has decided it.
+    /// The outcome for the client, if an earlier `CheckWrite` has already determined it.
     pub outcome: Option<KeyOutcome>,
     /// The space in the store that `Causality` has reserved for the write.
     pub reserved_bytes: u64,
-    /// True if an earlier write of its span already counts towards the mailbox's limit.
+    /// True if the write belongs to a span (an atomic set of writes) and is not its first. Only the
+    /// first write counts towards the mailbox's limit until it is persisted.
     pub continues_span: bool,
     /// Delivers the outcome to the client.
     pub reply: ClientReply,
 }
 
-/// Tells the store's journal of recent writes where spans begin and end, so that a snapshot read
-/// sees each span whole. The spans' writes come directly before or after this message.
+/// Tells the store's journal of recent writes where spans (atomic sets of writes) begin and end, so
+/// that a snapshot read sees all of a span or none. The spans' writes come directly before or after
+/// this message.
 #[derive(Debug)]
 pub struct RecordSpans(pub Vec<SpanBounds>);
 
@@ -109,9 +112,9 @@ pub struct WriteChecked {
     pub verdict: Result<WritePlan, KeyResult>,
 }
 
-/// Reads this shard's part of a snapshot: the current versions, or the changes since an earlier
-/// part. `Store` refuses to list a page of keys until it has built its sorted index for the first
-/// time.
+/// Reads this shard's part of a multi-key snapshot: the current versions, or the changes since an
+/// earlier read of that part. `Store` refuses to list keys until it has built its sorted index for
+/// the first time.
 #[derive(Debug)]
 pub struct ReadPart {
     /// The keys to read, and the replica's state.
@@ -122,7 +125,7 @@ pub struct ReadPart {
 }
 
 /// Opens a feed (one shard's stream of changes) for a watch whose cursor `Causality` has admitted.
-/// `Store` drops the feed unless a [`PollFeeds`] wants it within ten seconds.
+/// `Store` drops the feed unless a [`PollFeeds`] asks for its updates within ten seconds.
 #[derive(Debug)]
 pub struct OpenFeed {
     /// The keys to follow.
@@ -135,13 +138,15 @@ pub struct OpenFeed {
     pub reply: ClientReply,
 }
 
-/// Service → `Store`: asks for the updates of open feeds. `Store` responds once a wanted feed has
-/// an update, when the same reader polls again, or after a second.
+/// Service → `Store`: a long poll for the updates of open feeds (streams of changes for watches).
+/// `Store` responds once a requested feed has an update, when the same reader polls again, or after
+/// a second.
 #[derive(Debug)]
 pub struct PollFeeds {
     /// The reader and its feeds.
     pub poll: FeedPoll,
-    /// Receives the updates. If it was dropped, `Store` drops the reader and its feeds.
+    /// Receives the updates. If the receiving end has been dropped, `Store` drops the reader and
+    /// its feeds.
     pub reply: Reply<PollResponse>,
 }
 
@@ -151,7 +156,7 @@ pub struct PollFeeds {
 pub struct AwaitChanges {
     /// The keys. Each is reported once, however often it was asked for.
     pub keys: Vec<Key>,
-    /// Keys of earlier requests that are of no further interest.
+    /// Keys from earlier requests whose changes need not be reported any more.
     pub dropped: Vec<Key>,
     /// Receives each awaited key once it has changed, including the keys of earlier requests.
     pub changes: mpsc::UnboundedSender<Key>,
@@ -163,7 +168,7 @@ pub struct AwaitChanges {
 pub struct FindKeys {
     /// At most [`BATCH_MAX`](crate::core::request::batch::BATCH_MAX) keys.
     pub keys: Vec<Key>,
-    /// Receives false for each key that is absent.
+    /// Receives one flag for each key: false if the key is absent, true if it may exist.
     pub reply: Reply<Vec<bool>>,
 }
 
@@ -190,13 +195,13 @@ pub struct ReadWatchStamp {
     pub reply: Reply<Option<u64>>,
 }
 
-/// Service → `Store`: asks how keys are stored. `Store` does at most one step's worth of work for
-/// the answer.
+/// Service → `Store`: asks for statistics on how keys are stored. `Store` does only a bounded
+/// amount of work for each request, so the answer may be partial.
 #[derive(Debug)]
 pub struct Examine {
-    /// The question.
+    /// The statistics to gather.
     pub examination: Examination,
-    /// The keys of other shard ranges are left out.
+    /// The shard range to examine. Keys outside it are left out.
     pub range: ShardRange,
     /// The time by which expiry is judged.
     pub now: Timestamp,
@@ -204,17 +209,18 @@ pub struct Examine {
     pub reply: Reply<Examined>,
 }
 
-/// Service → `Store`: evicts cached keys before a reshard that unites shards. The request lapses
-/// unless it is repeated.
+/// Service → `Store`: evicts cached keys to make room before a reshard that merges shards. The
+/// lower limit expires unless the request is repeated.
 #[derive(Debug)]
 pub struct ShrinkCache {
-    /// The part of its limit that the store may fill.
+    /// The fraction of its size limit that the store may fill.
     pub share: CacheShare,
     /// Receives the bytes that have yet to be evicted or collected.
     pub reply: Reply<u64>,
 }
 
-/// Tells the feeds of the replica's progress. `Causality` sends it before each [`CollectGarbage`].
+/// Reports the replica's progress to the feeds (streams of changes for watches). `Causality` sends
+/// it before each [`CollectGarbage`].
 #[derive(Debug)]
 pub struct AdvanceFeeds {
     /// The replica's progress.
@@ -235,7 +241,8 @@ pub struct ReadPage {
     pub merge_mark: Timestamp,
     /// The page size that the peer wants; `None` for the default.
     pub page_bytes: Option<usize>,
-    /// Which cells of a large key the page may omit, for the peer to fetch later in fragments.
+    /// Which cells (named parts) of a large key the page may omit. The peer fetches the omitted
+    /// cells later, in fragments.
     pub paging: Paging,
     /// Delivers the page to the peer.
     pub reply: Reply<RepairResponse>,
@@ -245,7 +252,7 @@ pub struct ReadPage {
 /// responses.
 #[derive(Debug)]
 pub struct ReadFragment {
-    /// The page, the key, and the position in it.
+    /// Identifies the page, the large key, and the position within that key at which to continue.
     pub query: FragmentQuery,
     /// The size that the peer wants; `None` for the default.
     pub page_bytes: Option<usize>,
@@ -253,8 +260,8 @@ pub struct ReadFragment {
     pub reply: Reply<RepairResponse>,
 }
 
-/// Stages the cells of large keys that a repair fetches in fragments. They stay invisible until a
-/// later [`ApplyPage`].
+/// Buffers the cells (named parts) of large keys that a repair fetches in fragments. The cells stay
+/// invisible to readers until a later [`ApplyPage`].
 #[derive(Debug)]
 pub struct StageCells(pub Box<StagingStep>);
 
@@ -302,9 +309,9 @@ pub struct ReleaseSlots {
 }
 
 /// Computes a hash of the stored values and sends it to `Causality` as
-/// [`DigestComputed`](super::causality::DigestComputed). If moving the hash to a new cutoff time
-/// takes more than one step, `Store` sends nothing, because writes may come in between. `Causality`
-/// asks again at each tick.
+/// [`DigestComputed`](super::causality::DigestComputed). `Store` sends nothing if adjusting its
+/// running hash to the new expiry cutoff exceeds one step's work budget, because writes could
+/// arrive between the steps. `Causality` asks again at each tick.
 #[derive(Debug)]
 pub struct ComputeDigest {
     /// Identifies the state to hash. It holds a hash of the replica's current vector clocks, and a
@@ -330,7 +337,8 @@ pub struct Persist {
     pub synced: Option<Reply<()>>,
 }
 
-/// `Causality` → `Store`: after a restart, restores the report of dropped tombstones from the
-/// recovered checkpoint. The message precedes the first [`Persist`].
+/// `Causality` → `Store`: after a restart, restores the record of which kinds of tombstone were
+/// dropped early. The record comes from the recovered checkpoint. The message precedes the first
+/// [`Persist`].
 #[derive(Debug)]
 pub struct RestoreDropped(pub DroppedTombstones);

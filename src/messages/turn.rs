@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// The name of the work in a turn that no message has caused.
+/// The label for an actor's work that no message has caused. The warning about a slow actor may
+/// show it.
 const UNNAMED: &str = "a timer";
 
 #[derive(Debug, Clone, Copy)]
@@ -31,15 +32,17 @@ impl Steps {
 }
 
 thread_local! {
-    /// `None` outside a measured turn.
+    /// The timing of the actor that is running on this thread. `None` outside a call of `measure`.
     static STEPS: Cell<Option<Steps>> = const { Cell::new(None) };
 }
 
-/// Tells the turn in progress, if there is one, that its next step begins. `name` is the path of a
-/// message's type, or the name of a job.
+/// Marks the start of a step (one message or background job) in the running actor, so that
+/// `measure` can name the longest step. `name` is the path of the message's type, or the job's
+/// name.
 pub fn begin_step(name: &'static str) {
     if let Some(mut steps) = STEPS.get() {
-        // Messages come first in a turn, so the first step began with it.
+        // The first step keeps the start time that `measure` has set, because an actor handles its
+        // messages before anything else.
         if steps.current != UNNAMED {
             steps.end_current(Instant::now());
         }
@@ -48,8 +51,8 @@ pub fn begin_step(name: &'static str) {
     }
 }
 
-/// Runs a turn that begins at `began`. Returns its result, the name of its longest step, and its
-/// end.
+/// Runs `turn`, one uninterrupted run of an actor that starts at `began`. Returns its result, the
+/// name of its longest step (a message or job), and the time at which it ended.
 pub fn measure<T>(began: Instant, turn: impl FnOnce() -> T) -> (T, &'static str, Instant) {
     STEPS.set(Some(Steps {
         current: UNNAMED,
@@ -66,9 +69,8 @@ pub fn measure<T>(began: Instant, turn: impl FnOnce() -> T) -> (T, &'static str,
     (result, longest, ended)
 }
 
-/// Waits until the thread has polled its sockets and `ms` milliseconds have passed. The wait runs
-/// in a separate task, because a message to the actor would end a yield within the actor's task
-/// early.
+/// Yields until the thread has polled its sockets and `ms` milliseconds have passed. The wait runs
+/// in a separate task. In the actor's own task, any incoming message would end the yield early.
 pub(crate) async fn pause(ms: u64) {
     let task = actix_rt::spawn(async move {
         if ms == 0 {

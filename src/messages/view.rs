@@ -77,8 +77,8 @@ pub struct MapReady {
     pub id: MapId,
 }
 
-/// Node → `View`: this node is shutting down. Afterwards `View` ignores its peers, forgets no
-/// member automatically, and refuses to change the shard map.
+/// Node → `View`: this node is shutting down. Afterwards `View` ignores its peers, never decides by
+/// itself to stop waiting for a member, and refuses to change the shard map.
 #[derive(Debug)]
 pub struct Leave {
     /// Receives a reply once `View` has recorded the shutdown.

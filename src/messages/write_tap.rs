@@ -1,7 +1,8 @@
-//! Tells the simulator about each write at the moment when it gets its ID, and about the wall time
-//! at which each request reads the store.
+//! A hook for the simulator. It reports each write at the moment when the write gets its ID, and
+//! the wall time at which each request reads the store.
 //!
-//! A response cannot do that: a node may push a write, and crash before it answers.
+//! Responses to clients would not reveal every write: a node may send a write to its peers, and
+//! crash before it responds.
 
 use std::fmt::Debug;
 use std::sync::Arc;
@@ -15,12 +16,13 @@ use crate::core::store::LateEviction;
 use crate::core::write::Write;
 use crate::core::write::patch::Patch;
 
-/// An event at a node.
+/// An event that a node reports to the simulator.
 #[derive(Debug, Clone, Copy)]
 pub enum TapEvent<'a> {
     /// A new write, with the metadata and the patch of its request.
     Write(&'a Write, &'a Metadata, Option<&'a Arc<Patch>>),
-    /// A request reads this key, or a part of a snapshot, at this wall time.
+    /// A request reads the store at this wall time. The key is `None` for a multi-key snapshot
+    /// read.
     Read(Option<&'a Key>, WallTime),
     /// A repair has evicted a key, without a write.
     LateEviction(&'a LateEviction),
@@ -31,11 +33,11 @@ pub enum TapEvent<'a> {
 
 /// An observer of a node's writes and reads.
 pub trait WriteTap: Debug {
-    /// Takes an event before any client or peer learns of it.
+    /// Records an event. The node calls this before any client or peer can learn of the event.
     fn record(&self, event: TapEvent<'_>);
 }
 
-/// Reports the events that an effect of the gate stands for, if any.
+/// Tells `tap` about the reads and writes that `effect` performs, if any.
 pub(crate) fn report<C>(tap: &dyn WriteTap, effect: &GateEffect<C>, wall: WallTime) {
     match effect {
         GateEffect::Evicted(evictions) => {

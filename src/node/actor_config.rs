@@ -68,15 +68,16 @@ pub(super) fn connect_timeout_ms(replication: &ReplicationSettings) -> u64 {
 /// fetch that write. Both network delay and clock differences use up this time.
 const MARGIN_MS: u64 = 2_000;
 
-/// The longest time for which an empty node waits for a lookup of a member or a connection to it
-/// (contract §3), in milliseconds.
+/// The longest time for which an empty node delays its start while a member's name is being
+/// resolved or a connection to it is being opened (contract §3), in milliseconds.
 const PENDING_MAX_MS: u64 = 3_000;
 
-/// Values of this many bytes may always wait for the disk, however small the limit on bodies is.
+/// The lower bound of `disk_backlog_bytes`, the bytes of values that may wait to be written to
+/// disk. It applies however small the limit on request bodies is.
 const DISK_BACKLOG_MIN_BYTES: usize = 16 << 20;
 
-/// The lower bound of `page_removals_max`. With a smaller value, a repair would take a round trip
-/// for every few keys.
+/// The lower bound of `page_removals_max`, the most entries that one repair page may remove. With a
+/// smaller value, a repair would take a round trip for every few keys.
 const PAGE_REMOVALS_MIN: u64 = 32;
 
 pub(super) fn causality_config(settings: &Settings, may_found: bool) -> CausalityConfig {
@@ -112,12 +113,12 @@ pub(super) fn causality_config(settings: &Settings, may_found: bool) -> Causalit
     }
 }
 
-/// An owner holds feeds for the watches at all nodes, so it accepts this many for each watch that
-/// it may serve itself.
+/// The ratio of a node's limit on feeds (per-shard change streams) to its limit on watches. It is
+/// above 1 because a node also holds feeds for the watches that other nodes serve.
 const FEEDS_PER_WATCHER: usize = 8;
 
-/// The bytes of the store limit for each due key (a changed key that a feed has yet to report). A
-/// due key takes about 90 bytes, so all feeds together use up to a quarter of the store limit.
+/// For every this many bytes of the store limit, the watch feeds may queue one changed key. A
+/// queued key takes about 90 bytes, so all feeds together use up to a quarter of the store limit.
 const STORE_BYTES_PER_DUE_KEY: u64 = 360;
 const DUE_KEYS_IN_ALL_MIN: usize = 100_000;
 

@@ -1,5 +1,5 @@
-//! Reads the hello of each connection that another node opens for a link, and hands the connection
-//! to `Broadcaster`.
+//! Reads the hello (the first handshake message) of each connection that another node opens for a
+//! link, and hands the connection to `Broadcaster`.
 
 use std::sync::Arc;
 
@@ -10,11 +10,11 @@ use crate::messages::peers::AcceptLink;
 use crate::service::NodeHandle;
 use crate::transport::LinkStream;
 
-/// The maximum number of connections whose hello is awaited. Further connections are closed, and
-/// their nodes dial again.
+/// The maximum number of inbound connections whose first handshake message has yet to arrive.
+/// Further connections are closed, and their nodes dial again.
 const HELLOS_MAX: usize = 256;
 
-/// Accepts the links of one node.
+/// Accepts the connections that other nodes open for links, and passes them to `Broadcaster`.
 #[derive(Debug)]
 pub(super) struct LinkAcceptor {
     handle: NodeHandle,

@@ -9,9 +9,9 @@ use socket2::{Domain, Socket, Type};
 /// The number of connections that may wait to be accepted.
 const ACCEPT_BACKLOG: i32 = 2_048;
 
-/// The kernel takes no further bytes for a connection while it has this many that it cannot send
-/// yet. It would otherwise buffer megabytes for each client that does not read, and they count
-/// against a container's memory.
+/// The most unsent bytes that the kernel buffers for one connection (`TCP_NOTSENT_LOWAT`). Without
+/// this limit, it would buffer megabytes for each client that does not read, and those buffers
+/// count against a container's memory.
 #[cfg(target_os = "linux")]
 const UNSENT_MAX_BYTES: u32 = 128 << 10;
 
@@ -39,7 +39,8 @@ pub(super) fn bind(
     if let Some(ip) = ip {
         return listen_at(ip, false);
     }
-    // Some systems let a dual-stack socket bind a port that an IPv4 socket already has.
+    // This trial bind detects a port that is in use with IPv4. Some systems would let the
+    // dual-stack socket bind such a port without an error.
     let ipv4 = SocketAddr::new(Ipv4Addr::UNSPECIFIED.into(), port);
     drop(bound_socket(ipv4, false).map_err(|error| (ipv4, error))?);
     match listen_at(Ipv6Addr::UNSPECIFIED.into(), true) {

@@ -28,7 +28,8 @@ pub(super) async fn run(
     let mut logged = MemoryPressure::None;
     let mut logged_at = Instant::now();
     loop {
-        // The measurement needs a file descriptor, and can therefore fail for a moment.
+        // The measurement needs a file descriptor, so it can fail briefly. The previous value is
+        // then used.
         memory = memory.at(anonymous_memory().unwrap_or(memory.resident));
         let store_bytes = handle.metrics().store_bytes.get().unsigned_abs();
         memory = memory.with_store(store_bytes, store_ceiling);

@@ -9,16 +9,20 @@ use crate::config::Settings;
 use crate::metrics;
 use crate::server::ConnectionLimits;
 
-/// The descriptors for the data directory, the accepting thread, lookups and the metrics.
+/// The file descriptors reserved for the data directory, the accepting thread, name lookups and the
+/// metrics.
 const FIXED_FILES: usize = 20;
 
-/// The descriptors of an HTTP worker's runtime, including one for rounding up its connections.
+/// The file descriptors reserved for each HTTP worker's runtime. One of them allows for rounding up
+/// when connections are divided among the workers.
 const WORKER_FILES: usize = 8;
 
-/// A machine with many cores gets at most one worker for this many descriptors.
+/// The node starts at most one HTTP worker for every this many file descriptors, however many cores
+/// the machine has.
 const FILES_PER_WORKER_MIN: usize = 8 * WORKER_FILES;
 
-/// The descriptors for one peer: its link, and the attempts of both sides to replace that.
+/// The file descriptors reserved for each peer: for the link's connection, and for both sides'
+/// attempts to open a new one.
 const LINK_FILES: usize = 4;
 
 /// The descriptors for the links of members that join later.
@@ -27,8 +31,8 @@ const SPARE_LINK_FILES: usize = 512;
 /// The connections for repairs and for fetching large writes.
 const REPAIR_CALLS: usize = 512;
 
-/// With a Redis port, the maximum number of connections that are set aside for forwarding before
-/// clients get their share.
+/// If the node has a Redis port, at most this many connections are reserved for forwarding when the
+/// file descriptors are divided.
 const REDIS_FORWARDS: usize = 1_024;
 
 /// The minimum number of descriptors for all kinds of connection together. Each of the six kinds
@@ -53,15 +57,16 @@ pub(super) struct FileBudget {
     pub(super) inbound: ConnectionLimits,
     /// The connections that all workers open to forward requests.
     pub(super) forwards: usize,
-    /// The connections that the actors open for calls.
+    /// The connections that the actors open for repairs and for fetching large writes.
     pub(super) repairs: usize,
-    /// The limit on open files under which no share would shrink.
+    /// The lowest limit on open files that would give every kind of connection its full number.
     wanted: usize,
 }
 
 impl FileBudget {
-    /// Raises the soft limit on open files to the hard limit, because the soft limit is often only
-    /// 1,024. Then divides it, and warns if clients get fewer connections than `settings` allow.
+    /// Divides the process's limit on open files among the kinds of connection, and warns if
+    /// clients get fewer connections than `settings` allow. First raises the soft limit to the hard
+    /// limit, because the soft limit is often only 1,024.
     pub(super) fn of_process(settings: &Settings) -> Result<Self, TooFewFiles> {
         let limit = rlimit::increase_nofile_limit(u64::MAX).or_else(|error| {
             log::warn!("cannot raise the limit on open files: {error}");
@@ -97,8 +102,9 @@ impl FileBudget {
             return Err(TooFewFiles { limit, needed });
         }
         let full = ConnectionLimits::new(settings.limits.connections_max, workers);
-        // Every client may need a second connection, to its key's owner.
-        // Most Redis commands travel on the links, and need none.
+        // Each HTTP client may need a second connection, on which its request is forwarded to the
+        // key's owner. Most Redis commands are forwarded on the existing links, and need no
+        // connection.
         let forwards = match settings.redis_port {
             Some(_) => full.clients.min(REDIS_FORWARDS),
             None => full.clients,
@@ -114,7 +120,8 @@ impl FileBudget {
             workers,
             inline: settings.limits.inline_connections,
         };
-        // Descriptors beyond all shares let the pools of a large cluster keep their connections.
+        // Leftover descriptors go to the pools of outbound connections, so that a node in a large
+        // cluster can keep more of them open.
         let surplus = limit - reserved - SHARES - available;
         Ok(Self {
             inbound,

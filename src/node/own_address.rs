@@ -72,7 +72,8 @@ pub(super) async fn serves_directory(dialer: &Dialer, address: Address, director
     if let Some((_, answer)) = health.split_once(&format!("{DIRECTORY_HEADER}: ")) {
         return answer.starts_with("true");
     }
-    // A release without credentials ignores the header, but shows its digest to any client.
+    // An older release without authentication ignores the header. It shows its digest to any
+    // client, though, and the digest includes the directory's ID.
     let digest = get(dialer, address, "/internal/v1/digest", "").await;
     digest.is_some_and(|digest| digest.contains(&format!(r#""directory":"{directory}""#)))
 }

@@ -46,21 +46,23 @@ use crate::transport::stream::Stream;
 /// How long a shutdown waits for the HTTP server to finish sending its responses.
 const LAST_RESPONSES: Duration = Duration::from_millis(300);
 
-/// After its goodbye, a node keeps its port open for this long plus a round trip, and refuses
-/// forwarded calls. A write whose call met the closing port instead would have an unknown outcome.
+/// After announcing its shutdown, a node keeps its port open for this long plus a round trip, and
+/// refuses forwarded requests. If a forwarded write arrived just as the port closed, its outcome
+/// would be unknown to the sender.
 const PEER_NOTICE: Duration = Duration::from_millis(100);
 const ROUND_TRIP_MAX_MS: u64 = 500;
 
-/// A node with a site keeps failing health probes for this long after closing its Redis port. A
-/// load balancer then marks it down while it has no connections, and not after a quick restart has
-/// brought new ones.
+/// How long a node with `--redis-site` keeps failing health probes after it has closed its Redis
+/// port. A load balancer thus marks the node down while it has no connections. Otherwise that could
+/// happen after a quick restart, when the node has new connections.
 const BALANCER_NOTICE: Duration = Duration::from_millis(600);
 
-/// The number of client timeouts for which a Redis client may send a pipeline before it reads a
-/// reply.
+/// The stall timeout of a Redis connection, as a multiple of the client timeout. It is longer
+/// because a Redis client may send a whole pipeline before it reads any reply.
 const PIPELINE_TIMEOUTS: u32 = 6;
 
-/// The number of new links that may wait for the actors' thread. Further ones are closed.
+/// The most inbound link connections that may wait for the actors' thread to take them over.
+/// Further connections are closed.
 const NEW_LINKS_MAX: usize = 256;
 
 /// The reason why a node could not start, or had to stop.
@@ -206,7 +208,7 @@ pub async fn serve(
     }
     // Without a timeout, idle connections would hold up the graceful stop.
     let _ = tokio::time::timeout(LAST_RESPONSES, server_handle.stop(true)).await;
-    // The last sync may have failed.
+    // The final sync of the disk, in `node.stop()`, may have failed.
     match disk_failure.try_recv() {
         Ok(failure) => Err(failure.into()),
         Err(_) => Ok(()),
@@ -240,7 +242,8 @@ async fn listen(
     ))
 }
 
-/// Returns the HTTP server, and the receiver of the connections that turn out to be links.
+/// Starts the servers. Returns the HTTP server, the Redis server if there is one, and a channel
+/// with the inbound connections that peers open for links.
 fn start_http(
     listeners: Listeners,
     settings: &Settings,
@@ -260,7 +263,8 @@ fn start_http(
     Ok((server, redis, new_links))
 }
 
-/// Returns a function that makes the router of one HTTP worker, once `handle` is set.
+/// Returns a function that creates the router for one HTTP worker. That function returns `None`
+/// until `handle` is set.
 fn router_source(
     settings: &Settings,
     budget: &FileBudget,
@@ -268,7 +272,8 @@ fn router_source(
     handle: Arc<OnceLock<NodeHandle>>,
 ) -> impl Fn() -> Option<Router> + Clone + Send + use<> {
     let entries_max = PAGE_KEY_BYTES_MAX + PART_ENTRIES_MAX_BYTES;
-    // Replicas that fill a key concurrently can take it beyond its limit.
+    // The response limit has extra room, because concurrent writes at several replicas can grow a
+    // key beyond its size limit.
     let response_max = peer_message_max(settings) + entries_max + WHOLE_BYTES_MAX;
     let base_ms = connect_timeout_ms(&settings.replication);
     let slots = CallSlots::new(budget.forwards);
@@ -301,7 +306,8 @@ fn start_node(
     Node::start(settings, environment)
 }
 
-/// Adds the metrics that only a server process has: its requests, and the limits without a setting.
+/// Adds the metrics that only a server process has: the request metrics, and gauges for the limits
+/// that are derived and not configured.
 fn start_server_metrics(
     metrics: &Metrics,
     settings: &Settings,
@@ -329,13 +335,14 @@ fn start_server_metrics(
     }
 }
 
-/// Returns the time that a forwarded request has to connect to an owner. The forwarder waits for
-/// the same time to learn that a write was never sent.
+/// Returns a function that gives the timeout for connecting to an owner when a request is
+/// forwarded. The forwarder waits equally long to learn that a write was never sent.
 fn connect_timeout(handle: NodeHandle, base_ms: u64) -> impl Fn(Address) -> Duration {
     move |owner| Duration::from_millis(handle.topology().distance_to(owner).extend(base_ms))
 }
 
-/// Collects new links in `held`, each with the time at which its peer gives up waiting for a hello.
+/// Keeps inbound link connections open in `held` while the data directory loads. Each is kept until
+/// the time at which its peer gives up on the handshake.
 ///
 /// Closing a link at once would tell its peer that no node is here. An empty peer would then start
 /// without this node's data, although loading usually ends within the time that the peer waits.
@@ -406,7 +413,7 @@ async fn load(
     let open = move || {
         let wall_ms = SystemClock.now_ms();
         let random = rand::random();
-        // Without a receiver, the process is about to end.
+        // The send fails only if the process is about to end.
         let _ = done.send(disk::open(
             &path,
             cluster.as_deref(),

@@ -38,7 +38,8 @@ pub(super) struct PendingSite {
 }
 
 impl PendingSite {
-    /// Returns `None` for a node without a site.
+    /// Creates the actor's address and handle. Returns `None` if the node has no site or no Redis
+    /// port.
     pub(super) fn new(settings: &Settings) -> Option<Self> {
         let homes = Homes::new(
             settings.address,

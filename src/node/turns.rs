@@ -13,12 +13,13 @@ use tokio::time::Instant;
 use crate::messages::turn;
 use crate::metrics::Metrics;
 
-/// A turn that takes this much CPU time gets a warning. Five such turns in a row break a link.
+/// The node logs a warning if an actor uses this much CPU time without yielding the thread. Five
+/// such turns in a row delay the heartbeats enough to break a link.
 const SLOW_TURN: Duration = Duration::from_millis(100);
 /// The least time between two warnings about one actor.
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);
-/// The most by which a turn's recorded time exceeds its CPU time. Reading the thread's CPU clock
-/// takes a system call, which would cost a short turn too much.
+/// The most by which the recorded time of an actor's turn may exceed its CPU time. Shorter turns
+/// are timed with the monotonic clock, because reading the CPU clock takes a costly system call.
 const PRECISION: Duration = Duration::from_millis(1);
 
 /// Starts `actor` on the current thread, with `name` as its label in the metrics and the log.
@@ -51,14 +52,16 @@ fn cpu_time() -> Duration {
 }
 
 fn warning(actor: &str, step: &str, duration: Duration) -> String {
-    // A type's path may have parameters, which are paths too.
+    // The step is a Rust type path. Its generic parameters are cut off first, because they contain
+    // `::` too.
     let path = step.split('<').next().unwrap_or_default();
     let step = path.rsplit("::").next().unwrap_or_default();
     let ms = duration.as_millis();
     format!("the {actor} actor held up all requests for {ms} ms; its longest step was {step}")
 }
 
-/// Measures turns without the time in which the process was paused or had no core.
+/// Measures the CPU time of an actor's turns (its runs between two yields of the thread). Time in
+/// which the process was paused or not scheduled does not count.
 #[derive(Debug)]
 struct TurnTimer {
     sampled_at: Instant,

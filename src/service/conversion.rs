@@ -19,7 +19,7 @@ pub(crate) const INLINE_BYTES_MAX: usize = 256 << 10;
 
 static THREADS: Semaphore = Semaphore::const_new(2);
 
-/// Gives the raw strings among `values` the form in which HTTP clients see them.
+/// Converts the raw Redis strings among `values` to the JSON form in which HTTP clients see them.
 pub(crate) async fn to_json(values: impl IntoIterator<Item = &mut Value>) {
     let raw: Vec<_> = values.into_iter().filter(|it| it.is_raw()).collect();
     if !raw.is_empty() {
@@ -27,8 +27,8 @@ pub(crate) async fn to_json(values: impl IntoIterator<Item = &mut Value>) {
     }
 }
 
-/// Reverses [`to_json`] for the PUTs of Redis keys, so that an export fits into a store as large
-/// as its source.
+/// Reverses [`to_json`] for the PUTs of Redis keys. The raw form is smaller, so an imported export
+/// then fits into a store of the same size as its source.
 pub(crate) async fn to_raw(
     handle: &NodeHandle,
     writes: &mut [ClientWrite],

@@ -26,7 +26,7 @@ pub enum ServiceError {
     /// These owners run a release that lacks the operation, and no other owner can execute it.
     #[error("some owners must be upgraded")]
     OutdatedOwners(Vec<Address>),
-    /// This node serves as many watches as it may.
+    /// This node has reached its limit on open watches.
     #[error("too many watchers")]
     TooManyWatchers,
     /// No owner of the shard was reachable and serving.
@@ -67,7 +67,8 @@ pub enum ServiceError {
     /// A concurrent reshard to a different number of shards took effect instead of this one.
     #[error("another reshard superseded this one")]
     ReshardSuperseded,
-    /// This node's site may not take over the queues of another site. Nothing was changed.
+    /// This node's site may not take over the Redis job queues of another site. Nothing was
+    /// changed.
     #[error(transparent)]
     TakeoverRefused(#[from] TakeoverRefusal),
 }

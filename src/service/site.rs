@@ -1,4 +1,4 @@
-//! Lets any thread read the `Site` actor's view and send it messages.
+//! Lets any thread read the state that the `Site` actor publishes, and send messages to that actor.
 
 use std::time::Duration;
 
@@ -19,15 +19,16 @@ pub(crate) use crate::messages::site::{
 };
 use crate::time::Uptime;
 
-/// A take-over waits this long for the other nodes of its site to confirm it.
+/// After taking over another site's job queues, a node waits this long for the other nodes of its
+/// own site to confirm the take-over.
 const SHARING_TIME: Duration = Duration::from_secs(3);
 
-/// A handle that reads the `Site` actor's view and sends messages to it. Each connection has at
-/// most one message in flight, which bounds the mailbox.
+/// A handle that reads the `Site` actor's published state and sends messages to the actor. Each
+/// client connection has at most one message in flight, which bounds the actor's mailbox.
 #[derive(Debug, Clone)]
 pub struct SiteHandle {
     pub(crate) view: SharedValue<SiteView>,
-    /// The clock of the view's times.
+    /// The monotonic clock to which the times in `view` refer.
     pub(crate) uptime: Uptime,
     pub(crate) avoid_home: Edge<AvoidHome>,
     pub(crate) leave_site: Edge<LeaveSite>,
@@ -42,21 +43,24 @@ impl SiteHandle {
         query(&self.view.get(), now)
     }
 
-    /// Waits until `condition` holds. It is checked at each change, and at each tick.
+    /// Waits until `condition` holds. The condition is checked whenever the `Site` actor publishes
+    /// its state, which it does at least once per tick.
     pub(crate) async fn until(&self, condition: impl Fn(&SiteView, Millis) -> bool) {
         self.view
             .wait_for(|view| condition(view, self.uptime.now()))
             .await;
     }
 
-    /// Stops sending plain commands to `home` for a while; see [`AvoidHome`].
+    /// Stops sending commands that cannot grant a lock to the node `home` for a while; see
+    /// [`AvoidHome`].
     pub(crate) async fn avoid(&self, scope: Scope, home: Address) {
         let (reply, done) = oneshot::channel();
         self.avoid_home.tell(AvoidHome { scope, home, reply });
         let _ = done.await;
     }
 
-    /// Makes this node stop being a home, and waits for the handover; see [`LeaveSite`].
+    /// Makes this node stop being a home (the node that runs a site's Redis commands), and waits
+    /// for the handover; see [`LeaveSite`].
     pub(crate) async fn leave(&self) {
         let (reply, done) = oneshot::channel();
         self.leave_site.tell(LeaveSite { reply });
@@ -79,7 +83,8 @@ pub(crate) async fn take_over(
     let is_shared = handle.until(|view, _| view.homes.are_takeovers_shared());
     let _ = timeout(SHARING_TIME, is_shared).await;
     handle.read(|view, _| {
-        // Another node of this site ends the take-over if it still has a link to the lost site.
+        // The take-over may have been cancelled meanwhile, by a node of this site that still has a
+        // link to the site `lost`.
         if view.homes.taken_over().all(|it| it != lost) {
             return Err(TakeoverRefusal::WithinReach(lost.clone()).into());
         }

@@ -1,8 +1,9 @@
-//! Keeps a node of a site running until another owner of its shard has its writes (protocol §27).
+//! Delays the graceful shutdown of a node with `--redis-site` until another owner of its shard has
+//! its writes (protocol §27).
 //!
 //! Redis clients skip the writes of a node that is down. If the link to the next owner has a
-//! backlog, a planned stop would otherwise hide the site's own writes, and so repeat counts and
-//! jobs.
+//! backlog, an immediate stop would hide the site's own writes from its clients. Counters could
+//! then repeat values, and jobs could run twice.
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -24,20 +25,21 @@ const REDIAL_TIME: Duration = Duration::from_secs(3);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The part of a planned stop that waits for another owner to get this node's writes.
+/// The stage of a graceful shutdown that waits for another owner of the shard to get this node's
+/// writes.
 #[derive(Debug)]
 pub struct Succession {
     node: NodeHandle,
     site: SiteHandle,
-    /// When the stop gives up waiting for a link to another owner. `None` once such a link has been
-    /// seen, so that a short break of the link does not end the wait.
+    /// When the shutdown gives up waiting for a link to another owner. `None` once such a link has
+    /// been seen, so that a short break of the link does not end the wait.
     redial_deadline: Cell<Option<Instant>>,
     deadline: Instant,
 }
 
 impl Succession {
-    /// Prepares the waits, which all end at `deadline`. If no other owner has the writes by then,
-    /// the stop counts as a crash.
+    /// Creates the state for a shutdown whose waits all end at `deadline`. If no other owner has
+    /// this node's writes by then, the shutdown has the same effect as a crash.
     pub(crate) fn new(node: NodeHandle, site: SiteHandle, deadline: Instant) -> Self {
         Self {
             node,
@@ -47,7 +49,8 @@ impl Succession {
         }
     }
 
-    /// Waits until another owner lacks only the latest writes. The node serves meanwhile.
+    /// Waits until another owner gets this node's writes within `LAG_MAX` plus a round trip. The
+    /// node keeps serving meanwhile.
     pub(crate) async fn await_short_lag(&self) {
         let distance = self.node.topology().longest_distance();
         let lag_max = LAG_MAX + Duration::from_millis(distance.round_trip_ms());
@@ -60,7 +63,8 @@ impl Succession {
         }
     }
 
-    /// Waits until another owner has all writes. The node must take no further ones.
+    /// Waits until another owner has all of this node's writes. The node must already have stopped
+    /// accepting writes.
     pub(crate) async fn finish(&self) {
         if !self.await_writes(Timestamp::MAX).await && self.has_staying_peer() {
             log::warn!(

@@ -1,4 +1,5 @@
-//! Passes clients' requests and other events to the gate, and performs its effects.
+//! Passes clients' requests and other events to the gate, the state machine that admits, delays or
+//! refuses requests. Performs the effects that the gate returns.
 
 use std::time::Duration;
 
@@ -22,7 +23,8 @@ use crate::messages::write_tap;
 use crate::metrics::as_gauge;
 
 impl Causality {
-    /// Has the gate process an event, and performs all effects before the replica changes again.
+    /// Passes an event to the gate (the state machine that admits clients' requests). Performs all
+    /// resulting effects before the replica changes again.
     pub(super) fn pass_to_gate(
         &mut self,
         event: GateEvent<ClientChannel>,
@@ -48,7 +50,8 @@ impl Causality {
             .set(as_gauge(self.gate.waiting_patches()));
     }
 
-    /// Returns the number of further messages for which both `Store` and `Broadcaster` have room.
+    /// Returns how many more messages fit into the mailbox of `Store` or of `Broadcaster`,
+    /// whichever is fuller.
     pub(super) fn mailbox_room(&self) -> usize {
         let edges = &self.parts.edges;
         edges.apply_local_write.room().min(edges.push_write.room())
@@ -69,7 +72,8 @@ impl Causality {
         {
             return;
         }
-        // Only one timer may run: each extra one would set another when it fires.
+        // The later timer is cancelled so that only one runs. Each timer sets a successor when it
+        // fires, so extra timers would accumulate.
         if let Some((_, later)) = self.deadline_timer.take() {
             ctx.cancel_future(later);
         }

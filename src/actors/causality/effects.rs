@@ -1,4 +1,5 @@
-//! Performs the replica's effects.
+//! Performs the effects that the replica's state machine requests: messages, timers, logs and
+//! metrics.
 
 use std::time::Duration;
 

@@ -1,9 +1,9 @@
 //! The only ways in which events reach the replica.
 //!
-//! While a span is open, most events are held back until it ends. Code that ran directly after
-//! passing an event could therefore find the replica unchanged. To rule out that mistake, a handler
-//! cannot pass an event itself. It returns a [`ReplicaInput`], which holds the event and any work
-//! that must follow it.
+//! While a span (an atomic set of writes) is open, most events are queued until it ends. Code that
+//! ran directly after passing an event could therefore find the replica unchanged. To rule out that
+//! mistake, a handler cannot pass an event itself. It returns a [`ReplicaInput`], which holds the
+//! event and any work that must follow it.
 
 use std::fmt;
 use std::time::Duration;
@@ -72,8 +72,8 @@ impl fmt::Debug for Sequel {
     }
 }
 
-/// The events that an open span never holds back. The replica has processed such an event by the
-/// time `notify_replica` returns.
+/// The events that reach the replica at once, even while an open span (an atomic set of writes)
+/// delays other events. The replica has processed such an event when `notify_replica` returns.
 pub(super) enum ImmediateEvent {
     GateNotified(Continuation<ReplyChannels>),
     LevelRaised,
@@ -126,14 +126,16 @@ impl Causality {
         ctx.spawn(event.map(|event, causality, ctx| causality.pass_to_replica(event, ctx)));
     }
 
-    /// Passes on the peers' writes that the open span has held back, and lets later ones through.
+    /// Passes the replica the peers' writes that were queued during the open span (an atomic set of
+    /// local writes). Peers' writes are not queued for the rest of that span.
     pub(super) fn release_input(&mut self, ctx: &mut Context<Self>) {
         for event in self.spans.release_input() {
             self.pass_to_replica(event, ctx);
         }
     }
 
-    /// Passes on the `events` that a span has held back until its end, and runs their sequels.
+    /// Passes the replica the `events` that were queued until a span (an atomic set of writes)
+    /// ended. Then runs the follow-up work that waited for those events.
     pub(super) fn replay_held(&mut self, events: Vec<Event>, ctx: &mut Context<Self>) {
         for event in events {
             self.pass_to_replica(event, ctx);
@@ -160,8 +162,8 @@ impl Causality {
         }
     }
 
-    /// Has the replica process an event, and performs all effects. An open span may hold the event
-    /// back until the span ends.
+    /// Has the replica process an event, and performs all effects. While a span (an atomic set of
+    /// writes) is open, the event may instead be queued until the span ends.
     fn pass_to_replica(&mut self, event: Event, ctx: &mut Context<Self>) {
         let Some(event) = self.spans.hold_event(event) else {
             return;

@@ -1,4 +1,5 @@
-//! The messages about garbage collection and losses, and the gauges that describe the cluster.
+//! Handles the messages about garbage collection and lost data, and updates the gauges that
+//! describe the cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -50,8 +51,8 @@ impl Causality {
         self.reported.data_losses = losses;
     }
 
-    /// Updates the gauges about the collection of tombstones: whether it is stuck at their limit,
-    /// the age of its horizon, and the down member that blocks it.
+    /// Updates the gauges for garbage collection: whether the tombstones are at their limit, the
+    /// age of the GC horizon, and which down member blocks the collection.
     fn update_gc_gauges(&mut self, tick: &TickReport) {
         let metrics = &self.parts.metrics;
         metrics
@@ -69,8 +70,8 @@ impl Causality {
         );
     }
 
-    /// Updates the replication lag of the peers that get this node's writes, and drops the series
-    /// of those that no longer do.
+    /// Updates the replication lag gauge for each peer that gets this node's writes. Removes the
+    /// time series of all other peers.
     fn update_lag_gauges(&mut self, lags_ms: BTreeMap<Member, Millis>) {
         let gauge = &self.parts.metrics.replication_lag;
         let series = &mut self.reported.lag_series;
@@ -84,7 +85,8 @@ impl Causality {
         *series = lags_ms.into_keys().collect();
     }
 
-    /// Updates the gauges that show since when each member has been down, and which are away.
+    /// Updates the gauges that show since when each member has been down, and which members are
+    /// away (down for so long that the cluster has stopped waiting for them).
     pub(super) fn update_down_gauges(&mut self) {
         let own = self.parts.own;
         let members = self.replica.member_progress().into_iter();
@@ -108,7 +110,8 @@ impl Causality {
     }
 
     /// Updates the gauges that show how many of its assigned slots this node has yet to copy. Logs
-    /// each unresponsive member for which that copy, or a pending shard map, has begun to wait.
+    /// a warning when the copying, or a pending shard map, begins to wait for an unresponsive
+    /// member.
     pub(super) fn update_copy_gauges(&mut self) {
         let metrics = &self.parts.metrics;
         let replica = &self.replica;
@@ -142,7 +145,8 @@ impl Causality {
     }
 }
 
-/// Gives `gauge` one series for each of `members`. `shown` holds the members that have one.
+/// Makes `gauge` show exactly one time series for each of `members`. `shown` tracks the members
+/// that currently have a series, and is updated to match.
 fn set_members(gauge: &IntGaugeVec, shown: &mut BTreeSet<Member>, members: BTreeSet<Member>) {
     for former in shown.difference(&members) {
         let _ = gauge.remove_label_values(&[&former.to_string()]);
@@ -171,7 +175,8 @@ impl ReplicaMessage for DismissLosses {
         }
         ReplicaInput::deferred(|causality| {
             causality.report_data_losses(BTreeMap::new());
-            // The store answers after its next checkpoint, which the event requests.
+            // `Store` answers the operator after its next checkpoint. The `LossesDismissed` event
+            // makes the replica request that checkpoint.
             causality.parts.edges.dismiss_losses.tell(self);
             ReplicaEvent::LossesDismissed
         })

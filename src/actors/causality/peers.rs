@@ -20,7 +20,7 @@ pub(super) struct Reported {
     pub(super) down: BTreeSet<Member>,
     /// For each peer, the most that its wall clock has been ahead, in milliseconds.
     pub(super) clock_ahead_ms: BTreeMap<Member, u64>,
-    /// The peers that have a series in the gauge of the replication lag.
+    /// The peers that have a time series in the replication lag gauge.
     pub(super) lag_series: BTreeSet<Member>,
     /// The latest loss of data that was logged, by shard.
     pub(super) data_losses: BTreeMap<ShardId, ShardLoss>,
@@ -28,7 +28,7 @@ pub(super) struct Reported {
     pub(super) bootstrap_blockers: BTreeSet<Member>,
     /// The down member that blocks the collection of tombstones, if any.
     pub(super) gc_blocker: BTreeSet<Member>,
-    /// The silent members for which a copy or a pending shard map waits.
+    /// The unresponsive members that hold up the copying of slots, or a pending shard map.
     pub(super) awaited: BTreeSet<Member>,
     pub(super) away: BTreeSet<Member>,
 }
@@ -55,8 +55,8 @@ impl ReplicaMessage for DeliverBatch {
 impl ReplicaMessage for LinkChanged {
     fn into_input(self, causality: &mut Causality) -> ReplicaInput {
         let peer = Member::new(self.peer);
-        // A peer's time series are dropped when its link stops, so the recorded maximum must be
-        // reset too.
+        // The peer's time series are removed when its link stops. Forgetting the peer's largest
+        // clock lead makes the next heartbeat export that lead again.
         causality.reported.clock_ahead_ms.remove(&peer);
         ReplicaInput::of(ReplicaEvent::LinkChanged(peer, self.status))
     }

@@ -65,7 +65,8 @@ impl Causality {
         if let Some(SyncPolicy::Interval(interval_ms) | SyncPolicy::Background(interval_ms)) =
             self.parts.sync
         {
-            // Checking four times per interval makes a sync at most a quarter of it late.
+            // The timer fires four times per interval, so a sync is late by at most a quarter of
+            // the interval.
             let period = Duration::from_millis((interval_ms / 4).max(1));
             Self::submit_every(|| ReplicaEvent::SyncTick, period, ctx);
         }

@@ -22,7 +22,8 @@ use crate::messages::store::RecordSpans;
 use crate::metrics::as_gauge;
 
 impl Causality {
-    /// Sends a write to the key's other owners, now or at the end of the span.
+    /// Sends a write to the key's other owners. If a span (an atomic set of writes) is open, the
+    /// write is queued until the span ends.
     pub(super) fn push(&mut self, pushed: PushedWrite) {
         if let Some(pushed) = self.spans.hold_push(pushed) {
             self.parts.edges.push_write.tell(self.addressed(pushed));
@@ -37,7 +38,8 @@ impl Causality {
         }
     }
 
-    /// Ends the open span if it is over, and performs the work that it has kept back.
+    /// Ends the open span (an atomic set of writes) if it is complete. Then sends its writes to the
+    /// peers, and runs the events and requests that waited for it.
     pub(super) fn review_span(&mut self, ctx: &mut Context<Self>) {
         if self.spans.is_over()
             && let Some(span) = self.spans.end(self.parts.uptime.now_us())
@@ -71,8 +73,8 @@ impl Causality {
         self.publish_long_spans();
     }
 
-    /// Returns the request if it may run now. If it must wait for the end of the open span, queues
-    /// or refuses it, and returns `None`.
+    /// Returns the request if it may run now. If it must wait until the open span (an atomic set of
+    /// writes) ends, queues or refuses the request, and returns `None`.
     pub(super) fn hold_for_span(
         &mut self,
         request: ClientRequest,
@@ -152,8 +154,8 @@ impl Causality {
         let _ = group.reply.send(opened);
     }
 
-    /// Adds a group to the open span, and begins a span if none is open. Returns `None` if the node
-    /// owns no shard.
+    /// Adds a Redis transaction or script to the open span (an atomic set of writes), and begins a
+    /// span if none is open. Returns `None` if the node owns no shard.
     fn join_span(&mut self, size: SpanSize, now_us: u64) -> Option<SpanPlace> {
         let range = self.replica.writer()?.range;
         if !self.spans.is_open() {
@@ -170,8 +172,8 @@ impl Causality {
         Some(SpanPlace(handle.clone()))
     }
 
-    /// Keeps a timer running while a span is open. One timer serves all spans that begin before it
-    /// fires.
+    /// Starts the timer that calls `tick_span`, if a span (an atomic set of writes) is open and the
+    /// timer is not running. A timer that an earlier span has started is reused.
     fn keep_span_timer(&mut self, ctx: &mut Context<Self>) {
         if self.spans.is_open() && !std::mem::replace(&mut self.has_span_timer, true) {
             ctx.run_later(Duration::from_micros(TICK_US), |causality, ctx| {
@@ -182,7 +184,8 @@ impl Causality {
         }
     }
 
-    /// Does the periodic work that cannot wait for the end of the span.
+    /// Does the periodic work that must continue while an open span (an atomic set of writes)
+    /// delays the replica's tick, such as sending heartbeats and refusing overdue writes.
     fn tick_span(&mut self, ctx: &mut Context<Self>) {
         let now_us = self.parts.uptime.now_us();
         self.spans.tick(now_us);

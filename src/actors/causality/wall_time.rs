@@ -1,4 +1,5 @@
-//! Reports the clocks and timestamps that disagree with the node's wall time (protocol §15).
+//! Logs and exports clock skew: wall clocks and timestamps that disagree with the time that this
+//! node uses (protocol §15).
 
 use std::time::Duration;
 
@@ -27,8 +28,8 @@ impl Causality {
         }
     }
 
-    /// Reports timestamps that are further ahead than any tolerated clock explains. They stem from
-    /// a clock that was wrong, and make values expire early (protocol §15).
+    /// Reports timestamps that are further in the future than the tolerated clock skew allows. Such
+    /// timestamps come from a clock that was wrong, and make values expire early (protocol §15).
     pub(super) fn report_timestamps_ahead(&self, ahead_ms: Option<u64>) {
         let seconds = ahead_ms.map_or(0, |ms| ms.div_ceil(1_000));
         let gauge = &self.parts.metrics.timestamps_ahead;

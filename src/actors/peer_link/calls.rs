@@ -66,8 +66,8 @@ impl PeerLink {
         }
     }
 
-    /// Adapts the timeout of all calls, including those in progress, to the round trip and to the
-    /// repairs that wait for the link.
+    /// Recomputes the timeout of all HTTP calls to the peer, including those in progress. The
+    /// timeout grows with the round trip, and while a repair waits for the link to recover.
     pub(super) fn update_call_timeout(&self) {
         let allowance = Duration::from_millis(self.link.round_trip().allowance_ms());
         let repairs = self.pending_repairs.values();
@@ -102,8 +102,9 @@ impl PeerLink {
         if !self.link.may_repair(sent_at) {
             return self.report_repair(request_id, Ok(None));
         }
-        // The response is decoded only after the link has been checked for outages. Decoding blocks
-        // the thread, and a slow node would mistake that pause for an outage.
+        // The call returns raw bytes, which are decoded only after the link has been checked for
+        // outages. Decoding blocks the thread, and a slow node would mistake that pause for an
+        // outage.
         let call = self.call(Call::Join, &fetch.request, |bytes| Ok(bytes.clone()));
         let call = call.into_actor(self);
         let call = ctx.spawn(call.map(move |response, actor, ctx| {
@@ -165,7 +166,8 @@ impl PeerLink {
         }
     }
 
-    /// Reports the repairs in progress as failed. `Causality` waits for the result of each.
+    /// Reports all repairs in progress as failed, because `Causality` would otherwise keep waiting
+    /// for their results.
     pub(super) fn abandon_repairs(&mut self) {
         for request_id in std::mem::take(&mut self.pending_repairs).into_keys() {
             self.report_repair(request_id, Err("the link has stopped".to_owned()));

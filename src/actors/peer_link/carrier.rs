@@ -15,7 +15,8 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use crate::core::wire::link::CONTINUATION;
 use crate::transport::LinkStream;
 
-/// The connection of a session, and during a move also the previous one.
+/// The byte stream of a link's session. It holds the current connection and, while the session
+/// moves to a new connection, also the old one.
 #[derive(Debug)]
 pub(super) struct Carrier {
     current: CountedStream,
@@ -36,7 +37,8 @@ struct CountedStream {
 #[derive(Debug)]
 struct Handover {
     old: CountedStream,
-    /// The bytes that must precede the session's on the new connection.
+    /// The part of the new connection's preamble that has yet to be written. The preamble precedes
+    /// the session's data, and ends with the number of bytes written to the old connection.
     unsent: Vec<u8>,
     /// The number of bytes that the peer wrote to the old connection, big-endian.
     peer_total: [u8; 8],
@@ -45,11 +47,13 @@ struct Handover {
 }
 
 impl Carrier {
-    /// Begins with the connection of a new session. `has_dialled` is true if this node opened it.
+    /// Creates the carrier for a new session on `stream`. `has_dialled` is true if this node opened
+    /// the connection.
     pub(super) fn new(stream: Box<dyn LinkStream>, has_dialled: bool) -> Self {
         let mut current = CountedStream::new(stream);
-        // The dialling node counts the confirmation byte as written by its session. The other node
-        // has read that byte during the handshake, so its count starts at 1.
+        // The dialling node counts the handshake's final confirmation byte among the bytes that it
+        // has written. The accepting node has already read that byte, so its read count starts at
+        // 1.
         current.read = u64::from(!has_dialled);
         Self {
             current,
@@ -58,7 +62,8 @@ impl Carrier {
         }
     }
 
-    /// True if this node should open a new connection for the session.
+    /// True if this node should open a new connection for the session, because it opened the
+    /// current one with a cluster secret that is outdated.
     pub(super) fn is_outdated(&self) -> bool {
         self.can_move(true) && self.current.stream.is_outdated()
     }
@@ -69,7 +74,8 @@ impl Carrier {
         self.has_dialled == has_dialled && self.handover.is_none()
     }
 
-    /// Moves the session to `stream`.
+    /// Begins to move the session to the new connection `stream`. The old connection is still read
+    /// until all its bytes have arrived.
     pub(super) fn move_to(&mut self, stream: Box<dyn LinkStream>) {
         debug_assert!(self.handover.is_none(), "moves do not overlap");
         let old = std::mem::replace(&mut self.current, CountedStream::new(stream));
@@ -82,8 +88,8 @@ impl Carrier {
         }));
     }
 
-    /// Reads the next bytes of the session into the empty `buffer`. If it stays empty, the stream
-    /// has ended.
+    /// Reads the next bytes of the session into `buffer`, which must be empty. A successful read of
+    /// zero bytes means that the stream has ended.
     pub(super) fn poll_read(
         &mut self,
         context: &mut Context<'_>,
@@ -118,8 +124,8 @@ impl Carrier {
         Poll::Ready(Ok(()))
     }
 
-    /// Passes buffered bytes to the sockets, and closes the old connection once it has no more use.
-    /// Arranges a wake-up if bytes remain.
+    /// Flushes buffered bytes to the sockets. After a move, closes the old connection once it is
+    /// fully read and flushed. Registers the task to be woken if bytes remain.
     pub(super) fn flush(&mut self, context: &mut Context<'_>) -> io::Result<()> {
         let is_sent = self.poll_unsent(context)?.is_ready();
         if let Some(handover) = &mut self.handover {
@@ -191,7 +197,8 @@ impl Handover {
         self.peer_total() == Some(self.old.read)
     }
 
-    /// Reads as much of `peer_total` as has arrived on the `new` connection.
+    /// Reads from the `new` connection the available bytes of `peer_total`, the number of bytes
+    /// that the peer wrote to the old connection.
     fn read_peer_total(
         &mut self,
         new: &mut Box<dyn LinkStream>,

@@ -25,11 +25,11 @@ use crate::core::wire::{PushRefusal, PushResponse, WireError};
 use crate::core::write::Write;
 use crate::messages::mailbox::Reply;
 
-/// The most bytes that a link reads before the other actors get their turn.
+/// The most bytes that a link reads before it yields the thread to the other actors.
 const READ_BYTES: usize = 64 << 10;
 
 thread_local! {
-    /// The links of a node take turns on one thread, so they can share one buffer.
+    /// The buffer for socket reads. All links of a node run on one thread, so they can share it.
     static READ_BUFFER: RefCell<Vec<u8>> = RefCell::new(vec![0; READ_BYTES]);
 }
 
@@ -50,18 +50,20 @@ pub(super) enum Ending {
     Malformed(#[from] WireError),
 }
 
-/// An open connection, with everything that ends when it does.
+/// An open connection to the peer, and the state that is dropped when the connection ends.
 #[derive(Debug)]
 pub(super) struct LinkConnection {
     pub(super) session: LinkSession,
     pub(super) carrier: Carrier,
     pub(super) forwards: PendingForwards,
-    /// The channels for relayed Redis commands. `None` at a node without a site.
+    /// The channels for relayed Redis commands. `None` if the node runs without `--redis-site`.
     pub(super) relay: Option<RelayChannels>,
-    /// The responses to the peer's pushes that are still awaited, oldest first.
+    /// The channels on which this node's responses to the peer's pushed writes will arrive, oldest
+    /// first.
     responses: VecDeque<(Writer, oneshot::Receiver<PushResponse>)>,
     fetches: FuturesUnordered<LocalBoxFuture<'static, (WriteId, Option<Write>)>>,
-    /// The timer that releases the writes which the outbox holds back. `None` while it holds none.
+    /// The timer that ends the short delay by which the outbox batches writes. `None` while no
+    /// write is delayed.
     hold: Option<Pin<Box<Sleep>>>,
 }
 
@@ -82,14 +84,16 @@ impl LinkConnection {
         }
     }
 
-    /// Returns the channel for the response to the next push of `writer`.
+    /// Creates the reply channel for the next batch of writes from `writer`. The responses go to
+    /// the peer in the order in which their channels were created.
     pub(super) fn expect_response(&mut self, writer: Writer) -> Reply<PushResponse> {
         let (reply, response) = oneshot::channel();
         self.responses.push_back((writer, response));
         reply
     }
 
-    /// Runs the call that fetches the large write `id`.
+    /// Starts `call`, the HTTP request that fetches the large write `id`. `collect_results` picks
+    /// up the result.
     pub(super) fn fetch(
         &mut self,
         id: WriteId,
@@ -124,8 +128,9 @@ impl LinkConnection {
         })
     }
 
-    /// Passes finished calls and responses to the session. Returns true if a call has finished, so
-    /// that the session may have new effects.
+    /// Passes the session the responses that are ready for the peer, and the next large write that
+    /// has been fetched. Returns true if a fetch has finished, since the session may then have new
+    /// effects.
     pub(super) fn collect_results(&mut self, context: &mut Context<'_>) -> bool {
         while let Some((writer, response)) = self.responses.front_mut()
             && let Poll::Ready(response) = response.poll_unpin(context)
@@ -147,7 +152,7 @@ impl LinkConnection {
         true
     }
 
-    /// Writes the session's output to the socket, until either is exhausted.
+    /// Writes the session's output to the socket, until no output is left or the socket is full.
     pub(super) fn write(&mut self, context: &mut Context<'_>) -> io::Result<()> {
         self.check_hold(context);
         self.session.send_acknowledgements();
@@ -173,7 +178,8 @@ impl LinkConnection {
         self.session.output().is_empty() && self.carrier.is_flushed()
     }
 
-    /// Releases held writes at the next tick of the runtime's timer, which ticks every millisecond.
+    /// Ends the short delay by which the outbox batches writes. The delay lasts until the next tick
+    /// of the runtime's timer, which ticks every millisecond.
     fn check_hold(&mut self, context: &mut Context<'_>) {
         let outbox = &mut self.session.outbox;
         if outbox.is_holding() {

@@ -43,7 +43,7 @@ const PAUSE_MAX_MS: Millis = 4_000;
 type Attempt = LocalBoxFuture<'static, io::Result<Box<dyn LinkStream>>>;
 type Handshake = LocalBoxFuture<'static, Result<Established, ConnectFailure>>;
 
-/// The reason why an attempt has ended without a connection.
+/// The reason why an attempt to connect to the peer has failed.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ConnectFailure {
     #[error("it runs an older release, with another protocol version")]
@@ -83,7 +83,8 @@ impl ConnectFailure {
         }
     }
 
-    /// Returns the rejection if the connection has reached another node or cluster.
+    /// Returns the peer's rejection if the attempt failed because it reached the wrong node or
+    /// cluster.
     pub(super) fn rejection(&self) -> Option<&Rejection> {
         match self {
             Self::Handshake(HandshakeError::Refused(HelloError::Rejected(it))) => Some(it),
@@ -92,7 +93,7 @@ impl ConnectFailure {
     }
 }
 
-/// The attempts to connect to one peer.
+/// Establishes the connection to one peer. It holds the dials and handshakes in progress.
 pub(super) struct Connector {
     peer: Address,
     transport: Rc<dyn PeerTransport>,
@@ -103,7 +104,8 @@ pub(super) struct Connector {
     outbound: Option<Handshake>,
     inbound: Option<Handshake>,
     next_dial_at: Millis,
-    /// The latest pause; 0 unless the peer has refused the secret since the last handshake.
+    /// The length of the latest pause in dialling. It is 0 unless the peer has refused the cluster
+    /// secret since the last successful handshake.
     pause_ms: Millis,
 }
 
@@ -128,7 +130,8 @@ impl Connector {
         }
     }
 
-    /// Opens a connection, unless one has been opened too recently or awaits the peer's hello.
+    /// Starts to open a connection. Does nothing if the last dial was too recent, or if an outbound
+    /// handshake is in progress.
     pub(super) fn dial(&mut self, now: Millis) {
         if now < self.next_dial_at || self.outbound.is_some() {
             return;
@@ -148,7 +151,8 @@ impl Connector {
         self.next_dial_at = now + self.pause_ms;
     }
 
-    /// Answers the peer's hello. `own` and `generation` are those of this node.
+    /// Starts to answer the hello (the first handshake message) on a connection that the peer has
+    /// opened. `own` and `generation` identify this node.
     pub(super) fn answer(&mut self, offered: OfferedLink, own: Address, generation: Generation) {
         if self.peer < own {
             self.cancel();
@@ -157,8 +161,8 @@ impl Connector {
         self.inbound = Some(async { Ok(handshake.await?) }.boxed_local());
     }
 
-    /// Changes the versions on offer, and abandons the handshakes that have offered others. Returns
-    /// false if they are the same as before.
+    /// Sets the protocol versions to offer. If they have changed, abandons the handshakes in
+    /// progress and returns true.
     pub(super) fn offer_only(&mut self, versions: VersionRange) -> bool {
         let has_changed = std::mem::replace(&mut self.versions, versions) != versions;
         if has_changed {
@@ -176,7 +180,8 @@ impl Connector {
         self.inbound = None;
     }
 
-    /// True if no attempt and no pause is in progress.
+    /// True if no dial or handshake is in progress, and dialling is not paused after a refused
+    /// secret.
     pub(super) fn is_idle(&self, now: Millis) -> bool {
         let is_paused = self.pause_ms > 0 && now < self.next_dial_at;
         !is_paused && self.patient.is_none() && self.quick.is_none() && !self.is_shaking_hands()
@@ -187,8 +192,8 @@ impl Connector {
         self.outbound.is_some() || self.inbound.is_some()
     }
 
-    /// Advances the attempts, and returns the result of the next one that ends. `generation` is
-    /// this node's.
+    /// Polls the dials and handshakes, and returns the result of the first one that has ended.
+    /// `generation` is this node's generation (run ID).
     pub(super) fn poll(
         &mut self,
         generation: Generation,

@@ -1,8 +1,8 @@
-//! The forwarded requests on a link: this node's reply channels, and the peer's requests in
-//! progress.
+//! Tracks the client requests that are forwarded on a link: the reply channels of this node's
+//! requests, and the futures that execute the peer's requests.
 //!
-//! Both end with the connection. A dropped channel tells the requester that the outcome is unknown,
-//! and a dropped future cancels the peer's request.
+//! Both are dropped when the connection ends. A dropped channel tells the requester that the
+//! outcome is unknown, and a dropped future cancels the peer's request.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -46,7 +46,7 @@ impl fmt::Debug for RequestExecutor {
     }
 }
 
-/// The requests in progress on one connection.
+/// The forwarded client requests that are in progress on one connection, in both directions.
 #[derive(Debug, Default)]
 pub(super) struct PendingForwards {
     replies: BTreeMap<RequestId, Reply<Option<ForwardResponse>>>,
@@ -54,7 +54,8 @@ pub(super) struct PendingForwards {
 }
 
 impl PendingForwards {
-    /// Starts a request of `peer`, or passes its response on.
+    /// Handles a frame from `peer`: starts to execute a request, or passes a response to the caller
+    /// that waits for it.
     pub(super) fn receive(&mut self, frame: ForwardFrame, peer: Address, by: &RequestExecutor) {
         match frame {
             ForwardFrame::Request(id, request) => {
@@ -91,8 +92,9 @@ impl Handler<Mail<ForwardOnLink>> for PeerLink {
             connection.forwards.replies.insert(id, reply);
             self.parts.metrics.link_forwards.inc();
         } else {
-            // A peer that has said goodbye counts as not serving. An HTTP call could reach it just
-            // as it closes its port, which would leave the outcome unknown.
+            // A peer that has announced its shutdown is reported as not serving, so the caller does
+            // not fall back to HTTP. An HTTP call could reach the peer just as it closes its port,
+            // which would leave the outcome unknown.
             let has_left = self.link.status(self.now()).contact == Contact::Left;
             let _ = reply.send(has_left.then_some(ForwardResponse::NotServing));
         }

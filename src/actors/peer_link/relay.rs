@@ -21,8 +21,8 @@ pub(super) struct RelayChannels {
 }
 
 impl RelayChannels {
-    /// Creates the channels for a new connection, and sends their other ends to `port`. Returns
-    /// `None` if `port` is closed, as at a node without a site.
+    /// Creates the channels for a new connection, and sends their other ends to the Redis `port`.
+    /// Returns `None` if `port` is closed, which is the case without `--redis-site`.
     pub(super) fn open(peer: Address, port: &mpsc::UnboundedSender<RelayOpened>) -> Option<Self> {
         let (sender, outgoing) = mpsc::channel(QUEUED_FRAMES_MAX);
         let (incoming, receiver) = mpsc::unbounded_channel();
@@ -40,7 +40,7 @@ impl RelayChannels {
         let _ = self.incoming.send(frame);
     }
 
-    /// Gives `session` as many frames as it takes.
+    /// Moves queued frames from the Redis port to `session`, for as long as the session has room.
     pub(super) fn poll(&mut self, session: &mut LinkSession, context: &mut Context<'_>) {
         while session.takes_relay()
             && let Poll::Ready(Some(frame)) = self.outgoing.poll_recv(context)

@@ -18,7 +18,7 @@ use crate::messages::peers::LinkChanged;
 use crate::metrics::{Metrics, as_gauge};
 use crate::transport::handshake::HandshakeError;
 
-/// The `kind` label of malformed bytes on a link.
+/// The value of the `kind` label under which the metrics count malformed messages on a link.
 const MALFORMED_KIND: &str = "link";
 
 /// The time series of the link to a member.
@@ -34,8 +34,8 @@ struct LinkSeries {
 }
 
 impl LinkSeries {
-    /// Creates all series of `peer`. A counter that first appeared at 1 would hide its first event
-    /// from `increase()`.
+    /// Creates all time series of `peer`, so that its counters start at 0. Prometheus's
+    /// `increase()` would miss the first event of a counter that first appeared at 1.
     fn new(metrics: &Metrics, peer: &str) -> Self {
         for result in PushResponse::labels() {
             metrics.pushes.with_label_values(&[peer, result]);
@@ -52,14 +52,14 @@ impl LinkSeries {
     }
 }
 
-/// The reports about the link to one peer.
+/// Reports the state of the link to one peer: to the other actors, in the metrics and in the log.
 #[derive(Debug)]
 pub(super) struct Reporter {
     /// The peer's address, which is also the label of its metrics.
     peer: Address,
     edges: PeerLinkEdges,
     metrics: Metrics,
-    /// `None` until the peer is known as a member.
+    /// The link's time series. `None` until the peer is known to be a member.
     series: Option<LinkSeries>,
     /// The status that the other actors were last told.
     reported: LinkStatus,
@@ -186,7 +186,8 @@ impl Reporter {
         }
     }
 
-    /// Reports that the session continues on a connection with another entry of the secret list.
+    /// Logs that the session has moved to a new connection, which uses another cluster secret or
+    /// plaintext. Updates the encryption gauge.
     pub(super) fn report_move(&mut self, is_encrypted: bool) {
         self.logged_failure = None;
         self.set_encrypted(is_encrypted);

@@ -17,7 +17,8 @@ use crate::messages::store::ReadsShared;
 use crate::messages::view::ReceiveHeartbeat;
 
 impl PeerLink {
-    /// Reads, performs the resulting effects, and writes.
+    /// Reads from the socket, performs the effects of the frames that have arrived, and writes the
+    /// session's output.
     pub(super) fn exchange(&mut self, context: &mut task::Context<'_>) -> Result<(), Ending> {
         if self.connection.is_none() {
             return Ok(());
@@ -38,14 +39,16 @@ impl PeerLink {
         };
         let connection = self.connection.as_mut().ok_or(Ending::Closed)?;
         let read = connection.read(&mut self.link, reception, context);
-        // The frames that came before an error or the end of the stream still count.
+        // The effects of the frames that arrived before a read error or the end of the stream are
+        // performed first. Only then is the error returned.
         self.perform_effects(context)?;
         read?;
         let connection = self.connection.as_mut().ok_or(Ending::Closed)?;
         Ok(connection.write(context)?)
     }
 
-    /// Queues writes, up to the first one that overflows the outbox.
+    /// Queues writes for the peer, if it is a member and the link is steady. Stops at the first
+    /// write that overflows the outbox.
     pub(super) fn push_all(&mut self, mut pushes: impl Iterator<Item = PushWrite>) {
         let may_push = self.role == LinkRole::Member && self.is_steady();
         let now_us = self.parts.uptime.now_us();

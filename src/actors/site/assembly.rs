@@ -1,4 +1,5 @@
-//! Joins the chunks of a peer's messages, within the budget for responses.
+//! Reassembles a peer's messages from their chunks. Incomplete messages count against the memory
+//! budget for responses.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,7 +14,8 @@ use crate::messages::relay_channel::RelayMessage;
 /// and the chunks are dropped.
 const STALL_TIME: Duration = Duration::from_secs(30);
 
-/// The budget had no room for a message, whose chunks were dropped.
+/// The error for a message whose chunks were dropped, for example because the memory budget had no
+/// room for it.
 #[derive(Debug)]
 pub(super) struct Discarded;
 
@@ -25,12 +27,12 @@ struct PartialMessage {
     extended_at: Instant,
 }
 
-/// The incomplete messages of one kind on one connection.
+/// Reassembles the chunked messages of one kind that arrive on one connection.
 #[derive(Debug)]
 pub(super) struct Assembly {
     partial: BTreeMap<RelayId, PartialMessage>,
     budget: ResponseBudget,
-    /// A message up to this size is taken even beyond the budget.
+    /// A message up to this size is accepted even if it exceeds the memory budget.
     assured_bytes: usize,
     bytes_max: usize,
 }

@@ -1,7 +1,8 @@
-//! Serves one connection to a peer: sends this node's reports, and sorts the peer's frames.
+//! Serves one connection to a peer: sends this node's reports, and dispatches the peer's frames.
 //!
-//! A response goes to its waiting command, and commands, scripts and messages go to the port. Only
-//! the frames that concern the homes or a detour go to the actor.
+//! A response goes to the command that waits for it. Commands, scripts and published messages go to
+//! the Redis port. The `Site` actor gets only the frames about homes (the nodes that run Redis
+//! commands) and detours (connections through a third node).
 
 use std::sync::Arc;
 
@@ -34,7 +35,8 @@ pub(super) struct Connection {
     port: SitePort,
     view: SharedValue<SiteView>,
     uptime: Uptime,
-    /// The peer's condition; `None` before its first report.
+    /// The peer's last reported fitness to be a home (the node that runs a site's Redis commands).
+    /// `None` before its first report.
     condition: Option<Condition>,
     sentinel_port: Option<u16>,
     assigns_keys: bool,
@@ -54,8 +56,8 @@ impl Connection {
     ) -> mpsc::UnboundedReceiver<(Arc<RelayChannel>, ConnectionEvent)> {
         let (actor, events) = mpsc::unbounded_channel();
         let port = &parts.port;
-        // A peer sends one script and one published message at a time, so each is accepted even
-        // beyond the budget.
+        // Scripts and published messages are accepted even beyond the memory budget. Their memory
+        // stays bounded, because a peer sends only one of each at a time.
         let assured = |bytes| Assembly::new(&port.budget, bytes, bytes);
         let connection = Self {
             channel,
@@ -81,8 +83,8 @@ impl Connection {
     }
 
     async fn run(mut self, mut incoming: mpsc::UnboundedReceiver<RelayFrame>) {
-        // Reports are sent by a separate task, so that this loop need not check the view after each
-        // frame.
+        // A separate task sends this node's reports, so that the loop below need not check after
+        // each frame whether the report has changed.
         let reports = actix_rt::spawn(send_reports(self.channel.clone(), self.view.clone()));
         let mut frames = Vec::new();
         while incoming.recv_many(&mut frames, usize::MAX).await > 0 {

@@ -23,19 +23,21 @@ use crate::messages::peers::RelayOpened;
 use crate::messages::relay_channel::RelayChannel;
 use crate::messages::shared_value::SharedValue;
 
-/// The maximum number of frames that wait to be sent on a detour. While the queue is full, the
-/// Redis port's commands wait.
+/// The maximum number of frames that wait to be sent on a detour (a connection through a third
+/// node). While the queue is full, the Redis port's commands wait.
 const QUEUED_FRAMES_MAX: usize = 16;
 
-/// A replaced detour stays open for this long, which is enough for a home to answer the commands
-/// that are under way.
+/// How long a detour stays open after another connection has replaced it. The time suffices for the
+/// responses to the commands that are under way.
 const DRAIN_MS: Millis = 15_000;
 
-/// How long a replaced detour stays open once its replacement has ended too. The peer may not have
-/// seen the replacement, and then declines another detour until the old one closes.
+/// How long a replaced detour stays open once its replacement has ended too. The time is short
+/// because the peer may never have seen the replacement. It would then decline new detours until
+/// the old one closes.
 const SHORT_DRAIN_MS: Millis = 1_000;
 
-/// This node's end of a detour. Dropping it ends the connection at both ends.
+/// This node's end of a detour (a connection to a peer through a third node). Dropping it closes
+/// the detour at both ends.
 #[derive(Debug)]
 struct DetourEnd {
     peer: Address,
@@ -46,12 +48,12 @@ struct DetourEnd {
     _open: oneshot::Sender<Infallible>,
 }
 
-/// All detours of this node: those that end here, the search for new ones, and those that it
-/// carries for other nodes.
+/// All detours (connections through a third node) that involve this node: its own, its attempts to
+/// open new ones, and those that it relays for other nodes.
 #[derive(Debug)]
 pub(super) struct Detours {
     topology: SharedValue<Topology>,
-    /// The connection of each link, and the time at which it began.
+    /// For each directly linked peer, the connection and the time at which it opened.
     links: BTreeMap<Address, (Arc<RelayChannel>, Millis)>,
     ends: BTreeMap<DetourId, DetourEnd>,
     search: DetourSearch,
@@ -119,7 +121,8 @@ impl Detours {
         }
     }
 
-    /// Handles a step that the link `via` has brought. Returns any connection that it opens.
+    /// Handles a detour message (`step`) that has arrived on the link `via`. Returns the new
+    /// connection if the message opens one.
     pub(super) fn receive(
         &mut self,
         via: &Arc<RelayChannel>,
@@ -153,7 +156,8 @@ impl Detours {
             DetourStep::Decline => {
                 self.search.finish(id, true, now);
                 let carrier = self.carrier(via.peer, homes, now)?;
-                // The next attempt follows within two ticks.
+                // The peer has declined, but the search tries again within two ticks, so `homes`
+                // keeps waiting for a detour for that long.
                 homes.await_detour(peer, 2 * TICK_MS + carrier.round_trip_ms, now);
             }
             DetourStep::Carry(bytes) => match carried_frame(&bytes) {
@@ -246,7 +250,7 @@ impl Detours {
     }
 }
 
-/// True if `peer` has reported, and is not stopping.
+/// True if `peer` has sent a report, and its latest report does not say that it is shutting down.
 fn stays(peer: Address, homes: &Homes) -> bool {
     homes
         .condition_of(peer)
@@ -267,7 +271,8 @@ async fn carry(
     }
 }
 
-/// Sends a step without waiting for room.
+/// Sends a detour message from a background task, so that the caller does not wait if the link's
+/// queue is full.
 fn signal(link: &Arc<RelayChannel>, id: DetourId, step: DetourStep) {
     let link = link.clone();
     actix_rt::spawn(async move { link.send_detour(id, step).await });

@@ -1,4 +1,4 @@
-//! Shows a node's homes in its metrics and its log.
+//! Logs and exports which nodes are this node's homes, the nodes that run its Redis commands.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,8 @@ use crate::core::redis::home::Homes;
 use crate::core::wire::relay::Condition;
 use crate::metrics::Metrics;
 
-/// The state of the homes that the metrics and the log last showed.
+/// Logs and exports changes of the homes (the nodes that run Redis commands). It remembers the
+/// state that it last reported.
 #[derive(Debug)]
 pub(super) struct HomeGauges {
     metrics: Metrics,
@@ -17,7 +18,7 @@ pub(super) struct HomeGauges {
     /// home.
     latest: [Option<Address>; 2],
     detours: Vec<Address>,
-    /// For each other site whose queues are "out of reach" or "taken over", that state.
+    /// The other sites whose job queues are "out of reach" or "taken over", each with that label.
     lost_queues: BTreeMap<Zone, &'static str>,
 }
 

@@ -1,5 +1,5 @@
-//! Hands the role of the home over to another node: tracks the permits of running commands, and the
-//! requests that wait for a change of the home.
+//! Hands the role of the home (the node that runs a site's Redis commands) over to another node.
+//! Tracks the permits that running commands hold, and the requests that wait for the handover.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -16,7 +16,8 @@ use crate::messages::mailbox::Reply;
 use crate::messages::relay_channel::RelayChannel;
 use crate::messages::site::{HomePermit, SiteEvent, SitePort};
 
-/// The permits that this node has issued as a home, and the handovers that wait for them.
+/// The state of handovers, in which another node replaces this one as the home that runs a site's
+/// Redis commands. Each running command holds a permit, and a handover waits for all permits.
 #[derive(Debug, Default)]
 pub(super) struct Handovers {
     permits: [Option<HomePermit>; Scope::ALL.len()],
@@ -25,11 +26,14 @@ pub(super) struct Handovers {
     issued: [usize; Scope::ALL.len()],
     requests: Vec<HandoverRequest>,
     departure: Option<Departure>,
-    /// True while a long span is open. Its groups keep their home until they end.
+    /// True while a Redis transaction or script has kept a span (an atomic set of writes) open for
+    /// long. A handover then waits beyond its deadline, so that the transaction or script can
+    /// finish.
     pub(super) is_in_long_span: bool,
 }
 
-/// A new home's request for this node's causal history.
+/// A request for this node's causal history, from a peer that is becoming the home (the node that
+/// runs a site's Redis commands).
 #[derive(Debug)]
 struct HandoverRequest {
     channel: Arc<RelayChannel>,
@@ -38,7 +42,8 @@ struct HandoverRequest {
     deadline: Millis,
 }
 
-/// A planned stop of this node, which waits until the new homes are ready.
+/// A pending graceful shutdown. It waits until other nodes are ready to replace this node as the
+/// home that runs Redis commands.
 #[derive(Debug)]
 struct Departure {
     former_roles: [HomeRole; 2],
@@ -47,9 +52,9 @@ struct Departure {
 }
 
 impl Handovers {
-    /// Issues or withdraws the permit for `scope`, as the node's `role` requires. For a new permit,
-    /// returns a channel that closes once all its clones are dropped. The caller must then call
-    /// [`permit_returned`](Self::permit_returned).
+    /// Issues or withdraws this node's permit to run the Redis commands of `scope`, as its `role`
+    /// requires. For a new permit, returns a channel that closes once all clones of the permit are
+    /// dropped. The caller must then call [`permit_returned`](Self::permit_returned).
     pub(super) fn update_permit(
         &mut self,
         scope: Scope,
@@ -82,7 +87,9 @@ impl Handovers {
         scope: Scope,
         now: Millis,
     ) {
-        // The node remains the home of its own site's keys, under a new permit.
+        // This node goes on running the commands for the keys that are assigned to its own site.
+        // Its permit is therefore replaced, and the handover waits only for holders of the old
+        // permit.
         if scope == Scope::Assigned {
             self.permits[scope as usize] = None;
         }
@@ -107,7 +114,9 @@ impl Handovers {
         });
     }
 
-    /// Answers the waiting requests whose condition holds, or whose time is up.
+    /// Answers each handover request once the commands under earlier permits have ended, and a
+    /// pending shutdown once the new homes are ready. Both are also answered at their deadline, but
+    /// a long span postpones the deadline of a handover.
     pub(super) fn answer_due(&mut self, homes: &Homes, port: &SitePort, now: Millis) {
         let is_released = |scope: Scope| {
             let is_kept = scope == Scope::Assigned && self.permits[scope as usize].is_some();
@@ -131,8 +140,9 @@ impl Handovers {
     }
 }
 
-/// Asks a peer to hand `scope` over. Returns true once the Redis port has adopted the peer's causal
-/// history. After a failure, waits for one tick and returns false, so that the caller can retry.
+/// Asks a peer to hand over the Redis commands of `scope` to this node. Returns true once the Redis
+/// port has adopted the peer's causal history. After a failure, waits for one tick and returns
+/// false, so that the caller can retry.
 pub(super) async fn fetch_history(
     channel: Arc<RelayChannel>,
     scope: Scope,

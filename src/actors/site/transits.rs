@@ -1,6 +1,7 @@
-//! Carries the detours of other nodes: passes frames between two peers whose own link is broken.
+//! Relays the detours of other nodes: passes frames between two peers whose own link is broken.
 //!
-//! Invariant: if a step of a detour is lost, the detour ends, and both of its ends learn that.
+//! Invariant: if a message of a detour is lost, the detour closes, and both peers learn that it
+//! has.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,11 +13,12 @@ use crate::core::id::Address;
 use crate::core::wire::relay::{DetourId, DetourStep};
 use crate::messages::relay_channel::RelayChannel;
 
-/// The memory of a queued step beyond its frame.
+/// The bytes that a queued detour message counts against the memory budget, in addition to the
+/// frame that it carries.
 const STEP_BYTES: usize = 64;
 
-/// The queue of steps for one end of a detour. Dropping it closes the detour at that end, after the
-/// queued steps.
+/// The queue of messages to one of the two peers between which this node relays a detour. Dropping
+/// it sends that peer the queued messages, and then `Close`.
 #[derive(Debug)]
 struct Leg {
     link: Arc<RelayChannel>,
@@ -40,12 +42,13 @@ impl Leg {
     }
 }
 
-/// The detours in which this node is the third node.
+/// The detours that this node relays. Each connects two other nodes whose own link is broken.
 #[derive(Debug)]
 pub(super) struct Transits {
-    /// At most one detour for each opener and target.
+    /// The two outgoing queues of each detour. There is at most one detour for each pair of opener
+    /// and target.
     legs: BTreeMap<DetourId, [Leg; 2]>,
-    /// The memory budget for queued steps. A detour ends if one of its steps does not fit.
+    /// The memory budget for queued messages. A detour closes if one of its messages does not fit.
     budget: ResponseBudget,
 }
 
@@ -84,7 +87,7 @@ impl Transits {
         }
     }
 
-    /// Ends the detours that have lost a link.
+    /// Closes each detour for which this node's link to either peer has ended.
     pub(super) fn prune(&mut self) {
         self.legs
             .retain(|_, legs| !legs.iter().any(|it| it.link.has_ended()));

@@ -20,7 +20,8 @@ use crate::messages::turn;
 use crate::messages::write_tap::TapEvent;
 use crate::metrics::as_gauge;
 
-/// A [`ReadSummary`] whose keys are being counted. It still takes its room in the mailbox.
+/// A [`ReadSummary`] request whose keys are still being counted. Until it is answered, it counts
+/// towards the limit of the store's mailbox.
 #[derive(Debug)]
 pub(super) struct PendingCount {
     census: KeyCensus,
@@ -30,8 +31,9 @@ pub(super) struct PendingCount {
 }
 
 impl Store {
-    /// Yields the thread if messages have used up their share of work since the last step of the
-    /// jobs. Call it at the end of each handler that works on keys.
+    /// Schedules the next step of the background jobs. If messages have used up their work budget
+    /// since the last step, yields the thread and runs that step before any further message. Call
+    /// it at the end of each handler that works on keys.
     pub(super) fn end_message(&mut self, ctx: &mut Context<Self>) {
         if self.jobs.is_step_overdue(self.versions.meter()) {
             let others_served = turn::pause(0).into_actor(self);
@@ -41,7 +43,8 @@ impl Store {
         }
     }
 
-    /// Continues the pending jobs in turn, until the budget is spent or all have ended.
+    /// Runs one step of the background jobs: continues the pending jobs in turn, until the work
+    /// budget is spent or all jobs have ended.
     pub(super) fn step(&mut self, ctx: &mut Context<Self>) {
         self.begin_step();
         while let Some(job) = self.jobs.next_turn(self.versions.meter()) {
@@ -53,7 +56,8 @@ impl Store {
         }
         let pending = as_gauge(self.jobs.pending_count());
         self.parts.metrics.jobs_pending.set(pending);
-        // This also reports a disk that has filled up while a batch waits for room.
+        // Reporting here also covers a full disk, which would go unreported while a batch of
+        // changes waits for disk space.
         self.report_sizes();
         self.schedule_step(ctx);
     }

@@ -18,8 +18,8 @@ use crate::messages::store::{AcknowledgePush, Persist, RestoreDropped};
 #[derive(Debug, Default)]
 pub(super) struct AwaitingPersist {
     client_responses: Vec<(ClientReply, ClientOutcome)>,
-    /// The channels to signal once the changes are on disk: for client writes that were answered
-    /// before being persisted, and for dismissals of loss reports.
+    /// The channels to signal once the changes are on disk. They belong to client writes that were
+    /// answered before being persisted, and to operators' requests to clear loss reports.
     batch_signals: Vec<Reply<()>>,
     push_acknowledgements: Vec<AcknowledgePush>,
     /// One guard for each message whose changes are not yet on disk. A guard makes its message
@@ -83,7 +83,8 @@ impl Store {
         }
     }
 
-    /// Sets the report of dropped tombstones, for the gauges and for all further batches.
+    /// Records which kinds of tombstone the store has dropped early. Updates the gauges; later
+    /// checkpoints save the value too.
     pub(super) fn set_dropped(&mut self, dropped: DroppedTombstones) {
         self.dropped = dropped;
         let metrics = &self.parts.metrics;
@@ -117,8 +118,8 @@ impl Store {
         let completion = outcome
             .into_actor(self)
             .map(move |outcome, store: &mut Self, _| {
-                // After a failure the node stops. The responses are dropped, because their writes
-                // may be lost.
+                // If persisting has failed, the node stops. The waiting responses are then dropped,
+                // because their writes may be lost.
                 if let PersistOutcome::Persisted { room, usage } = outcome {
                     let label = if sync { "true" } else { "false" };
                     let durations = store.parts.metrics.saves.with_label_values(&[label]);

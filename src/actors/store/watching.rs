@@ -1,4 +1,5 @@
-//! Tells the feeds of watches and blocked pops about changes, and answers the readers' polls.
+//! Reports changed keys to watches and to blocked Redis pops, such as BLPOP. A watch gets its
+//! changes from a *feed*, which a reader polls.
 //!
 //! The rules are in [`Feeds`]. This module holds the polls that wait, and runs the *pulse*, the
 //! feeds' periodic timer. While no watch is open, the store tracks no changes and runs no timer.
@@ -21,7 +22,8 @@ use crate::messages::store::{
 };
 use crate::metrics::as_gauge;
 
-/// The feeds, and the polls that wait for their updates.
+/// The store's state for watches: the feeds (streams of changes), and the long polls that wait for
+/// their updates.
 #[derive(Debug)]
 pub(super) struct Watching {
     pub(super) feeds: Feeds,
@@ -29,7 +31,7 @@ pub(super) struct Watching {
     /// The channel on which changes of awaited keys are reported; `None` before the first
     /// `AwaitChanges`.
     changes: Option<mpsc::UnboundedSender<Key>>,
-    /// True while the pulse runs and the store tracks its changes.
+    /// True while the feeds' periodic timer runs and the store tracks changed keys.
     is_active: bool,
 }
 
@@ -45,8 +47,9 @@ impl Watching {
 }
 
 impl Store {
-    /// Makes one step of [`update_feeds`](Self::update_feeds), and leaves the rest to a job. Call
-    /// it after every change.
+    /// Reports changed keys to blocked Redis commands, and runs
+    /// [`update_feeds`](Self::update_feeds) within one work budget. A background job does any
+    /// remaining work. Call it after every change.
     pub(super) fn serve_feeds(&mut self) {
         while let Some(key) = self.versions.changed_keys_mut().pop_awaited() {
             if let Some(changes) = &self.watching.changes {
@@ -84,8 +87,9 @@ impl Store {
         }
     }
 
-    /// Starts the pulse and the tracking of changes, if there are feeds or readers. Only the pulse
-    /// stops both, so there is never a second timer.
+    /// Starts the feeds' periodic timer and the tracking of changed keys, if there are feeds or
+    /// readers. Only the timer's own callback, `pulse`, stops them, so two timers never run at
+    /// once.
     fn start_pulse(&mut self, ctx: &mut Context<Self>) {
         if !self.watching.is_active && !self.watching.feeds.is_idle() {
             self.watching.is_active = true;
@@ -123,7 +127,8 @@ impl Store {
     }
 
     fn hold_poll(&mut self, PollFeeds { poll, reply }: PollFeeds) {
-        // The previous poll has no updates: it would have been answered when they arose.
+        // The new poll replaces the reader's previous one, which gets an empty response. Had there
+        // been updates, the previous poll would already have been answered.
         if let Some(reader) = poll.reader {
             self.answer_poll(reader);
         }
@@ -132,7 +137,8 @@ impl Store {
             return;
         };
         self.watching.polls.insert(reader, reply);
-        // A new reader cannot poll for further feeds before it has its ID.
+        // A reader's first poll is answered at once. The response carries the reader's ID, which
+        // the reader needs in order to poll for further feeds.
         if poll.reader.is_none() {
             self.answer_poll(reader);
         }

@@ -11,7 +11,8 @@ pub type ClientRequest = GateRequest<ClientChannel>;
 /// them responds.
 pub type ClientReply = ReplyTo<ClientChannel>;
 
-/// The sending ends on which the service waits for a request's response.
+/// The sending ends of the channels on which the service waits for the response to a client's
+/// request.
 #[derive(Debug)]
 pub struct ClientChannel {
     response: Reply<ClientResponse>,
@@ -34,8 +35,9 @@ impl ClientReply {
         })
     }
 
-    /// Like `new`, but a write is answered as soon as it is applied, so that the next
-    /// one can share its checkpoint. `persisted` is signalled once the write is on disk.
+    /// Like `new`, but a write is answered as soon as it is applied in memory. The caller's next
+    /// write can then go to disk in the same checkpoint. `persisted` is signalled once the write is
+    /// on disk.
     pub fn before_persisting(response: Reply<ClientResponse>, persisted: Reply<()>) -> Self {
         Self::over(ClientChannel {
             response,

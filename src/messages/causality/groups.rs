@@ -14,48 +14,53 @@ use crate::core::replica::TimePin;
 use crate::core::request::ClientRefusal;
 use crate::messages::mailbox::{Edge, Reply};
 
-/// Service → `Causality`: opens a group, such as a Redis transaction. A group that wants to run in
-/// a span may have to wait until the next span begins.
+/// Service → `Causality`: opens a group (a Redis transaction, script or command of several writes).
+/// A group that wants to write atomically may have to wait until the next span (an atomic set of
+/// writes) begins.
 #[derive(Debug)]
 pub struct OpenGroup {
-    /// The group's dependencies and needs.
+    /// The group's causal dependencies, and whether it writes and wants its writes to be atomic.
     pub request: GroupRequest,
     /// The expected size of the group's writes.
     pub size: SpanSize,
-    /// Receives the result.
+    /// Receives the opened group, or the reason for a refusal.
     pub reply: Reply<Result<OpenedGroup, ClientRefusal>>,
 }
 
 /// The reply to [`OpenGroup`].
 #[derive(Debug)]
 pub struct OpenedGroup {
-    /// The pinned time, as of which the group's requests judge expiry.
+    /// The fixed time at which all requests of the transaction or script evaluate expiry.
     pub pin: TimePin,
     /// The free space in this node's store.
     pub room: GroupRoom,
-    /// True if all members are up, and the node has the writes that they have reported.
+    /// True if all members are up, and this node has applied every write that they have reported.
     pub has_all_writes: bool,
-    /// The group's place in the span. `None` if the group runs in steps, that is, its writes are
-    /// not applied atomically.
+    /// The guard that keeps the transaction or script in its span (an atomic set of writes). `None`
+    /// if its writes are applied one by one instead.
     pub place: Option<SpanPlace>,
 }
 
-/// [`SpanPlace`] → `Causality`: a group in the span with this number has left, or is blocked.
+/// [`SpanPlace`] → `Causality`: a group (a Redis transaction or script) has left its span (an
+/// atomic set of writes), or is blocked. Each variant holds the span's number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum GroupChanged {
-    /// The group has left.
+    /// The transaction or script has left the span.
     Left(SpanNumber),
-    /// The group waits for another command, which may be waiting for the next span.
+    /// The transaction or script waits for another command, which may itself be waiting for the
+    /// next span. To avoid a deadlock, the waiting commands are let into this span.
     Blocked(SpanNumber),
 }
 
-/// A handle to one span, which all groups in that span share.
+/// A handle to one span: a set of writes that is stored and applied atomically. All Redis
+/// transactions and scripts that write in the span share the handle.
 #[derive(Debug)]
 pub struct SpanHandle {
     number: SpanNumber,
-    /// The keys that the node can write in this span.
+    /// The shard range whose keys the node can write in this span.
     pub range: ShardRange,
-    /// Has no permits, and closes when the span ends.
+    /// Signals the end of the span. The semaphore has no permits, so tasks wait on it until it is
+    /// closed.
     end: Semaphore,
     has_long_groups: AtomicBool,
     actor: Edge<GroupChanged>,
@@ -80,7 +85,9 @@ impl SpanHandle {
         self.has_long_groups.store(true, Ordering::Relaxed);
     }
 
-    /// See [`Spans::has_long_groups`](crate::core::redis::span::Spans::has_long_groups).
+    /// True if the span's own transactions or scripts, and not a pause of the process, have kept it
+    /// open for long. See
+    /// [`Spans::has_long_groups`](crate::core::redis::span::Spans::has_long_groups).
     pub fn has_long_groups(&self) -> bool {
         self.has_long_groups.load(Ordering::Relaxed)
     }
@@ -95,13 +102,15 @@ impl SpanHandle {
         let _ = self.end.acquire().await;
     }
 
-    /// Sends [`GroupChanged::Blocked`].
+    /// Tells `Causality` that a transaction or script in this span is waiting for another command;
+    /// see [`GroupChanged::Blocked`].
     pub fn report_blocked(&self) {
         self.actor.tell(GroupChanged::Blocked(self.number));
     }
 }
 
-/// A group's place in a span. Dropping it sends [`GroupChanged::Left`].
+/// A guard that keeps a Redis transaction or script in a span (an atomic set of writes). Dropping
+/// it sends [`GroupChanged::Left`].
 #[derive(Debug)]
 pub struct SpanPlace(pub(crate) Arc<SpanHandle>);
 

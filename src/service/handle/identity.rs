@@ -56,7 +56,8 @@ impl IdentityCheck {
         }
     }
 
-    /// Reads and checks the hello of an inbound link. Reports a refusal, and then returns `None`.
+    /// Reads and checks the first handshake message of an inbound link. If the link is refused,
+    /// logs the reason and returns `None`.
     pub(in crate::service) async fn open_link(
         &self,
         stream: Box<dyn LinkStream>,

@@ -1,4 +1,5 @@
-//! Shares the result of the last probe of the other shards among a node's threads.
+//! Shares among a node's threads the result of its last probe, a test of whether it can forward
+//! requests to every other shard.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -8,10 +9,11 @@ use tokio::time::Instant;
 use crate::core::id::ShardId;
 use crate::metrics::Metrics;
 
-/// How long a successful probe makes further probes unnecessary. While a console is open, a healthy
-/// node probes this often.
+/// After a successful test of forwarding to the other shards, the test is skipped for this long.
+/// While a web console is open, a healthy node therefore tests this often.
 const SUCCESS_LIFETIME: Duration = Duration::from_secs(5);
-/// How long the gauge shows a failure if no probe follows. `causet status` may read it this late.
+/// How long the gauge shows a failed probe if no other probe follows. `causet status` may read the
+/// gauge this long after the probe.
 const FAILURE_LIFETIME: Duration = Duration::from_secs(15);
 
 /// The result of this node's latest test of forwarding to the other shards. Clones share it.
@@ -46,7 +48,7 @@ impl LastProbe {
             .is_some_and(|it| it.failed.is_empty() && it.ended_at.elapsed() < SUCCESS_LIFETIME)
     }
 
-    /// Removes an outdated failure from the gauge.
+    /// Clears the gauge of unreachable shards if the last probe is older than `FAILURE_LIFETIME`.
     pub(in crate::service) fn update_gauge(&self, metrics: &Metrics) {
         let mut last = self.lock();
         if last

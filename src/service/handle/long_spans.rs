@@ -1,5 +1,6 @@
 //! Lets any thread see whether a long span is open, and offers timeouts that do not count the time
-//! spent in one. A span is long once a Redis transaction or script has kept it open for 100 ms.
+//! spent in one. A span is an atomic set of writes. It is long once a Redis transaction or script
+//! has kept it open for 100 ms.
 
 use std::pin::pin;
 use std::time::Duration;
@@ -20,7 +21,8 @@ impl NodeHandle {
         self.long_spans().get().is_open()
     }
 
-    /// Waits until the present long span has ended, if there is one.
+    /// Waits until the current long span has ended, if there is one. A span (an atomic set of
+    /// writes) is long once a Redis transaction or script has kept it open for 100 ms.
     pub(crate) async fn await_span_end(&self) {
         let present = *self.long_spans().get();
         self.long_spans()
@@ -28,21 +30,23 @@ impl NodeHandle {
             .await;
     }
 
-    /// Returns the remaining cooldown after a long span. During the cooldown, no group opens whose
-    /// script or connection was long in its last run.
+    /// Returns what is left of the cooldown that follows a long-running Redis transaction or
+    /// script. During the cooldown, scripts and connections whose last run was also long have to
+    /// wait.
     pub(crate) fn cooldown(&self) -> Duration {
         let spans = self.long_spans().get();
         Duration::from_micros(spans.cooldown_us(self.parts.uptime.now_us()))
     }
 
-    /// Returns the reading of a clock that stands still during long spans.
+    /// Returns the uptime without the time spent in long spans, during which a Redis transaction or
+    /// script blocks other writes.
     pub(in crate::service) fn time_outside_spans(&self) -> Duration {
         let spans = self.long_spans().get();
         Duration::from_micros(spans.time_outside_us(self.parts.uptime.now_us()))
     }
 
-    /// Runs `work`. Returns `None` if it takes longer than `limit`, not counting the time in long
-    /// spans.
+    /// Runs `work`, and returns `None` if it takes longer than `limit`. The time during which a
+    /// long Redis transaction or script blocks other writes does not count.
     pub(crate) async fn timeout_outside_spans<T>(
         &self,
         limit: Duration,

@@ -64,8 +64,9 @@ impl NodeHandle {
         self.ask(&self.parts.edges.client_request, message).await
     }
 
-    /// Sends a write of a batch at once. Returns the channel of its response, which does not wait
-    /// for the disk, and one that is signalled when a write that was made is persisted.
+    /// Submits one write of a batch, without waiting. Returns two channels. The first receives the
+    /// response, before the write is on disk. The second is signalled once the write is on disk, if
+    /// it was made.
     pub(in crate::service) fn start_write(
         &self,
         write: ClientWrite,
@@ -84,7 +85,8 @@ impl NodeHandle {
         Ok((response, persisted))
     }
 
-    /// Has the store answer `examination`, in one step.
+    /// Asks the store for the statistics that `examination` names. The store does a bounded amount
+    /// of work, so the answer may be partial.
     pub(in crate::service) async fn examine(
         &self,
         examination: Examination,
@@ -150,12 +152,13 @@ impl NodeHandle {
         self.ask(&self.parts.edges.read_status, message).await
     }
 
-    /// Returns the kinds of write that this node knows to be in use.
+    /// Returns the cluster's level (the set of write kinds in use), as far as this node knows it.
     pub async fn level(&self) -> Result<Level, ServiceError> {
         Ok(self.node_status().await?.level)
     }
 
-    /// Raises this node's level to at least `level`, and returns the level from before.
+    /// Raises this node's level (the set of write kinds in use) to at least `level`, and returns
+    /// the previous level.
     pub(in crate::service) async fn raise_level(
         &self,
         level: Level,
@@ -165,7 +168,8 @@ impl NodeHandle {
         raised.map_err(|members| ClientRefusal::LevelBlocked(members).into())
     }
 
-    /// Ends this node's reports of losses, and waits until that is persisted.
+    /// Clears this node's warnings about lost data and dropped tombstones, and waits until the
+    /// change is persisted.
     pub(in crate::service) async fn dismiss_losses(&self) -> Result<(), ServiceError> {
         let message = |reply| DismissLosses { reply };
         self.ask(&self.parts.edges.dismiss_losses, message).await
@@ -251,9 +255,9 @@ impl NodeHandle {
         }
     }
 
-    /// Waits until some of this node's writes have reached as many replicas as `concern` requests.
-    /// Stops early if no more replicas can confirm the write, or if the timeout in `concern`
-    /// expires. Returns the number of replicas that are known to have the write, including this
+    /// Waits until `writes`, which this node has made, have reached as many replicas as `concern`
+    /// requests. Stops early if no more replicas can confirm them, or if the timeout in `concern`
+    /// expires. Returns the least number of replicas known to have any one of them, including this
     /// node.
     pub(in crate::service) async fn await_copies(
         &self,
@@ -287,8 +291,9 @@ impl NodeHandle {
         }
     }
 
-    /// Waits for updates of this node's feeds. A full mailbox does not refuse the poll, because
-    /// that would end all watches of the reader, and a reader has at most two polls in flight.
+    /// Waits for updates of this node's watch feeds. The poll is sent even if the mailbox is full,
+    /// because a refusal would end all watches of the reader. The mailbox stays bounded, since a
+    /// reader has at most two polls in flight.
     pub(in crate::service) async fn poll_feeds(
         &self,
         poll: FeedPoll,
@@ -314,7 +319,7 @@ impl NodeHandle {
     }
 
     /// Asks the store which of `keys` may exist; see [`FindKeys`]. The request is sent even if the
-    /// mailbox is full, because it follows a read that was admitted.
+    /// mailbox is full, because it belongs to a read that the node has already admitted.
     pub(crate) async fn find_keys(&self, keys: Vec<Key>) -> Result<Vec<bool>, ServiceError> {
         let (reply, found) = oneshot::channel();
         self.parts.edges.find_keys.tell(FindKeys { keys, reply });

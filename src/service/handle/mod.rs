@@ -50,12 +50,12 @@ use crate::transport::handshake::OfferedLink;
 use crate::transport::sealed::{SealedTransport, Sender};
 use crate::transport::{Call, LinkStream, PeerTransport};
 
-/// The number of exports whose readers may pause for any length of time. Each keeps its snapshot in
-/// memory meanwhile. Further exports are cut off like any client that does not read.
+/// The number of exports whose clients may stop reading for any length of time. Each such export
+/// keeps its snapshot in memory meanwhile. Any further export is disconnected if its client stalls.
 const PAUSABLE_EXPORTS_MAX: usize = 4;
 
-/// The number of equal shares into which the store limit is divided. Each export reserves enough
-/// shares for its snapshot.
+/// The number of semaphore permits that together stand for the store's size limit. Each export
+/// takes enough permits to cover the size of its snapshot.
 const EXPORT_SHARES: u32 = 64;
 
 /// The channels that a [`NodeHandle`] uses to reach the actors, one for each message type.
@@ -106,14 +106,14 @@ pub(crate) struct HandleParts {
     pub(crate) versions: VersionRange,
     /// The shard map and the list of live nodes. The `View` actor keeps both up to date.
     pub(crate) topology: SharedTopology,
-    /// The node's long spans, as `Causality` publishes them.
+    /// The state of long-running Redis transactions and scripts, as `Causality` publishes it.
     pub(crate) long_spans: SharedValue<LongSpans>,
     /// The ID of the node's data directory. Two directories have the same ID only if one was copied
     /// from the other. `None` if the node keeps no data on disk.
     pub(crate) directory_id: Option<Arc<str>>,
     pub(crate) limits: Limits,
-    /// The timeout of a forwarded request in milliseconds, not counting the time that the owner may
-    /// wait for dependencies or replicas, nor the allowance for distance.
+    /// The base timeout of a forwarded request, in milliseconds. The time that the owner may wait
+    /// for dependencies or replicas is added to it, and so is an allowance for the round trip.
     pub(crate) forward_timeout_ms: u64,
     /// The timeout for connecting to a node on a fast network, in milliseconds.
     pub(crate) connect_timeout_ms: u64,
@@ -130,7 +130,8 @@ pub(crate) struct HandleParts {
 pub struct NodeHandle {
     parts: HandleParts,
     is_stopping: SharedValue<bool>,
-    /// Each write that a peer has forwarded holds a read lock while it runs.
+    /// Lets a shutdown wait for the writes that peers have forwarded. Each such write holds a read
+    /// lock while it runs, and the shutdown takes the write lock.
     pub(super) forwarded_writes: std::sync::Arc<tokio::sync::RwLock<()>>,
     identity: IdentityCheck,
     last_probe: LastProbe,
@@ -173,7 +174,8 @@ impl NodeHandle {
         self.parts.uptime.now()
     }
 
-    /// Returns the time for which all writers of `missing` have been down, or `None` if one is not.
+    /// Returns how long all members that made the `missing` writes have been down. Returns `None`
+    /// if one of those members is up.
     pub(crate) fn downtime_ms(&self, missing: &Dependencies) -> Option<u64> {
         let writers = missing.clock.iter().map(|(writer, _)| writer.member);
         // The `base` timestamp stands for writes that are not listed, so any member may have made
@@ -216,8 +218,8 @@ impl NodeHandle {
         self.is_stopping.set(true);
     }
 
-    /// Waits until the writes that peers have forwarded to this node have finished. Saying goodbye
-    /// earlier would leave their outcome unknown to the senders.
+    /// Waits until the writes that peers have forwarded to this node have finished. If the node
+    /// closed its links earlier, the senders would not learn the outcomes.
     pub(crate) async fn finish_forwarded_writes(&self) {
         drop(self.forwarded_writes.write().await);
     }
@@ -237,19 +239,20 @@ impl NodeHandle {
         Rc::new(SealedTransport::new(transport, self.sender()))
     }
 
-    /// Returns this node's identity as the sender of calls and hellos.
+    /// Returns the identity with which this node makes calls to peers and opens links.
     pub(crate) fn sender(&self) -> Rc<dyn Sender> {
         Rc::new(self.identity.clone())
     }
 
-    /// Reads the hello of an inbound link, and checks that it is meant for this node and cluster.
-    /// Otherwise closes the connection and returns `None`.
+    /// Reads the first handshake message of an inbound link, and checks that it is meant for this
+    /// node and cluster. If the check fails, closes the connection and returns `None`.
     pub(crate) async fn open_link(&self, stream: Box<dyn LinkStream>) -> Option<OfferedLink> {
         self.identity.open_link(stream).await
     }
 
-    /// Returns the permit for a snapshot of `bytes`, which keeps its values in memory after the
-    /// store has replaced them. All snapshots together may reach the store limit.
+    /// Reserves memory for an export's snapshot of `bytes`. A snapshot keeps values in memory after
+    /// the store has replaced them, so all snapshots together are limited to the store's size
+    /// limit.
     ///
     /// # Errors
     /// [`ClientRefusal::Overloaded`] if the other snapshots leave no room.
@@ -268,7 +271,8 @@ impl NodeHandle {
         &self.running_exports
     }
 
-    /// Returns the permit that lets an export's reader pause, or `None` if all are in use.
+    /// Returns a permit that lets an export's client stop reading for any length of time. Returns
+    /// `None` if all such permits are in use.
     pub fn permit_pauses(&self) -> Option<OwnedSemaphorePermit> {
         self.pausable_exports.clone().try_acquire_owned().ok()
     }
@@ -276,7 +280,7 @@ impl NodeHandle {
     /// Returns the permit for one watch, which the caller must hold while its client is connected.
     ///
     /// # Errors
-    /// [`ServiceError::TooManyWatchers`] if all are in use.
+    /// [`ServiceError::TooManyWatchers`] if all permits are in use.
     pub fn permit_watch(&self) -> Result<OwnedSemaphorePermit, ServiceError> {
         let permit = self.watchers.clone().try_acquire_owned();
         permit.map_err(|_| ServiceError::TooManyWatchers)
@@ -323,7 +327,8 @@ impl NodeHandle {
         self.parts.versions
     }
 
-    /// Encodes the message of a call to `peer`.
+    /// Encodes `message` in the protocol version that this node has agreed with `peer`, or in the
+    /// current version if there is none.
     pub(super) fn encode_for(&self, peer: Address, message: &impl Serialize) -> Bytes {
         let version = self.topology().version_for(peer);
         wire::encode_in(version.unwrap_or(wire::PROTOCOL), message).into()
@@ -341,8 +346,9 @@ impl NodeHandle {
         &self.parts.limits
     }
 
-    /// Returns how long a forwarded request may make no progress. The distance counts twice: once
-    /// for a new connection, and once for the request and its response.
+    /// Returns how long a forwarded request may make no progress. The allowance for the owner's
+    /// network distance is added twice: once for connecting, and once for the request and its
+    /// response.
     pub(super) fn forward_timeout_ms(&self, distance: Distance) -> u64 {
         distance.extend(distance.extend(self.parts.forward_timeout_ms))
     }

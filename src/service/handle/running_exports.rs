@@ -1,7 +1,7 @@
-//! Lets the node take the snapshots away from its exports when memory is short.
+//! Lets the node abort exports and free their snapshots when memory is short.
 //!
-//! A snapshot keeps every value that the store replaces. The stream of a stalled reader is never
-//! polled, so it cannot drop its snapshot itself.
+//! A snapshot keeps every value that the store replaces. If the client has stalled, the export's
+//! stream is never polled, so the stream cannot drop the snapshot itself.
 
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
@@ -15,11 +15,12 @@ type Remaining = Mutex<Option<Box<dyn Iterator<Item = String> + Send>>>;
 #[derive(Default)]
 struct Registry {
     resident: u64,
-    /// Each export, with the least resident memory since its start.
+    /// Each export, with the lowest resident memory that was measured since it started.
     exports: Vec<(Weak<Remaining>, u64)>,
 }
 
-/// The exports of one node. Clones share them.
+/// A registry of one node's running exports, through which they can be aborted when memory is
+/// short. Clones share the registry.
 #[derive(Clone, Default)]
 pub(crate) struct RunningExports(Arc<Mutex<Registry>>);
 
@@ -48,7 +49,8 @@ impl RunningExports {
         })
     }
 
-    /// Ends the exports for which the memory has no room.
+    /// Records a new measurement of the memory, and aborts the exports that the node cannot afford
+    /// under the current memory pressure.
     pub(crate) fn review(&self, memory: MemoryUse) {
         let registry = &mut *lock(&self.0);
         registry.resident = memory.resident;
@@ -60,7 +62,8 @@ impl RunningExports {
             log::warn!(
                 "ended an export for lack of memory; read it faster, or while fewer keys change"
             );
-            // Freeing a snapshot takes longer than a step of the actors may.
+            // The snapshot is freed on a separate thread, because that would block the actors for
+            // too long.
             std::thread::spawn(move || {
                 let chunks = lock(&export).take();
                 drop(chunks);

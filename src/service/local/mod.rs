@@ -22,8 +22,8 @@ use crate::core::wire::forward::{
 use crate::core::write::Version;
 use crate::core::write::patch::WHOLE_BYTES_MAX;
 
-/// A request for usage statistics responds with a partial tally after this many steps of the store,
-/// long before its caller would time out.
+/// The most requests that one query for usage statistics sends to the store. The query then returns
+/// a partial tally, long before its caller would time out.
 const USAGE_STEPS_MAX: usize = 100;
 
 /// Executes a request for one key: [`submit`], then [`complete`].
@@ -168,7 +168,7 @@ fn stored_value(version: &Version, now: Timestamp) -> Option<StoredValue> {
     })
 }
 
-/// Reads this node's part of a snapshot.
+/// Reads this shard's part of a multi-key snapshot.
 async fn read_part(handle: &NodeHandle, request: PartRequest) -> Result<Part, ServiceError> {
     let operation = Operation::ReadPart(Box::new(request.query));
     let sent = request.metadata;
@@ -190,7 +190,8 @@ async fn read_part(handle: &NodeHandle, request: PartRequest) -> Result<Part, Se
     }
 }
 
-/// Answers a question about the store, once the gate has admitted it like a read.
+/// Returns statistics on how keys are stored. An empty read runs first, so the request waits for
+/// its dependencies, or is refused, like any read.
 async fn examine(handle: &NodeHandle, request: ExamineRequest) -> Result<Examined, ServiceError> {
     let range = request.shard_range;
     let admission = PartRequest::without_keys(range, request.metadata, request.wait);
@@ -211,7 +212,7 @@ async fn examine(handle: &NodeHandle, request: ExamineRequest) -> Result<Examine
         }
         tokio::task::yield_now().await;
     }
-    // A reshard may have taken slots away meanwhile.
+    // The empty read is repeated, because it fails if a reshard has moved slots away meanwhile.
     read_part(handle, admission).await?;
     Ok(Examined::Usage(tally, slots.start))
 }
@@ -232,7 +233,7 @@ async fn list(handle: &NodeHandle, request: ListRequest) -> Result<ListPage, Ser
     compat::page_of(read).ok_or(ServiceError::Refused(ClientRefusal::Starting))
 }
 
-/// Opens a feed of the changes in this node's shard.
+/// Opens a feed for a watch: a stream of the changes in this node's shard.
 async fn open_feed(handle: &NodeHandle, request: FeedRequest) -> Result<FeedOpening, ServiceError> {
     let mut metadata = request.cursor.dependencies();
     metadata.merge(&request.metadata);
@@ -252,14 +253,16 @@ async fn open_feed(handle: &NodeHandle, request: FeedRequest) -> Result<FeedOpen
     }
 }
 
-/// Executes an operation of the kind that other nodes forward.
+/// Executes a `ForwardedOperation` on this node, whether a peer or this node's own router has sent
+/// it.
 pub(super) async fn respond(
     handle: &NodeHandle,
     operation: ForwardedOperation,
 ) -> Result<ForwardResponse, ServiceError> {
     match operation {
         ForwardedOperation::Kvs(request) => {
-            // The sender's limits are unknown, but every release takes an answer of this size.
+            // The sender's size limit is unknown, but every release accepts an answer of
+            // `WHOLE_BYTES_MAX`.
             let response = submit_up_to(handle, &request, WHOLE_BYTES_MAX).await?;
             complete(handle, request, response)
                 .await

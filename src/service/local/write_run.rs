@@ -16,8 +16,8 @@ use crate::core::wire::forward::{LossReport, RunResponse, WriteReceipt, WriteRun
 use crate::service::error::ServiceError;
 use crate::service::handle::NodeHandle;
 
-/// Executes the run in waves (sets of writes that can run concurrently). Stops after the first wave
-/// in which a write is refused.
+/// Executes a run (the writes of a batch that belong to one shard) in waves, which are sets of
+/// writes that can run concurrently. Stops after the first wave in which a write is refused.
 ///
 /// # Errors
 /// The first refusal, if no write was executed. After [`ServiceError::ActorStopped`], any of the
@@ -54,7 +54,8 @@ pub(in crate::service) async fn apply<'a>(
     Ok(execution)
 }
 
-/// A run in progress: its results so far, and the writes that are not yet known to be on disk.
+/// The progress of a run (the writes of a batch that belong to one shard): its results so far, and
+/// the writes that are not yet known to be on disk.
 pub(in crate::service) struct RunExecution<'a> {
     handle: &'a NodeHandle,
     run: &'a WriteRun,
@@ -64,7 +65,8 @@ pub(in crate::service) struct RunExecution<'a> {
 }
 
 impl RunExecution<'_> {
-    /// Returns false if the run must end after this wave.
+    /// Executes the writes at the indexes in `wave`, which may run concurrently. Returns false if
+    /// the run must stop: after a refusal, or after a conflict in an ordered batch.
     async fn run_wave(&mut self, wave: &[usize]) -> Result<bool, ServiceError> {
         let writes = &self.run.writes;
         let mut strict = wave.to_vec();
@@ -92,7 +94,7 @@ impl RunExecution<'_> {
         Ok(self.refusal.is_none() && !(self.run.is_ordered && wave.iter().any(has_conflict)))
     }
 
-    /// Sends these writes, and records their responses.
+    /// Sends the writes at `indexes` to `Causality`, and records their responses.
     async fn submit(&mut self, indexes: &[usize], metadata: Metadata) -> Result<(), ServiceError> {
         let run = self.run;
         for group in groups(&run.writes, indexes) {
@@ -159,7 +161,8 @@ impl RunExecution<'_> {
         Ok(receipt)
     }
 
-    /// Returns the writes that must wait for other replicas.
+    /// Returns the executed writes that other replicas must confirm. The list is empty unless the
+    /// write concern asks for more than one copy.
     pub(in crate::service) fn uncopied(&self) -> Vec<(Key, WriteId)> {
         if !self.run.write_concern.waits_for_peers() {
             return Vec::new();

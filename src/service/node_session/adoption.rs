@@ -1,6 +1,7 @@
-//! Adopts writes that the node session learns of from elsewhere, such as a peer or a client's
-//! token. To adopt a write is to add it to the session's dependencies. That happens only once the
-//! nearest owners have the write, so until then only the caller that brought it waits.
+//! Adopts writes that the node session (the causal session that all Redis clients share) learns of
+//! from a peer or from a client's token. To adopt a write is to add it to the session's
+//! dependencies. That happens only once the nearest owners have the write, so that only the client
+//! that brought it has to wait.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,15 +22,17 @@ use crate::service::local;
 use crate::service::routing::forward::{Deadline, into_error};
 use crate::service::routing::scatter;
 
-/// How long a caller waits for the writes that it wants to adopt. Within this time, a restored link
-/// becomes steady and a short repair completes.
+/// How long a Redis command waits for writes to arrive before they are added to the shared
+/// session's dependencies. Within this time, a restored link becomes steady and a short repair
+/// completes.
 const ADOPTION_TIME: Duration = Duration::from_millis(3_500);
 
 const PAUSE: Duration = Duration::from_millis(5);
 
 impl NodeSession {
-    /// Adopts the writes on which the callers of `other` depend, apart from those that only members
-    /// which are down have. While such writes are overdue, later calls do not wait.
+    /// Waits for the writes on which the session `other` depends, and adds them to this session's
+    /// dependencies. Skips the writes that only down members have. After a wait has timed out,
+    /// later calls do not wait while its writes are still missing.
     pub(crate) async fn catch_up_with(&self, other: &SharedMetadata) {
         let mut news = other.lock().metadata.clone();
         let own = self.metadata();
@@ -48,9 +51,9 @@ impl NodeSession {
         self.await_and_adopt(news).await;
     }
 
-    /// Waits for and adopts the writes in `theirs` that `peer` itself has made, if the link to
-    /// `peer` withholds them. Other callers skip those writes, but the peer's clients must read
-    /// their own.
+    /// Waits for the writes in `theirs` that `peer` itself has made, and adds them to the session's
+    /// dependencies. Does nothing unless the link to `peer` is holding writes back. Other clients
+    /// skip such writes, but the peer's clients must read their own writes.
     pub(crate) async fn await_withheld(&self, peer: Address, theirs: &Metadata) {
         if self.refresh_backlog().await.is_err() || !self.shared.lock().is_withholding(peer) {
             return;
@@ -64,8 +67,9 @@ impl NodeSession {
         }
     }
 
-    /// Adopts `news`, apart from the writes that are lost or that only members which are down have.
-    /// Fails if the remaining writes do not arrive within `ADOPTION_TIME`.
+    /// Waits for the writes in `news`, and adds them to the session's dependencies. Does not wait
+    /// for writes that are lost or that only down members have. Fails if the other writes do not
+    /// arrive within `ADOPTION_TIME`.
     pub(crate) async fn require(&self, news: Metadata) -> Result<(), ServiceError> {
         let deadline = self.handle().time_outside_spans() + ADOPTION_TIME;
         loop {
@@ -108,7 +112,8 @@ impl NodeSession {
                         return;
                     }
                 }
-                // No command waits for a lost write, or for one in a shard without an owner.
+                // The writes are lost, or their shard has no owner. They can be added to the
+                // session at once, because no command waits for such writes.
                 Ok(false) | Err(_) => return self.shared.lock().metadata.merge(&news),
             }
             if std::mem::replace(&mut wait_ms, ATTEMPT_WAIT_MS) > 0 {
@@ -124,8 +129,8 @@ impl NodeSession {
         }
     }
 
-    /// True if an earlier caller has recently timed out waiting for a writer that `error` names,
-    /// and the writes that it waited for have still not arrived.
+    /// True if an earlier caller has recently timed out waiting for the writes of a writer that
+    /// `error` names, and those writes are still missing.
     async fn still_lacks_unadopted(&self, error: &ServiceError) -> bool {
         let ServiceError::Refused(ClientRefusal::UnmetDependencies { missing, .. }) = error else {
             return false;
@@ -138,10 +143,11 @@ impl NodeSession {
         self.adopt(earlier, 0, timestamp).await.is_err()
     }
 
-    /// Waits up to `wait_ms` until every shard has the writes of `token`, and then depends on them.
-    /// Returns false, and adopts nothing, if some of them are lost.
+    /// Waits up to `wait_ms` until every shard has the writes of `token`, and then adds them to the
+    /// session's dependencies. Returns false, and adds nothing, if some of the writes are lost.
     ///
-    /// A token may be forged, so its timestamp counts only up to `now` or to its latest write.
+    /// A token may be forged, so its timestamp is capped at `now`, or at its latest write if that
+    /// is later.
     pub(crate) async fn adopt(
         &self,
         token: Metadata,
@@ -151,9 +157,9 @@ impl NodeSession {
         self.adopt_for(None, token, wait_ms, now).await
     }
 
-    /// Like [`Self::adopt`], for a caller whose commands run at `home`, which must have the writes
-    /// too. During a merge, the home would not by itself wait for the writes of a member that it
-    /// had forgotten.
+    /// Like [`Self::adopt`], but also waits until `home`, the node that runs the caller's commands,
+    /// has the writes. The home would not always wait by itself: while it merges the data of a
+    /// member that it had forgotten, it does not wait for that member's writes.
     pub(crate) async fn adopt_for(
         &self,
         home: Option<Address>,
@@ -178,9 +184,9 @@ impl NodeSession {
         Ok(is_whole)
     }
 
-    /// Waits until `home` has the writes of `token`. Returns false if it reports some of them as
-    /// lost. Returns true if it does not answer, because it will then not run the caller's commands
-    /// either.
+    /// Waits until the node `home` has the writes of `token`. Returns false if `home` reports some
+    /// of them as lost. Returns true if `home` does not answer, because it will then not run the
+    /// caller's commands either.
     async fn await_at_home(
         &self,
         home: Address,
@@ -211,9 +217,9 @@ impl NodeSession {
     }
 
     /// Waits until a nearest owner of `shard_range` has the writes of `token`. If this node is an
-    /// owner, only it counts; otherwise adopting the token would send all callers to the other
-    /// owner. An owner in another site does not count either, because callers read at the nearest
-    /// owner even while it is behind.
+    /// owner, it must have the writes itself, or all later commands would be forwarded to another
+    /// owner. An owner in another site does not suffice either, because commands read at the
+    /// nearest owner even while that owner is behind.
     async fn await_at_shard(
         &self,
         shard_range: ShardRange,
@@ -228,7 +234,8 @@ impl NodeSession {
         } else {
             self.refresh_backlog().await?;
             let forwarder = &self.router.forwarder;
-            // With a backlog, callers skip the writes that their owner lacks, and ask no other.
+            // During a replication backlog, commands use only their preferred owner and skip the
+            // writes that it lacks. That owner must therefore be the one that has the writes.
             let has_backlog = self.shared.lock().has_backlog();
             if has_backlog {
                 Box::pin(forwarder.to_preferred_owner(&operation, deadline)).await?

@@ -17,7 +17,8 @@ use crate::core::sharding::placement::slot_of;
 use crate::messages::causality::{SpanHandle, SpanPlace};
 use crate::service::reads::snapshot::RequestContext;
 
-/// The reason why the writes of a group do not share a span.
+/// The reason why the writes of a group (a Redis transaction or script) are applied one by one, and
+/// not atomically.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum StepCause {
     /// The group takes too long, or writes too much.
@@ -40,23 +41,25 @@ impl StepCause {
     }
 }
 
-/// A shared flag that is true once a caller's group has written, or may have. The caller's work
-/// must then not be cancelled.
+/// A shared flag that is true once a Redis transaction or script has written, or may have. From
+/// then on it must not be cancelled.
 pub(crate) type MustFinish = Rc<Cell<bool>>;
 
-/// The facts about a group that are known before it runs.
+/// The facts about a group (a Redis transaction, script or command of several writes) that are
+/// known before it runs.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct GroupPlan {
     pub(crate) size: SpanSize,
     pub(crate) may_write: bool,
     pub(crate) writes_cache: bool,
     pub(crate) followers: usize,
-    /// True if the last run of the group's script, or the last group of its client, made a span
-    /// long.
+    /// True if the previous run of the same script, or the same client's previous transaction, kept
+    /// its span (an atomic set of writes) open for 100 ms or more.
     pub(crate) was_long: bool,
     /// The uptime at which the group was admitted.
     pub(crate) began_at: Millis,
-    /// The reason why the group runs in steps. `None` if it runs in a span.
+    /// The reason why the group's writes are applied one by one. `None` if they are applied
+    /// atomically, in a span.
     pub(crate) steps: Option<StepCause>,
 }
 
@@ -68,28 +71,30 @@ pub(crate) struct Group {
     /// The store's free space when the group was last opened.
     pub(crate) room: GroupRoom,
     /// True if the space that the group needs is checked before it runs. Even its first write may
-    /// then use the store's reserve.
+    /// then use the store's reserve, a margin that lets a group finish in a full store.
     pub(crate) is_admitted: bool,
     /// True once the group has tried to add data.
     pub(crate) has_added: bool,
     /// True once the group has sent a reply or published a message.
     pub(crate) has_sent: bool,
-    /// True if the running command's reply may be wrong, because a write was repeated.
+    /// True if the running command's reply may be wrong, because one of its writes got no response
+    /// and was sent again.
     pub(crate) has_doubt: bool,
     /// Set during a trial run, in which the owners check the group's writes but do not make them.
     pub(crate) trial: Option<Trial>,
     pub(super) place: Option<SpanPlace>,
-    /// True if the group has joined a span that other groups had made long.
+    /// True if the group has joined a span (an atomic set of writes) that other groups had already
+    /// kept open for long.
     pub(super) has_joined_late: bool,
     /// True if, when the group was last opened, the node had all writes that the members had
     /// reported.
     pub(crate) has_all_writes: bool,
-    /// The request context from when the group was last opened, updated with the group's responses
-    /// since.
+    /// The causal context for the group's requests. It is copied from the session when the group
+    /// opens, and then updated with the group's own responses.
     pub(super) context: RefCell<RequestContext>,
     writes: usize,
-    /// The reason why the group is not atomic. Set once a write may be outside the span of the
-    /// group's first write.
+    /// The reason why the group's writes are not atomic. `None` as long as all are known to be in
+    /// one span (an atomic set of writes).
     stepwise: Option<StepCause>,
 }
 
@@ -101,7 +106,8 @@ impl Group {
         }
     }
 
-    /// Returns the open span in which the group runs.
+    /// Returns the span (an atomic set of writes) in which the group runs. `None` if the group has
+    /// no span, or the span has ended.
     pub(crate) fn span(&self) -> Option<&Arc<SpanHandle>> {
         Some(self.place.as_ref()?.span()).filter(|it| !it.has_ended())
     }
@@ -110,7 +116,8 @@ impl Group {
         self.writes > 0
     }
 
-    /// True if the group has made its span long.
+    /// True if the group has kept its span (an atomic set of writes) open for long. False if the
+    /// span was already long when the group joined.
     pub(crate) fn is_long(&self) -> bool {
         let place = self.place.as_ref().filter(|_| !self.has_joined_late);
         place.is_some_and(|it| it.span().has_long_groups())
@@ -121,33 +128,36 @@ impl Group {
         self.has_written() || self.has_sent
     }
 
-    /// Returns the reason why the group's writes so far are not in one span, or `None` if they are.
+    /// Returns the reason why the group's writes so far are not atomic, or `None` if they are.
     pub(crate) fn stepwise(&self) -> Option<StepCause> {
         self.stepwise
     }
 
-    /// Leaves the span. A group that has not written joins another at its first write.
+    /// Leaves the span (an atomic set of writes). A group that has not written yet joins another
+    /// span at its first write.
     pub(crate) fn leave_span(&mut self) {
         self.place = None;
     }
 
-    /// Returns the context for a request in the span, or `None` outside a span. It omits the
-    /// dependencies that other callers have added since the group was opened. With those, the
-    /// request could have to wait, and the span would have to let incoming writes through.
+    /// Returns the causal context for a request in the group's span (an atomic set of writes), or
+    /// `None` outside a span. The context omits the dependencies that other clients have added
+    /// since the group opened. Waiting for those would force the node to apply peers' writes in the
+    /// middle of the span.
     pub(super) fn span_context(&self) -> Option<RequestContext> {
         let mut context = self.span().map(|_| self.context.borrow().clone())?;
         context.metadata.is_in_span = true;
         Some(context)
     }
 
-    /// Records the response to a request with the [span's context](Self::span_context).
+    /// Updates the group's causal context with the response to a request that used
+    /// [`span_context`](Self::span_context).
     pub(super) fn observe(&self, response: &Metadata) {
         let metadata = &mut self.context.borrow_mut().metadata;
         metadata.timestamp = metadata.timestamp.max(response.timestamp);
         metadata.deps.clone_from(&response.deps);
     }
 
-    /// Makes later requests in the span depend on these writes too.
+    /// Adds `writes` to the dependencies of the group's later requests.
     pub(crate) fn depend_on(&mut self, writes: &Metadata) {
         let own = &mut self.context.get_mut().metadata;
         let mut entries = writes.deps.clock.iter();
@@ -156,8 +166,8 @@ impl Group {
         }
     }
 
-    /// Leaves the span if one of `keys` is outside the span's shard. The group then continues in
-    /// steps.
+    /// Leaves the span (an atomic set of writes) if one of `keys` is in another shard. The group's
+    /// further writes are then applied one by one.
     pub(crate) fn follow_keys<'k>(&mut self, keys: impl IntoIterator<Item = &'k Key>) {
         let range = self
             .span()
@@ -169,7 +179,7 @@ impl Group {
         }
     }
 
-    /// True if the next write must join a span first.
+    /// True if the group must join a span (an atomic set of writes) before its next write.
     pub(super) fn lacks_span(&self) -> bool {
         !self.has_written()
             && self.plan.steps.is_none()
@@ -202,8 +212,8 @@ impl Group {
     }
 }
 
-/// A dry run of a group, which adds up the space that its writes need. Each write is checked
-/// against the state from before the group.
+/// A dry run of a Redis transaction or script, which adds up the space that its writes need. Each
+/// write is checked against the state from before the first one.
 #[derive(Debug)]
 pub(crate) struct Trial {
     evictable: KeyPrefixes,
@@ -224,9 +234,9 @@ impl Trial {
         }
     }
 
-    /// Adds a checked write to the totals. After the group has removed data, a check against the
-    /// earlier state may understate the space that a write needs. Such a write is refused unless
-    /// half of the store's reserve is left.
+    /// Adds a checked write to the totals. If the dry run has already removed data, the check may
+    /// understate the space that the write needs, because it does not see the removal. Such a write
+    /// is refused unless half of the store's reserve for transactions and scripts is left.
     pub(super) fn add(
         &mut self,
         write: &ClientWrite,
@@ -252,8 +262,9 @@ impl Trial {
         Ok(())
     }
 
-    /// Adds an estimate of `bytes` for a command that writes only after the group has changed one
-    /// of its `keys`. The command is refused unless half of the store's reserve is left.
+    /// Adds an estimate of `bytes` for a command that the dry run cannot check, because it writes
+    /// only after an earlier command has changed one of its `keys`. The command is refused unless
+    /// half of the store's reserve for transactions and scripts is left.
     pub(crate) fn assume(
         &mut self,
         keys: &[Key],

@@ -1,7 +1,8 @@
-//! Opens a [`Group`], and makes its reads and writes.
+//! Opens a [`Group`] (a Redis transaction, script or command of several writes), and makes its
+//! reads and writes.
 //!
-//! Invariant: in a span, a request runs at this node, and awaits neither the disk nor a peer. The
-//! span holds back checkpoints and pushes until it ends.
+//! Invariant: inside a span (an atomic set of writes), a request runs at this node, and awaits
+//! neither the disk nor a peer. Checkpoints and pushes to peers are delayed until the span ends.
 
 use std::slice;
 
@@ -24,17 +25,19 @@ use crate::service::routing::forward::Deadline;
 use crate::service::routing::scatter;
 use crate::service::writes::batch::Batch;
 
-/// Groups wait this long for this node to get the writes that another owner has. A short repair
-/// takes less. After this time, groups run in steps, so that the other owner can serve their
-/// requests.
+/// How long Redis transactions and scripts wait for this node to catch up with another owner. A
+/// short repair takes less. After this time they give up atomicity, so that the other owner can
+/// serve their requests.
 const LAG_MAX_MS: Millis = 1_000;
 
-/// Another shard's store counts as full for this long after a refusal.
+/// After an owner has refused a write for lack of space, its store is assumed to be full for this
+/// long.
 const FULL_MS: Millis = 600_000;
 
 /// Methods that open a group.
 impl NodeSession {
-    /// Opens the caller's group, or opens it again, and pins its time unless it has one.
+    /// Opens or reopens the caller's group (its transaction or script). The first opening also
+    /// fixes the time at which the group evaluates expiry.
     pub(crate) async fn open_group(&self, caller: &mut Caller) -> Result<(), ServiceError> {
         self.retry(caller, async |context, caller| {
             if let Some(group) = &mut caller.group {
@@ -84,7 +87,8 @@ impl NodeSession {
                 result = self.handle().open_group(request, size).await;
             }
         }
-        // Another owner has the missing writes, so the next attempt must not skip them.
+        // This node lags, but another owner has the missing writes. The error becomes `Starting`,
+        // because after `UnmetDependencies` the retry could skip those writes.
         let opened = result.map_err(|it| {
             if is_lag(&it) {
                 ClientRefusal::Starting.into()
@@ -126,7 +130,7 @@ impl NodeSession {
 
 /// Methods that make a group's reads and writes.
 impl NodeSession {
-    /// Like [`NodeSession::kvs`], for a caller with a group.
+    /// Like [`NodeSession::kvs`], for a caller that runs a group (a Redis transaction or script).
     pub(super) async fn kvs_in_group(
         &self,
         operation: &KvsOperation,
@@ -177,7 +181,8 @@ impl NodeSession {
         .await
     }
 
-    /// Like [`NodeSession::write_batch`], for a caller that may have a group.
+    /// Like [`NodeSession::write_batch`], for a caller that may be running a group (a Redis
+    /// transaction or script).
     pub(super) async fn write_batch_in_group(
         &self,
         batch: &Batch,
@@ -205,8 +210,9 @@ impl NodeSession {
         Ok(results)
     }
 
-    /// Returns the group role to send with a write to another node: `Alone` if a peer's release
-    /// does not know groups. A trial keeps its role, because no trial is sent to such a peer.
+    /// Returns the `GroupRole` to send with a write to another node. It is `Alone` if some peer
+    /// runs a release without Redis transactions. A dry run keeps its role, because no dry run is
+    /// sent to such a peer.
     pub(super) fn forwarded_role(&self, role: GroupRole) -> GroupRole {
         if role.may_use_reserve() && !compat::all_know_groups(&self.handle().topology()) {
             GroupRole::Alone
@@ -224,7 +230,8 @@ impl NodeSession {
         let Some(group) = &mut caller.group else {
             return Ok(());
         };
-        // Another node may have become the home, and have changed what the group has read.
+        // After a pause of this process, the command must start again. Another node may have taken
+        // over the site's Redis commands meanwhile, and changed the data that the group has read.
         if caller.may_start_again && !group.has_had_effect() && self.has_paused_in(group) {
             return Err(ClientRefusal::LongSpan.into());
         }
@@ -245,8 +252,8 @@ impl NodeSession {
         })
     }
 
-    /// Records the result of a write in the caller's group. In a trial, returns a placeholder
-    /// outcome that lets the command continue.
+    /// Records the result of a write in the caller's group (its transaction or script). In a dry
+    /// run, returns a placeholder outcome that lets the command continue.
     fn finish_write(
         &self,
         write: &ClientWrite,
@@ -314,8 +321,9 @@ impl NodeSession {
     }
 }
 
-/// True if `writes` must be sent again, to another owner. That is the case for a group's idempotent
-/// writes that got no response, because losing one would leave the group half done.
+/// True if `writes` must be sent again, to another owner. That is the case for idempotent writes of
+/// a transaction or script that got no response. Losing such a write would leave the transaction or
+/// script half done.
 pub(super) fn must_repeat(
     error: Option<&ServiceError>,
     writes: &[ClientWrite],
@@ -326,8 +334,8 @@ pub(super) fn must_repeat(
         && writes.iter().all(ClientWrite::is_idempotent)
 }
 
-/// Makes the caller's group leave its span after a refusal, unless it has written. The group then
-/// waits for its retry outside the span.
+/// After a refusal, makes the caller's transaction or script leave its span (an atomic set of
+/// writes), unless it has written. It then does not keep the span open while it waits to retry.
 fn step_aside(caller: &mut Caller) {
     if let Some(group) = caller.group.as_mut().filter(|it| !it.has_written()) {
         group.leave_span();
@@ -342,7 +350,7 @@ fn without_waived(context: &RequestContext) -> Metadata {
     metadata
 }
 
-/// True if this node cannot serve its shard yet, although another owner may.
+/// True if `error` means that this node cannot serve its shard yet, although another owner might.
 fn is_lag(error: &ServiceError) -> bool {
     matches!(
         error,

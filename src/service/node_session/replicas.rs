@@ -19,11 +19,13 @@ use crate::core::write::Dependencies;
 use crate::service::router::Router;
 use crate::service::routing::scatter;
 
-/// The wait of one round. The next round also asks the owners that have come up meanwhile.
+/// How long each owner may wait for the writes in one round of queries. The next round also asks
+/// the owners that have come up meanwhile.
 const ROUND_WAIT: Wait = Wait::Stated(1_000);
 const ROUND_PAUSE: Duration = Duration::from_millis(100);
 
-/// A count in progress. Its result stays valid if a wait is cancelled.
+/// Counts the replicas that have a given set of writes, as for Redis's WAIT. The count so far stays
+/// valid if a waiting future is cancelled.
 #[derive(Debug)]
 pub(crate) struct ReplicaCount<'a> {
     router: &'a Router,
@@ -53,7 +55,8 @@ impl<'a> ReplicaCount<'a> {
         }
     }
 
-    /// Returns how many owners beyond the first have confirmed each of the writes.
+    /// Returns the number of owners that have confirmed the writes, minus one, as WAIT counts
+    /// replicas. With several shards, returns the lowest such number.
     pub(crate) fn replicas(&self) -> usize {
         self.replicas
     }
@@ -79,7 +82,7 @@ impl<'a> ReplicaCount<'a> {
         }
     }
 
-    /// Waits until each near owner has those of the writes that are on their way to it.
+    /// Waits until each nearby owner has received the writes that are already on their way to it.
     pub(super) async fn flush(mut self) {
         self.asks_far_owners = false;
         self.round(usize::MAX, Wait::Short(ROUND_WAIT.limit_ms()))

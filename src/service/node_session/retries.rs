@@ -1,6 +1,6 @@
-//! Decides which refusals a node session waits out, and for how long.
+//! Decides which refusals the Redis port retries, and for how long.
 //!
-//! Applications expect no transient errors from Redis, and most of its clients retry none.
+//! Applications expect no transient errors from Redis, and most Redis clients do not retry.
 //!
 //! [`until_served`] is the only loop that repeats a request. Within one attempt, `routing` fails
 //! over to other owners and follows a new shard map. An attempt for several keys also waits up to
@@ -15,7 +15,8 @@ use crate::core::request::ClientRefusal::{
 };
 use crate::service::error::ServiceError;
 
-/// The wait of one attempt for its dependencies. The next attempt may be able to waive them.
+/// How long one attempt of a request waits for its causal dependencies. The next attempt may be
+/// able to skip the missing writes.
 pub(super) const ATTEMPT_WAIT_MS: u64 = 250;
 
 /// The time from the first refusal to the last attempt. With three attempts, a request waits 3 s.
@@ -33,15 +34,16 @@ const PAUSE_MAX: Duration = Duration::from_millis(25);
 pub(super) enum AttemptFailure {
     /// Retried if the error [is transient](is_transient).
     Error(ServiceError),
-    /// No owner serves yet, although all are up. Retried for as long as if this node were starting.
+    /// All owners are up, but none serves yet. The request is retried for `RETRY_TIME`.
     OwnersStarting,
     /// The request has stopped waiting for some missing writes. The next attempt skips them, so it
     /// follows at once, even if the time for retries is up.
     WritesGivenUp,
-    /// A long span holds the request back. The wait does not count towards the time for retries.
+    /// A long-running Redis transaction or script blocks the request. The wait does not count
+    /// towards the time for retries.
     LongSpan {
-        /// True if the request fails at once, because the caller waits for the span and then starts
-        /// again.
+        /// True if the request is not retried here. The caller then waits for the transaction or
+        /// script to end, and restarts the whole command.
         is_final: bool,
     },
 }
@@ -79,7 +81,7 @@ pub(super) async fn until_served<T, E: Into<AttemptFailure>>(
     }
 }
 
-/// The attempts of one request.
+/// The retry state of one request: when it was first refused, and whether this is its last attempt.
 #[derive(Debug, Default)]
 pub(super) struct Retries {
     /// The time of the first refusal, if there has been one.
@@ -92,12 +94,13 @@ impl Retries {
         self.refused_at.is_none()
     }
 
-    /// True once the time is used up.
+    /// True if the time for retries is used up, so the current attempt is the last.
     pub(super) fn is_last(&self) -> bool {
         self.is_last
     }
 
-    /// Waits for the next attempt. Returns false if there is none.
+    /// Pauses before the next attempt. Returns false if no attempt is left, because `patience` has
+    /// passed since the first refusal.
     async fn pause(&mut self, patience: Duration) -> bool {
         match self.refused_at.map(|it| it.elapsed()) {
             None => self.refused_at = Some(Instant::now()),

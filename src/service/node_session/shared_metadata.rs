@@ -1,5 +1,5 @@
-//! The state that the threads of a node session have in common, and its exchange with the other
-//! nodes of a site.
+//! The state of the node session, the causal session that a node's Redis clients share across
+//! threads. Also exchanges that state with the other nodes of a site.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -11,8 +11,8 @@ use crate::core::redis::history::ClientHistory;
 use crate::core::wire::relay::RelayedHistory;
 use crate::service::routing::policy::{LatestOwners, SlowOwners};
 
-/// The causal history of a node session, and its hints for choosing owners. Clones refer to the
-/// same state.
+/// The causal history that a node's Redis clients share, and hints on which owners to send their
+/// requests to. Clones refer to the same state.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct SharedMetadata {
     history: Arc<Mutex<ClientHistory>>,
@@ -21,7 +21,8 @@ pub(crate) struct SharedMetadata {
 }
 
 impl SharedMetadata {
-    /// Returns the history of the commands that name global keys.
+    /// Creates the separate history for commands on global keys. One node runs those commands for
+    /// all sites.
     pub(crate) fn for_global_keys() -> Self {
         let shared = Self::default();
         shared.lock().awaits_withheld = true;
@@ -32,8 +33,9 @@ impl SharedMetadata {
         self.history.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns the causal history to send to a home. If the command is a decision in the scope
-    /// `decides`, the history includes the writes of that scope's earlier decisions.
+    /// Returns the causal history to send with a relayed command. `decides` is set for a command
+    /// that can grant a lock, and names its scope. The history then includes the writes of the
+    /// earlier such commands in that scope.
     pub(crate) fn export(&self, decides: Option<Scope>) -> RelayedHistory {
         let history = self.lock();
         RelayedHistory {
@@ -42,12 +44,13 @@ impl SharedMetadata {
         }
     }
 
-    /// Returns the part of the metadata that names the callers' own writes.
+    /// Returns the session's metadata, reduced to the writes that its own clients have made.
     pub(crate) fn written(&self) -> Metadata {
         let history = self.lock();
         let mut written = Metadata::default();
         for (writer, timestamp) in history.written.iter() {
-            // A write that the metadata does not list any more is stable or lost, so it is omitted.
+            // A write that the metadata has stopped listing is either on all replicas or lost, so
+            // it is omitted.
             let timestamp = timestamp.min(history.metadata.deps.clock.get(&writer));
             if timestamp > Timestamp::ZERO {
                 written.timestamp = written.timestamp.max(timestamp);
@@ -75,17 +78,19 @@ impl SharedMetadata {
         self.import(Scope::Site, &other.export(None));
     }
 
-    /// Records that a link has come up, which may withhold writes.
+    /// Marks the cached replication backlog as outdated, because a link has just come up and may be
+    /// holding writes back.
     pub(crate) fn note_new_link(&self) {
         self.lock().outdate_backlog();
     }
 
-    /// Lends the history to `read`, which must take no other lock.
+    /// Calls `read` with the history while its mutex is held. `read` must take no other lock.
     pub(crate) fn read<T>(&self, read: impl FnOnce(&ClientHistory) -> T) -> T {
         read(&self.lock())
     }
 
-    /// Adds the metadata with which a home has responded to `sent`, and the commands' writes.
+    /// Updates the history with the `response` metadata of commands that were relayed with `sent`.
+    /// If the commands can grant a lock (`decides` is set), also records their writes, `written`.
     pub(crate) fn advance(
         &self,
         sent: &Metadata,
@@ -100,8 +105,8 @@ impl SharedMetadata {
         }
     }
 
-    /// Records the writes of relayed commands as this session's own. The session does not skip its
-    /// own writes when a shard is far behind.
+    /// Records the writes of relayed commands as this session's own. When a shard is far behind,
+    /// the session may skip other missing writes, but not its own.
     pub(crate) fn add_written(&self, written: &Clock) {
         if !written.is_empty() {
             self.lock().written.merge(written);

@@ -75,8 +75,8 @@ pub async fn remove_from_view(
     }
 }
 
-/// Raises the cluster to at least `level`, and waits until every node that is up has persisted it.
-/// Returns the level from before.
+/// Raises the cluster's level (the set of write kinds in use) to at least `level`, and waits until
+/// every node that is up has persisted it. Returns the previous level.
 ///
 /// # Errors
 /// [`ClientRefusal::LevelBlocked`], or the reason why this node does not serve.
@@ -135,7 +135,8 @@ pub async fn reshard(handle: &NodeHandle, shards: usize) -> Result<(), ServiceEr
     reshard_after(handle, shards, async { Ok(()) }).await
 }
 
-/// Like [`reshard`], but changes nothing unless `check` succeeds once the view is up to date.
+/// Like [`reshard`], but runs `check` once the list of live nodes is up to date, and changes
+/// nothing if `check` fails.
 pub(in crate::service) async fn reshard_after(
     handle: &NodeHandle,
     shards: usize,
@@ -143,7 +144,8 @@ pub(in crate::service) async fn reshard_after(
 ) -> Result<(), ServiceError> {
     let steps = async {
         check_disk(handle).await?;
-        // A node that has just died is still in the view, and would be assigned to a shard.
+        // Without this wait, a node that has just died would still be in the view, and would be
+        // assigned to a shard.
         handle
             .await_condition(ClusterCondition::AllHeardFrom)
             .await?;
@@ -158,7 +160,8 @@ pub(in crate::service) async fn reshard_after(
     }
 }
 
-/// Fails while this node's disk hangs. It has no links then, so no peer would learn of a change.
+/// Fails while this node's disk hangs. The node has no links then, so no peer would learn of an
+/// operator's change.
 pub(super) async fn check_disk(handle: &NodeHandle) -> Result<(), ServiceError> {
     if handle.node_status().await?.is_disk_hung {
         return Err(ServiceError::Refused(ClientRefusal::DiskHung));

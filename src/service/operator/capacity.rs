@@ -24,8 +24,8 @@ use crate::status::poll::{MEMBER_TIMEOUT, ReportSource};
 
 const SHRINK_POLL: Duration = Duration::from_millis(100);
 
-/// The reshard begins anyway if the caches have not shrunk by a hundredth of their excess in this
-/// time. The time is long enough for tombstones to be collected.
+/// How long a reshard waits for the caches to shrink by another 1% of their excess. Without such
+/// progress, the reshard begins anyway. The time is long enough for tombstones to be collected.
 const SHRINK_PATIENCE: Duration = Duration::from_secs(10);
 
 /// Checks that the data will fit after a reshard to `shards` shards, and shrinks the caches if
@@ -54,7 +54,8 @@ pub(in crate::service) async fn prepare(
     let reports: BTreeMap<_, _> = join_all(reports).await.into_iter().flatten().collect();
     for shard in topology.map.shards() {
         let owners = topology.members(shard).unwrap_or_default();
-        // A shard of unknown size must not pass for an empty one.
+        // If no owner of a shard has reported its size, the reshard is refused. The shard would
+        // otherwise count as empty.
         if is_lower && !owners.is_empty() && !owners.iter().any(|owner| reports.contains_key(owner))
         {
             return Err(ServiceError::ShardDown(shard));
@@ -73,7 +74,8 @@ pub(in crate::service) async fn prepare(
     Ok(())
 }
 
-/// Has one owner of each shard evict down to `share`, and waits while that makes progress.
+/// Has one owner of each shard evict cached keys until its store fills only `share` of its limit.
+/// Waits for as long as the eviction makes progress.
 async fn shrink_caches(source: &PeerSource<'_>, map: &ShardMap, share: CacheShare) {
     let excess_of = async |range| {
         let operation = ForwardedOperation::ShrinkCache(range, share);
@@ -100,7 +102,8 @@ async fn shrink_caches(source: &PeerSource<'_>, map: &ShardMap, share: CacheShar
     }
 }
 
-/// Returns the assignment that a reshard of the active map would make.
+/// Returns the shard map that a reshard to `shards` shards would produce, or `None` if there is
+/// none.
 fn plan(topology: &Topology, shards: usize) -> Option<ShardMap> {
     let origin = MapOrigin {
         author: Member::new(topology.own_address),

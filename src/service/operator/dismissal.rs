@@ -1,6 +1,7 @@
-//! Dismisses the reports of lost data and dropped tombstones at all members.
+//! Clears the warnings about lost data and dropped tombstones at all members, at an operator's
+//! request.
 //!
-//! A dismissal is not replicated. A member that misses it keeps its reports, which may tell of a
+//! The request is not replicated. A member that misses it keeps its warnings, which may describe a
 //! loss that the operator has not seen yet.
 
 use std::time::Duration;
@@ -22,7 +23,8 @@ const DISMISS_VERSION: u8 = 11;
 /// On a fast network, a member that has not confirmed after this time counts as not reached.
 const CONFIRM_TIMEOUT_MS: u64 = 5_000;
 
-/// The result of a dismissal: the members, grouped by their outcome. Each list is sorted.
+/// The result of clearing the loss reports at all members: their addresses, grouped by outcome.
+/// Each list is sorted.
 #[derive(Debug, Default, Serialize)]
 pub(crate) struct Dismissal {
     dismissed: Vec<Address>,
@@ -40,7 +42,8 @@ pub(in crate::service) enum MemberOutcome {
     Outdated,
 }
 
-/// Asks all members at once, including those that are down or away.
+/// Asks all members concurrently to clear their reports of lost data, including the members that
+/// seem to be down.
 pub(in crate::service) async fn dismiss_everywhere(
     handle: &NodeHandle,
     transport: &dyn PeerTransport,
@@ -86,7 +89,8 @@ pub(in crate::service) async fn dismiss_at(
     let body = || wire::encode_in(DISMISS_VERSION, &()).into();
     let call = || transport.call(member, Call::Dismiss, body(), limit.into());
     let mut response = call().await;
-    // A pooled connection does not survive a restart of the peer.
+    // The call is retried once, because it may have used a pooled connection from before a restart
+    // of the peer.
     if matches!(response, Err(CallError::BrokenOff(_))) {
         response = call().await;
     }

@@ -23,8 +23,8 @@ const SURVEYED_AT_ONCE: u64 = 10_000;
 /// The keys that this node owns, at one moment.
 #[derive(Debug)]
 pub struct ShardExport {
-    /// The node's report from just before the snapshot. The snapshot includes all writes that it
-    /// names.
+    /// The node's report of its applied writes, taken just before the snapshot. The snapshot
+    /// includes all writes that the report names.
     pub report: NodeReport,
     /// The keys and their values.
     pub snapshot: StoreSnapshot,
@@ -49,7 +49,8 @@ pub async fn snapshot(handle: &NodeHandle) -> Result<ShardExport, ServiceError> 
         return Err(ServiceError::Refused(ClientRefusal::Starting));
     }
     let permit = handle.permit_snapshot(digest.summary.bytes)?;
-    // The clocks of a slot only grow, so a report from before the snapshot never claims too much.
+    // The report is taken before the snapshot. Vector clocks only grow, so the report then names no
+    // write that the snapshot lacks.
     let report = report(handle).await?;
     let (snapshot, coverage) = handle.export().await?;
     let digest = handle.digest().await?;
@@ -73,7 +74,8 @@ pub async fn snapshot(handle: &NodeHandle) -> Result<ShardExport, ServiceError> 
     })
 }
 
-/// Returns this node's report, which covers every write that the node has acknowledged.
+/// Returns this node's report for an export: the members that it knows, its slots, and the writes
+/// that it has applied. These include every write that it has acknowledged.
 pub(in crate::service) async fn report(handle: &NodeHandle) -> Result<NodeReport, ServiceError> {
     let progress = handle.member_progress().await?;
     let digest = handle.digest().await?;
@@ -125,7 +127,8 @@ async fn ask_peer(
     let body = || handle.encode_for(peer, &());
     let call = || transport.call(peer, Call::Report, body(), timeout.into());
     let mut response = call().await;
-    // A pooled connection may not have survived the outage from which this node is recovering.
+    // The call is retried once on a new connection, because an outage may have broken the pooled
+    // one.
     if response.as_ref().is_err_and(CallError::may_have_acted) {
         transport.disconnect(peer);
         response = call().await;

@@ -22,8 +22,8 @@ use crate::status::poll::{ClusterResponses, ReportSource, poll};
 use crate::status::report::{ClusterStatus, MemberStatus, NodeReport, Readiness, RespondingNode};
 use crate::transport::{Call, CallError, PeerTransport};
 
-/// The wait for the report of a member without a working link, on a fast network. Such a member
-/// is asked all the same, because it may have been removed or may have just returned.
+/// How long to wait, on a fast network, for the status report of a member without a working link.
+/// Such a member is still asked, because it may have been removed or may have just returned.
 const UNREACHABLE_TIMEOUT_MS: u64 = 500;
 
 /// Lets one poll of the cluster run at a time, and shares its result among all requests that
@@ -58,7 +58,7 @@ impl SharedPoll {
     }
 }
 
-/// Reaches the members by this node's calls to its peers.
+/// Fetches the members' status reports, by calls from this node to its peers.
 pub(in crate::service) struct PeerSource<'a> {
     pub(in crate::service) handle: &'a NodeHandle,
     pub(in crate::service) forwarder: &'a Forwarder,
@@ -70,7 +70,8 @@ impl PeerSource<'_> {
         let body = || self.handle.encode_for(peer, &());
         let call = || (self.transport).call(peer, Call::Inspect, body(), limit.into());
         let mut response = call().await;
-        // A pooled connection does not survive a restart of the peer.
+        // The call is retried once, because it may have used a pooled connection from before a
+        // restart of the peer.
         if matches!(response, Err(CallError::BrokenOff(_))) {
             response = call().await;
         }
@@ -116,7 +117,8 @@ impl ReportSource for PeerSource<'_> {
     }
 }
 
-/// Returns this node's description of itself.
+/// Returns this node's status report: its readiness, its view of the cluster, its digest and its
+/// gauges.
 pub(in crate::service) async fn own_report(
     handle: &NodeHandle,
 ) -> Result<NodeReport, ServiceError> {

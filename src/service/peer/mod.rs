@@ -42,8 +42,8 @@ pub async fn handle_call(
     handle_call_within(handle, call, packet, |_| true).await
 }
 
-/// Like [`handle_call`]. If a forwarded request has only read values and `has_room` is false for
-/// its response, the request is refused as overloaded instead.
+/// Like [`handle_call`], but with a memory check for forwarded reads. If `has_room` returns false
+/// for the encoded response of a read, the request is refused as overloaded.
 ///
 /// # Errors
 /// As for [`handle_call`].
@@ -127,8 +127,8 @@ fn decode<M: DeserializeOwned>(
     wire::decode(payload).inspect_err(|_| handle.count_malformed(call))
 }
 
-/// Handles a request that `from` has sent on its link. The sender has no timeout, because only this
-/// node can cancel the request without ending the connection.
+/// Handles a client request that `from` has forwarded on its link. This node enforces the timeout,
+/// because the sender could cancel the request only by closing the connection.
 pub async fn handle_link_request(
     handle: &NodeHandle,
     from: Address,
@@ -171,7 +171,8 @@ async fn handle_forward(handle: &NodeHandle, request: ForwardRequest) -> Forward
 /// Returns the refusal to send if this node cannot execute the request, for example because it is
 /// not serving or uses a different shard map than the sender.
 async fn find_refusal(handle: &NodeHandle, request: &ForwardRequest) -> Option<ForwardResponse> {
-    // Without this, a link's goodbye could overtake the refusal and leave the outcome unknown.
+    // A stopping node refuses at once. If it waited below, the link could close before the refusal
+    // was sent, and the sender would not know the outcome.
     if handle.is_stopping() {
         return Some(ForwardResponse::NotServing);
     }

@@ -1,4 +1,5 @@
-//! Reads all feeds that one thread's watches have at one node, with one stream of polls.
+//! Polls the feeds (per-shard change streams) that one thread's watches have opened at one node.
+//! All these feeds share one sequence of long polls.
 //!
 //! A task keeps one poll waiting at the feeds' node, whether or not the clients read. When a watch
 //! wants its next update, the task sends a second poll, which replaces the first. Any number of
@@ -23,10 +24,11 @@ use crate::core::wire;
 use crate::service::handle::NodeHandle;
 use crate::transport::{Call, PeerTransport};
 
-/// The longest time for which a node holds a poll, with a margin.
+/// The longest time for which a node delays its response to a long poll, plus a margin.
 const POLL_HOLD_MS: u64 = 1_500;
 
-/// The reader of the feeds at one node.
+/// Long-polls one node for the updates of all feeds (change streams) that this thread's watches
+/// have opened there.
 #[derive(Debug)]
 pub(super) struct FeedReader {
     state: RefCell<State>,
@@ -37,9 +39,10 @@ pub(super) struct FeedReader {
 /// The state that a reader's polling task shares with the watches.
 #[derive(Debug, Default)]
 struct State {
-    /// The feeds that were wanted or closed since the last poll.
+    /// The content of the next poll: the feeds whose next update was requested, or that were
+    /// closed, since the last poll.
     next_poll: FeedPoll,
-    /// The receivers of the wanted feeds' next updates.
+    /// For each feed whose next update was requested, the channel to the watch that waits for it.
     waiting: BTreeMap<FeedId, oneshot::Sender<FeedUpdate>>,
     open_feeds: usize,
     has_ended: bool,
@@ -52,7 +55,8 @@ impl State {
 }
 
 impl FeedReader {
-    /// Starts a reader of the feeds at `node`. It ends once it has no feeds, so add one at once.
+    /// Starts the task that polls `node`. The task ends as soon as it has no feeds, so the caller
+    /// must add a feed before it yields.
     pub(super) fn start(
         handle: NodeHandle,
         transport: Rc<dyn PeerTransport>,
@@ -73,12 +77,12 @@ impl FeedReader {
         reader
     }
 
-    /// True if the reader takes no more feeds.
+    /// True if the polling task has ended, so that no more feeds can be added.
     pub(super) fn has_ended(&self) -> bool {
         self.state.borrow().has_ended
     }
 
-    /// Takes over a feed that the node has just opened, and wants its first update.
+    /// Adds a feed that the polled node has just opened, and requests its first update.
     pub(super) fn add(self: &Rc<Self>, id: FeedId) -> OpenFeed {
         self.state.borrow_mut().open_feeds += 1;
         OpenFeed {
@@ -118,7 +122,8 @@ impl FeedReader {
                     };
                     id = Some(reader);
                     self.deliver(updates);
-                    // The watches normally want more at once, and one poll can ask for them all.
+                    // Yielding lets the watches request their next updates first, so that one poll
+                    // can carry all those requests.
                     tokio::task::yield_now().await;
                 }
                 () = self.changed.notified() => {}
@@ -126,7 +131,8 @@ impl FeedReader {
         }
     }
 
-    /// Returns the next poll, if one is needed beside those `in_flight`.
+    /// Returns the next poll to send, or `None` if none is needed. `in_flight` is the number of
+    /// unanswered polls, which never exceeds two.
     fn take_poll(&self, reader: Option<ReaderId>, in_flight: usize) -> Option<FeedPoll> {
         let mut state = self.state.borrow_mut();
         let is_needed = match in_flight {
@@ -151,7 +157,7 @@ impl FeedReader {
     }
 }
 
-/// A feed that a watch reads. Dropping it closes the feed.
+/// A handle to a feed, one shard's stream of changes for a watch. Dropping it closes the feed.
 #[derive(Debug)]
 pub(super) struct OpenFeed {
     id: FeedId,

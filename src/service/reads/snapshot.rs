@@ -23,12 +23,14 @@ use crate::service::routing::forward::{Deadline, Forwarder, into_error};
 use crate::service::routing::scatter;
 use crate::service::routing::waiver::{Served, waiver};
 
-/// A count responds after this time, and names the key after which the next request goes on.
+/// The time limit for one request that counts keys. The response then has a partial count, and the
+/// key after which the next request continues.
 const COUNT_TIME: Duration = Duration::from_millis(250);
 
 type ShardResponse = (ShardRange, ForwardResponse);
 
-/// The parts of a request for many keys that concern causality.
+/// The causal context of a multi-key request: the client's metadata, and how to handle missing
+/// dependencies.
 #[derive(Debug, Clone, Default)]
 pub struct RequestContext {
     /// The client's metadata.
@@ -38,16 +40,17 @@ pub struct RequestContext {
     /// The dependencies in `metadata` that the request may skip, if the client prefers
     /// availability.
     pub waiver: Option<Waiver>,
-    /// The writers whose missing writes later rounds skip too, although these writers are up.
+    /// The writers whose missing writes are skipped even though the writers are up. This also
+    /// applies to the later rounds of a snapshot read.
     pub skipped: WriterCaps,
 }
 
-/// The number of existing keys in an interval of a prefix.
+/// The result of a request that counts the keys with a prefix. The count may be partial.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct KeyCount {
     /// The number of keys.
     pub count: u64,
-    /// The count goes on after this key. `None` if it is complete.
+    /// The key after which the next request continues counting. `None` if the count is complete.
     pub after: Option<Key>,
     /// The client's new metadata.
     pub metadata: Metadata,
@@ -55,7 +58,8 @@ pub struct KeyCount {
     pub lost: LossReport,
 }
 
-/// One client's read. All its rounds share one deadline.
+/// Runs one client's multi-key read, which may take several rounds of requests to the shards. All
+/// rounds share one deadline.
 pub(in crate::service) struct Reader<'a> {
     handle: &'a NodeHandle,
     forwarder: &'a Forwarder,
@@ -78,7 +82,8 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Reads single keys. Fails unless they form a snapshot.
+    /// Reads the given keys as one causally consistent snapshot. Fails if it finds no such
+    /// snapshot, or if the values are too large.
     pub(in crate::service) async fn keys(
         &self,
         keys: &[Key],
@@ -205,7 +210,8 @@ impl<'a> Reader<'a> {
         scatter::at_one_owner(self.handle, self.forwarder, operation, self.deadline).await
     }
 
-    /// Runs further rounds until the read is complete.
+    /// Sends further rounds of requests to the shards, until their results form a consistent
+    /// snapshot.
     async fn complete(
         &self,
         mut read: SnapshotRead,

@@ -40,7 +40,8 @@ pub struct WatchRequest {
     pub wait_ms: Option<u64>,
 }
 
-/// Opens the feeds of one thread's watches.
+/// Opens the feeds (per-shard change streams) for one thread's watches, and keeps one `FeedReader`
+/// for each node that has such feeds.
 #[derive(Debug)]
 pub(in crate::service) struct FeedSource {
     handle: NodeHandle,
@@ -124,7 +125,7 @@ impl Watch {
             Err(reason) => {
                 source.count_reset(reason);
                 request.cursor = Cursor::default();
-                // The default cursor means the start, which no owner rejects.
+                // The default cursor starts the watch from the beginning, so no owner rejects it.
                 let feeds = source.open_feeds(&request, deadline).await?;
                 feeds.map_err(|_| ServiceError::NoOwnerAvailable)?
             }
@@ -156,7 +157,8 @@ impl Watch {
                     self.pending.extend(self.merge.accept(index, batch));
                     self.feeds.push(next_update(index, feed));
                 }
-                // Boxed so that the large future for opening does not add to every event's.
+                // Boxed so that the large future of a restart does not enlarge the future of every
+                // `next` call.
                 FeedUpdate::Reset(reason) => Box::pin(self.restart(reason)).await?,
                 FeedUpdate::Ended => return None,
             }
@@ -164,7 +166,8 @@ impl Watch {
         self.pending.pop_front()
     }
 
-    /// Replaces all feeds by new ones from the start.
+    /// Closes all feeds, and reopens the watch from the beginning, without a cursor. Returns `None`
+    /// if that fails.
     async fn restart(&mut self, reason: ResetReason) -> Option<()> {
         self.source.count_reset(reason);
         self.feeds.clear();

@@ -10,10 +10,11 @@ use crate::core::wire::forward::{KvsOperation, KvsRequest, KvsResponse};
 use crate::service::error::ServiceError;
 pub use crate::service::routing::waiver::{Served, waiver};
 
-/// Like [`Router::kvs`], without the waived dependencies.
+/// Like [`Router::kvs`], but skips the dependencies in `waiver`, for `Prefer: available`.
 ///
-/// A write keeps them unless it [may waive](KvsRequest::may_waive) them, and runs again with them
-/// if its outcome voids the waiver.
+/// A write skips them only if it [may waive](KvsRequest::may_waive) them. It runs again with all
+/// its dependencies if a skipped write could change its outcome, as for a DELETE that found
+/// nothing.
 ///
 /// # Errors
 /// Those of [`Router::kvs`].

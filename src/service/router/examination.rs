@@ -50,8 +50,9 @@ pub async fn usage(
     Ok(all)
 }
 
-/// Returns how each patched key of `snapshot` is stored (its `PatchedForm`), as of the snapshot or
-/// later. `context` is the context of the request that read the snapshot.
+/// Returns the storage form (`PatchedForm`) of each key in `snapshot` that has been patched. The
+/// forms may be newer than the snapshot. `context` is the context of the request that read the
+/// snapshot.
 ///
 /// # Errors
 /// The error of the first shard that fails.

@@ -39,9 +39,10 @@ use crate::status::snapshot::ClusterSnapshot;
 use crate::time::WallClock;
 use crate::transport::PeerTransport;
 
-/// The least wait of a forwarded conditional write on a fast network, if `wait-default-ms` has
-/// replaced the short wait and the client set no wait time. Such a write cannot fail over, and the
-/// client's earlier writes may still be on their way to its one owner.
+/// The minimum time for which a forwarded conditional write waits for its dependencies, on a fast
+/// network. It applies if `wait-default-ms` is set and the client has set no wait time. Such a
+/// write cannot fail over, and the client's earlier writes may still be on their way to the one
+/// owner that checks it.
 const CONDITIONAL_WAIT_MS: u64 = 100;
 
 /// How long a write waits for other replicas to confirm it on a fast network, if the client set no
@@ -71,9 +72,9 @@ impl Router {
         }
     }
 
-    /// A `Change::Copy` in an HTTP batch is a delete that also checks whether the key's replacement
-    /// will fit. Turns such writes into plain deletes if the cluster's level or a peer's release
-    /// does not support the check.
+    /// Turns each `Change::Copy` of an HTTP batch into a plain delete, if the cluster's level or a
+    /// peer's release does not support it. In such a batch, `Change::Copy` is a delete that also
+    /// checks whether the key's replacement will fit into the store.
     pub(crate) async fn adapt_room_checks(
         &self,
         writes: &mut [ClientWrite],
@@ -104,7 +105,8 @@ impl Router {
         export::survey(&self.handle, &*self.transport).await
     }
 
-    /// Asks every member for its report on itself. Concurrent callers share `poll`.
+    /// Asks every member for its status report. Concurrent callers share one round of requests,
+    /// through `poll`.
     pub(crate) async fn reports(
         &self,
         poll: &SharedPoll,
@@ -112,8 +114,8 @@ impl Router {
         poll.join(&self.report_source()).await
     }
 
-    /// Returns the state of all members and the verdict on it, as the body of `GET /status`.
-    /// Concurrent callers share `poll`.
+    /// Returns the body of `GET /status`: the state of all members, and a diagnosis of the
+    /// cluster's health. Concurrent callers share one round of requests, through `poll`.
     ///
     /// # Errors
     /// If this node's actors are overloaded or have stopped.
@@ -127,7 +129,7 @@ impl Router {
         Ok(as_json(&cluster, &Diagnosis::of(&cluster)))
     }
 
-    /// Ends the reports of lost data and dropped tombstones at all members within reach.
+    /// Clears the warnings about lost data and dropped tombstones at all reachable members.
     pub(crate) async fn dismiss_losses(&self) -> Result<Dismissal, ServiceError> {
         dismiss_everywhere(&self.handle, &*self.transport).await
     }
@@ -140,7 +142,8 @@ impl Router {
         }
     }
 
-    /// Tests the forwarding to every other shard, for this node's next report on itself.
+    /// Tests whether this node can forward requests to every other shard. The result appears in its
+    /// next status report.
     pub(crate) async fn probe_shards(&self) {
         probe::probe_shards(&self.handle, &self.forwarder).await;
     }
@@ -162,7 +165,8 @@ impl Router {
         if replicas <= WriteConcern::LOCAL.replicas {
             return WriteConcern::LOCAL;
         }
-        // Two owners are at most twice as far from each other as the farther one is from this node.
+        // The timeout must cover the distance between two owners. That distance is at most twice
+        // the distance from this node to the farther owner.
         let distance = self.handle.topology().longest_distance();
         let timeout_ms = wait_ms.unwrap_or(distance.extend(WRITE_CONCERN_TIMEOUT_MS));
         WriteConcern {
@@ -238,7 +242,8 @@ impl Router {
         } else {
             self.forwarder.to_any_owner(&operation, deadline).await
         };
-        // A client that waits for its dependencies also waits for an owner, as it does in a batch.
+        // No owner was available. If the client has asked to wait for its dependencies, it also
+        // waits for an owner to become available, as a batch does.
         let result = match (result, deadline.remaining()) {
             (Err(ServiceError::NoOwnerAvailable), Wait::Stated(1..)) => {
                 Box::pin(scatter::at_one_owner(
@@ -330,7 +335,7 @@ impl Router {
         self.reader(context).page(query, order).await
     }
 
-    /// Counts the keys that have the query's prefix and come after its `after`.
+    /// Counts the keys that have the query's prefix and sort after `query.after`.
     ///
     /// # Errors
     /// Those of [`Router::list`].
@@ -368,8 +373,9 @@ impl Router {
         counters.with_label_values(&[operation]).inc_by(keys as u64);
     }
 
-    /// Opens a watch, with one feed at one owner of each shard. It begins with a reset if the
-    /// cursor is the start, or if an owner cannot continue from it.
+    /// Opens a watch, with one feed (a stream of changes) at one owner of each shard. The first
+    /// event is a reset if the request has the default cursor, or if an owner cannot resume from
+    /// the cursor.
     ///
     /// # Errors
     /// The error of the first shard that fails.

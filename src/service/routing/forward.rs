@@ -53,7 +53,8 @@ impl Deadline {
         Self { started_at, wait }
     }
 
-    /// Returns the deadline for a request with this preference, under this node's limits.
+    /// Returns the deadline for the wait that the client has `requested`, after applying this
+    /// node's default and maximum.
     pub(in crate::service) fn granted(requested: Option<Wait>, handle: &NodeHandle) -> Self {
         let limits = handle.limits();
         Self::after(Wait::granted(
@@ -72,12 +73,13 @@ impl Deadline {
     }
 }
 
-/// One pass over the owners of a shard.
+/// The state of one failover pass, which tries each owner of a shard at most once.
 struct Round {
     choice: OwnerChoice,
     /// The owners that this round has tried, or must skip.
     tried: BTreeSet<Address>,
-    /// The owners that have refused the request only for lack of writes that are on their way.
+    /// The owners that have refused the request only because they lack writes that they expect to
+    /// receive soon.
     expecting: BTreeSet<Address>,
 }
 
@@ -90,7 +92,8 @@ impl Round {
         }
     }
 
-    /// Returns a round over the owners that expect the missing writes, if there are any.
+    /// Returns a second pass that retries only the owners that expect the missing writes soon.
+    /// Returns `None` if there are no such owners.
     fn among_expecting(&self) -> Option<Self> {
         (!self.expecting.is_empty()).then(|| Self {
             tried: &self.tried - &self.expecting,
@@ -137,7 +140,7 @@ impl Forwarder {
     ///
     /// First looks for an owner that can execute the operation at once. If all owners refuse, sends
     /// it to one owner again, and lets that owner wait for missing dependencies until `deadline`.
-    /// The short wait goes to the nearest owner that expects the missing writes.
+    /// With `Wait::Short`, that owner is the nearest one that expects the missing writes soon.
     pub(in crate::service) async fn to_any_owner(
         &self,
         operation: &ForwardedOperation,
@@ -148,8 +151,8 @@ impl Forwarder {
     }
 
     /// Like [`Forwarder::to_any_owner`], but tries only the nearest owners and those within the
-    /// policy's distance for stand-ins. Farther owners are tried only if none of these serves, as
-    /// during a planned stop.
+    /// policy's `stand_ins_within` distance. Farther owners are tried only if none of these is
+    /// serving, as during a graceful shutdown.
     pub(in crate::service) async fn to_near_owner(
         &self,
         operation: &ForwardedOperation,
@@ -199,7 +202,8 @@ impl Forwarder {
             _ if !response.is_transient_refusal() => None,
             Wait::NEVER => None,
             Wait::Stated(_) => Some(round()),
-            // Even if failover has used up the time, the writes have probably arrived meanwhile.
+            // The second pass runs even if failover has used up the wait time, because the missing
+            // writes have probably arrived meanwhile.
             Wait::Short(_) => first.among_expecting(),
         };
         let Some(mut second) = second else {
@@ -209,7 +213,8 @@ impl Forwarder {
             .run_round(operation, &mut second, || deadline.remaining())
             .await
         {
-            // Owners have answered, so their refusal describes the failure better.
+            // An owner answered in the first pass, and its refusal describes the failure better
+            // than `NoOwnerAvailable` does.
             Err(ServiceError::NoOwnerAvailable) => Ok(response),
             result => result,
         }
@@ -224,7 +229,8 @@ impl Forwarder {
         self.run_round(operation, &mut round, || Wait::NEVER).await
     }
 
-    /// Like [`Forwarder::to_any_owner_now`], among the owners that may stand in for this node.
+    /// Like [`Forwarder::to_any_owner_now`], but tries only the owners that are near enough to
+    /// serve in place of this node, according to the policy's `stand_ins_within`.
     pub(super) async fn to_stand_in(
         &self,
         operation: &ForwardedOperation,
@@ -312,7 +318,8 @@ impl Forwarder {
                         round.expecting.insert(owner);
                     }
                     first_refusal.get_or_insert(response);
-                    // An owner that was allowed to wait has used up the client's time.
+                    // If the owner was allowed to wait, it has used up the client's wait time, so
+                    // no further owner is tried.
                     if wait != Wait::NEVER || !choice.fails_over_on_refusal() {
                         break;
                     }
@@ -411,7 +418,8 @@ impl Forwarder {
         self.handle.forward_on_link(owner, request).await
     }
 
-    /// Sends the operation as a call. Gives up before the timeout if the owner becomes unreachable.
+    /// Sends the operation as an HTTP call. Gives up before the timeout if the owner becomes
+    /// unreachable.
     async fn call(
         &self,
         owner: Address,
@@ -421,7 +429,8 @@ impl Forwarder {
         let distance = topology.distance_to(owner);
         let mut timeout_ms = self.handle.forward_timeout_ms(distance);
         if self.policy.awaits_long_spans && !operation.writes().is_empty() {
-            // A write at the start of a span reaches the owner's disk only at its end.
+            // A write may join a span (an atomic set of writes) that has just begun at the owner.
+            // It then reaches the disk only when that span ends.
             timeout_ms += SPAN_MAX_US / 1_000;
         }
         let timeout = Duration::from_millis(timeout_ms.saturating_add(owner_wait_ms(&operation)));

@@ -1,6 +1,6 @@
 //! The differences between the routing of HTTP requests and that of Redis commands.
 //!
-//! A site's home routes a relayed command like one of its own clients.
+//! A node that runs a relayed Redis command routes it like a command from one of its own clients.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -12,25 +12,27 @@ use crate::core::wire::forward::ForwardedOperation;
 /// The rules by which a router chooses the owner for a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::service) struct RoutingPolicy {
-    /// The owner that checks a forwarded condition.
+    /// Which owner receives a forwarded conditional write and checks its condition.
     conditions_at: OwnerChoice,
     /// If this node owns the key but lacks a dependency, another owner within this distance may
     /// serve the request. `None` if no other owner may.
     pub(super) stand_ins_within: Option<Distance>,
-    /// True if small batches travel on the link, like requests for one key.
+    /// True if small batches are forwarded on the persistent link, like requests for one key, and
+    /// not as HTTP calls.
     sends_batches_on_links: bool,
-    /// True if a request is retried while no owner serves it, although all are up, as in a new
-    /// cluster. If a home refused instead, the other nodes of its site would run their commands
-    /// themselves.
+    /// True if a request is retried while all owners are up but none serves yet, as in a new
+    /// cluster. If the node that runs a site's Redis commands refused instead, the site's other
+    /// nodes would run their commands themselves.
     pub(in crate::service) awaits_starting_owners: bool,
-    /// True if a request waits for an owner's long span. The other owners lack its latest writes.
+    /// True if a request waits for an owner that a long Redis transaction or script blocks, and
+    /// does not fail over. The other owners lack that owner's latest writes.
     pub(super) awaits_long_spans: bool,
 }
 
 impl RoutingPolicy {
-    /// The policy for HTTP clients, which carry their own metadata. Their conditional writes
-    /// compete across nodes, so all go to one owner. Each client chooses between a wait and a
-    /// refusal.
+    /// The policy for HTTP clients, which carry their own causal metadata. Conditional writes to a
+    /// key can arrive through different nodes, so all go to the same owner. Each client chooses
+    /// whether to wait for missing dependencies or be refused.
     pub(super) const OWN_METADATA: Self = Self {
         conditions_at: OwnerChoice::First,
         stand_ins_within: None,
@@ -39,9 +41,9 @@ impl RoutingPolicy {
         awaits_starting_owners: false,
     };
 
-    /// The policy for the node session, whose callers share their metadata. They lock a key while
-    /// they use it, so any owner that has their dependencies can check a condition. A wait would
-    /// hold up all callers.
+    /// The policy for a node's Redis clients, which share one causal session. They lock a key while
+    /// they use it, so any owner that has their dependencies can check a condition. Failover is
+    /// preferred to waiting, because a missing dependency would delay all clients.
     pub(in crate::service) const SHARED_METADATA: Self = Self {
         conditions_at: OwnerChoice::Nearest,
         stand_ins_within: Some(Distance::ANY),
@@ -50,8 +52,9 @@ impl RoutingPolicy {
         awaits_starting_owners: false,
     };
 
-    /// Adapts the policy to a node with a site. Only nearby owners may stand in, because during a
-    /// long repair the site would not see the writes that it had made at a distant owner.
+    /// Adapts the policy to a node with `--redis-site`. Only nearby owners may serve in place of
+    /// this node. If the site wrote at a distant owner, it would not see those writes during a long
+    /// repair.
     pub(in crate::service) fn in_site(self) -> Self {
         Self {
             stand_ins_within: Some(Distance::LOCAL),
@@ -73,7 +76,8 @@ impl RoutingPolicy {
     }
 }
 
-/// The peers that report a slow disk or have just returned. Empty without a site.
+/// The owners to try last: the peers that report a slow disk or have just returned. Empty if the
+/// node runs without `--redis-site`.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct SlowOwners(Arc<Mutex<Vec<Address>>>);
 
@@ -83,8 +87,8 @@ impl SlowOwners {
     }
 }
 
-/// For each shard, the owner that has answered the Redis port's latest request. It had the port's
-/// dependencies, which another owner may lack while one of its links is broken.
+/// For each shard, the owner that answered the Redis port's latest request. That owner is known to
+/// have the port's dependencies, which another owner may lack while one of its links is broken.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct LatestOwners(Arc<Mutex<BTreeMap<ShardId, Address>>>);
 

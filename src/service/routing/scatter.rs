@@ -54,7 +54,7 @@ pub(in crate::service) fn ranges(map: &ShardMap) -> impl Iterator<Item = ShardRa
 }
 
 /// Executes an operation on this node if it owns the shard, and otherwise on another owner. If none
-/// of the owners is serving, retries until `deadline`, unless the request has only the short wait.
+/// of the owners is serving, retries until `deadline`, but only for a `Wait::Stated`.
 pub(in crate::service) async fn at_one_owner(
     handle: &NodeHandle,
     forwarder: &Forwarder,
@@ -94,8 +94,9 @@ pub(in crate::service) async fn at_one_owner(
                 (OwnerChoice::First, true) => {
                     (forwarder.to_first_owner(operation, || deadline.remaining())).await
                 }
-                // Competing conditional writes may go to the outdated owner, so no other owner may
-                // check this one.
+                // The owner that checks conditions may be one whose release lacks this operation.
+                // Competing conditional writes may still go there, so no other owner may check this
+                // write.
                 (OwnerChoice::First, false) => Err(ServiceError::NoOwnerAvailable),
             };
             match result {

@@ -8,12 +8,13 @@ use crate::core::write::Dependencies;
 use crate::service::error::ServiceError;
 use crate::service::handle::NodeHandle;
 
-/// A response, and the dependencies without which it was served.
+/// A response, together with the causal dependencies that the request has skipped under
+/// `Prefer: available`.
 #[derive(Debug)]
 pub struct Served<T> {
     /// The response. Its metadata includes `missing`.
     pub response: T,
-    /// The waived part of the request's metadata.
+    /// The dependencies that the request has skipped.
     pub missing: Dependencies,
 }
 
@@ -24,7 +25,8 @@ impl<T> From<T> for Served<T> {
     }
 }
 
-/// Returns the part of `metadata` that only members which are down can satisfy.
+/// Returns the dependencies in `metadata` that a request with `Prefer: available` skips: the
+/// missing writes that only down members can supply.
 ///
 /// # Errors
 /// If the actors are overloaded or have stopped.

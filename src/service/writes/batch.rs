@@ -30,25 +30,26 @@ pub struct Batch {
     pub writes: Vec<ClientWrite>,
     /// True if each write depends on the one before, and the batch stops at its first failure.
     pub is_ordered: bool,
-    /// The number of replicas that each run waits for.
+    /// How many replicas must confirm each shard's writes, and how long to wait for them.
     pub write_concern: WriteConcern,
 }
 
 /// The result of a batch of which at least one write was executed, or may have been.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BatchResponse {
-    /// One for each write, in order. In an ordered batch, the writes that were not attempted have
-    /// none.
+    /// The result of each write, in order. In an ordered batch, the writes that were not attempted
+    /// have no entry.
     pub results: Vec<Result<WriteReceipt, ServiceError>>,
     /// The client's new metadata.
     pub metadata: Metadata,
-    /// The least number of replicas that have any of the writes, if the batch waited for others.
+    /// The number of replicas that have the least replicated write. `None` if the batch did not
+    /// wait for other replicas.
     pub replicas: Option<usize>,
     /// The writes that the client depends on but that no replica has any more.
     pub lost: LossReport,
 }
 
-/// A batch in progress.
+/// Executes one batch write: sends each shard its writes, and collects the results.
 pub(in crate::service) struct BatchWriter<'a> {
     handle: &'a NodeHandle,
     forwarder: &'a Forwarder,
@@ -67,8 +68,9 @@ impl<'a> BatchWriter<'a> {
         context: RequestContext,
     ) -> Self {
         let mut waiver = context.waiver.unwrap_or_default();
-        // A run carries only the waived clock entries, so its owner could not restore a waived
-        // `base` for a write that needs all its dependencies.
+        // The `base` timestamp is not skipped if any write may need all its dependencies. The
+        // request to an owner lists only the skipped clock entries, so the owner could not restore
+        // a skipped `base` for such a write.
         let may_need_all = |it: &ClientWrite| {
             !it.may_waive() || !it.options.force && it.is_waiver_voided_by(KeyOutcome::Absent)
         };
@@ -118,7 +120,8 @@ impl<'a> BatchWriter<'a> {
         self.finish()
     }
 
-    /// Returns the writes without a result, unless the batch has ended.
+    /// Returns the indexes of the writes that have no result yet. Returns `None` if there are none,
+    /// or if an ordered batch has stopped at a failure.
     fn pending(&self) -> Option<Vec<usize>> {
         let has_failed = |result: &Result<WriteReceipt, _>| {
             !result.as_ref().is_ok_and(|it| !it.outcome.is_conflict())
@@ -178,8 +181,8 @@ impl<'a> BatchWriter<'a> {
         }
     }
 
-    /// Records the failure of a run. A refused run of an ordered batch has attempted only one
-    /// write.
+    /// Records `error` as the result of the writes at `indexes`. If an ordered batch was refused,
+    /// only the first of these writes was attempted, so only that write gets the error.
     fn fail(&mut self, indexes: &[usize], error: &ServiceError) {
         let is_first_only = self.batch.is_ordered && !error.may_have_applied();
         for index in if is_first_only {

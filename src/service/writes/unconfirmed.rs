@@ -13,7 +13,8 @@ use crate::service::handle::NodeHandle;
 use crate::service::local;
 use crate::service::local::write_run;
 
-/// The writes that this node has applied for a caller, and that it must not acknowledge yet.
+/// The writes that this node has applied for a caller but must not acknowledge yet, because they
+/// have yet to reach the disk or other replicas.
 #[derive(Debug, Default)]
 pub(in crate::service) struct Unconfirmed {
     /// Signalled once the latest write is on disk. The log is written in order, so this covers the
@@ -25,7 +26,8 @@ pub(in crate::service) struct Unconfirmed {
 }
 
 impl Unconfirmed {
-    /// Executes a request on this node. A write returns once it is applied.
+    /// Executes a request on this node. For a write, returns once it is applied in memory;
+    /// `confirm` then waits for the disk and for other replicas.
     pub(in crate::service) async fn execute(
         &mut self,
         handle: &NodeHandle,
@@ -36,8 +38,9 @@ impl Unconfirmed {
         let Some(write) = request.operation.as_write().filter(|_| must_wait) else {
             return local::execute(handle, request).await;
         };
-        // A long list is confirmed early, but not in a span: the span holds the pushes back, and
-        // has its own size limit.
+        // Waiting for the replicas here keeps `uncopied` short. Inside a span (an atomic set of
+        // writes) that is impossible, because writes reach the peers only when the span ends. The
+        // span has its own size limit.
         if self.uncopied.len() >= BATCH_MAX && request.metadata.role != GroupRole::InSpan {
             self.await_copies(handle, concern).await;
         }
@@ -57,8 +60,8 @@ impl Unconfirmed {
         local::complete(handle, request, response).await
     }
 
-    /// Like [`Unconfirmed::execute`], for a run. Also returns the refusal of those of its writes
-    /// that have no receipt.
+    /// Like [`Unconfirmed::execute`], for a batch's writes to one shard. If some of the writes were
+    /// refused, also returns the first refusal.
     pub(in crate::service) async fn execute_run(
         &mut self,
         handle: &NodeHandle,
