@@ -36,7 +36,7 @@ const EXAMINE_VERSION: u8 = 10;
 /// [`Examination::Databases`] and [`OwnerError::Evicting`].
 const CACHE_VERSION: u8 = 11;
 
-/// True if all peers shrink their caches for a reshard.
+/// True if all connected peers support the request to evict cache keys before a reshard.
 pub fn all_shrink_caches(topology: &Topology) -> bool {
     topology.versions.values().all(|it| *it >= CACHE_VERSION)
 }
@@ -46,23 +46,25 @@ pub fn all_check_room(topology: &Topology) -> bool {
     topology.versions.values().all(|it| *it >= DETOUR_VERSION)
 }
 
-/// True if all peers understand the [role](GroupRole) of a write.
+/// True if all connected peers understand a write's [role](GroupRole) in a transaction or script.
 pub fn all_know_groups(topology: &Topology) -> bool {
     topology.versions.values().all(|it| *it >= SPAN_VERSION)
 }
 
-/// True if all peers apply the [`WriteOptions::expire`] of an edit.
+/// True if all connected peers apply [`WriteOptions::expire`] to a write of the kind
+/// `Change::Edit`.
 pub fn all_take_edits_with_expiry(topology: &Topology) -> bool {
     topology.versions.values().all(|it| *it >= QUEUE_VERSION)
 }
 
-/// True if `peer` repeats, without a deadline, the relayed commands that were refused because they
-/// had waited for a long span.
+/// True if `peer` retries relayed commands indefinitely when they are refused because of a long
+/// span (a slow transaction or script).
 pub fn awaits_long_spans(peer: Address, topology: &Topology) -> bool {
     topology.version_for(peer) >= Some(LONG_SPAN_VERSION)
 }
 
-/// True if `peer` takes many keys of a blocked command in one message.
+/// True if `peer` understands a message that registers a blocked command, such as BLPOP, for many
+/// keys at once.
 pub fn takes_listings(peer: Address, topology: &Topology) -> bool {
     topology.version_for(peer) >= Some(QUEUE_VERSION)
 }
@@ -80,7 +82,7 @@ pub fn has_frame_for(version: u8, operation: &ForwardedOperation) -> bool {
     }
 }
 
-/// Returns a push in the shortest shape that this protocol version has.
+/// Converts a push of writes to the most compact encoding that this protocol version supports.
 pub fn push_in(version: u8, frame: Frame) -> Frame {
     match frame {
         Frame::Push(batch) if version >= STRINGS_VERSION => Frame::CompactPush(batch),
@@ -88,10 +90,10 @@ pub fn push_in(version: u8, frame: Frame) -> Frame {
     }
 }
 
-/// True if the link to `owner` has a version that lacks the operation.
+/// True if the protocol version of the link to `owner` is too old for the operation.
 pub fn is_outdated(owner: Address, operation: &ForwardedOperation, topology: &Topology) -> bool {
-    // An earlier release would make a trial write instead of only checking it, so even an unknown
-    // version counts as too old.
+    // An older release would apply a dry-run write instead of only checking it. For a dry run, even
+    // an unknown version therefore counts as too old.
     if is_trial(operation) {
         return topology.version_for(owner) < Some(SPAN_VERSION);
     }
@@ -145,15 +147,17 @@ fn is_read_of_level_4(operation: &ForwardedOperation) -> bool {
     }
 }
 
-/// Returns the operation for an owner that is not [outdated](is_outdated). Before protocol 9, a
-/// forced DELETE becomes a plain one.
+/// Adapts the operation to the protocol version of `owner`, which must not be [too
+/// old](is_outdated) for it. Before protocol 9, writes have no options, so a forced DELETE becomes
+/// an ordinary one.
 pub fn operation_for<'a>(
     owner: Address,
     operation: &'a ForwardedOperation,
     topology: &Topology,
 ) -> Cow<'a, ForwardedOperation> {
     let options = WriteOptions::default();
-    // If the link has just ended, an older owner refuses the options, and the next one is tried.
+    // Keep the options if the version is unknown because the link has just ended. An older owner
+    // then refuses the request, and the caller tries the next owner.
     if operation.writes().iter().all(|it| it.options == options)
         || (topology.version_for(owner)).is_none_or(|version| version >= INCARNATIONS_VERSION)
     {
@@ -176,7 +180,8 @@ pub fn operation_for<'a>(
     Cow::Owned(older)
 }
 
-/// Returns the response to a request that came in this protocol version.
+/// Adapts `response` for a requester that uses this protocol version, by replacing or removing what
+/// that version lacks.
 pub fn response_in(version: u8, mut response: ForwardResponse) -> ForwardResponse {
     if version < LONG_SPAN_VERSION {
         response = response.without_long_span();
@@ -195,7 +200,8 @@ pub fn response_in(version: u8, mut response: ForwardResponse) -> ForwardRespons
     response
 }
 
-/// Returns the reachable owners of the operation's shard that lack the operation.
+/// Returns the reachable owners of the operation's shard whose protocol version is too old for the
+/// operation.
 pub fn outdated_owners(operation: &ForwardedOperation, topology: &Topology) -> Vec<Address> {
     let shard = operation.shard(&topology.map).into_iter();
     let owners = shard.flat_map(|shard| topology.candidates(shard, OwnerChoice::First));
@@ -204,8 +210,9 @@ pub fn outdated_owners(operation: &ForwardedOperation, topology: &Topology) -> V
         .collect()
 }
 
-/// Returns a list request to use after the first round of a snapshot page has failed, if the shard
-/// has an owner too old for snapshots. That owner may be the only one that can serve the list.
+/// Returns a plain list request to send after the first round of a snapshot read of a page has
+/// failed. Returns `None` unless the shard has an owner that is too old for snapshot reads. That
+/// owner may be the only one that can serve the page.
 pub fn substitute(
     operation: &ForwardedOperation,
     topology: &Topology,
@@ -227,8 +234,9 @@ pub fn substitute(
     })
 }
 
-/// Converts the page of an owner without snapshots into a part of `read`, which then cannot produce
-/// a consistent snapshot. The page's coverage is unknown, and therefore empty.
+/// Converts a list page from an owner that is too old for snapshot reads into that shard's response
+/// for `read`. The read then cannot produce a consistent snapshot. The page does not say which
+/// writes it reflects, so the result's `coverage` is empty.
 pub fn part_of(page: ListPage, read: &mut SnapshotRead) -> Part {
     read.forgo_later_rounds();
     let mut values = page.values.into_iter();
@@ -247,15 +255,17 @@ pub fn part_of(page: ListPage, read: &mut SnapshotRead) -> Part {
     }
 }
 
-/// Returns the read that serves the list request of an outdated node in one round.
+/// Returns a snapshot read of one shard that answers an older node's list request. The caller runs
+/// only one round of it.
 pub fn read_for(request: ListRequest) -> SnapshotRead {
     let selection = Selection::Page(request.query, KeyOrder::Ascending);
     let ranges = [request.shard_range].into_iter();
     SnapshotRead::new(&selection, ranges, request.metadata)
 }
 
-/// Returns the response to an outdated node's list request, after the one round of [`read_for`].
-/// That node expects a snapshot of this shard, so the result is `None` if the read is incomplete.
+/// Converts the result of [`read_for`] into the response to an older node's list request. Returns
+/// `None` if the one round did not produce a consistent snapshot of the shard, which that node
+/// expects.
 pub fn page_of(read: SnapshotRead) -> Option<ListPage> {
     read.is_complete().then(|| read.finish().into())
 }

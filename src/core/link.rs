@@ -39,21 +39,21 @@ use crate::core::id::writer::Generation;
 use crate::core::link::round_trip::RoundTrip;
 use crate::core::membership::liveness::{Contact, LinkStatus};
 
-/// How long a link without a connection counts as [`Contact::Pending`] or [`Contact::Left`]. After
-/// that the peer is simply absent.
+/// How long a link without a connection reports [`Contact::Pending`] or [`Contact::Left`]. After
+/// this time it reports [`Contact::Absent`].
 const TRANSITION_MAX_MS: Millis = 3_000;
 
-/// Responses to calls (HTTP requests to the peer) count as signs of life for at most this long
-/// after the link's own last byte. A path with a longer queue could not complete a handshake, so
-/// the link's connection is then considered dead.
+/// Limits how long HTTP responses from the peer can keep a silent link alive. They count as signs
+/// of life for this long after the last byte on the link's own connection. That connection then
+/// counts as dead, because a network path with a longer delay could not complete a handshake.
 const CALLS_ONLY_MAX_MS: Millis = 5_000;
 
-/// The size from which the response to a call is a sign of life. Smaller responses cannot delay the
-/// link's heartbeats.
+/// An HTTP response from the peer counts as a sign of life if it has at least this many bytes.
+/// Smaller responses do not count, because they cannot delay the link's heartbeats.
 pub const BULK_RESPONSE_BYTES: usize = 8 << 10;
 
-/// The durations that govern a [`Link`] on a fast network, in milliseconds. Distance and sparse
-/// heartbeats add the same time to `break_ms` and `outage_long_ms`.
+/// The timeouts of a [`Link`] on a fast network, in milliseconds. A long round trip or a reduced
+/// heartbeat rate extends `break_ms` and `outage_long_ms`, both by the same amount.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LinkRules {
     /// A link is broken after this long without a byte from the peer.
@@ -63,8 +63,9 @@ pub struct LinkRules {
     pub outage_long_ms: u64,
     /// The maximum time that a link waits after one outage before it carries writes again.
     pub settle_ms: u64,
-    /// The longest time that short outages can keep repairs off a link. It counts from the end of
-    /// an outage. Each outage of at least `outage_long_ms` restarts the count.
+    /// The longest time for which repeated short outages can prevent repairs over a link. The time
+    /// counts from the end of the first outage. Each outage of at least `outage_long_ms` restarts
+    /// the count.
     pub settle_at_most_ms: u64,
 }
 
@@ -85,13 +86,16 @@ pub enum LinkState {
 pub enum LinkChange {
     /// The connection has replaced another one so quickly that there was no outage.
     Replaced,
-    /// This is the first connection to the peer's current generation. It carries writes at once.
+    /// This is the first connection to the peer's current generation (run). The link carries writes
+    /// at once.
     Fresh,
-    /// The connection ends an outage of this many milliseconds, and the link starts settling.
+    /// The connection ends an outage of this many milliseconds. The link waits for a while before
+    /// it carries writes again.
     Recovered(Millis),
 }
 
-/// This node's assessment of its link to one peer.
+/// The failure detector for one peer: tracks whether the connection to the peer is alive, and
+/// whether it may carry writes.
 #[derive(Debug)]
 pub struct Link {
     rules: LinkRules,
@@ -167,20 +171,21 @@ impl Link {
         }
         let mut settle_ms = self.rules.settle_ms;
         if outage >= self.outage_long_ms() {
-            // The `settle_at_most_ms` period restarts, so that full settling follows.
+            // Restart the `settle_at_most_ms` limit. Otherwise repairs could start before the full
+            // waiting period after this outage has ended.
             self.settling_since = Some(now);
             self.long_outage_until = Some(now);
         } else {
             settle_ms = settle_ms.min(2 * outage);
         }
-        // A short outage must not shorten the settling period of an earlier long one.
+        // A short outage must not shorten the waiting period that an earlier long outage began.
         self.steady_from = self.steady_from.max(now + settle_ms);
         self.settling_since.get_or_insert(now);
         LinkChange::Recovered(outage)
     }
 
-    /// Records that the link has lost its connection, or has failed to get one. A failed attempt
-    /// does not hide that the peer has just left.
+    /// Records that the link has lost its connection, or has failed to connect. If the peer has
+    /// just announced its shutdown, the link keeps that reason and ignores `reason`.
     pub fn record_absence(&mut self, reason: Contact, now: Millis) {
         debug_assert!(!reason.is_heard(), "an absent peer is not heard");
         if self.contact(now) != Contact::Left {
@@ -188,15 +193,17 @@ impl Link {
         }
     }
 
-    /// Records that bytes arrived on the link's connection at `at`. A link that was broken by then
-    /// stays broken: only a new connection ends an outage.
+    /// Records that bytes arrived on the link's connection at the time `at`. If the link was
+    /// already broken at that time, it stays broken, because only a new connection ends an outage.
     pub fn record_bytes(&mut self, at: Millis) {
         self.connection_heard = at;
         self.record_sign_of_life(at);
     }
 
-    /// Records that bytes of a large response to a call arrived at `at`. They can fill a queue in
-    /// which the peer's heartbeats wait, but must not hide for long that the connection is dead.
+    /// Records that bytes of a large HTTP response from the peer arrived at the time `at`. They
+    /// count as a sign of life, because such a response can delay the peer's heartbeats in a
+    /// network queue. They count only for a limited time, so that a dead link connection is still
+    /// detected.
     pub fn record_call_bytes(&mut self, at: Millis) {
         if at <= self.connection_heard + CALLS_ONLY_MAX_MS {
             self.record_sign_of_life(at);
@@ -271,8 +278,8 @@ impl Link {
         self.rules.outage_long_ms + self.silence_ms() - self.rules.break_ms
     }
 
-    /// True if a repair may use the link: it is steady, or has been recovering from outages for
-    /// `settle_at_most_ms`.
+    /// True if a repair (fetching missing writes) may use the link. The link must be steady, or
+    /// must have been recovering from outages for at least `settle_at_most_ms`.
     pub fn may_repair(&self, now: Millis) -> bool {
         let is_overdue = |since: Millis| now - since >= self.rules.settle_at_most_ms;
         match self.state(now) {
@@ -282,9 +289,10 @@ impl Link {
         }
     }
 
-    /// True if a long outage has ended since `sent_at`, or is in progress. The response to a call
-    /// that was made at `sent_at` is then unusable until the link has settled. The kernel may have
-    /// held it during a partition, and the link must not carry data so soon after one.
+    /// True if a long outage has ended since `sent_at`, or is in progress. The response to an HTTP
+    /// request sent at `sent_at` must then not be used until the link has finished its wait after
+    /// the outage. The kernel may have buffered the response during a partition, and the link must
+    /// not carry data so soon after a partition.
     ///
     /// A shorter outage breaks the link but leaves the response usable. The peer may only have been
     /// too busy with the request to send heartbeats.

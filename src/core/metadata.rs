@@ -56,14 +56,16 @@ pub struct Metadata {
     /// A hash of the key and version that the client last read or wrote (see [`read_token`]), or 0
     /// if there is none.
     pub read_token: u64,
-    /// The [pinned](crate::core::replica::TimePin) time at which the request judges deadlines, or
-    /// `None` for the present. It is not part of the JSON form.
+    /// The fixed time at which the request decides whether keys have expired, or `None` to use the
+    /// current time. A [`TimePin`](crate::core::replica::TimePin) keeps that time usable. This
+    /// field is not part of the JSON form.
     pub as_of: Option<Timestamp>,
     /// The role of a write in its Redis transaction or script. It is sent to other nodes only if
     /// `as_of` is set.
     pub role: GroupRole,
-    /// True for a request of a transaction or script in this node's open
-    /// [span](super::redis::span). It is never serialized.
+    /// True if the request belongs to a Redis transaction or script whose writes this node is
+    /// collecting in its open [span](super::redis::span), to replicate them atomically. This field
+    /// is never serialized.
     pub is_in_span: bool,
     /// True for a request that another node has forwarded. It is never serialized.
     pub is_forwarded: bool,
@@ -76,7 +78,8 @@ pub fn read_token(key: &Key, found: Option<WriteId>) -> u64 {
     token_of(fingerprint(key, found))
 }
 
-/// Returns the [`read_token`] of a key's state at `now`. `state` is `None` if the store has none.
+/// Returns the hash that `if-unchanged` compares ([`read_token`]) for the key's version `state` at
+/// the time `now`. `state` is `None` if the store has no version of the key.
 pub fn token_at(key: &Key, state: Option<&Version>, now: Timestamp) -> u64 {
     state.map_or_else(|| read_token(key, None), |it| it.read_token(key, now))
 }
@@ -148,16 +151,17 @@ impl Metadata {
         }
     }
 
-    /// Records that the client has observed writes up to `base` that every owner has.
+    /// Raises the dependencies' `base`, the timestamp that stands for all old writes that the
+    /// client has observed. Every owner must already have those writes.
     pub fn raise_base(&mut self, base: Timestamp) {
         if base > self.deps.base {
             Arc::make_mut(&mut self.deps).base = base;
         }
     }
 
-    /// Combines the metadata of responses to parallel requests that all carried this metadata. An
-    /// entry that one response has dropped stays dropped, even if other shards have returned it
-    /// unchanged. Returns `None` if there are no responses.
+    /// Combines the metadata of the responses to parallel requests that all carried this metadata.
+    /// If one response has dropped a clock entry, the result omits the entry too, even if other
+    /// responses return it unchanged. Returns `None` if there are no responses.
     pub fn join<'a>(&self, responses: impl Iterator<Item = &'a Self>) -> Option<Self> {
         let responses: Vec<_> = responses.collect();
         let mut joined: Option<Self> = None;
@@ -174,8 +178,9 @@ impl Metadata {
         joined
     }
 
-    /// Adds the `response` to a request that carried `sent`, an earlier state of this metadata.
-    /// Like [`Metadata::join`] of both, but in place.
+    /// Updates this metadata in place with the `response` to a request. The request carried `sent`,
+    /// an earlier state of this metadata. As in [`Metadata::join`], an entry that the response has
+    /// dropped is removed, unless the entry has advanced since `sent`.
     pub fn advance(&mut self, sent: &Self, response: &Self) {
         self.timestamp = self.timestamp.max(response.timestamp);
         if response.deps == sent.deps {
@@ -194,8 +199,9 @@ impl Metadata {
         }
     }
 
-    /// Drops the entries for which `is_dropped` is true, which must be stable or lost. If there are
-    /// any, it raises `base` to the highest timestamp in `stable`.
+    /// Removes the clock entries for which `is_dropped` is true. The write of each such entry must
+    /// be stable (all replicas have it) or lost. If any entry is removed, raises `base` to the
+    /// highest timestamp in `stable`, so that `base` stands for the removed entries.
     pub fn prune(&mut self, stable: &Watermark, is_dropped: impl Fn(&Writer, Timestamp) -> bool) {
         if self
             .deps
@@ -312,8 +318,8 @@ impl RawMetadata<'_> {
         }
         clock.sort_unstable_by_key(|(writer, _)| *writer);
         let clock = Clock::try_from(clock).map_err(malformed)?;
-        // The skew check of a write reads only this timestamp, so it must bound the entries of all
-        // shard ranges.
+        // The timestamp must be at least as high as every clock entry, in all shard ranges. A
+        // write's check for clock skew reads only this timestamp.
         let timestamp = timestamp.max(clock.highest());
         let deps = Arc::new(Dependencies { base, clock });
         let read_token = self.read.map_or(0, |JsonInteger(number)| number);

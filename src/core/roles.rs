@@ -15,18 +15,19 @@ use crate::core::accounting::databases::is_redis_key;
 use crate::core::id::Key;
 use crate::core::store::is_cache_entry;
 
-/// The roles that a node's settings give to keys. The default gives none. Cheap to clone.
+/// The settings that say, by key prefix, which keys are evictable and where their Redis commands
+/// run. The default gives no key a special role. Cheap to clone.
 #[derive(Debug, Clone, Default)]
 pub struct KeyRoles {
     /// The keys that a node may evict when its store is nearly full.
     pub evictable: KeyPrefixes,
-    /// The keys for which each replica answers commands such as `SET NX` from its own copy, if the
-    /// node has no site.
+    /// The keys for which a node without a site runs commands such as `SET NX` on its own copy of
+    /// the data.
     pub local: KeyPrefixes,
-    /// The keys whose commands run at one node for all sites.
+    /// The keys whose Redis commands all run at a single node, whichever site the client is in.
     pub global: KeyPrefixes,
-    /// The keys whose commands run in one given site, wherever the client is. None of them is
-    /// global.
+    /// The keys whose Redis commands run in one given site, wherever the client is. These keys do
+    /// not overlap with `global`.
     pub assignments: Assignments,
 }
 
@@ -36,8 +37,8 @@ impl KeyRoles {
         self.evictable.contains(key)
     }
 
-    /// True for an evictable key of the Redis port, whose write depends on the version that it
-    /// replaces.
+    /// True if `key` is an evictable key of the Redis port. A write to such a key causally depends
+    /// on the version that it replaces.
     pub fn is_cache_entry(&self, key: &Key) -> bool {
         is_cache_entry(key, &self.evictable)
     }
@@ -48,7 +49,7 @@ impl KeyRoles {
         is_redis_key(key)
     }
 
-    /// Returns the home of a command that names these keys.
+    /// Returns which home (node that runs Redis commands) must run a command with these keys.
     pub fn home_of<'k>(&self, keys: impl IntoIterator<Item = &'k Key>) -> KeyHome {
         let home = |key| match self.assignments.index_of(key) {
             Some(index) => KeyHome::Assigned(index),

@@ -30,28 +30,30 @@ use crate::core::wire::forward::{LossReport, Part, PartKind, PartQuery, PartRequ
 use crate::core::write::Dependencies;
 use crate::core::write::Value;
 
-/// A read that needs more rounds fails.
+/// The maximum number of rounds of requests in one snapshot read. A read that needs more fails.
 pub const ROUNDS_MAX: u32 = 16;
 
 /// The result of a snapshot read: the selected keys that exist, and the client's new metadata.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Snapshot {
-    /// In the order of the selection.
+    /// The selected keys that exist, in the order that the request asked for.
     pub entries: Vec<PartEntry>,
-    /// The next page starts after this key. `None` on the last page, and for single keys.
+    /// The next page starts after this key. `None` on the last page, and if the request named
+    /// individual keys.
     pub after: Option<Key>,
-    /// The time by which expiry was judged.
+    /// The time of the snapshot. Keys that had expired by this time are omitted.
     pub now: Timestamp,
     /// The client's new metadata.
     pub metadata: Metadata,
     /// The writes that the read depends on but that no replica has any more.
     pub lost: LossReport,
-    /// False if an entry may be shown without one of its causes.
+    /// True if the entries are causally consistent. False if the result may show a write without a
+    /// write that it depends on.
     pub is_consistent: bool,
 }
 
 impl Snapshot {
-    /// Returns the values, for a caller that changes their form.
+    /// Iterates mutably over the entries' values, so that the caller can convert them.
     pub fn values_mut(&mut self) -> impl Iterator<Item = &mut Value> {
         self.entries.iter_mut().filter_map(|it| it.value.as_mut())
     }
@@ -78,7 +80,8 @@ struct ShardRead {
     selection: Selection,
     entries: Vec<PartEntry>,
     end: Option<Key>,
-    /// The writes that `entries` reflect: no entry is older than a write to its key in this set.
+    /// The writes that `entries` reflect. If this set has a write to a key, the key's entry is at
+    /// least as new as that write.
     coverage: Dependencies,
     position: Option<JournalPosition>,
 }
@@ -108,8 +111,9 @@ impl ShardRead {
         self.coverage.merge(cut);
     }
 
-    /// Returns the latest time up to `now` at which some cells of an entry have expired since it
-    /// was read. Only the owner can compute the value without those cells.
+    /// Checks whether a part of some entry, such as a field, has expired since the entry was read.
+    /// Returns the latest such expiry time up to `now`. The shard must then be read again, because
+    /// only its owner can compute the value without the expired parts.
     fn outdated_at(&self, now: Timestamp) -> Option<Timestamp> {
         let changes = self.entries.iter().filter_map(|it| it.merged?.changes_at);
         changes.filter(|time| *time <= now).max()
@@ -119,7 +123,8 @@ impl ShardRead {
 /// The next step of a read that has had its first round.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ReadStep {
-    /// Every shard's entries reflect all writes in the cut, so they form a snapshot.
+    /// The read is complete. Every shard's entries reflect all writes that the read has observed,
+    /// so the entries form a snapshot.
     Finish,
     /// Another round is needed.
     Round,
@@ -134,7 +139,8 @@ pub struct SnapshotRead {
     cut: Metadata,
     shards: Vec<ShardRead>,
     rounds: u32,
-    /// The latest time at which any owner has read its part. Expiry is judged by it.
+    /// The latest time at which any owner has read its keys. The read uses this time to decide
+    /// which keys have expired.
     now: Timestamp,
     lost: LossReport,
     waived: Waiver,
@@ -142,7 +148,8 @@ pub struct SnapshotRead {
 }
 
 impl SnapshotRead {
-    /// Begins a read of `selection` in those of `ranges` that it concerns.
+    /// Begins a snapshot read of `selection`. The read involves each shard in `ranges` that can
+    /// hold a selected key.
     pub fn new(
         selection: &Selection,
         ranges: impl Iterator<Item = ShardRange>,
@@ -178,13 +185,14 @@ impl SnapshotRead {
         self.rounds
     }
 
-    /// Returns the cut: the client's metadata, and all that the rounds so far have observed.
+    /// Returns the *cut*, the writes that the snapshot must reflect. It consists of the client's
+    /// metadata and all writes that the rounds so far have observed.
     pub fn cut(&self) -> &Metadata {
         &self.cut
     }
 
-    /// Removes the dependencies that `waiver` skips from the cut. The result's metadata gets them
-    /// back, but the result is not marked as consistent.
+    /// Lets the read go on without the unavailable dependencies in `waiver`. The result's metadata
+    /// still names those dependencies, but the result is not marked as consistent.
     pub fn waive(&mut self, waiver: &Waiver) {
         waiver.lower(&mut self.cut);
         self.waived.missing.merge(&waiver.missing);
@@ -195,7 +203,8 @@ impl SnapshotRead {
         &self.waived.missing
     }
 
-    /// Records that a part comes from an owner which cannot take part in later rounds.
+    /// Records that a shard's response came from an owner of an older release, which cannot serve
+    /// later rounds. The read then cannot produce a consistent snapshot.
     pub fn forgo_later_rounds(&mut self) {
         self.has_later_rounds = false;
     }
@@ -219,14 +228,17 @@ impl SnapshotRead {
             || shard.outdated_at(self.now).is_some()
     }
 
-    /// True once every shard's entries reflect all writes in the cut.
+    /// True once every shard's entries reflect all writes that the client or any round has
+    /// observed.
     pub fn is_complete(&self) -> bool {
         !self.shards.iter().any(|shard| self.is_behind(shard))
     }
 
-    /// Returns the requests of the next round. A shard without a position in its owner's journal is
-    /// asked even if it is not behind. If it fell behind later, it could only return its current
-    /// versions, whose dependencies could put the other shards behind again.
+    /// Returns the requests of the next round, one for each shard whose entries are out of date.
+    ///
+    /// A shard is also asked if the read has no position in its owner's journal of recent writes.
+    /// Without a position, a later round could get only the shard's current versions. Their new
+    /// dependencies could make the other shards' entries out of date again.
     pub fn requests(&self) -> Vec<PartRequest> {
         let is_asked = |shard: &&ShardRead| self.is_behind(shard) || shard.position.is_none();
         let request = |shard: &ShardRead| PartRequest {
@@ -268,7 +280,8 @@ impl SnapshotRead {
         }
     }
 
-    /// Combines the parts of the first round, for a list that is returned without consistency.
+    /// Combines the shards' responses from the first round, and marks the result as not consistent.
+    /// This serves a list request that goes without a snapshot.
     pub fn finish_early(self) -> Snapshot {
         Snapshot {
             is_consistent: false,
@@ -276,8 +289,8 @@ impl SnapshotRead {
         }
     }
 
-    /// Combines the shards' parts into the result. A page ends at the earliest end of any part,
-    /// because it could otherwise skip keys of that shard.
+    /// Combines the shards' responses into the result. The combined page ends where the shortest
+    /// shard's page ends. A longer page could skip keys that this shard has not returned.
     pub fn finish(self) -> Snapshot {
         let is_consistent = self.is_complete() && self.waived.missing.is_empty();
         let order = self.order;

@@ -51,23 +51,26 @@ use self::version::VersionRange;
 /// The oldest version of the peer protocol that this release speaks.
 pub const PROTOCOL: u8 = 7;
 
-/// The first protocol version with repair pages that split large keys (open pages), with
-/// [`detached`] values, and with the frame that tells peers which keys were read.
+/// The first protocol version with three features: repair pages that split large keys (open pages),
+/// large values that are encoded separately ([`detached`]), and the frame that tells peers which
+/// keys were read.
 pub const MEMORY_VERSION: u8 = 10;
 
-/// The first protocol version with detours, delegated commands, and TTL overrides and strings in
-/// fragments.
+/// The first protocol version in which Redis ports can connect through a third node (a detour) and
+/// delegate commands to an owner. Its repair fragments can also hold TTL overrides and strings.
 pub const DETOUR_VERSION: u8 = 12;
 
-/// The first protocol version with the marks that keep a span's writes together in pushes, and with
-/// the roles and callbacks of groups (Redis transactions, scripts and commands of several writes).
+/// The first protocol version that supports atomic groups (Redis transactions, scripts and commands
+/// of several writes). Pushes mark the writes that must be applied together, a write carries its
+/// role in its group, and an owner that runs a group can call back to the home.
 pub const SPAN_VERSION: u8 = 12;
 
-/// The first protocol version whose nodes wait for each other's long spans.
+/// The first protocol version in which a node waits for a slow Redis transaction or script (a long
+/// span) at another node to end.
 pub const LONG_SPAN_VERSION: u8 = 13;
 
-/// The first protocol version with the role `queue`, and with one message for many keys of a
-/// blocked command.
+/// The first protocol version with the database role `queue`. It also lets one message register a
+/// blocked command, such as BLPOP, for many keys.
 pub const QUEUE_VERSION: u8 = 13;
 
 /// The reason why received bytes were rejected; nothing was applied.
@@ -152,12 +155,14 @@ pub struct Heartbeat {
     /// The latest hash of the sender's values, or `None` if the sender has no such hash. Peers
     /// compare it with their own to detect divergence.
     pub digest: Option<Digest>,
-    /// The latest time at which the sender found that old data had returned; zero if it never has.
-    /// The receiver resets the watches that may have missed that data, and joins a pending merge.
+    /// The latest time at which the sender found that old data had returned, as it does when a
+    /// forgotten node rejoins. Zero if that never happened. The receiver resets the watches that
+    /// may have missed the data, and takes part in any pending merge of the data.
     pub merge_mark: Timestamp,
     /// The sender's level: the set of write kinds that it uses.
     pub level: Level,
-    /// True while the sender may belong to a new cluster (protocol §23). Protocol 8 lacks it.
+    /// True while the sender does not know yet whether its cluster is new or already exists
+    /// (protocol §23). Protocol 8 does not send this flag.
     pub is_founding: bool,
 }
 
@@ -213,9 +218,9 @@ pub struct WriteBatch {
     pub previous_timestamp: Timestamp,
     /// The writes in timestamp order; never empty.
     pub writes: Vec<Write>,
-    /// For each write, true if the following write belongs to the same span and must be applied
-    /// together with it; empty if none does. It travels as
-    /// [`Frame::SpanMarks`](link::Frame::SpanMarks).
+    /// For each write, true if it must be applied together with the following write, because both
+    /// belong to one span. Empty if all flags would be false. A separate frame,
+    /// [`Frame::SpanMarks`](link::Frame::SpanMarks), carries the flags.
     #[serde(skip)]
     pub continued: Vec<bool>,
 }
@@ -244,11 +249,11 @@ impl WriteBatch {
     }
 }
 
-/// A run of one writer's writes that are on their way over a link, but delayed: they wait in the
-/// sender's outbox, or behind a large write that is still being fetched.
+/// Identifies consecutive writes of one writer that are on their way over a link, but delayed. They
+/// wait in the sender's outbox, or behind a large write that is still being fetched.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ArrivingWrites {
-    /// The first write of the run. The writer's later writes follow it.
+    /// The first delayed write. The writer's later writes are delayed too.
     pub first: WriteId,
     /// The timestamp of the writer's write before `first`; zero if there is none.
     pub previous_timestamp: Timestamp,
@@ -313,7 +318,8 @@ impl PushRefusal {
     }
 }
 
-/// A request for a large write that the receiver has announced on its link to the sender.
+/// A request to fetch a write that was too large to push. The node that receives this request has
+/// announced the write on its link to the requester.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WriteRequest {
     /// The requesting node.
@@ -329,7 +335,8 @@ pub struct RepairRequest {
     pub from: NodeIdentity,
     /// The request's sequence number. The requester matches the response to the request by it.
     pub number: u64,
-    /// The wanted size of the page, which the peer caps. `None` asks for the peer's default.
+    /// The requested size of the response page in bytes. The peer may lower it. `None` asks for the
+    /// peer's default.
     pub page_bytes: Option<usize>,
     /// The requested data.
     pub query: RepairQuery,
@@ -342,7 +349,8 @@ pub enum RepairQuery {
     Writes {
         /// The slots to repair, with the requester's clock for each.
         ranges: Vec<RequestedRange>,
-        /// True to request a full repair, even if the requester has missed no tombstone.
+        /// True to request a full repair, which also compares the whole content of the slots.
+        /// Without this flag, a repair is full only if the requester has missed a tombstone.
         full: bool,
     },
     /// Asks for a page of entries from the stable part of a vector clock. That part holds the
@@ -353,23 +361,24 @@ pub enum RepairQuery {
         /// The number of entries that the requester has received so far.
         skip: usize,
     },
-    /// Like `Writes`, but the response may be a [`RepairResponse::OpenPage`]. Only from protocol 10
-    /// on.
+    /// Like `Writes`, but the response may be a [`RepairResponse::OpenPage`], which leaves the
+    /// contents of large keys for later requests. Only from protocol 10 on.
     PagedWrites {
         /// The slots to repair, with the requester's clock for each.
         ranges: Vec<RequestedRange>,
-        /// True to request a full repair.
+        /// True to request a full repair, which also compares the whole content of the slots.
         full: bool,
     },
-    /// Asks for further cells that an open page has left out. The request has the same `number` as
-    /// the request for that page.
+    /// Asks for more cells (fields, members and other parts) of the large keys that an earlier
+    /// [`RepairResponse::OpenPage`] left out. The request has the same `number` as the request for
+    /// that page.
     Fragment(FragmentQuery),
-    /// Like `PagedWrites`, but the fragments may also have TTL overrides and strings. Only from
-    /// protocol 12 on.
+    /// Like `PagedWrites`, but the requester also accepts TTL overrides and Redis strings in the
+    /// fragments of large keys. Only from protocol 12 on.
     PagedCells {
         /// The slots to repair.
         ranges: Vec<RequestedRange>,
-        /// True to request a full repair.
+        /// True to request a full repair, which also compares the whole content of the slots.
         full: bool,
     },
 }
@@ -394,10 +403,10 @@ pub enum RepairResponse {
     Clock(Clock),
     /// The requester must try again later.
     Refused(RepairRefusal),
-    /// A page of one slot, which leaves out the cells of large keys. The requester fetches those
-    /// cells in fragments.
+    /// A page for one slot, without the cells (fields, members and other parts) of its large keys.
+    /// The requester fetches those cells with [`RepairQuery::Fragment`].
     OpenPage(RepairPage, PageRest),
-    /// The requested cells; `None` if their page has ended.
+    /// The requested cells of large keys. `None` if the page that they belong to is no longer open.
     Fragment(Option<Fragment>),
 }
 

@@ -40,7 +40,8 @@ pub struct RangeState {
     pub slots: SlotSet,
     /// The vector clock and the watermark of the slots.
     pub coverage: Coverage,
-    /// The replica may have discarded the tombstones at or below this watermark.
+    /// The garbage collection horizon: the replica may have discarded the tombstones at or below
+    /// this watermark.
     pub gc_horizon: Watermark,
     /// True once the replica has copied the slots from a peer, or has found no peer that has them.
     pub bootstrapped: bool,

@@ -126,8 +126,8 @@ impl fmt::Debug for StableClock {
 /// For each writer, the timestamp up to which a replica has applied that writer's writes.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct VectorClock {
-    /// The entries that may still change. Each is newer than the writer's entry in `stable`, if
-    /// any.
+    /// The entries that may still change. If a writer also has an entry in `stable`, its entry here
+    /// is the later one.
     recent: Clock,
     stable: StableClock,
 }
@@ -196,8 +196,9 @@ impl VectorClock {
         writers.filter(move |writer| writes_here(writer.range))
     }
 
-    /// Returns the writers of `slots` that have a later timestamp in this clock than in `other`. A
-    /// writer may come twice. Both clocks must be resolved.
+    /// Returns the writers that have a later timestamp in this clock than in `other`, and that can
+    /// have written to `slots`. A writer may appear twice. Both clocks must be resolved: the
+    /// entries of their stable parts must be known, not only the IDs.
     pub fn ahead_of<'a>(
         &'a self,
         other: &'a Self,
@@ -225,8 +226,9 @@ impl VectorClock {
         self.covers_entries(&other.recent, slots) && self.covers_stable(&other.stable, slots)
     }
 
-    /// Like [`Self::covers_clock`], but a stable part that is not resolved counts as covering all
-    /// writes up to its largest timestamp. A node resolves only the clocks of its own shard.
+    /// Like [`Self::covers_clock`], but optimistic about a stable part of which only the ID is
+    /// known. Such a part counts as covering all writes up to its largest timestamp. A node looks
+    /// up the entries of stable parts only for the clocks of its own shard.
     pub fn may_cover(&self, other: &Self, slots: &SlotSet) -> bool {
         if self.stable.is_resolved() && other.stable.is_resolved() {
             return self.covers_clock(other, slots);
@@ -297,9 +299,10 @@ impl VectorClock {
         relative
     }
 
-    /// Rebuilds the stable part of `peer` from this clock's entries, for when only its ID was
-    /// received. Returns `None` if the rebuilt part has another ID. The two clocks may differ in
-    /// their recent writes. They may also have moved different entries into their stable parts.
+    /// Rebuilds the stable part of the clock `peer`, which arrived with only that part's ID. Uses
+    /// the entries of this clock, and returns `None` if the result has a different ID. The rebuild
+    /// can succeed even if the two clocks differ in their recent writes, or have moved different
+    /// entries into their stable parts.
     pub fn derive_stable_of(&self, peer: &Self) -> Option<StableClock> {
         let mut entries = Clock::clone(&self.stable.entries);
         entries.merge(&self.recent);

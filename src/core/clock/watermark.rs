@@ -32,7 +32,8 @@ impl FromIterator<Member> for MemberList {
 #[serde(from = "TimestampMap<Member>")]
 pub struct Watermark(Entries);
 
-/// Each watermark has exactly one representation, so the derived equality is right.
+/// The storage of a [`Watermark`]. Equal watermarks always use the same variant, so the derived
+/// equality is correct.
 #[derive(Clone, PartialEq, Eq, Hash)]
 enum Entries {
     /// One or more members, all with the same timestamp, which is not zero.
@@ -50,8 +51,8 @@ impl Watermark {
         Self(Entries::Uniform(members, timestamp))
     }
 
-    /// If this watermark is [`uniform`](Self::uniform) over exactly `members`, returns the
-    /// timestamp.
+    /// Returns the common timestamp if this watermark has entries for exactly `members`, and all
+    /// entries are equal. Otherwise returns `None`.
     pub fn uniform_over(&self, members: &MemberList) -> Option<Timestamp> {
         match &self.0 {
             Entries::Uniform(own, timestamp) if own == members => Some(*timestamp),
@@ -131,8 +132,9 @@ impl Watermark {
         self.highest() == Timestamp::ZERO
     }
 
-    /// Combines two watermarks that are uniform over the same members. The result shares the list
-    /// of `other`, so a fold over watermarks that share one list compares the members only once.
+    /// Combines two watermarks that each give one timestamp to the same members. Returns `None` for
+    /// any other pair. The result shares the member list of `other`. A fold over watermarks that
+    /// share one list therefore compares the members only once.
     fn combine_uniform(
         &self,
         other: &Self,

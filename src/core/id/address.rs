@@ -170,8 +170,8 @@ impl fmt::Display for Address {
         if self.high != (0, 0) {
             return self.socket().map_or(Ok(()), |socket| socket.fmt(f));
         }
-        // The same output as the standard library's, but faster. Each entry of client metadata
-        // prints an address.
+        // Formats an IPv4 address by hand. The output equals the standard library's, but this is
+        // faster. Speed matters because each entry of client metadata prints an address.
         let mut text = [0; "255.255.255.255:65535".len()];
         let mut length = 0;
         let mut push = |number: u16, end: &[u8]| {

@@ -45,7 +45,8 @@ impl HostId {
         let hash = xxh3_64(name.as_bytes());
         let half = hash >> 32;
         let rest = hash & 0xffff_ffff;
-        // The last field is zero in an IPv6 address, so it must not be zero here.
+        // Setting the lowest bit keeps the last field non-zero. An address whose last field is zero
+        // would be taken for an IPv6 address.
         let last = u32::try_from(rest).unwrap_or_default() | 1;
         Some(Self(letters(0), letters(8) & !0xffff_ffff | half, last))
     }

@@ -2,27 +2,29 @@
 
 use serde::{Deserialize, Serialize};
 
-/// Says for which keys, and for which nodes' clients, a home runs the Redis commands.
+/// The area of responsibility of a *home*, the node that runs Redis commands on behalf of other
+/// nodes. A scope determines which keys the home serves, and for which nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Scope {
-    /// All keys, for the nodes of one site.
+    /// The home serves all keys, for the nodes of one site (normally a region).
     Site,
-    /// The keys under a global prefix, for all nodes that have such a prefix.
+    /// The home serves the keys under a `--redis-global` prefix, for all nodes that have such a
+    /// prefix.
     Global,
-    /// The keys that are assigned to one site, such as those of a queue. That site's home runs
-    /// their commands, once it has the writes that other homes made while they stood in for it.
-    /// Only from protocol 12 on.
+    /// The keys that are assigned to one site, such as the keys of a queue. The home of that site
+    /// runs their commands. It first needs the writes that other homes made to these keys while
+    /// they stood in for it. Only from protocol 12 on.
     Assigned,
 }
 
 impl Scope {
-    /// The scopes in the order in which a command passes their homes.
+    /// All scopes. A command that needs several homes passes through them in this order.
     pub const ALL: [Self; 3] = [Self::Site, Self::Global, Self::Assigned];
 
-    /// The scopes for which nodes choose a home, and report their role.
+    /// The scopes in which each node chooses a home and reports its own role to its peers.
     pub const CHOSEN: [Self; 2] = [Self::Site, Self::Global];
 
-    /// Returns the name in metrics and logs.
+    /// Returns the scope's name in metrics and logs.
     pub fn name(self) -> &'static str {
         match self {
             Self::Site => "site",

@@ -2,14 +2,15 @@
 
 use triomphe::Arc;
 
-/// The longest text that needs no allocation, in bytes. With it, a [`CompactText`] takes 24 bytes.
+/// The length in bytes of the longest text that is stored without an allocation. This value makes a
+/// [`CompactText`] 24 bytes large.
 pub(crate) const INLINE_BYTES: usize = 22;
 
-/// A UTF-8 text that is cheap to clone. The length decides the variant, so equal texts have equal
-/// fields.
+/// A UTF-8 string that is cheap to clone, and is stored inline if it is short. The length decides
+/// the variant, so equal strings have equal fields.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum CompactText {
-    /// The length, and the bytes padded with zeros.
+    /// A short text: its length, and its bytes padded with zeros.
     Inline(u8, [u8; INLINE_BYTES]),
     /// A longer text, in a `triomphe` `Arc`. The standard `Arc` would add a count of weak
     /// references to each allocation.

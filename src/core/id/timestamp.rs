@@ -33,7 +33,8 @@ impl TryFrom<u64> for Timestamp {
     }
 }
 
-/// Native-endian bytes, for timestamps that are packed into a stored cell's text in memory.
+/// Conversions to and from native-endian bytes. The store uses them in memory, to pack a timestamp
+/// into the same buffer as a cell's text.
 impl Timestamp {
     pub(crate) fn to_bytes(self) -> [u8; 8] {
         self.0.to_ne_bytes()

@@ -86,8 +86,9 @@ impl TryFrom<u64> for Generation {
 impl Generation {
     /// The placeholder generation for a node that has not been heard from.
     pub const UNKNOWN: Self = Self(0);
-    /// The generation of a placeholder: an entry of client metadata that stands for the `base` in
-    /// one shard range (protocol §7). No real run has so small a generation.
+    /// A reserved generation that marks a placeholder entry in client metadata. Such an entry names
+    /// no real writer. It means that the client depends on all writes of one shard range up to the
+    /// entry's timestamp (protocol §7). No real run has so small a generation.
     pub const OF_BASE: Self = Self(0xBA5E);
     const RANDOM_BITS: u32 = 12;
     /// The exclusive upper bound of a start time (the year 73,000).

@@ -17,7 +17,7 @@ use crate::core::wire::link::SLOW_STRIDE;
 pub struct CadenceRules {
     /// The time between heartbeats.
     pub heartbeat_ms: u64,
-    /// A cluster of at most this many members has no slow links.
+    /// In a cluster of at most this many members, every peer gets every heartbeat.
     pub small_cluster_max: usize,
 }
 
@@ -27,12 +27,12 @@ pub struct Cadence {
     rules: CadenceRules,
     /// The peers that get every heartbeat; `None` if all do.
     fast: Option<BTreeSet<Member>>,
-    /// The first heartbeat from this time on goes to the slow links too.
+    /// When the next heartbeat is due for the peers that are not in `fast`.
     slow_due: Millis,
 }
 
 impl Cadence {
-    /// Returns a schedule without slow links.
+    /// Returns a schedule in which every peer gets every heartbeat.
     pub fn new(rules: CadenceRules) -> Self {
         Self {
             rules,
@@ -55,11 +55,13 @@ impl Cadence {
         }
     }
 
-    /// Records that a heartbeat is sent at `now`. Returns true if it goes to the slow links too.
+    /// Records that a heartbeat is sent at `now`. Returns true if it also goes to the slow links,
+    /// which get only one heartbeat in [`SLOW_STRIDE`].
     pub fn includes_slow_links(&mut self, now: Millis) -> bool {
         let is_due = now >= self.slow_due;
         if is_due {
-            // Half an interval of slack, so that a timer that fires early skips no round.
+            // Subtract half an interval. Otherwise a timer that fires slightly early would delay
+            // the slow links' heartbeat by a whole interval.
             let interval = self.rules.heartbeat_ms;
             self.slow_due = now + u64::from(SLOW_STRIDE) * interval - interval / 2;
         }

@@ -15,14 +15,15 @@ use crate::core::wire::link::{
     FORWARD_MAX_BYTES, FORWARD_WINDOW, ForwardFrame, LinkRequest, RequestId,
 };
 
-/// The requests that await a response on one connection.
+/// Tracks the forwarded client requests that await a response on one connection, in both
+/// directions.
 #[derive(Debug)]
 pub struct Forwards {
     version: u8,
     next_id: RequestId,
-    /// This node's requests.
+    /// The IDs of the unanswered requests that this node has sent.
     sent: BTreeSet<RequestId>,
-    /// The peer's requests, each with a flag that is true for a write.
+    /// The unanswered requests that the peer has sent. The flag is true if the request is a write.
     received: BTreeMap<RequestId, bool>,
 }
 
@@ -42,7 +43,8 @@ impl Forwards {
         self.sent.len()
     }
 
-    /// Returns the ID for `request`, or `None` if it must travel as a call.
+    /// Registers `request` as sent, and returns its new ID. Returns `None` if the link cannot carry
+    /// the request, which must then be sent over HTTP.
     pub fn begin(&mut self, request: &LinkRequest) -> Option<RequestId> {
         let has_room = compat::has_frame_for(self.version, &request.operation)
             && self.sent.len() < FORWARD_WINDOW;
@@ -100,8 +102,9 @@ impl Forwards {
         ids.map(|id| ForwardFrame::Response(id, Some(Box::new(ForwardResponse::Abandoned))))
     }
 
-    /// Returns a `NotServing` response for each of this node's unanswered requests. Call it at the
-    /// peer's goodbye, which implies that the peer has begun none of them.
+    /// Returns a `NotServing` response for each of this node's unanswered requests. Call it when
+    /// the peer announces its shutdown. The peer answers all requests that it has begun before that
+    /// announcement, so the remaining requests had no effect.
     pub fn refuse_sent(&mut self) -> impl Iterator<Item = ForwardFrame> + use<> {
         let ids = std::mem::take(&mut self.sent).into_iter();
         ids.map(|id| ForwardFrame::Response(id, Some(Box::new(ForwardResponse::NotServing))))

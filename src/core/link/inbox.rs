@@ -14,36 +14,37 @@ use crate::core::wire::link::{Acknowledgement, PUSH_WINDOW};
 use crate::core::wire::{ArrivingWrites, PushRefusal, PushResponse, WireError, WriteBatch};
 use crate::core::write::Write;
 
-/// A large write is fetched once it is among this many pushes at the front of the inbox. Parallel
-/// calls hide the round trip; the limit bounds the memory that their responses take.
+/// The inbox starts to fetch an announced large write once it is among this many entries at the
+/// front of the queue. Fetching several writes in parallel hides the round trip. The limit bounds
+/// the memory that the responses take.
 const FETCH_AHEAD: usize = 8;
 
-/// A push that the inbox releases.
+/// A push (a batch of a peer's writes) that has left the inbox, for the caller to process.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Released {
     /// The caller must deliver the batch, and pass the response to [`Inbox::respond`].
     Batch(WriteBatch),
-    /// The writes are not available. The caller must pass the refusal to [`Inbox::respond`], after
-    /// the responses to all earlier pushes.
+    /// The push is refused, and there are no writes to deliver. The caller must pass the refusal to
+    /// [`Inbox::respond`], after the responses to all earlier pushes.
     Refused(Writer, PushRefusal),
 }
 
 /// A push in the inbox. A large write passes from `Announced` through `Fetching` to `Complete`.
 #[derive(Debug)]
 enum InboxItem {
-    /// The push, and its share of `Inbox::bytes`.
+    /// A push that is ready to leave the inbox, and the bytes that it adds to `Inbox::bytes`.
     Complete(Released, usize),
-    /// A large write that has yet to be fetched. The flag is true if the following write belongs to
-    /// the same span.
+    /// A large write that has yet to be fetched. The flag is true if the write must be applied
+    /// together with the following write.
     Announced(ArrivingWrites, bool),
     Fetching(ArrivingWrites, bool),
 }
 
-/// A bounded queue of a peer's pushes.
+/// A bounded queue of the batches of writes that one peer has pushed to this node.
 #[derive(Debug)]
 pub struct Inbox {
     waiting: VecDeque<InboxItem>,
-    /// The weight of the pushed batches in `waiting`.
+    /// The estimated size in bytes of the pushed batches in `waiting`.
     bytes: usize,
     bytes_max: usize,
     /// The number of pushes that have arrived and whose acknowledgement has not been sent.
@@ -51,12 +52,14 @@ pub struct Inbox {
     /// The number of unacknowledged pushes for which the sender has asked for an acknowledgement.
     requested: usize,
     acknowledgements: VecDeque<Acknowledgement>,
-    /// For each write of the next push, true if the following write belongs to the same span.
+    /// For each write of the next push, true if it must be applied together with the following
+    /// write, because both belong to the same span.
     marks: Vec<bool>,
 }
 
 impl Inbox {
-    /// Returns an empty inbox. It refuses batches once `bytes_max` wait behind a large write.
+    /// Returns an empty inbox. The inbox refuses further batches while `bytes_max` bytes are
+    /// queued, which happens when batches wait for an earlier large write to be fetched.
     pub fn new(bytes_max: usize) -> Self {
         Self {
             waiting: VecDeque::new(),
@@ -132,7 +135,8 @@ impl Inbox {
         })
     }
 
-    /// Records the end of the call for the write `id`. `write` is `None` if the call failed.
+    /// Records the result of fetching the large write `id`. `write` is `None` if the request
+    /// failed.
     pub fn finish_fetch(&mut self, id: WriteId, write: Option<Write>) {
         let write = write.filter(|write| write.id() == id);
         let fetching = self.waiting.iter_mut().find_map(|entry| match *entry {
@@ -169,7 +173,8 @@ impl Inbox {
         }
     }
 
-    /// Returns the large write that holds up the inbox, if any.
+    /// Returns the large write at the front of the inbox, if it has not been fetched yet. All later
+    /// pushes wait for that write.
     pub fn blocked_by(&self) -> Option<ArrivingWrites> {
         match self.waiting.front()? {
             InboxItem::Announced(announced, _) | InboxItem::Fetching(announced, _) => {
@@ -179,7 +184,7 @@ impl Inbox {
         }
     }
 
-    /// Records the response to the oldest released push that has none yet.
+    /// Records the response to the oldest push that has left the inbox and has no response yet.
     pub fn respond(&mut self, writer: Writer, response: PushResponse) {
         let joins = |last: &&mut Acknowledgement| {
             last.writer == writer && last.response.label() == response.label()
@@ -194,7 +199,7 @@ impl Inbox {
         }
     }
 
-    /// Makes all pushes that have arrived so far due for their acknowledgement.
+    /// Requests that all pushes received so far be acknowledged as soon as they have a response.
     pub fn request_acknowledgement(&mut self) {
         self.requested = self.unacknowledged;
     }

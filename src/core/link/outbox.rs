@@ -22,10 +22,12 @@ use crate::core::write::{PushedWrite, Write};
 /// The outbox asks for an acknowledgement after this many pushes, long before the window is full.
 const UNREQUESTED_MAX: usize = PUSH_WINDOW / 8;
 
-/// A write is held if it comes less than this long after the previous one.
+/// A write that follows the previous one by less than this time is delayed briefly, so that later
+/// writes can share its batch.
 const CLOSE_US: u64 = 1_000;
 
-/// Held writes leave early once they weigh this much, because a larger push saves little more.
+/// Writes that are delayed for batching are sent at once when they reach this size. A larger batch
+/// would save little more.
 const HELD_MAX_BYTES: usize = 32 << 10;
 
 /// The size limits of an [`Outbox`] and of its batches.
@@ -48,7 +50,8 @@ pub struct OutboxLimits {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct OutboxOverflow;
 
-/// A large write that the peer has to fetch.
+/// A write that is too large for a frame. The link only announces it, and the peer fetches it by an
+/// HTTP request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AnnouncedWrite {
     /// The write.
@@ -72,13 +75,14 @@ pub struct Outbox {
     limits: OutboxLimits,
     waiting: VecDeque<PushedWrite>,
     waiting_bytes: usize,
-    /// The number of spans in `waiting`, counted by their last writes. A write outside any span
-    /// counts as one.
+    /// The number of spans (sequences of writes that must be applied together) in `waiting`. A span
+    /// counts once its last write is queued. A write outside any span counts as one.
     waiting_spans: usize,
-    /// For each write of the latest push, true if the following write belongs to the same span.
+    /// For each write of the latest batch, true if the following write belongs to the same span, so
+    /// that the peer must apply the two together.
     marks: Vec<bool>,
-    /// The waiting writes whose large values are sent detached (beside the write), each with its
-    /// compression, if any.
+    /// The queued writes whose large values are encoded separately from the rest of the write. Each
+    /// has the cache of its compressed form, if the values are sent compressed.
     detached: BTreeMap<WriteId, Option<SharedCompression>>,
     in_flight: VecDeque<InFlight>,
     in_flight_writes: usize,
@@ -112,8 +116,8 @@ impl Outbox {
         }
     }
 
-    /// Queues a write. If the outbox [is holding](Outbox::is_holding) afterwards, the caller must
-    /// [release](Outbox::release) it within a millisecond.
+    /// Queues a write. The outbox may [delay](Outbox::is_holding) the write to batch it with later
+    /// ones. The caller must then call [`release`](Outbox::release) within a millisecond.
     ///
     /// # Errors
     /// [`OutboxOverflow`] if the write exceeds a limit of the queue. The outbox then drops this
@@ -131,30 +135,33 @@ impl Outbox {
         self.waiting_bytes = bytes;
         self.waiting_spans += usize::from(!pushed.is_continued);
         self.waiting.push_back(pushed);
-        // Holding must never be the cause of an overflow.
+        // Stop delaying writes when the queue is half full, so that batching never causes an
+        // overflow.
         self.is_holding &= self.waiting.len() < self.limits.writes / 2
             && bytes < HELD_MAX_BYTES.min(self.limits.bytes / 2);
         Ok(())
     }
 
-    /// Marks the last queued write, so that its large values are sent detached (beside the write).
+    /// Marks the last queued write, so that its large values are encoded separately from the rest
+    /// of the write.
     pub(super) fn detach_last(&mut self, compression: Option<SharedCompression>) {
         if let Some(last) = self.waiting.back() {
             self.detached.insert(last.write.id(), compression);
         }
     }
 
-    /// True while the queued writes wait for further ones to join them.
+    /// True while the outbox delays the queued writes, so that later writes can share their batch.
     pub fn is_holding(&self) -> bool {
         self.is_holding
     }
 
-    /// Lets the held writes leave.
+    /// Ends the batching delay, so that the queued writes can be sent.
     pub fn release(&mut self) {
         self.is_holding = false;
     }
 
-    /// Records that a client waits for the acknowledgement of a write that was queued earlier.
+    /// Records that a client waits for the acknowledgement of a queued or sent write. The outbox
+    /// then stops delaying writes, and asks the peer to acknowledge at once.
     pub fn expedite(&mut self) {
         self.is_awaited = true;
         self.release();
@@ -176,8 +183,9 @@ impl Outbox {
         is_due.then_some(Frame::AcknowledgementRequest)
     }
 
-    /// Returns the [`Frame::SpanMarks`] that must precede the latest push, or `None` if no write of
-    /// that push is followed by another of the same span.
+    /// Returns the [`Frame::SpanMarks`] frame that must precede the latest batch. The frame tells
+    /// the peer which writes to apply together. Returns `None` if no write of the batch must be
+    /// applied together with the following write.
     pub fn span_marks(&self) -> Option<Frame> {
         self.marks
             .contains(&true)
@@ -240,7 +248,8 @@ impl Outbox {
         })
     }
 
-    /// Returns `first` with the queued writes that directly follow it, and their total weight.
+    /// Builds a batch from `first` and the consecutive queued writes of the same writer, up to the
+    /// size limits. Also returns the batch's estimated size in bytes.
     fn take_batch(&mut self, first: Write, arriving: ArrivingWrites) -> (WriteBatch, usize) {
         let room = self.limits.bytes - self.in_flight_bytes;
         let bytes_max = self.limits.batch_bytes.min(PUSH_MAX_BYTES).min(room);
@@ -267,7 +276,7 @@ impl Outbox {
         (batch, bytes)
     }
 
-    /// Removes the oldest `pushes` from the window.
+    /// Records that the peer has acknowledged the oldest `pushes` batches in flight.
     ///
     /// # Errors
     /// [`WireError::Inconsistent`] if `pushes` is 0, or more than are in flight; nothing was
@@ -284,13 +293,14 @@ impl Outbox {
         Ok(())
     }
 
-    /// Returns the large write with this ID, if it has been announced and not acknowledged.
+    /// Returns the large write with this ID, so that the peer can fetch it. Returns `None` unless
+    /// the write has been announced to the peer and is still unacknowledged.
     pub fn announced(&self, id: WriteId) -> Option<&AnnouncedWrite> {
         let mut large = self.in_flight.iter().filter_map(|push| push.large.as_ref());
         large.find(|it| it.write.id() == id)
     }
 
-    /// Returns the start of the writes that have not been sent yet.
+    /// Identifies the first queued write that has not been sent yet, if there is one.
     pub fn queued(&self) -> Option<ArrivingWrites> {
         self.waiting.front().map(|first| ArrivingWrites {
             first: first.write.id(),

@@ -13,25 +13,30 @@
 use super::Link;
 use crate::core::Millis;
 
-/// The wait after the first failure, in addition to the time that the link needs to settle.
+/// How long a repair waits for its link to recover, after an outage has made one earlier repair
+/// fail. The link's own waiting period after an outage is added to this time.
 const FIRST_WAIT_MS: Millis = 4_000;
 
-/// The longest wait. The replica asks no other peer meanwhile.
+/// The longest time that a repair waits for its link to recover. The replica asks no other peer for
+/// the missing writes meanwhile.
 const WAIT_MAX_MS: Millis = 32_000;
 
-/// A failure affects the repairs that start within this time.
+/// Repairs wait for their link to recover only if they start within this time after a failed
+/// repair.
 const MEMORY_MS: Millis = 120_000;
 
-/// The record of the repairs that long outages have ended on one link.
+/// The exponential backoff state that decides how long repairs on one link wait out an outage. The
+/// wait grows each time that a long outage makes a repair fail.
 #[derive(Debug, Default)]
 pub struct RepairPatience {
-    /// Zero before the first failure.
+    /// How long the next repair waits for the link to recover. Zero before the first failure.
     wait_ms: Millis,
     failed_at: Millis,
 }
 
 impl RepairPatience {
-    /// Begins a repair attempt at `now`. After a recent failure, the attempt may outlast an outage.
+    /// Begins a repair attempt at `now`. If an outage has recently made a repair fail, the new
+    /// attempt waits for the link to recover from a long outage instead of failing at once.
     pub fn begin(&self, now: Millis) -> RepairAttempt {
         let is_recent = now - self.failed_at < MEMORY_MS;
         RepairAttempt {
@@ -40,18 +45,20 @@ impl RepairPatience {
         }
     }
 
-    /// Records that an outage has ended `attempt`. Parallel attempts count as one.
+    /// Records that an outage has made `attempt` fail, and doubles the wait of later attempts.
+    /// Attempts that ran in parallel double it only once.
     pub fn record_failure(&mut self, attempt: RepairAttempt, now: Millis) {
         self.wait_ms = (2 * attempt.wait_ms).clamp(FIRST_WAIT_MS, WAIT_MAX_MS);
         self.failed_at = now;
     }
 }
 
-/// The start of one repair request, and how long it waits for its link.
+/// One repair request in progress: when it was sent, and how long it waits for its link to recover
+/// from an outage.
 #[derive(Debug, Clone, Copy)]
 pub struct RepairAttempt {
     sent_at: Millis,
-    /// Zero if any long outage ends the repair.
+    /// How long the repair waits for the link to recover. Zero if it fails at any long outage.
     wait_ms: Millis,
 }
 
@@ -67,8 +74,9 @@ pub enum RepairVerdict {
 }
 
 impl RepairAttempt {
-    /// Begins a repair attempt that any long outage ends. This suits a peer that splits large keys
-    /// into fragments, so that the repair itself cannot cause the outage.
+    /// Begins a repair attempt that fails at any long outage. Use it for a peer that sends large
+    /// keys in fragments. Such a peer keeps sending heartbeats, so the repair itself cannot cause
+    /// the outage.
     pub fn without_patience(now: Millis) -> Self {
         Self {
             sent_at: now,
@@ -76,7 +84,8 @@ impl RepairAttempt {
         }
     }
 
-    /// Judges the repair by the outages that `link` has had since its request.
+    /// Decides whether the repair proceeds, waits or fails, based on the outages that `link` has
+    /// had since the request was sent.
     pub fn verdict(self, link: &Link, now: Millis) -> RepairVerdict {
         let has_recovered = self.wait_ms > 0 && link.may_repair(now);
         if has_recovered || !link.had_long_outage_since(self.sent_at, now) {
@@ -88,8 +97,9 @@ impl RepairAttempt {
         }
     }
 
-    /// Returns the time to add to the call's timeout. It is zero once the link has recovered, so a
-    /// call that a partition has swallowed does not delay the next repair.
+    /// Returns the time to add to the timeout of the repair's HTTP request. The result is zero once
+    /// the link has recovered, so that a request that was lost in a partition does not delay the
+    /// next repair.
     pub fn extension_ms(self, link: &Link, now: Millis) -> Millis {
         if self.wait_ms == 0 || link.may_repair(now) {
             return 0;

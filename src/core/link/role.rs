@@ -1,26 +1,29 @@
-//! The role of a link's peer, and whether the link takes its pushes (protocol §5).
+//! The membership role of the node at the other end of a link. The role decides whether this node
+//! accepts the writes that the other node pushes (protocol §5).
 
 use crate::core::wire::PushRefusal;
 
 /// Whether the node at the other end of a link is a member, a removed member, or neither.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LinkRole {
-    /// The view lists the node. The link dials it and carries writes.
+    /// The peer is a member. This node connects to it, and the link carries writes.
     Member,
-    /// An operator has removed the node. The link dials it, but carries no writes.
+    /// An operator has removed the peer. This node connects to it, but the link carries no writes.
     Removed,
-    /// The view does not list the node. The link carries no writes, and ends with its connection.
+    /// The membership does not list the peer. The link carries no writes, and is discarded when its
+    /// connection ends.
     Guest,
 }
 
 impl LinkRole {
-    /// Returns the role of a node that the view lists.
+    /// Returns the role of a peer that the membership lists. `removed` is true if an operator has
+    /// removed the peer.
     pub fn of_member(removed: bool) -> Self {
         if removed { Self::Removed } else { Self::Member }
     }
 
-    /// Returns why the link refuses the peer's pushes, or `None` if it passes them to the replica.
-    /// `has_room` is false while the replica takes no more work.
+    /// Returns the reason to refuse the writes that the peer pushes, or `None` if the link passes
+    /// them to the replica. `has_room` is false while the replica is too busy to accept more work.
     pub fn push_refusal(self, is_steady: bool, has_room: bool) -> Option<PushRefusal> {
         match self {
             Self::Guest => Some(PushRefusal::UnknownSender),

@@ -6,7 +6,8 @@
 /// The number of samples kept: two seconds of heartbeats.
 const SAMPLES: usize = 8;
 
-/// Longer samples count as this long, which bounds every deadline that follows the round trip.
+/// Longer samples are capped at this value. The cap bounds every timeout that is derived from the
+/// round trip.
 const SAMPLE_MAX_US: u64 = 5_000_000;
 
 /// The latest round trips of one link, in microseconds.
@@ -36,9 +37,10 @@ impl RoundTrip {
         self.median_us
     }
 
-    /// Returns the time that a deadline allows for distance, in milliseconds: about eight round
-    /// trips, enough for TCP to resend a lost segment twice. Time spent in queues counts only
-    /// twice, so a busy machine still notices a failure quickly.
+    /// Returns the milliseconds to add to a timeout for this link's latency. The result is about
+    /// eight round trips, enough for TCP to resend a lost segment twice. Six of them use the
+    /// shortest sample and two the median. Queueing delay therefore counts only twice, and a busy
+    /// machine still notices a failure quickly.
     pub fn allowance_ms(&self) -> u64 {
         (6 * self.least_us + 2 * self.median_us) / 1_000
     }

@@ -33,11 +33,13 @@ use crate::core::wire::{
 };
 use crate::core::write::PushedWrite;
 
-/// No push, request or value is added while this many bytes wait for the socket. A heartbeat
-/// therefore waits behind little data, and later writes form larger batches.
+/// While this many bytes wait to be written to the socket, the session adds no push, forwarded
+/// request or read result. A heartbeat therefore waits behind little data, and later writes form
+/// larger batches.
 const CONGESTED_BYTES: usize = 64 << 10;
 
-/// A peer that keeps sending while this many bytes wait for the socket is faulty.
+/// If the peer keeps sending while this many bytes wait to be written to it, the peer is not
+/// reading. The session then fails.
 const OUTPUT_MAX_BYTES: usize = 16 * FRAME_MAX_BYTES;
 
 /// The state that this node announces in a heartbeat.
@@ -45,16 +47,17 @@ const OUTPUT_MAX_BYTES: usize = 16 * FRAME_MAX_BYTES;
 pub struct Announcement {
     /// This node's cluster state and progress.
     pub heartbeat: Arc<EncodedHeartbeat>,
-    /// The members that this node hears.
+    /// The members from which this node currently receives messages.
     pub liveness: Arc<LivenessReport>,
     /// The next heartbeat follows within this many heartbeat intervals.
     pub stride: u8,
 }
 
-/// The circumstances under which a session receives bytes.
+/// The context that a session needs to process received bytes.
 #[derive(Debug, Clone, Copy)]
 pub struct Reception<'a> {
-    /// This node's cluster state. An equal state from the peer needs no decoding.
+    /// This node's cluster state. If the peer sends an identical state, the session reuses this one
+    /// instead of decoding it.
     pub own_table: &'a ClusterTable,
     /// The reason to refuse pushes, or `None` to accept them.
     pub refusal: Option<PushRefusal>,
@@ -69,18 +72,20 @@ pub enum LinkEffect {
     Heartbeat(Heartbeat),
     /// Pass the peer's liveness report on to the membership.
     Liveness(Arc<LivenessReport>),
-    /// Deliver or refuse a push, and give the response to the [inbox](LinkSession::inbox).
+    /// Deliver or refuse a batch of the peer's writes, and give the response to the
+    /// [inbox](LinkSession::inbox).
     Push(Released),
     /// Fetch a large write, and give the result to the [inbox](LinkSession::inbox).
     Fetch(WriteId),
-    /// The peer waits for the responses to its pushes so far.
+    /// The peer has asked for an immediate acknowledgement of the writes that it has pushed so far.
     AcknowledgementRequested,
     /// The peer has responded to pushes of this node.
     Acknowledged(Acknowledgement),
-    /// The first of the peer's delayed writes has changed; `None` if no write is delayed.
+    /// Tell the replica which of the peer's writes is now the first that is on its way but delayed.
+    /// `None` if no write is delayed.
     Delayed(Option<ArrivingWrites>),
-    /// Execute a request and [send its response](LinkSession::send_response), or pass a response
-    /// on.
+    /// Handle a forwarded client request or its response. Execute a request and [send the
+    /// result](LinkSession::send_response). Pass a response to whoever waits for it.
     Forward(ForwardFrame),
     /// Tell the store which evictable keys were read at the peer. The numbers are key hashes.
     Reads(Arc<[u32]>),
@@ -102,7 +107,7 @@ pub struct LinkSession {
     forwards: Forwards,
     decoder: FrameDecoder,
     output: Vec<u8>,
-    /// The length of the output up to which frames of the Redis port are added.
+    /// Frames of the Redis port are accepted only while `output` is shorter than this.
     relay_limit: usize,
     effects: VecDeque<LinkEffect>,
     /// The cluster state and the liveness report that were last sent to the peer.
@@ -110,7 +115,9 @@ pub struct LinkSession {
     peer_table: Option<ClusterTable>,
     /// The peer's latest liveness report, completed with the site that its Redis port has reported.
     peer_liveness: Arc<LivenessReport>,
-    /// The peer's uptime in its latest heartbeat, and this node's uptime at its arrival.
+    /// The peer's uptime in its latest heartbeat, and this node's uptime when that heartbeat
+    /// arrived. The next outgoing heartbeat echoes the time, so that the peer can measure the round
+    /// trip.
     unechoed_us: Option<(u64, u64)>,
     /// The writes in the peer's outbox, according to its latest heartbeat.
     peer_queued: Option<ArrivingWrites>,
@@ -119,8 +126,8 @@ pub struct LinkSession {
 }
 
 impl LinkSession {
-    /// Begins a session with `peer` in the protocol `version`. If this node has dialled, its first
-    /// byte confirms the handshake.
+    /// Begins a session with `peer` in the protocol `version`. If this node opened the connection
+    /// (`has_dialled`), the output starts with the byte that confirms the handshake.
     pub fn new(peer: Member, version: u8, limits: OutboxLimits, has_dialled: bool) -> Self {
         Self {
             peer,
@@ -144,7 +151,8 @@ impl LinkSession {
 
     // --- sending ---
 
-    /// Sends a heartbeat, after the queued writes that fit and all acknowledgements.
+    /// Sends a heartbeat. First sends all pending acknowledgements, and as many queued writes as
+    /// the limits allow.
     pub fn send_heartbeat(&mut self, own: &Announcement, now_us: u64) {
         self.inbox.request_acknowledgement();
         self.send_acknowledgements();
@@ -204,9 +212,9 @@ impl LinkSession {
         }
     }
 
-    /// True if the output has room for a frame of the Redis port. Such frames follow the pushes, on
-    /// which they often depend. They may exceed the pushes' limit on the output, so that neither
-    /// kind starves the other.
+    /// True if the output buffer has room for a frame of the Redis port. These frames are sent
+    /// after the pushed writes, on which they often depend. They have a higher limit on the
+    /// buffer's length than pushes have, so that neither kind starves the other.
     pub fn takes_relay(&self) -> bool {
         self.output.len() < self.relay_limit
     }
@@ -218,7 +226,8 @@ impl LinkSession {
         }
     }
 
-    /// Sends as many queued writes as the window and the output allow.
+    /// Sends queued writes until the limit on unacknowledged pushes is reached or the output buffer
+    /// is congested.
     pub fn send_pushes(&mut self) {
         let had_room = !self.is_congested();
         while !self.is_congested()
@@ -245,7 +254,8 @@ impl LinkSession {
         }
     }
 
-    /// Sends a client's request, and returns its ID. Returns `None` if it must travel as a call.
+    /// Forwards a client's request, and returns its ID. Returns `None` if the link cannot carry the
+    /// request, which must then be sent over HTTP.
     pub fn send_request(&mut self, request: Box<LinkRequest>) -> Option<RequestId> {
         if self.is_congested() || self.has_said_goodbye {
             return None;
@@ -372,7 +382,8 @@ impl LinkSession {
                 let refusals = self.forwards.refuse_sent().map(LinkEffect::Forward);
                 self.effects.extend(refusals.chain([LinkEffect::Goodbye]));
             }
-            // The goodbye has promised that later requests have no effect.
+            // Ignore the request. By sending `Goodbye`, this node has promised that later requests
+            // have no effect.
             Frame::Forward(ForwardFrame::Request(..)) if self.has_said_goodbye => {}
             Frame::Forward(frame) => {
                 self.forwards.receive(&frame)?;
@@ -383,8 +394,8 @@ impl LinkSession {
     }
 
     fn receive_relay(&mut self, frame: RelayFrame) {
-        // A reshard spreads each shard over the sites, so even a node without a site must learn the
-        // sites of its peers.
+        // Add the peer's site to its liveness report. Even a node without a site needs the sites of
+        // its peers, because a reshard spreads each shard over the sites.
         if let RelayFrame::Report(report) = &frame
             && self.peer_liveness.site.is_none()
         {
@@ -426,7 +437,8 @@ impl LinkSession {
         link.record_heartbeat(heartbeat.from.generation, frame.stride, sample_us);
         self.unechoed_us = Some((frame.sent_at_us, now_us));
         self.peer_queued = frame.queued;
-        // The replica must know of the delayed writes before it reads a report that names them.
+        // Queue the `Delayed` effect before the heartbeat. The heartbeat reports the delayed writes
+        // as made, and the replica would otherwise take them for lost.
         self.collect_effects();
         self.effects.push_back(LinkEffect::Heartbeat(heartbeat));
         Ok(())

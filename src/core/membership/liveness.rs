@@ -8,7 +8,8 @@ use serde::{Deserialize, Serialize};
 use crate::core::id::Zone;
 use crate::core::id::writer::Member;
 
-/// Whether this node hears a peer on its own link, and why not.
+/// Whether this node currently receives messages from a peer on their direct link and, if it does
+/// not, why.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Contact {
     /// The link is new, and its first lookup, connection attempt or handshake has not ended. This
@@ -23,19 +24,21 @@ pub enum Contact {
     OtherSecret,
     /// The peer has announced that it is shutting down.
     Left,
-    /// The peer is heard again after an outage, but the link carries no writes yet.
+    /// Messages from the peer arrive again after an outage, but the link carries no writes yet.
     Settling,
-    /// The peer is heard, and the link carries writes.
+    /// Messages from the peer arrive, and the link carries writes.
     Steady,
 }
 
 impl Contact {
-    /// True if the peer runs, but no link is possible until an operator intervenes.
+    /// True if the peer is running, but has an incompatible version or secret. No link is possible
+    /// until an operator intervenes.
     pub fn is_mismatch(self) -> bool {
         matches!(self, Self::Incompatible | Self::OtherSecret)
     }
 
-    /// True if bytes from the peer arrive in time.
+    /// True if this node *hears* the peer: the link has a connection, and the peer has not been
+    /// silent for too long.
     pub fn is_heard(self) -> bool {
         matches!(self, Self::Settling | Self::Steady)
     }
@@ -44,21 +47,22 @@ impl Contact {
 /// The state and the timing of this node's link to one peer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct LinkStatus {
-    /// Whether the peer is heard.
+    /// Whether messages from the peer currently arrive.
     pub contact: Contact,
     /// The median round trip in milliseconds, rounded down; 0 before the first measurement. It
     /// includes the time that bytes spend in queues.
     pub round_trip_ms: u64,
-    /// How long the peer may be silent before the link breaks, in milliseconds. It follows the
-    /// round trip and the interval of the peer's heartbeats. 0 until the peer is first heard.
+    /// How long the peer may be silent before the link breaks, in milliseconds. The timeout grows
+    /// with the round trip and with the interval between the peer's heartbeats. It is 0 until the
+    /// first message from the peer.
     pub silence_ms: u64,
-    /// The protocol version of the link's connection; `None` while the peer is not heard.
+    /// The protocol version of the link's connection; `None` while the link is broken.
     pub version: Option<u8>,
 }
 
 impl LinkStatus {
-    /// True if the contact and the version are the same, and each time differs by at most an eighth
-    /// or 4 ms. Smaller changes are noise, and are not worth a message.
+    /// True if both statuses have the same contact and version, and their durations differ by at
+    /// most an eighth or 4 ms. Such small differences are noise, and are not worth publishing.
     pub fn resembles(&self, other: &Self) -> bool {
         let is_close = |one: u64, other: u64| one.abs_diff(other) <= (one.min(other) / 8).max(4);
         (self.contact, self.version) == (other.contact, other.version)
@@ -67,16 +71,18 @@ impl LinkStatus {
     }
 }
 
-/// A node's first-hand knowledge of the other members. The node sends it on each link whenever it
-/// has changed. It remains valid for as long as the sender is heard.
+/// A node's direct observations of which other members are alive. The node sends the report on each
+/// link whenever it has changed. A receiver trusts the report for as long as its link to the sender
+/// works.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct LivenessReport {
     /// The sender's zone, if it has one.
     pub zone: Option<Zone>,
-    /// The sender's site. The receiver's link fills it in from the reports of the Redis port.
+    /// The sender's Redis site. This field is not sent. The receiving link copies it from the
+    /// reports of the sender's Redis port.
     #[serde(skip)]
     pub site: Option<Zone>,
-    /// The nodes that the sender hears on its own links.
+    /// The nodes from which the sender currently receives messages on its own links.
     pub heard: BTreeSet<Member>,
     /// The members that the sender has seen up and now considers down.
     pub down: BTreeSet<Member>,

@@ -39,12 +39,12 @@ use crate::core::membership::cluster::{ClusterState, NodeIdentity};
 use crate::core::membership::liveness::LivenessReport;
 use crate::core::sharding::map::MapId;
 
-/// The longest time between two ticks. A peer's report takes effect within this time, and each
-/// round probes one forgotten address.
+/// The interval of the membership timer. A peer's liveness report takes effect within this time. In
+/// each interval, the node also tries to contact one forgotten member.
 pub const ROUND_MS: u64 = 250;
 
-/// A tick that is late by more than this shows that the process was paused. Its links could not
-/// reconnect meanwhile, so the running suspicions start again.
+/// A tick that is late by more than this shows that the process was paused. The node's links could
+/// not reconnect during the pause, so each suspected peer gets its full timeout again.
 const PAUSE_MS: u64 = 500;
 
 /// The result of a request to add a node to the view.
@@ -82,11 +82,13 @@ pub struct MembershipConfig {
     pub zone: Option<Zone>,
     /// The site of this node's Redis port, if it has one.
     pub site: Option<Zone>,
-    /// How long a member stays up after the last evidence that it is, in milliseconds.
+    /// How long a member still counts as up after the last evidence that it is alive, in
+    /// milliseconds.
     pub suspicion_ms: u64,
     /// The grace period in milliseconds: how long a new node stays in the view without responding.
     pub grace_ms: u64,
-    /// How long a member may be down before this node forgets it, in milliseconds; 0 for never.
+    /// How long a member may be down before this node forgets it (stops waiting for its writes), in
+    /// milliseconds; 0 for never.
     pub forget_after_ms: u64,
     /// The maximum number of members, including this node. The nodes in `VIEW` are always accepted.
     pub members_max: usize,
@@ -119,15 +121,17 @@ pub struct Membership {
     forget_delay_start: Millis,
     /// The last time at which this node found itself on the smaller side of a partition.
     outnumbered_at: Millis,
-    /// This node probes the forgotten members in turn. This is the member that had the last turn,
-    /// or `None` if the next turn goes to the first member.
+    /// The forgotten member that this node last tried to contact. The node tries them in address
+    /// order. `None` if the next attempt starts the cycle again.
     last_probed: Option<Member>,
     /// The ID of the active shard map, as of the last `take_events` call.
     reported_map: MapId,
     round_due: Millis,
-    /// The earliest end of a grace period or a suspicion, if any is running.
+    /// The earliest time at which a peer's grace period or suspicion timeout ends, if any is
+    /// running.
     next_deadline: Option<Millis>,
-    /// True if the reports or the member table have changed since the reports were last evaluated.
+    /// True if the peers' liveness reports or the member table have changed since the reports were
+    /// last evaluated.
     indirect_evidence_outdated: bool,
     /// The report in the last [`MembershipEffect::Announce`]; `None` before the first one.
     announced: Option<Arc<LivenessReport>>,
@@ -204,8 +208,8 @@ impl Membership {
         })
     }
 
-    /// Evaluates new reports, and runs the timers that are due by `now`. The first call also
-    /// publishes the initial snapshot.
+    /// Evaluates new liveness reports from peers, and runs the timers that are due by `now`. The
+    /// first call also publishes the initial snapshot.
     pub fn tick(&mut self, now: Millis) -> Vec<MembershipEffect> {
         let Some(due) = self.next_due() else {
             return Vec::new();
@@ -240,7 +244,8 @@ impl Membership {
         self.bootstrapped = bootstrapped;
     }
 
-    /// Records whether this node's disk hangs. While it does, the node forgets no member by itself.
+    /// Records whether this node's disk hangs. While the disk hangs, this node does not forget
+    /// members automatically.
     pub fn set_disk_hung(&mut self, is_hung: bool) {
         self.is_disk_hung = is_hung;
     }
@@ -256,7 +261,8 @@ impl Membership {
         let member = Member::new(address);
         let generation = self.generation_of(address);
         if self.is_in_view(address) {
-            // The new mark overrides an earlier removal that has not reached this node yet.
+            // Record the addition although the node is in the view. The record overrides any
+            // earlier removal that has not reached this node yet.
             self.cluster
                 .set_removal_mark(member, generation, false, wall_ms);
             return (AddOutcome::AlreadyPresent, self.reconcile(now));
@@ -311,7 +317,8 @@ impl Membership {
         self.peers.get(&address).filter(|peer| !peer.is_stranger())
     }
 
-    /// Returns the records of all nodes but the strangers, in address order.
+    /// Returns the records of the peers, in address order. Omits strangers, which have a link but
+    /// are neither members nor added by an operator.
     fn known_peers(&self) -> impl Iterator<Item = (Address, &PeerRecord)> {
         let known = self.peers.iter().filter(|(_, peer)| !peer.is_stranger());
         known.map(|(address, peer)| (*address, peer))
@@ -361,8 +368,9 @@ impl Membership {
         }
     }
 
-    /// Updates the member table from the cluster state and the evidence, and returns the resulting
-    /// effects. It reads the whole table, so callers skip it if nothing has changed.
+    /// Updates the member table from the cluster state and from the failure detector's evidence,
+    /// and returns the resulting effects. This method reads the whole table, so callers skip it if
+    /// nothing has changed.
     fn reconcile(&mut self, now: Millis) -> Vec<MembershipEffect> {
         self.indirect_evidence_outdated = true;
         for member in self.cluster.members() {

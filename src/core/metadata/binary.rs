@@ -9,11 +9,13 @@ use crate::core::id::timestamp::Timestamp;
 use crate::core::metadata::Metadata;
 use crate::core::write::Dependencies;
 
-/// From protocol 11 on, this bit marks a `read_token` that holds [`Metadata::as_of`] instead. No
-/// owner reads the token of a request, so an earlier release runs the request at its present time.
+/// From protocol 11 on, this bit means that the `read_token` field holds the time
+/// [`Metadata::as_of`] instead of a token. Owners never read the token of a request. An older
+/// release therefore ignores the field, and runs the request at its current time.
 const AS_OF: u64 = 1 << 63;
 
-/// From protocol 12 on, the three bits below `AS_OF` hold [`Metadata::role`].
+/// The lowest of the three bits below `AS_OF`. From protocol 12 on, these bits hold
+/// [`Metadata::role`].
 const ROLE_UNIT: u64 = 1 << 60;
 
 /// Serializes a field with `#[serde(with = "MetadataFields")]`. Clients get a different, JSON form.

@@ -1,8 +1,8 @@
 //! The role of a write in a *group*: a Redis transaction, script or command of several writes.
 
-/// Tells the gate which checks to relax for a write, so that its group (a Redis transaction, script
-/// or command of several writes) does not fail halfway (protocol §29). The numbers are part of
-/// protocol 12.
+/// The position of a write in a *group*: a Redis transaction, script or command of several writes.
+/// It tells the node which admission checks to relax, so that the group does not fail halfway
+/// (protocol §29). The variants' numbers are part of protocol 12.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub enum GroupRole {
     /// The write gets all the usual checks.
@@ -11,14 +11,14 @@ pub enum GroupRole {
     /// A dry run: the write is checked, but not made. If it would succeed, its outcome is `Edited`
     /// with the bytes that it would add.
     Trial = 1,
-    /// The first write of a group that was found to fit into the store. It may use the store's
-    /// reserve.
+    /// The first write of a group that was found to fit into the store. The write may use the
+    /// store's reserve, the extra room above its size limit.
     Admitted = 2,
-    /// A later write of a group that runs outside a span. It may use the reserve, and is not
-    /// refused after a pause of the process.
+    /// A later write of a group that runs outside a span, and so is not replicated atomically. The
+    /// write may exceed the store's size limit, and is not refused after a pause of the process.
     InSteps = 3,
-    /// Like `InSteps`, but within a span. The write is also accepted if memory is short, because a
-    /// span's size is limited.
+    /// Like `InSteps`, but within a span, whose writes are replicated atomically. The write is also
+    /// accepted if memory is short, because a span's size is limited.
     InSpan = 4,
 }
 
@@ -35,7 +35,7 @@ impl GroupRole {
         .find(|it| *it as u64 == number)
     }
 
-    /// True if the write may take a full store beyond its limit.
+    /// True if the write is allowed even if it makes the store exceed its size limit.
     pub fn may_use_reserve(self) -> bool {
         self >= Self::Admitted
     }

@@ -12,33 +12,39 @@ use crate::core::id::writer::{Member, Writer};
 use crate::core::metadata::Metadata;
 use crate::core::write::Dependencies;
 
-/// For each listed writer, the latest of its writes for which a request waits. Zero means that the
-/// request waits for none of them.
+/// Upper limits on the dependencies that a request waits for. For each listed writer, the request
+/// waits only for the writes up to this timestamp. Zero means that it waits for no write of that
+/// writer.
 pub type WriterCaps = BTreeMap<Writer, Timestamp>;
 
-/// The writes that a replica does not expect soon, although their writers are up.
+/// Describes the writes that a replica does not expect to receive soon, although the nodes that
+/// made them are up.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Backlog {
-    /// The writers of the shards that are far behind, each with the last of its writes that all
-    /// slots of the nearest owners have.
+    /// The writers of the shards whose replication is far behind. Each timestamp is the writer's
+    /// last write that the nearest owners have applied in all their slots.
     pub caps: WriterCaps,
-    /// The peers whose links carry no writes because they are settling or broken, or just were.
+    /// The peers that currently push no writes to this node, or did not a moment ago. Their links
+    /// are broken, or are waiting after an outage.
     pub withholding: BTreeSet<Member>,
     /// Like `caps`, for the known writers of the peers in `withholding`.
     pub withheld_caps: WriterCaps,
 }
 
-/// The dependencies of a request that no reachable owner can satisfy.
+/// The dependencies that a request skips because no reachable owner has them, and the older
+/// dependencies that it uses instead.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Waiver {
-    /// The entries as the client sent them. The base is zero unless it is missing too.
+    /// The skipped dependencies, as the client sent them. `missing.base` is zero unless the
+    /// client's `base` timestamp is skipped too.
     pub missing: Dependencies,
-    /// The replacement of each missing dependency: the most that a reachable owner has.
+    /// The replacement for each skipped dependency: the latest write of the same writer that a
+    /// reachable owner has.
     pub available: Dependencies,
 }
 
 impl Waiver {
-    /// Lowers the missing dependencies of `metadata` to the available ones.
+    /// Replaces the skipped dependencies in `metadata` with the older ones that are available.
     pub fn lower(&self, metadata: &mut Metadata) {
         if self.missing.is_empty() {
             return;
@@ -51,8 +57,9 @@ impl Waiver {
         }
     }
 
-    /// Also waives the entries of `deps` beyond their caps, whether or not their writers are down.
-    /// The base is waived too, because it may stand for such writes.
+    /// Also skips each dependency in `deps` that is later than its writer's limit in `caps`,
+    /// whether or not the writer is down. Skips `deps.base` too, because that timestamp may stand
+    /// for writes above the limits.
     pub fn skip(&mut self, caps: &WriterCaps, deps: &Dependencies) {
         for (&writer, &cap) in caps {
             let timestamp = deps.clock.get(&writer);
@@ -73,13 +80,13 @@ impl Waiver {
         }
     }
 
-    /// Also waives the base of `deps`.
+    /// Also skips `deps.base`, the timestamp that stands for the client's old dependencies.
     pub fn skip_base(&mut self, deps: &Dependencies) {
         self.missing.base = deps.base;
         self.available.base = Timestamp::ZERO;
     }
 
-    /// Adds the missing dependencies to the metadata of a response.
+    /// Adds the skipped dependencies back to the metadata of a response.
     pub fn restore(&self, metadata: &mut Metadata) {
         if !self.missing.is_empty() {
             Arc::make_mut(&mut metadata.deps).merge(&self.missing);

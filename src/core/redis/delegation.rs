@@ -12,15 +12,17 @@ use crate::core::sharding::routing::{Distance, OwnerChoice, Topology};
 use crate::core::wire::DETOUR_VERSION;
 use crate::core::wire::relay::Condition;
 
-/// The other owners of one shard, among which a home chooses one to run commands for it.
+/// The candidates to which a home (the node that runs a site's Redis commands) can delegate
+/// commands: the other owners of one shard.
 #[derive(Debug)]
 pub(crate) struct ShardOwners {
     shard: ShardId,
-    /// The owners that have reported and are not stopping, the nearest first.
+    /// The owners that have reported the state of their Redis port and are not shutting down, the
+    /// nearest first.
     serving: Vec<Address>,
     /// The owners that have a direct link and report that they are healthy.
     fit: Vec<Address>,
-    /// The peers that report a slow disk or have just returned.
+    /// The peers that report a slow disk, or have just returned from an outage.
     pub(crate) slow: Vec<Address>,
     /// The owner that has answered the site's latest request for this shard, if any has.
     pub(crate) latest_responder: Option<Address>,
@@ -44,9 +46,10 @@ impl ShardOwners {
         }
     }
 
-    /// Returns the owner that should run a transaction or a script: the one that has the site's
-    /// dependencies. The nearest owner replaces it if only that one is not slow, or if that one is
-    /// healthy and clearly nearer.
+    /// Returns the owner that should run a transaction or a script. Prefers the owner that most
+    /// likely has the writes on which the site's clients depend. Returns the nearest owner instead
+    /// if the preferred owner is slow and the nearest is not, or if the nearest is healthy and
+    /// clearly nearer.
     pub(crate) fn for_group(
         &self,
         topology: &Topology,
@@ -63,17 +66,17 @@ impl ShardOwners {
             .or(Some(nearest))
     }
 
-    /// Returns the owner that should run the single commands that wait for the lock of one key.
-    /// Delegating them pays only if the owners are distant, because each command would otherwise
-    /// hold the lock for a round trip.
+    /// Returns the owner to which to delegate the individual commands that are queued for one key's
+    /// lock, or `None` if this node should run them. Delegation helps only if all healthy owners
+    /// are distant. Each command would otherwise hold the lock for a long round trip.
     pub(crate) fn for_queued_commands(
         &self,
         topology: &Topology,
         history: &ClientHistory,
     ) -> Option<Address> {
         let range = ShardRange::new(self.shard, topology.map.shard_count())?;
-        // Only the owner that took the site's latest write will do, so no owner is preferred for
-        // being healthy.
+        // Pass no preferred owners, because only the owner that made the site's latest write is
+        // suitable.
         let owner = history.best_writer(range, &[])?.member.address();
         let is_distant = |it: &Address| topology.distance_to(*it) > Distance::LOCAL;
         let is_suitable = self.fit.contains(&owner)
@@ -82,7 +85,7 @@ impl ShardOwners {
         is_suitable.then_some(owner)
     }
 
-    /// Returns the owner that is most likely to have all dependencies of the site.
+    /// Returns the owner that most likely has all writes on which the site's clients depend.
     fn with_dependencies(
         &self,
         range: ShardRange,

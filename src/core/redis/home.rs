@@ -37,47 +37,52 @@ use crate::core::wire::relay::{
 
 /// The interval of [`Homes::tick`].
 pub const TICK_MS: Millis = 100;
-/// A home waits this long for its running commands before it hands over, and for the end of a long
-/// span.
+/// Before a home hands over to its successor, it waits up to this long for its running commands to
+/// finish. It waits equally long for a slow transaction or script (a long span) to end.
 pub const HANDOVER_MS: Millis = 4_000;
-/// At a new home, decisions (commands that can grant a lock) wait this long for a linked peer's
-/// handover. So do plain commands if that peer is stopping.
+/// How long a new home waits for a connected peer to confirm that it has stopped acting as the
+/// home. Commands that can grant a lock wait meanwhile. If that peer is shutting down, all commands
+/// wait.
 pub const TAKEOVER_MS: Millis = HANDOVER_MS + SPAN_MAX_US / 1_000;
-/// Outside a planned stop, plain commands (those that grant no lock) wait this long for a home that
-/// is not ready.
+/// How long a command that cannot grant a lock waits for a home that is not ready. The limit does
+/// not apply during a planned shutdown.
 const PATIENCE_MS: Millis = 1_000;
-/// After a start or a pause, a node waits this long for its peers before it chooses itself.
+/// After a start or a pause, a node waits this long for its peers' reports before it chooses itself
+/// as the home.
 const SEEK_MS: Millis = 2_000;
-/// A started node that hears none of its peers runs no command that can grant a lock for this long.
-/// A new pod's network and name lookups can take seconds to work.
+/// If a node has heard from no peer since its start, it waits this long before it runs commands
+/// that can grant a lock. A new Kubernetes pod's network and DNS lookups can take seconds to work.
 const FIRST_CONTACT_MS: Millis = 10_000;
-/// Plain commands avoid a home for this long after it has failed them.
+/// After a home has failed to serve this node, the commands that cannot grant a lock run locally
+/// for this long instead of going to that home.
 const AVOID_MS: Millis = 3_000;
-/// A peer stays the home for this long without a connection, because a connection that was reset is
-/// replaced at once.
+/// A peer remains the chosen home for this long after its connection ends. A connection that was
+/// merely reset is replaced within this time.
 const RECONNECT_MS: Millis = 250;
-/// A peer that sends no report for this long after a handshake has no site.
+/// If a peer sends no site report within this time after the handshake, this node assumes that the
+/// peer has no site.
 const REPORT_MS: Millis = 1_000;
-/// Clients may give up during a stall of this length, even if the links outlast it.
+/// A gap of this length between two ticks counts as a stall of the process. Clients may time out
+/// during such a stall, even if it is too short to break a link.
 const STALL_MS: Millis = 1_000;
-/// A node that has needed a detour within its site for this long gives up its seniority. A home
-/// waits twice as long, so that the node at the other end of the detour gives way first and does
-/// not succeed it.
+/// If a node has reached a peer of its site only through a third node for this long, it lowers its
+/// own rank as a candidate for the home. The current home waits twice as long. The node at the
+/// other end then lowers its rank first, and does not become the next home.
 const DETOUR_MS: Millis = 400;
-/// A node that has reached its home only by a detour for this long counts as cut off, so that a
-/// load balancer prefers other nodes.
+/// If a node has reached its home only through a third node for this long, it reports itself as cut
+/// off, so that a load balancer prefers other nodes.
 const LONG_DETOUR_MS: Millis = 2_000;
-/// The links of a returning node settle within this time.
+/// After a node returns from an outage, all its links carry writes again within this time.
 const RETURN_MS: Millis = 6_000;
-/// A home that loses all links dates that change back by this much, which keeps it senior to a peer
-/// that was isolated at the same moment. It then stays the home after the partition, and its
-/// clients need not wait for their writes to reach the other node.
+/// When a home loses all its links, it backdates its change of condition by this time. It then
+/// outranks a peer that was isolated at the same moment, and stays the home after the partition.
+/// Its clients therefore need not wait for their writes to reach another node.
 const HOME_LEAD_MS: Millis = 500;
 
 /// Where a Redis command must run, or why it cannot run yet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum NextHop {
-    /// This node is the home.
+    /// The command runs here, because this node is the home.
     Here,
     /// This node is about to be the home. The command waits.
     HereSoon,
@@ -85,47 +90,52 @@ pub enum NextHop {
     To(Address),
     /// No home is ready. The command waits.
     Unknown,
-    /// The command runs here, although this node is not the home. A command that can grant a lock
-    /// never does.
+    /// The command runs here, although this node is not the home. Commands that can grant a lock
+    /// never run this way.
     Fallback,
-    /// The command needs the home of a queue whose site is out of reach.
+    /// The command concerns a job queue of an unreachable site, so no node may run it.
     OutOfReach,
 }
 
-/// The sequence number of a period in which a node keeps one choice of a home.
+/// A counter that increases whenever a node changes its choice of the home. Each value identifies
+/// one period with the same home.
 pub type Tenure = u64;
 
 /// What this node knows about one peer's Redis port, and about the connection to it.
 #[derive(Debug, Clone, Default)]
 struct SitePeer {
-    /// `None` for a node without a site.
+    /// The peer's latest report. `None` if none has arrived, as with a node that has no site.
     report: Option<SiteReport>,
-    /// True if the report stems from the present connection.
+    /// True if `report` arrived on the current connection.
     is_linked: bool,
-    /// After its connection has ended, the report stays valid up to this time.
+    /// After the connection has ended, `report` stays valid until this time, because the peer may
+    /// reconnect.
     expected_until: Millis,
-    /// `None` without a connection.
+    /// When the current connection began. `None` without a connection.
     connected_at: Option<Millis>,
     /// True if the connection leads through a third node.
     is_detour: bool,
-    /// For each scope, the last of this node's tenures for which the peer has handed over.
+    /// For each scope, the latest tenure (period as the home) of this node in which the peer
+    /// confirmed that it had stopped acting as the home.
     handed_over: [Tenure; Scope::ALL.len()],
 }
 
-/// This node's choice of a home in one scope.
+/// This node's choice of the home, the node that runs the Redis commands of one scope.
 #[derive(Debug, Clone, Default)]
 struct HomeChoice {
-    /// `None` while the node seeks a home.
+    /// The chosen node. `None` while this node has not chosen one.
     home: Option<Address>,
     tenure: Tenure,
     began_at: Millis,
-    /// The last time at which the home was chosen or ready.
+    /// The last time at which the home was newly chosen, or reported that it acts as the home.
     trusted_at: Millis,
-    /// A home that plain commands avoid, and the time until which they do.
+    /// A home that has recently failed, and the time until which it is avoided. Meanwhile, commands
+    /// that cannot grant a lock run locally.
     avoided: Option<(Address, Millis)>,
 }
 
-/// One node's state machine for choosing the home of each [`Scope`], from its peers' reports.
+/// One node's state machine for choosing the *home*, the node that runs the Redis commands of a
+/// [`Scope`]. The choice is based on the peers' reports.
 #[derive(Debug, Clone)]
 pub struct Homes {
     own: Address,
@@ -139,31 +149,32 @@ pub struct Homes {
     choices: [HomeChoice; Scope::ALL.len()],
     /// The time of the first [observation](Self::observe), before which there is no home.
     started_at: Option<Millis>,
-    /// `Some` while the node may lack writes that other sites made before its start or its latest
-    /// pause. Holds the last time at which it heard another site, or else the time of that start or
-    /// pause.
+    /// `Some` while this node may lack writes that other sites made before its start or during its
+    /// latest pause. Holds the last time at which the node was connected to another site. If it has
+    /// not been since the start or pause, holds the time of that event.
     awaits_sites_since: Option<Millis>,
-    /// True from the loss of all links, or from a pause, until the node has caught up again.
+    /// True if the node has lost all its links or was paused, and has not caught up since.
     was_alone: bool,
-    /// The node's latest write, as of the last observation.
+    /// The timestamp of the node's latest write, as of the last call of `observe`.
     last_written: Timestamp,
-    /// While the node is alone, the time in which it takes writes adds to its seniority. This is
-    /// the end of the time that has been counted.
+    /// The time up to which `credit_service` has counted. While a node without links accepts
+    /// writes, that method improves its rank as a candidate for the home by the elapsed time.
     credited_until: Millis,
-    /// The end of the latest pause of the process.
+    /// The time at which the process resumed after its latest pause.
     woke_at: Option<Millis>,
-    /// The end of the latest pause, or of a later stall that was too short to break a link.
+    /// Like `woke_at`, but also set after a stall that was too short to break a link.
     resumed_at: Option<Millis>,
     ticked_at: Millis,
-    /// A longer gap between two ticks is a pause.
+    /// A gap between two ticks that is longer than this counts as a pause of the process.
     pause_ms: Millis,
     /// The wall time at which the monotonic clock read zero.
     epoch_ms: u64,
 }
 
-/// Events.
+/// Methods that process events and update the choice of the homes.
 impl Homes {
-    /// Returns the view of a node whose links break after a silence of `link_break_ms`.
+    /// Returns the initial state for the node at `own`, with no home chosen. The node's links break
+    /// after a silence of `link_break_ms`.
     pub fn new(own: Address, member: SiteMember, link_break_ms: Millis) -> Self {
         let report = SiteReport {
             member,
@@ -215,7 +226,8 @@ impl Homes {
             self.health.fall_behind(now);
         }
         let condition = self.health.observe(health, is_home, now);
-        // A lone node that forgets its peers has nothing to catch up with, but is still alone.
+        // Also require a connected peer. An isolated node that has forgotten its peers no longer
+        // counts as behind, but it is still isolated.
         let has_returned = !self.health.is_behind()
             && !self.is_waking(now)
             && self.peers.values().any(|it| it.is_linked);
@@ -232,7 +244,8 @@ impl Homes {
         self.review(now);
     }
 
-    /// Records that the process runs at `now`, and reviews the homes. Call it every [`TICK_MS`].
+    /// Records that the process is running at `now`, and re-evaluates the choice of each home. Call
+    /// it every [`TICK_MS`].
     pub fn tick(&mut self, now: Millis) {
         self.ticked_at = now;
         self.review(now);
@@ -247,12 +260,13 @@ impl Homes {
         }
         if was_paused {
             self.woke_at = Some(now);
-            // The peers have ended their links, but this node's ends may not have timed out yet.
+            // Count the node as isolated. The peers have closed their links during the pause, even
+            // if this node's connections have not timed out yet.
             self.was_alone |= self.has_site_peers();
             if self.hears_other_site() {
                 self.awaits_sites_since = Some(now);
-                // The site may keep its home, but another site may have served its assigned keys
-                // during the pause.
+                // Choose the home of the assigned keys afresh, even if the site keeps its home.
+                // Another site may have served those keys during the pause.
                 self.change_home(Scope::Assigned, None, now);
             }
             self.health.fall_behind(now);
@@ -268,14 +282,15 @@ impl Homes {
         self.review(now);
     }
 
-    /// Records a new connection to `peer`, which counts as a link once it has brought a report.
+    /// Records a new connection to `peer`. The peer counts as linked only once its report has
+    /// arrived on this connection.
     pub fn connect(&mut self, peer: Address, now: Millis) {
         self.disconnect(peer, now);
         self.peers.entry(peer).or_default().connected_at = Some(now);
     }
 
-    /// Like [`Homes::connect`], for a connection through a third node. A detour that replaces
-    /// another keeps the age of the earlier one.
+    /// Like [`Homes::connect`], but for a detour, a connection through a third node. If the detour
+    /// replaces another detour, it keeps the earlier one's start time.
     pub fn connect_by_detour(&mut self, peer: Address, now: Millis) {
         let earlier = self
             .peers
@@ -288,8 +303,8 @@ impl Homes {
         entry.is_detour = true;
     }
 
-    /// Keeps the report of a peer that has just lost its link valid for as long as it takes to open
-    /// a detour with this round trip.
+    /// Extends the validity of the report of a peer that has just lost its link. The extension is
+    /// long enough to open a detour (a connection through a third node) with this round trip.
     pub fn await_detour(&mut self, peer: Address, round_trip_ms: Millis, now: Millis) {
         if let Some(entry) = self.peers.get_mut(&peer)
             && entry
@@ -323,7 +338,8 @@ impl Homes {
         self.review(now);
     }
 
-    /// Records that `peer` has answered the request that [`Homes::due_handover`] asked for.
+    /// Records that `peer` has confirmed that it does not act as the home of `scope`. `tenure` is
+    /// the value that [`Homes::due_handover`] returned for the request.
     pub fn finish_handover(&mut self, scope: Scope, peer: Address, tenure: Tenure, now: Millis) {
         if let Some(entry) = self.peers.get_mut(&peer) {
             entry.handed_over[scope as usize] = tenure;
@@ -331,13 +347,15 @@ impl Homes {
         self.review(now);
     }
 
-    /// Makes plain commands run at this node instead of at `home` for a while.
+    /// For the next `AVOID_MS`, makes the commands that cannot grant a lock run at this node
+    /// instead of at `home`.
     pub fn avoid(&mut self, scope: Scope, home: Address, now: Millis) {
         self.choices[scope as usize].avoided = Some((home, now + AVOID_MS));
     }
 
-    /// Sets the node's condition, and dates it after those of all peers, whatever their clocks say.
-    /// The node is then the most junior one in `condition`.
+    /// Sets the node's condition. Gives the change a later time than any peer has reported, even if
+    /// this node's clock is behind. The node then ranks last among the candidates for the home that
+    /// are in `condition`.
     fn enter(&mut self, condition: Condition, now: Millis) {
         let reports = self.peers.values().filter_map(|it| it.report.as_ref());
         let times = reports.map(|it| it.seniority.since_ms.saturating_add(1));
@@ -349,9 +367,10 @@ impl Homes {
         }
     }
 
-    /// Makes a node without links more senior for as long as it takes writes. A load balancer may
-    /// have sent all clients to it. If another node became the home after the partition, they would
-    /// have to wait for their writes to reach that node.
+    /// Improves the rank of an isolated node as a candidate for the home, by the time during which
+    /// it accepts writes. A load balancer may have sent all clients to this node. If another node
+    /// became the home after the partition, these clients would have to wait for their writes to
+    /// reach it.
     fn credit_service(&mut self, last_written: Timestamp, now: Millis) {
         let has_written = std::mem::replace(&mut self.last_written, last_written) != last_written;
         if !self.is_alone(now) || self.report.seniority.condition != Condition::Behind {
@@ -363,7 +382,8 @@ impl Homes {
         }
     }
 
-    /// Ends the wait for the other sites if there are none, or if they have long been silent.
+    /// Stops waiting for the writes of other sites if the cluster has no other site, or if none has
+    /// been reachable for `FIRST_CONTACT_MS`.
     fn review_other_sites(&mut self, now: Millis) {
         let Some(since) = self.awaits_sites_since else {
             return;
@@ -412,8 +432,8 @@ impl Homes {
     }
 
     fn change_home(&mut self, scope: Scope, home: Option<Address>, now: Millis) {
-        // Plain commands avoid a former home that has lost its link, unless this node's own pause
-        // is the cause.
+        // If the former home has lost its link, commands that cannot grant a lock avoid it for a
+        // while. They do not if this node's own pause broke the link.
         if let Some(former) = self.home(scope)
             && self.peers.get(&former).is_some_and(|it| !it.is_linked)
             && !self.is_waking(now)
@@ -433,7 +453,7 @@ impl Homes {
     }
 }
 
-/// Queries.
+/// Methods that only read the state.
 impl Homes {
     /// Returns where a command of `scope` must run. `is_decision` is true if it can grant a lock.
     pub fn next_hop(&self, scope: Scope, is_decision: bool, now: Millis) -> NextHop {
@@ -444,8 +464,9 @@ impl Homes {
         }
     }
 
-    /// Returns the next hop of a command for keys that are assigned to `site`, once it has passed
-    /// this site's home. A decision gets [`NextHop::Fallback`] if this node has ceased to be that
+    /// Returns where a command for keys that are assigned to `site` must run. Call it once the
+    /// command has reached the home of this node's own site. `is_decision` is true if the command
+    /// can grant a lock. Such a command gets [`NextHop::Fallback`] if this node is no longer that
     /// home.
     pub fn hop_for_assigned(&self, site: &Zone, is_decision: bool, now: Millis) -> NextHop {
         if self.nodes_of(site, now).next().is_none() {
@@ -465,7 +486,8 @@ impl Homes {
         }
     }
 
-    /// Returns the linked node that considers itself the home of another site.
+    /// Returns the connected node that considers itself the home of `site`, which is not this
+    /// node's site.
     pub fn home_of_other(&self, site: &Zone, now: Millis) -> Option<Address> {
         let nodes = self.nodes_of(site, now);
         let homes = nodes.filter(|(address, it)| {
@@ -498,7 +520,8 @@ impl Homes {
         }
     }
 
-    /// Returns the node that this node has chosen as the home; `None` while it seeks one.
+    /// Returns the node that this node has chosen as the home of `scope`, or `None` if it has not
+    /// chosen one yet.
     pub fn home(&self, scope: Scope) -> Option<Address> {
         self.choices[scope as usize].home
     }
@@ -511,7 +534,8 @@ impl Homes {
         }
     }
 
-    /// Returns the role that the home reports; `Sender` unless it is a linked peer.
+    /// Returns the role that the chosen home reports for itself. Returns `Sender` if the home is
+    /// not a connected peer.
     pub fn role_of_home(&self, scope: Scope) -> HomeRole {
         let peer = self.home(scope).and_then(|it| self.peers.get(&it));
         let report = peer.and_then(|it| it.report.as_ref().filter(|_| it.is_linked));
@@ -539,7 +563,7 @@ impl Homes {
             .any(|it| it.1.seniority.condition != Condition::Stopping)
     }
 
-    /// Returns the node's latest write, as of the last observation.
+    /// Returns the timestamp of the node's latest write, as of the last call of [`Homes::observe`].
     pub fn last_written(&self) -> Timestamp {
         self.last_written
     }
@@ -549,17 +573,19 @@ impl Homes {
         self.choices[scope as usize].tenure
     }
 
-    /// True if `peer` has no link, and a partition from its whole `site` does not explain that:
-    /// another node of the site is within reach, or the peer is not a member any more.
+    /// True if `peer` has no link to this node, and the cause is not a partition from its whole
+    /// `site`. That is the case if another node of `site` is reachable, or if the peer is no longer
+    /// a member.
     pub fn is_gone(&self, peer: Address, site: &Zone) -> bool {
         let mut within_reach = self.linked().map(|it| it.1).chain([&self.report]);
         self.report_of(peer).is_none()
             && (within_reach.any(|it| it.member.site == *site) || !self.members.contains(&peer))
     }
 
-    /// True if a load balancer should prefer other nodes: this node has no link at all while
-    /// another node of its site may be running, or it has none to its home. After a pause or a time
-    /// without any link, this stays true until the node has caught up.
+    /// True if a load balancer should prefer other nodes. That is the case if this node has no
+    /// direct link to its home, or has no link at all while another node of its site may be
+    /// running. After a pause or a period without links, the result stays true until the node has
+    /// caught up.
     pub fn is_cut_off(&self, now: Millis) -> bool {
         let choice = &self.choices[Scope::Site as usize];
         let home = choice.home.and_then(|it| self.peers.get(&it));
@@ -578,7 +604,7 @@ impl Homes {
             && self.has_site_peers()
     }
 
-    /// True if another member could take over this node's home in `scope`.
+    /// True if another member could replace this node as the home of `scope`.
     pub fn has_successors(&self, scope: Scope) -> bool {
         match scope {
             Scope::Site => self.has_site_peers(),
@@ -586,14 +612,16 @@ impl Homes {
         }
     }
 
-    /// True while this node is about to be a home, and a linked peer has yet to hand over.
+    /// True while this node is about to become the home, and a connected peer has yet to confirm
+    /// that it does not act as the home.
     pub fn awaits_handover(&self, scope: Scope, now: Millis) -> bool {
         self.role(scope) == HomeRole::Successor
             && now < self.choices[scope as usize].began_at + TAKEOVER_MS
             && self.awaited(scope, now).next().is_some()
     }
 
-    /// True if another member may serve this node's site.
+    /// True if another member may belong to this node's site and is not shutting down. A member
+    /// that has sent no report counts too.
     fn has_site_peers(&self) -> bool {
         self.members.iter().any(|member| {
             let report = self.peers.get(member).and_then(|it| it.report.as_ref());
@@ -603,9 +631,10 @@ impl Homes {
         })
     }
 
-    /// True if this node's decisions must wait for the writes of the decisions that a peer reports.
-    /// A site's established home does not wait: it has decided without those writes so far, and
-    /// they are on a link that has yet to settle.
+    /// True if this node must wait for the lock-granting writes that a peer reports, before it runs
+    /// commands that can grant a lock. The established home of a site does not wait. It has granted
+    /// locks without those writes so far, and the link that would bring them is still recovering
+    /// from an outage.
     pub fn adopts_decisions(&self, scope: Scope) -> bool {
         scope == Scope::Global || self.role(scope) != HomeRole::Home
     }
@@ -620,7 +649,7 @@ impl Homes {
         self.condition_of(peer) == Some(Condition::Healthy) && !self.peers[&peer].is_detour
     }
 
-    /// Returns the peers that the node reaches by a detour.
+    /// Returns the peers that this node reaches only through a third node.
     pub fn detours(&self) -> impl Iterator<Item = Address> {
         self.peers
             .iter()
@@ -628,12 +657,13 @@ impl Homes {
             .map(|(peer, _)| *peer)
     }
 
-    /// Returns the report for the peers.
+    /// Returns the report that this node sends to its peers.
     pub fn report(&self) -> &SiteReport {
         &self.report
     }
 
-    /// Returns the peers that share `scope` with this node, and are or just were linked.
+    /// Returns the peers that take part in `scope` together with this node, each with its report.
+    /// Includes only peers that are connected, or were until a moment ago.
     pub fn peers_in(
         &self,
         scope: Scope,
@@ -645,9 +675,10 @@ impl Homes {
             .filter(move |(_, report)| self.shares(scope, report))
     }
 
-    /// Returns the peers of any site that report a slow disk, or have just returned. A write made
-    /// at such a peer would not reach the owner that has served in its place, so neither of the two
-    /// could serve the next command.
+    /// Returns the peers, in any site, that report a slow disk or have just returned from an
+    /// outage. Commands should avoid these peers. A write made at one of them would not soon reach
+    /// the owner that has served in its place. Each of the two would then lack a dependency of the
+    /// next command.
     pub fn slow_peers(&self, now: Millis) -> Vec<Address> {
         let is_healthy = self.report.seniority.condition == Condition::Healthy;
         let is_slow =
@@ -664,7 +695,9 @@ impl Homes {
         slow.map(|(address, _)| *address).collect()
     }
 
-    /// Returns this node's tenure as the home, if it has yet to get the handover of `peer`.
+    /// Checks whether this node, as the home of `scope`, still needs `peer` to confirm that the
+    /// peer does not act as the home. If so, returns the current tenure, to pass to
+    /// [`Homes::finish_handover`].
     pub fn due_handover(&self, scope: Scope, peer: Address) -> Option<Tenure> {
         let entry = self.peers.get(&peer)?;
         let tenure = self.choices[scope as usize].tenure;
@@ -674,8 +707,9 @@ impl Homes {
         is_due.then_some(tenure)
     }
 
-    /// True once the homes that this node has given up have successors that serve. It keeps a home
-    /// that no other node can take.
+    /// True once each scope in which this node was the home, according to `former_roles`, has a new
+    /// home that serves commands. A scope also counts if this node remains its home, because no
+    /// other node can take over.
     pub fn are_successors_ready(&self, former_roles: [HomeRole; 2]) -> bool {
         Scope::CHOSEN.into_iter().all(|scope| {
             former_roles[scope as usize] == HomeRole::Sender
@@ -684,7 +718,8 @@ impl Homes {
         })
     }
 
-    /// True if the process has been paused, and that is yet to be [detected](Self::detect_pause).
+    /// True if the process has been paused, and [`detect_pause`](Self::detect_pause) has not
+    /// handled the pause yet.
     pub fn is_outdated(&self, now: Millis) -> bool {
         self.started_at.is_some() && now > self.ticked_at + self.pause_ms
     }
@@ -699,7 +734,7 @@ impl Homes {
         self.is_outdated(now) || self.woke_at > Some(time)
     }
 
-    /// True shortly after a pause or a stall.
+    /// True for `SEEK_MS` after the process has resumed from a pause or a shorter stall.
     pub fn is_waking(&self, now: Millis) -> bool {
         self.resumed_at.is_some_and(|it| now < it + SEEK_MS)
     }
@@ -715,8 +750,8 @@ impl Homes {
         }
     }
 
-    /// True shortly after this node's start, while a detour may still bring the first report of a
-    /// member that it has not heard.
+    /// True shortly after this node's start, if some member has not reported yet. That member's
+    /// first report may still arrive through a third node (a detour).
     fn expects_detours(&self, now: Millis) -> bool {
         let is_unheard = |member| {
             let peer = self.peers.get(member);
@@ -733,8 +768,9 @@ impl Homes {
             now < self.woke_at.or(self.started_at)? + SEEK_MS || self.expects_detours(now);
         let own = self.shares(scope, &self.report).then_some(self.own)?;
         let is_home = self.home(scope) == Some(own);
-        // A home that has fallen behind by losing its last link must not choose the peer that it
-        // has just lost, and then wait for it.
+        // A home that has just lost its last link considers only connected peers. It would
+        // otherwise choose the peer that it has just lost, whose report is still valid, and then
+        // wait for that peer.
         let needs_link = is_home && self.report.seniority.condition == Condition::Behind;
         let peers = self.peers_in(scope, now);
         let (_, home) = peers
@@ -746,7 +782,8 @@ impl Homes {
             .then_some(home)
     }
 
-    /// True if each member has reported on its present connection, or is outside `scope`.
+    /// True if every member has sent a report on its current connection, or is known not to take
+    /// part in `scope`.
     fn hears_all(&self, scope: Scope, now: Millis) -> bool {
         let is_known = |peer: &SitePeer| match &peer.report {
             Some(report) => peer.is_linked || !self.shares(scope, report),
@@ -781,15 +818,17 @@ impl Homes {
         self.linked().any(|it| !self.shares(Scope::Site, it.1))
     }
 
-    /// True unless the node may lack what another site wrote during its latest pause. A connection
-    /// from before the pause may be dead, so it counts only once [`Homes::is_waking`] is false.
+    /// True if this node was never paused, or has fetched the writes that other sites made during
+    /// its latest pause. A connection from before the pause may be dead, so connections count only
+    /// once [`Homes::is_waking`] is false.
     fn has_recovered_from_pause(&self, now: Millis) -> bool {
         self.woke_at.is_none()
             || !self.is_waking(now) && !self.health.is_behind() && self.hears_other_site()
     }
 
-    /// True if the node should give up its seniority: it has needed a detour within its site for a
-    /// while, and has a direct link to a healthy node of that site.
+    /// True if this node should lower its rank as a candidate for the home. That is the case if it
+    /// has reached a peer of its site only through a third node for a while, and has a direct link
+    /// to a healthy node of the site.
     fn should_give_way(&self, is_home: bool, now: Millis) -> bool {
         let patience_ms = if is_home { 2 * DETOUR_MS } else { DETOUR_MS };
         let site = || {
@@ -802,7 +841,8 @@ impl Homes {
             })
     }
 
-    /// True while plain commands must wait for the handover too, and not only decisions.
+    /// True while this node, as the new home, must delay all commands. Otherwise only the commands
+    /// that can grant a lock wait for the peers to hand over.
     fn holds_plain(&self, scope: Scope, now: Millis) -> bool {
         let is_recent = now < self.choices[scope as usize].began_at + PATIENCE_MS;
         self.awaits_other_sites(scope)

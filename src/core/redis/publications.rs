@@ -6,11 +6,11 @@ use crate::core::Millis;
 use crate::core::id::{Address, Zone};
 use crate::core::wire::relay::Publication;
 
-/// A publisher counts as lost once it has been gone for this long. The delay is needed because the
-/// links to a site do not all return at once.
+/// How long a publishing peer must be unreachable before its last messages count as possibly
+/// missed. The delay is needed because the links to a site do not all return at once.
 const LOSS_MS: Millis = 3_000;
 
-/// The run and the sequence number of a peer's latest published message.
+/// The latest pub/sub message from one peer: the peer's run ID, and the message's sequence number.
 #[derive(Debug)]
 struct LastPublication {
     site: Zone,
@@ -29,12 +29,13 @@ enum Presence {
     Lost,
 }
 
-/// The run and the number of each peer's latest message.
+/// Tracks the sequence number of each peer's latest pub/sub message, to detect missed messages.
 #[derive(Debug, Default)]
 pub struct PublicationCounts(BTreeMap<Address, LastPublication>);
 
 impl PublicationCounts {
-    /// Records the head of a message from `peer`. Returns true if earlier messages may be missing.
+    /// Records the header of a pub/sub message from `peer`. Returns true if earlier messages from
+    /// that peer may have been missed.
     pub fn follows_gap(&mut self, peer: Address, head: &Publication) -> bool {
         let earlier = head.number.saturating_sub(head.channel.is_some().into());
         let position = LastPublication {
@@ -45,14 +46,16 @@ impl PublicationCounts {
         };
         match self.0.insert(peer, position) {
             Some(known) if known.run == head.run => known.number != earlier,
-            // If a run that was publishing has crashed, its last messages are unknown.
+            // The peer has restarted without a planned stop. Its previous run may have published
+            // more messages than this node received.
             Some(known) if known.number > 0 && known.presence != Presence::Lost => true,
             _ => earlier > 0,
         }
     }
 
-    /// Returns true once for each publisher that has been gone for a while. It may never return to
-    /// tell the number of its last message.
+    /// Returns true if a peer that has published messages has now been unreachable for `LOSS_MS`.
+    /// Reports each such peer once. The peer's last messages count as missed, because it may never
+    /// return to report its final sequence number.
     pub fn detect_loss(&mut self, is_gone: impl Fn(Address, &Zone) -> bool, now: Millis) -> bool {
         let mut is_loss = false;
         for (peer, known) in self.0.iter_mut().filter(|(_, it)| it.number > 0) {

@@ -29,44 +29,51 @@ use crate::core::metadata::Metadata;
 use crate::core::replica::{ReplicaEvent, Replies};
 use crate::core::write::{PushedWrite, Write};
 
-/// A span ends after this time, even if groups are still open.
+/// The maximum duration of a span. After this time the span ends and its writes are replicated,
+/// even if transactions or scripts are still running in it.
 pub const SPAN_MAX_US: u64 = 5_000_000;
 
-/// From this age on, a span makes other clients' writes wait.
+/// A span that has been open for this time counts as *long*. Other clients' writes then wait until
+/// it ends.
 pub const LONG_SPAN_US: u64 = 100_000;
 
 /// The interval of [`Spans::tick`].
 pub const TICK_US: u64 = 20_000;
 
-/// A write that waits for a long span is refused after this time, before its HTTP client gives up
-/// and tries another node.
+/// The longest time that a write waits for a slow transaction or script (a long span) to end. The
+/// write is then refused, before its HTTP client times out and tries another node.
 const WRITE_WAIT_MAX_US: u64 = 1_000_000;
 
-/// A longer gap between two ticks counts as this much, so a pause of the process ends no span.
+/// The most that one tick adds to a span's age. A pause of the process therefore cannot make a span
+/// reach its time limit.
 const GAP_MAX_US: u64 = 35_000;
 
-/// Groups may join a span for this long after it opens, and later ones wait for the next span.
-/// Under load, a span would otherwise never end.
+/// Transactions and scripts may join a span for this long after it opens. Later ones wait for the
+/// next span. Without this limit, a span would never end under load.
 const JOIN_US: u64 = 1_000;
 
-/// The lowest limit on a span's weight, however small the outbox and the causal buffer are. Peers
-/// get a span that exceeds those queues by a repair.
+/// The lower bound of [`SpanLimits::weight`]: a span may hold this many bytes of writes even if the
+/// outbox and the causal buffer are smaller. If a span does not fit into those queues, peers fetch
+/// its writes by a repair.
 const WEIGHT_MIN: usize = 12 << 20;
 
-/// The bounds of the memory that a span holds.
+/// The limits on the memory that a node uses while a span is open. A span collects the writes of
+/// the running transactions and scripts, to replicate them atomically.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SpanLimits {
-    /// A span ends once its writes have more [weight](Write::weight).
+    /// A span ends once the [estimated size](Write::weight) of its writes exceeds this many bytes.
     pub weight: usize,
-    /// Beyond this weight of incoming writes, pushes are refused. A repair brings them later.
+    /// The maximum bytes of peers' writes that the node buffers during a span. Further pushes are
+    /// refused, and a repair fetches their writes later.
     pub input_weight: usize,
-    /// The most writes of other clients that wait. Further ones are refused at once.
+    /// The maximum number of other clients' writes that may wait for the span to end. Further
+    /// writes are refused at once.
     pub waiting_writes: usize,
 }
 
 impl SpanLimits {
-    /// Returns the limits with which a span fits into an outbox and a causal buffer of these sizes,
-    /// beside a few other writes.
+    /// Returns limits under which a span's writes fit into an outbox and a causal buffer of these
+    /// sizes. A sixteenth of the smaller size is left for other writes.
     pub fn fitting(outbox_bytes: usize, buffer_bytes: usize, waiting_writes: usize) -> Self {
         Self {
             weight: (outbox_bytes.min(buffer_bytes) / 16 * 15).max(WEIGHT_MIN),
@@ -76,17 +83,18 @@ impl SpanLimits {
     }
 }
 
-/// The writes that a group expects to make. A part is a value, a field or a member.
+/// The amount of data that a transaction, script or multi-write command expects to write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct SpanSize {
-    /// The number of parts.
+    /// The number of values, fields and members.
     pub parts: usize,
-    /// The bytes of their keys and contents.
+    /// The total size of the keys and contents, in bytes.
     pub bytes: usize,
 }
 
 impl SpanSize {
-    /// Groups share a span only up to this size, so that a small group waits for no large one.
+    /// A transaction or script joins an open span only if their combined size stays within this
+    /// limit. A small transaction therefore never waits for a large one in the same span.
     const SHARED_MAX: Self = Self {
         parts: 1_000,
         bytes: 1 << 20,
@@ -117,17 +125,19 @@ impl Sum for SpanSize {
 /// The sequence number of a span within one process.
 pub type SpanNumber = u64;
 
-/// The work that a span has kept back. The pushes must leave before the events run.
+/// The work that was deferred while a span was open. The caller must send `pushes` to the peers
+/// before it passes `events` to the replica.
 #[derive(Debug)]
 pub struct EndedSpan<R: Replies> {
-    /// The span's writes. All but the last are [continued](PushedWrite::is_continued).
+    /// The span's writes. All but the last have [`is_continued`](PushedWrite::is_continued) set, so
+    /// that peers apply them together.
     pub pushes: Vec<PushedWrite>,
     /// The replica's events, in the order of their arrival, except that ticks come last.
     pub events: Vec<ReplicaEvent<R>>,
 }
 
-/// The span in progress: its groups, its age and size, and the pushes and events that it keeps
-/// back.
+/// The state of the span in progress: the number of its running transactions and scripts
+/// (`groups`), its age and size, and the pushes and events that it defers.
 #[derive(Debug)]
 struct OpenSpan<R: Replies> {
     groups: usize,
@@ -135,18 +145,20 @@ struct OpenSpan<R: Replies> {
     ticked_us: u64,
     /// The span's age at the latest tick, not counting pauses of the process.
     age_us: u64,
-    /// The number of waiting groups that may join late.
+    /// How many of the waiting transactions and scripts may still join this span regardless of its
+    /// age and size.
     late_places: usize,
     expected: SpanSize,
-    /// The weight of `pushes`.
+    /// The estimated size of `pushes`, in bytes.
     weight: usize,
-    /// See [`Spans::keep_small`].
+    /// True if the span is limited to `WEIGHT_MIN` bytes; see [`Spans::keep_small`].
     is_small: bool,
-    /// The weight of the pushed writes among `events`, or `None` once incoming writes pass.
+    /// The estimated bytes of the peers' writes that are deferred in `events`. `None` once the span
+    /// has stopped deferring incoming writes.
     input_weight: Option<usize>,
     pushes: Vec<PushedWrite>,
-    /// The keys of the first `indexed` pushes. They are collected on demand, because most spans
-    /// never need them.
+    /// The keys written by the first `indexed` entries of `pushes`. The set is filled on demand,
+    /// because most spans never need it.
     keys: BTreeSet<Key>,
     indexed: usize,
     events: Vec<ReplicaEvent<R>>,
@@ -180,22 +192,25 @@ impl<R: Replies> OpenSpan<R> {
     }
 }
 
-/// A node's open span, and the groups `G` and other clients' writes `W` that wait for its end.
+/// Manages a node's *spans*. A span collects all writes that the node makes while transactions or
+/// scripts run, to replicate them atomically. `G` is a group (a transaction or script) that waits
+/// to join a span. `W` is another client's write that waits for the span to end.
 #[derive(Debug)]
 pub struct Spans<R: Replies, G, W> {
     limits: SpanLimits,
     open: Option<OpenSpan<R>>,
     /// The number of the open span, or of the next one if none is open.
     number: SpanNumber,
-    /// The groups that wait to join a span. Each connection and each relayed message has at most
-    /// one.
+    /// The transactions and scripts that wait to join a span. Each client connection and each
+    /// relayed message has at most one entry.
     waiting: VecDeque<(SpanSize, G)>,
     /// The writes that wait for the span's end, each with the time at which it is refused.
     waiting_writes: VecDeque<(u64, W)>,
     long: LongSpans,
 }
 
-/// Groups.
+/// Methods that start and end spans, and that let groups (transactions and scripts) join and leave
+/// them.
 impl<R: Replies, G, W> Spans<R, G, W> {
     /// Returns the state of a node without a span.
     pub fn new(limits: SpanLimits) -> Self {
@@ -209,19 +224,21 @@ impl<R: Replies, G, W> Spans<R, G, W> {
         }
     }
 
-    /// Queues a group that expects to write `size`.
+    /// Queues a transaction or script that wants to join a span, and expects to write `size`.
     pub fn enqueue(&mut self, size: SpanSize, group: G) {
         self.waiting.push_back((size, group));
     }
 
-    /// Removes the first waiting group if it may [join](Self::join) now.
+    /// Removes and returns the first waiting transaction or script, if it may [join](Self::join) a
+    /// span now.
     pub fn next_group(&mut self, now_us: u64) -> Option<G> {
         let (size, _) = self.waiting.front()?;
         let may_join = self.open.as_mut().is_none_or(|it| it.takes(*size, now_us));
         Some(may_join.then(|| self.waiting.pop_front())??.1)
     }
 
-    /// Adds a group to the open span, or to a new one.
+    /// Adds a transaction or script to the open span, or opens a new span for it. Returns the
+    /// span's number.
     pub fn join(&mut self, size: SpanSize, now_us: u64) -> SpanNumber {
         let span = self.open.get_or_insert_with(|| OpenSpan::new(now_us));
         span.groups += 1;
@@ -229,24 +246,26 @@ impl<R: Replies, G, W> Spans<R, G, W> {
         self.number
     }
 
-    /// Limits the open span to the lowest weight limit. Call it if a peer runs an older release,
-    /// which applies a span in one step. A larger span could keep that peer silent until its links
-    /// break.
+    /// Lowers the open span's size limit to `WEIGHT_MIN`. Call it if a peer runs an older release,
+    /// which applies all of a span's writes without yielding. A larger span could block that peer's
+    /// heartbeats until its links break.
     pub fn keep_small(&mut self) {
         if let Some(span) = &mut self.open {
             span.is_small = true;
         }
     }
 
-    /// Removes a group from the span `number`, unless that span has ended.
+    /// Records that a transaction or script of the span `number` has finished. Does nothing if that
+    /// span has already ended.
     pub fn leave(&mut self, number: SpanNumber) {
         if let Some(span) = self.open.as_mut().filter(|_| number == self.number) {
             span.groups -= 1;
         }
     }
 
-    /// Lets the waiting groups join late, because a group of the span may be waiting for one.
-    /// Returns the waiting writes, which must run for the same reason.
+    /// Lets all waiting transactions and scripts join the span `number`, regardless of its age.
+    /// Also returns the waiting writes, which the caller must run now. This prevents a deadlock if
+    /// a transaction in the span waits for any of them.
     pub fn admit_late(&mut self, number: SpanNumber) -> Vec<W> {
         match self.open.as_mut().filter(|_| number == self.number) {
             Some(span) => {
@@ -268,7 +287,8 @@ impl<R: Replies, G, W> Spans<R, G, W> {
         }
     }
 
-    /// True if the groups of the open span have left, or if it has reached a bound.
+    /// True if the open span must end: all its transactions and scripts have finished, or it has
+    /// reached its time or size limit.
     pub fn is_over(&self) -> bool {
         self.open.as_ref().is_some_and(|it| {
             it.groups == 0
@@ -286,12 +306,13 @@ impl<R: Replies, G, W> Spans<R, G, W> {
         if let Some(last) = span.pushes.last_mut() {
             last.is_continued = false;
         }
-        // Ticks go last, because a tick judges the peers by their latest reports, and some of those
-        // may have arrived after it.
+        // Process ticks last. A tick judges the peers by their latest heartbeats, and some deferred
+        // heartbeats may have arrived after the tick.
         span.events
             .sort_by_key(|it| matches!(it, ReplicaEvent::Tick));
-        // A checkpoint that is due starts at once. It takes several events, each of which could
-        // otherwise wait for another long span.
+        // Add a `SyncTick`, so that a checkpoint that became due during the span starts at once. A
+        // checkpoint takes several events, and each of them could otherwise be deferred by another
+        // long span.
         if span.age_us >= TICK_US / 4 {
             span.events.push(ReplicaEvent::SyncTick);
         }
@@ -312,20 +333,21 @@ impl<R: Replies, G, W> Spans<R, G, W> {
         span.is_some_and(|it| now_us - it.began_us >= LONG_SPAN_US)
     }
 
-    /// True if the open span is long without any pause or stall of the process, so that its groups
-    /// are the cause.
+    /// True if the open span is at least [`LONG_SPAN_US`] old without counting pauses of the
+    /// process. Its transactions or scripts are then the cause of the delay.
     pub fn has_long_groups(&self) -> bool {
         let span = self.open.as_ref();
         span.is_some_and(|it| it.age_us >= LONG_SPAN_US)
     }
 
-    /// True during the cooldown after a long span, in which a group that is known to be long must
-    /// not open. It may still join an open long span, whose groups could be waiting for it.
+    /// True during the cooldown after a long span. A transaction or script that is known to be slow
+    /// must not start then. Returns false while another long span is open, because that span could
+    /// be waiting for the slow transaction.
     pub fn is_cooling(&self, now_us: u64) -> bool {
         self.long.cooldown_us(now_us) > 0 && !self.is_long(now_us)
     }
 
-    /// Returns the record of the long spans, as of the latest tick.
+    /// Returns the time spent in long spans and the state of the cooldown, as of the latest tick.
     pub fn long_spans(&self) -> LongSpans {
         self.long
     }
@@ -335,15 +357,17 @@ impl<R: Replies, G, W> Spans<R, G, W> {
         self.open.as_ref().is_some_and(|it| !it.pushes.is_empty())
     }
 
-    /// True if a request from outside the open span must wait for its end: a write if the span is
-    /// long, and another node's read if it could see half of a group. This node's own Redis clients
-    /// wait for the locks of their keys instead.
+    /// True if a request from outside the open span must wait for the span to end. A write waits if
+    /// the span is long. A read that another node has forwarded waits if it could see a partly
+    /// executed transaction or script. This node's own Redis clients wait for the locks of their
+    /// keys instead.
     pub fn must_wait(&mut self, operation: &Operation, metadata: &Metadata, now_us: u64) -> bool {
         match operation {
             Operation::Write(_) => self.is_long(now_us),
             Operation::Get { key } | Operation::Query(key, _) => {
-                // A group that runs in steps, outside any span, may next read a key that this span
-                // has written.
+                // A read by another node's transaction or script (marked by `as_of`) waits for a
+                // long span even if its key is untouched. That transaction's next read may concern
+                // a key that this span has written.
                 let is_in_group = metadata.as_of.is_some();
                 metadata.is_forwarded
                     && (is_in_group && self.is_long(now_us) || self.has_written(key))
@@ -362,21 +386,21 @@ impl<R: Replies, G, W> Spans<R, G, W> {
         })
     }
 
-    /// Returns the bytes that the groups of the open span expect to write.
+    /// Returns the bytes that the transactions and scripts of the open span expect to write.
     pub fn expected_bytes(&self) -> usize {
         self.open.as_ref().map_or(0, |it| it.expected.bytes)
     }
 
-    /// Returns the number of groups that wait for the next span.
+    /// Returns the number of transactions and scripts that wait for the next span.
     pub fn waiting(&self) -> usize {
         self.waiting.len()
     }
 }
 
-/// The writes of other clients.
+/// Methods for the requests of other clients, which wait for the open span to end.
 impl<R: Replies, G, W> Spans<R, G, W> {
-    /// Makes a write wait for the end of the [long](Self::is_long) span. A read that must not see a
-    /// part of the span waits like a write.
+    /// Queues a write until the open [long](Self::is_long) span ends. Also use it for a read that
+    /// must not see only some of the span's writes.
     ///
     /// # Errors
     /// Returns the write if too many are waiting.
@@ -389,7 +413,8 @@ impl<R: Replies, G, W> Spans<R, G, W> {
         Ok(())
     }
 
-    /// Removes the next write that has waited for too long.
+    /// Removes and returns the next write that has waited too long for the span to end. The caller
+    /// must refuse it.
     pub fn next_overdue_write(&mut self, now_us: u64) -> Option<W> {
         let (due_us, _) = self.waiting_writes.front()?;
         Some(
@@ -406,9 +431,10 @@ impl<R: Replies, G, W> Spans<R, G, W> {
     }
 }
 
-/// The work that a span keeps back.
+/// Methods that defer replication and the replica's events while a span is open.
 impl<R: Replies, G, W> Spans<R, G, W> {
-    /// Keeps back a write of this node while a span is open. Otherwise returns it, to be pushed.
+    /// If a span is open, defers the replication of a local write until the span ends, and returns
+    /// `None`. Otherwise returns the write, which the caller must push to the peers.
     pub fn hold_push(&mut self, mut pushed: PushedWrite) -> Option<PushedWrite> {
         let Some(span) = &mut self.open else {
             return Some(pushed);
@@ -419,8 +445,8 @@ impl<R: Replies, G, W> Spans<R, G, W> {
         None
     }
 
-    /// Keeps back an event that must wait for the end of the open span. Otherwise returns it, for
-    /// the replica to process.
+    /// If `event` must wait for the open span to end, defers it and returns `None`. Otherwise
+    /// returns the event, for the replica to process now.
     pub fn hold_event(&mut self, mut event: ReplicaEvent<R>) -> Option<ReplicaEvent<R>> {
         let Some(span) = &mut self.open else {
             return Some(event);
@@ -440,8 +466,8 @@ impl<R: Replies, G, W> Spans<R, G, W> {
         None
     }
 
-    /// Lets incoming writes pass from now on, because a group of the span waits for a dependency.
-    /// Returns those that were kept back.
+    /// Stops deferring the peers' writes for the rest of the open span, and returns the deferred
+    /// ones. Call it when a transaction or script in the span waits for a missing dependency.
     pub fn release_input(&mut self) -> Vec<ReplicaEvent<R>> {
         let Some(span) = &mut self.open else {
             return Vec::new();

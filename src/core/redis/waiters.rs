@@ -19,28 +19,32 @@ use self::key_waiters::{KeyWaiters, QueuePosition};
 use crate::core::id::{Address, Key};
 use crate::core::wire::relay::{AwaitedParts, TicketId};
 
-/// The memory of a listing, of each of its keys, and of a key that no other listing has. The text
-/// of a key comes on top of the last two.
+/// The estimated memory in bytes of one registration of a blocked command (`LISTING_BYTES`), of
+/// each key in it (`ENTRY_BYTES`), and of each distinct awaited key (`KEY_BYTES`). The key's length
+/// is added to the last two.
 const LISTING_BYTES: usize = 192;
 const ENTRY_BYTES: usize = 96;
 const KEY_BYTES: usize = 256;
 
 const POLL_US: i64 = 1_000_000;
 
-/// One tick wakes at most this many polled commands, which are in no key's queue.
+/// The maximum number of polled commands that one tick wakes. A polled command is in no key's
+/// queue, and is woken by a timer instead.
 const POLLS_MAX: usize = 200;
 
-/// Identifies a blocked command: the address of its client's node, and its number there.
+/// Identifies a blocked command: the address of the node to which its client is connected, and the
+/// command's ID at that node.
 pub type WaiterId = (Address, TicketId);
 
-/// Identifies one registration of a blocked command for some keys: the command, and a number that
-/// it chooses.
+/// Identifies a *listing*: one registration of a blocked command for some keys. Consists of the
+/// command's ID and a number that the command's node chooses.
 pub type ListingId = (WaiterId, u64);
 
 /// What this owner knows about a key for which commands wait.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 enum KnownKeyState {
-    /// The key's state is unknown, so any change of its waiters needs a read.
+    /// The key's state is unknown. The key must be read whenever a waiting command is added or
+    /// removed.
     #[default]
     Unsettled,
     /// The key is queued for a read.
@@ -48,7 +52,7 @@ enum KnownKeyState {
     Reading,
     /// The key has changed during the read in progress, so it must be read again.
     Outdated,
-    /// The latest read has found no key, and no change has followed.
+    /// The latest read found the key absent, and the key has not changed since.
     Absent,
 }
 
@@ -56,17 +60,17 @@ enum KnownKeyState {
 #[derive(Debug, Default)]
 struct AwaitedKey {
     waiters: KeyWaiters,
-    /// The number of times that the listings name the key.
+    /// The number of registrations of blocked commands that name this key.
     listed: u32,
     knowledge: KnownKeyState,
     review_at: Option<i64>,
 }
 
-/// One listing of a blocked command: its position in the order of wake-ups, and its keys.
+/// One registration of a blocked command: its position in the order of wake-ups, and its keys.
 #[derive(Debug)]
 struct WaiterEntry {
     place: QueuePosition,
-    /// Empty for a polled command, which is in no key's queue.
+    /// The keys for which the command waits. Empty if the command is woken by a timer instead.
     keys: Vec<Key>,
 }
 
@@ -76,20 +80,20 @@ pub struct BlockedClients {
     listings: BTreeMap<ListingId, WaiterEntry>,
     waiters: BTreeMap<QueuePosition, WaiterId>,
     keys: BTreeMap<Key, AwaitedKey>,
-    /// The keys that are [due](KnownKeyState::Due), in order.
+    /// The keys that must be read ([`KnownKeyState::Due`]), in the order in which they were queued.
     due: VecDeque<Key>,
     reviews: BTreeSet<(i64, Key)>,
-    /// Keys whose last listing has gone since the previous tick.
+    /// The keys whose last waiting command has left since the previous tick.
     idle: BTreeSet<Key>,
-    /// The commands that are in no key's queue, and are woken by time. Each position holds the time
-    /// of the wake-up.
+    /// The commands that are in no key's queue, and are woken by a timer instead. The first field
+    /// of each position is the time of the wake-up.
     polled: BTreeSet<QueuePosition>,
     latest_number: u64,
     bytes: usize,
     bytes_max: usize,
 }
 
-/// The work that a tick leaves to the caller.
+/// The actions that the caller must perform after [`BlockedClients::tick`].
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct TickEffects {
     /// The commands to wake.
@@ -99,7 +103,8 @@ pub struct TickEffects {
 }
 
 impl BlockedClients {
-    /// Returns an empty set whose listings may take `bytes_max` bytes of memory.
+    /// Returns an empty registry. Registrations of blocked commands may use up to `bytes_max` bytes
+    /// of memory.
     pub fn new(bytes_max: usize) -> Self {
         Self {
             bytes_max,
@@ -107,8 +112,9 @@ impl BlockedClients {
         }
     }
 
-    /// Registers a command that has waited for `keys` from the time `since` on. Replaces any
-    /// listing with the same `id`.
+    /// Registers a blocked command that has been waiting for `keys` since the time `since`.
+    /// Replaces any registration with the same `id`. If the memory limit leaves no room for the
+    /// keys, the command is woken by a timer instead.
     pub fn list(
         &mut self,
         id: ListingId,
@@ -150,11 +156,12 @@ impl BlockedClients {
             });
             self.bytes + LISTING_BYTES + weights.sum::<usize>() <= self.bytes_max
         };
-        // The first check counts every key as new, and so needs no lookups.
+        // The first check overestimates by counting every key as new. If it passes, no key has to
+        // be looked up.
         fits(&|_| true) || fits(&|key| !self.keys.contains_key(key))
     }
 
-    /// Removes a listing, if it is there.
+    /// Removes the registration `id` of a blocked command, if it exists.
     ///
     /// # Panics
     /// If one of its keys has no entry, which is a bug.
@@ -177,7 +184,7 @@ impl BlockedClients {
         }
     }
 
-    /// Removes the listings from the nodes for which `stays` is false.
+    /// Removes the blocked commands of every node for which `stays` returns false.
     pub fn retain_nodes(&mut self, stays: impl Fn(Address) -> bool) {
         let mut next = self.listings.keys().next().map(|it| it.0.0);
         while let Some(node) = next {
@@ -244,13 +251,14 @@ impl BlockedClients {
         wake_ups.woken.iter().map(|it| self.waiters[it]).collect()
     }
 
-    /// Returns the time at which [`BlockedClients::advance`] makes the next key due.
+    /// Returns the next time at which [`BlockedClients::advance`] has a key to queue for another
+    /// read.
     pub fn next_review(&self) -> Option<i64> {
         self.reviews.first().map(|it| it.0)
     }
 
-    /// Queues another read of each key whose review time has come, because the pops that were woken
-    /// for it have taken too long.
+    /// Queues another read of each key whose timer has expired. The timer runs while woken pop
+    /// commands have yet to take the key's elements. The new read can wake further commands.
     pub fn advance(&mut self, now: i64) {
         while self.next_review().is_some_and(|it| it <= now)
             && let Some((_, key)) = self.reviews.pop_first()
@@ -259,8 +267,8 @@ impl BlockedClients {
         }
     }
 
-    /// Wakes the polled commands whose time has come, and drops the keys that have no listing any
-    /// more.
+    /// Wakes the commands whose polling timer has expired, and drops the keys for which no command
+    /// waits any more.
     pub fn tick(&mut self, now: i64) -> TickEffects {
         let mut effects = TickEffects::default();
         while effects.woken.len() < POLLS_MAX
@@ -285,7 +293,8 @@ impl BlockedClients {
         effects
     }
 
-    /// Returns the memory of the listings and their keys. It is zero only if there are none.
+    /// Returns the estimated memory in bytes of the registered commands and their keys. It is zero
+    /// only if neither is left.
     pub fn bytes(&self) -> usize {
         self.bytes
     }

@@ -1,4 +1,5 @@
-//! The keys that `--redis-home` and the role `queue` assign to sites.
+//! The key prefixes whose Redis commands must run in a specific site. They come from `--redis-home`
+//! and from databases with the role `queue`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,13 +12,13 @@ use crate::core::id::{Key, Zone};
 struct Assignment {
     site: Zone,
     prefixes: KeyPrefixes,
-    /// True for the role `queue`, under which another site serves the keys during an outage only
-    /// after an operator's take-over.
+    /// True if the keys are job queues (the role `queue`). During an outage of `site`, another site
+    /// serves such keys only after an operator has allowed it.
     is_queue: bool,
 }
 
-/// The key prefixes that are assigned to each site. The queues come first. The default has none.
-/// Cheap to clone.
+/// The key prefixes whose Redis commands must run in a specific site. Job queues are listed first,
+/// so they take precedence. The default assigns no prefix. Cheap to clone.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Assignments(Arc<[Assignment]>);
 
@@ -27,7 +28,8 @@ impl Assignments {
         Self(by_site(pairs, false).collect())
     }
 
-    /// Adds prefixes that have the role `queue`. That role wins for a key that has both.
+    /// Returns a copy that also assigns these prefixes as job queues (the role `queue`). If a key
+    /// matches both a queue and an ordinary assignment, the queue wins.
     #[must_use]
     pub fn with_queues(&self, pairs: impl IntoIterator<Item = (Zone, String)>) -> Self {
         Self(by_site(pairs, true).chain(self.0.iter().cloned()).collect())
@@ -38,7 +40,7 @@ impl Assignments {
         self.0.is_empty()
     }
 
-    /// Returns the number of the indexes that [`Assignments::index_of`] can return.
+    /// Returns the number of assignments. [`Assignments::index_of`] returns only smaller numbers.
     pub fn len(&self) -> usize {
         self.0.len()
     }
@@ -48,7 +50,7 @@ impl Assignments {
         self.0.iter().position(|it| it.prefixes.contains(key))
     }
 
-    /// Returns the site with an index from [`Assignments::index_of`].
+    /// Returns the site of the assignment at `index`, which comes from [`Assignments::index_of`].
     pub fn site(&self, index: usize) -> &Zone {
         &self.0[index].site
     }

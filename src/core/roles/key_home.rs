@@ -1,4 +1,4 @@
-//! Tells from a command's keys which home must run it.
+//! Determines from a Redis command's keys which node (the *home*) must run it.
 
 use crate::core::id::Scope;
 
@@ -10,7 +10,8 @@ pub enum KeyHome {
     Site,
     /// The one home that all sites share.
     Global,
-    /// The home of the site with this index in the node's assignments.
+    /// The home of the site to which the keys are assigned. The number is an index into the node's
+    /// `Assignments`.
     Assigned(usize),
     /// The keys have different homes, so no node may run their command.
     Several,

@@ -46,8 +46,9 @@ impl MapId {
     /// later maps larger IDs without overflow.
     const FIELD_LIMIT: u64 = 1 << 51;
 
-    /// The timestamp of a confirmed initial map is its hash plus this number. The sum is above
-    /// every hash, and below any real wall clock.
+    /// The offset that marks an initial map as confirmed by most of its nodes. The map's timestamp
+    /// is then its hash plus this number. The sum is above every hash, and below any real
+    /// wall-clock time.
     const CONFIRMED: u64 = 1 << 32;
 
     /// Returns the epoch, which increases with each reshard and is 0 for an unsharded cluster.
@@ -62,7 +63,8 @@ impl MapId {
         hashes.is_some_and(|(ours, theirs)| ours != theirs)
     }
 
-    /// True if this is the ID that the initial map `other` gets when it is confirmed.
+    /// True if this ID belongs to the same initial map as `other`, after the map's nodes have
+    /// confirmed it.
     pub fn confirms(&self, other: &Self) -> bool {
         self > other && self.initial_hash().is_some() && self.initial_hash() == other.initial_hash()
     }
@@ -126,9 +128,9 @@ pub struct InvalidShardMap;
 /// without a zone as one more zone.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Location<'a> {
-    /// The site of its Redis port.
+    /// The site of the node's Redis port, if any.
     pub site: Option<&'a Zone>,
-    /// Its zone.
+    /// The node's zone, if any.
     pub zone: Option<&'a Zone>,
 }
 
@@ -172,8 +174,9 @@ impl ShardMap {
         Ok(Self::new(initial_id(&assignment), assignment))
     }
 
-    /// Returns this initial map with an ID that beats every map that a node can derive from its
-    /// settings. All nodes compute the same ID. Returns `None` for any other map.
+    /// Returns the confirmed form of this initial map. Its ID is larger than that of any map that a
+    /// node can derive from its settings, and all nodes compute the same ID. Returns `None` unless
+    /// this is an unconfirmed initial map.
     #[must_use]
     pub fn confirmed(&self) -> Option<Self> {
         let id = MapId {
@@ -380,7 +383,8 @@ fn initial_id(shards: &[Vec<Member>]) -> MapId {
     }
     MapId {
         epoch: MapId::FIRST_EPOCH,
-        // A 32-bit value is below any real wall clock, so a map that an operator requests wins.
+        // Keep only 32 bits of the hash. The value is then below any real wall-clock time, so a map
+        // that an operator requests later has a larger ID.
         timestamp: (hash.digest() >> 32).max(1),
         author: None,
     }

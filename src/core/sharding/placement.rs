@@ -34,7 +34,7 @@ pub fn key_hash(key: &[u8]) -> u64 {
     xxh3_64(key)
 }
 
-/// Returns the slot of the keys with this [`key_hash`]: its highest bits.
+/// Returns the slot of a key with this [`key_hash`]. The slot is the highest 14 bits of the hash.
 pub fn slot_of_hash(hash: u64) -> Slot {
     u16::try_from(hash >> (u64::BITS - SLOT_BITS)).unwrap_or(0)
 }
@@ -58,8 +58,9 @@ pub fn shard_of(slot: Slot, shards: u32) -> ShardId {
     ShardId(shard)
 }
 
-/// Returns the slots of each of `shards` shards, as the first and last slot of each run. The result
-/// agrees with [`shard_of`], and takes a step for each run instead of each slot.
+/// Returns the slots of each shard in a cluster of `shards` shards, as `(first, last)` runs of
+/// consecutive slots. The result agrees with [`shard_of`]. This function is faster than calling
+/// that one for every slot, because it moves whole runs.
 pub(super) fn runs_of_shards(shards: u32) -> Vec<Vec<(Slot, Slot)>> {
     let mut lists = vec![vec![(0, SLOTS - 1)]];
     for new in 1..shards {

@@ -22,15 +22,17 @@ pub struct Topology {
     pub unreachable: Vec<Address>,
     /// The round trip to each peer in milliseconds. A peer without an entry has not been measured.
     pub round_trips_ms: BTreeMap<Address, u64>,
-    /// The protocol version of the link to each peer that is heard.
+    /// The protocol version of each working link, by the peer's address.
     pub versions: BTreeMap<Address, u8>,
-    /// The last known zone of each member, also of those that are down or away.
+    /// The last known zone of each member. Includes members that are down or were forgotten
+    /// automatically.
     pub zones: BTreeMap<Address, Zone>,
-    /// The last known Redis site of each member, also of those that are down or away.
+    /// The last known Redis site of each member. Includes members that are down or were forgotten
+    /// automatically.
     pub sites: BTreeMap<Address, Zone>,
-    /// For each member that is down or away, this node's uptime when it went down, or 0 if this
-    /// node has no record of that. A member whose dials have failed since the start counts as down,
-    /// although its grace period keeps it in the view.
+    /// When each absent member went down, as this node's uptime, or 0 if the time is unknown.
+    /// Includes members that were forgotten automatically. Also includes members that this node has
+    /// failed to connect to since its start, although their grace period keeps them in the view.
     pub down_since: BTreeMap<Address, Millis>,
 }
 
@@ -41,7 +43,8 @@ pub struct Distance {
 }
 
 impl Distance {
-    /// The round trips that one exchange with a peer may take, with jitter and retransmissions.
+    /// The number of round trips to allow for one request to a peer, including jitter and
+    /// retransmissions.
     const ROUND_TRIPS_PER_EXCHANGE: u64 = 4;
 
     /// Round trips on a loaded local network differ by up to this much from noise alone.
@@ -66,13 +69,15 @@ impl Distance {
         self.round_trip_ms
     }
 
-    /// Extends a time limit for one exchange on a fast network, so that it suits this distance.
+    /// Returns the timeout for one request to a peer at this distance. `limit_ms` is the timeout on
+    /// a fast network, to which a few round trips are added.
     pub fn extend(self, limit_ms: u64) -> u64 {
         let allowance_ms = Self::ROUND_TRIPS_PER_EXCHANGE.saturating_mul(self.round_trip_ms);
         limit_ms.saturating_add(allowance_ms)
     }
 
-    /// True if this distance exceeds `nearest` by no more than noise and a quarter for jitter.
+    /// True if this distance is about as short as `nearest`. It may be longer by `NOISE_MS` plus a
+    /// quarter of `nearest`, to allow for jitter.
     pub(crate) fn is_about(self, nearest: Self) -> bool {
         let excess_ms = self.round_trip_ms.saturating_sub(nearest.round_trip_ms);
         excess_ms <= Self::NOISE_MS + nearest.round_trip_ms / 4
@@ -82,9 +87,10 @@ impl Distance {
 /// The order in which a node tries the owners of a shard when it forwards a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OwnerChoice {
-    /// Any owner is acceptable, and nearer owners come first. Among those that are about as near as
-    /// the nearest, each sender has its own first choice. The senders together spread the load,
-    /// while the requests of one sender share a link and add one writer to a client's metadata.
+    /// Any owner is acceptable, and nearer owners come first. If several owners are about equally
+    /// near, different forwarding nodes prefer different ones, which spreads the load. Each node
+    /// keeps its preference, so that its requests share a link and add only one writer to a
+    /// client's metadata.
     Nearest,
     /// The first reachable owner in address order. An owner checks a conditional write only against
     /// its own store, so racing conditional writes must all reach the same owner. Otherwise more
@@ -101,8 +107,9 @@ impl OwnerChoice {
 }
 
 impl Topology {
-    /// Returns the time for which all `writers` have been down, or `None` if one is not down. With
-    /// `or_any`, all members that are down count as writers too, and there must be at least one.
+    /// Returns how long all of `writers` have been down, or `None` if any of them is not down. If
+    /// `or_any` is true, every member that is down is added to `writers`, and the result is `None`
+    /// if no member is down.
     pub fn downtime_ms(
         &self,
         writers: impl Iterator<Item = Member>,
@@ -127,7 +134,8 @@ impl Topology {
         self.map.has_shard(shard).then(|| members.collect())
     }
 
-    /// Returns the nodes that a reshard assigns, each with its site and zone.
+    /// Returns the nodes in the view, each with its site and zone. A reshard assigns these nodes to
+    /// shards.
     pub fn located_view(&self) -> impl Iterator<Item = (Member, Location<'_>)> {
         self.view.iter().map(|node| {
             let location = Location {
@@ -143,7 +151,7 @@ impl Topology {
         self.view.binary_search(&self.own_address).is_err()
     }
 
-    /// True if the cluster has other members, and this node hears none.
+    /// True if the cluster has other members, and this node has no working link to any of them.
     pub fn has_lost_all_links(&self) -> bool {
         self.versions.is_empty() && (self.view.len() > 1 || !self.down_since.is_empty())
     }
@@ -153,8 +161,8 @@ impl Topology {
         self.map.is_owner(Member::new(self.own_address), shard)
     }
 
-    /// Returns the reachable owners of `shard` other than this node, in the order to try them. Of
-    /// the nearest ones, those of this node's site come first.
+    /// Returns the reachable owners of `shard` other than this node, in the order to try them.
+    /// Among the nearest owners, the owners in this node's site come first.
     pub fn candidates(&self, shard: ShardId, choice: OwnerChoice) -> Vec<Address> {
         let mut candidates = self.members(shard).unwrap_or_default();
         let below = |nodes: &[Address]| nodes.partition_point(|node| *node < self.own_address);
@@ -162,7 +170,8 @@ impl Topology {
         candidates.retain(|node| *node != self.own_address && self.is_reachable(*node));
         let distances = candidates.iter().map(|node| self.distance_to(*node));
         if let (OwnerChoice::Nearest, Some(nearest)) = (choice, distances.min()) {
-            // Near owners stay in address order, so that noise does not change the choice.
+            // All near owners get the same distance rank, and so stay in address order. Noise in
+            // the measured round trips then does not change the choice.
             let rank = |node: &Address| {
                 let distance = self.distance_to(*node);
                 let far = (!distance.is_about(nearest)).then_some(distance);
@@ -176,9 +185,11 @@ impl Topology {
         candidates
     }
 
-    /// Returns the owners of `shard` that are farther than both its nearest owner and `radius`, and
-    /// the unreachable nodes, which may turn out to be as far when they return. Owners in other
-    /// sites count as far too, unless the first owner to try is itself in another site.
+    /// Returns the nodes that may be too far away to serve `shard` for this node:
+    ///
+    /// - the owners that are farther than both the nearest owner and `radius`;
+    /// - the owners in other sites, unless the first owner to try is itself in another site;
+    /// - all unreachable nodes, whose distance is unknown until they return.
     pub fn possibly_far(&self, shard: ShardId, radius: Option<Distance>) -> BTreeSet<Address> {
         let owners = self.candidates(shard, OwnerChoice::Nearest);
         let nearest = owners.iter().map(|it| self.distance_to(*it)).min();
@@ -190,11 +201,11 @@ impl Topology {
         far.chain(&self.unreachable).copied().collect()
     }
 
-    /// True if `node` may serve requests for this node's shard while this node lacks one of their
-    /// dependencies. It must be within `radius`.
+    /// True if this node may forward requests for its own shard to `node` while it lacks one of
+    /// their dependencies. `node` must be within `radius`.
     ///
-    /// No node outside this node's site may, however near it is. This node would lack the writes
-    /// made there until the end of its repair, or of a partition.
+    /// A node in another site never qualifies, however near it is. This node would lack the writes
+    /// made there until its repair or a partition has ended.
     pub fn may_stand_in(&self, node: Address, radius: Option<Distance>) -> bool {
         Some(self.distance_to(node)) <= radius && !self.is_outside_site(node)
     }
@@ -205,8 +216,8 @@ impl Topology {
         others.copied().map(Member::new).collect()
     }
 
-    /// True if this node has a site, and `node` has not reported the same. Right after a start,
-    /// every peer seems near and has no site.
+    /// True if this node has a site, and `node` has not reported the same site. Right after this
+    /// node starts, no peer has reported a site yet, and every peer seems near.
     pub fn is_outside_site(&self, node: Address) -> bool {
         let own = self.sites.get(&self.own_address);
         own.is_some() && own != self.sites.get(&node)
@@ -228,7 +239,8 @@ impl Topology {
         self.distance_to(node).is_about(nearest.unwrap_or_default())
     }
 
-    /// True if `node` is about as near as `other`, and in this node's site if `other` is.
+    /// True if `node` is no worse a choice than `other`. Its round trip must be about as short. If
+    /// `other` is in this node's site, `node` must be in that site too.
     pub fn is_as_near(&self, node: Address, other: Address) -> bool {
         self.distance_to(node).is_about(self.distance_to(other))
             && (!self.is_outside_site(node) || self.is_outside_site(other))

@@ -16,7 +16,8 @@ use crate::core::sharding::placement::{SLOTS, Slot, runs_of_shards};
 #[derive(Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "Vec<(Slot, Slot)>")]
 pub struct SlotSet {
-    /// Strictly ascending. Each run adds its first slot and the slot after its last.
+    /// The boundaries of the runs of consecutive slots, in strictly ascending order. Each run
+    /// contributes two entries: its first slot, and the slot after its last.
     bounds: Arc<[Slot]>,
 }
 
@@ -42,7 +43,7 @@ impl SlotSet {
         Self::from_runs(shards.swap_remove(range.shard().0 as usize))
     }
 
-    /// Returns the slots of each of `shards` shards.
+    /// Returns one set of slots for each shard of a cluster with `shards` shards.
     pub(super) fn of_shards(shards: u32) -> Vec<Self> {
         runs_of_shards(shards)
             .into_iter()

@@ -1,5 +1,5 @@
-//! An owner's side of a snapshot read: it sends the changes to an earlier part if its journal has
-//! them, and otherwise its current versions.
+//! The owner's side of a snapshot read. The owner sends only the changes since an earlier round if
+//! its journal of recent writes has them. Otherwise it sends its current versions.
 
 use std::sync::Arc;
 
@@ -11,15 +11,17 @@ use crate::core::store::{PartEntry, PartReader, ReadError, Resume, Store};
 use crate::core::wire::forward::{PartKind, PartQuery};
 use crate::core::write::Dependencies;
 
-/// A query whose dependencies the replica has accepted, with the replica's state at that moment.
+/// One shard's query of a snapshot read, after the replica has checked that it has the query's
+/// dependencies. Also holds the replica's state at that moment.
 #[derive(Debug, Clone)]
 pub struct AdmittedQuery {
     /// The keys to read.
     pub query: PartQuery,
-    /// The request's dependencies. Of the journal's writes, only those that they cover are
-    /// returned.
+    /// The request's dependencies. A response from the journal of recent writes includes only the
+    /// writes that these dependencies cover.
     pub cut: Arc<Dependencies>,
-    /// The replica's writer, which identifies its journal.
+    /// The ID under which the replica writes. It also identifies the replica's journal of recent
+    /// writes.
     pub writer: Writer,
     /// The writes that the replica has applied in all slots that it owns.
     pub coverage: Dependencies,
@@ -30,7 +32,7 @@ pub struct AdmittedQuery {
 pub struct PartContents {
     /// Whether `entries` are current versions, or changes to an earlier part.
     pub kind: PartKind,
-    /// At most one for each key.
+    /// The entries that were read, at most one for each key.
     pub entries: Vec<PartEntry>,
     /// The versions that were read, including tombstones, and their dependencies.
     pub observed: Metadata,

@@ -1,23 +1,26 @@
-//! Chooses the owners to ask for a shard's part after the first round.
+//! Chooses which owners of a shard to ask in the later rounds of a snapshot read.
 
 use crate::core::id::Address;
 use crate::core::sharding::routing::Topology;
 use crate::core::wire::forward::PartQuery;
 
-/// An owner to ask for a shard's part before the request spends its full wait for dependencies.
+/// An owner that a snapshot read tries first, with little or no waiting. Only if these attempts
+/// fail does the read wait the full time for missing dependencies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PartSource {
-    /// This owner, which may be this node. It waits only briefly, for writes that are on their way.
+    /// The owner at this address, which may be this node. The owner waits only briefly, and only
+    /// for writes that are on their way to it.
     Owner(Address),
     /// Any other owner that can answer without waiting.
     OtherOwner,
 }
 
-/// Returns the attempts to make, in order, before the request waits at whichever owner takes it.
+/// Returns the owners to try for a shard, in order. If none of them can answer, the caller falls
+/// back to a request that waits the full time for its dependencies.
 ///
-/// The owner that sent the earlier part comes first, because only its journal has the changes since
-/// then. A node that owns the shard would do the full wait itself, so it tries the other owners
-/// before that.
+/// The owner that answered the earlier round comes first, because only its journal has the changes
+/// since then. If this node owns the shard, the fallback would wait here, so the other owners are
+/// tried before it.
 pub fn preferred_sources(
     query: &PartQuery,
     topology: &Topology,

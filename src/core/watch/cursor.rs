@@ -38,16 +38,17 @@ impl From<Generation> for RunId {
     }
 }
 
-/// Two generations (runs) of nodes that owned a shard at a cursor's `since`. A replica that has
-/// seen one of them run until `since` shares that shard's history with the cursor. There are two,
-/// so that one restart causes no reset.
+/// The run IDs of two nodes that owned a shard at a cursor's time `since`. If a replica knows that
+/// either run was alive until `since`, the replica has the same history of the shard as the cursor.
+/// The second ID prevents a single restart from resetting the watch.
 pub type Witnesses = [RunId; 2];
 
-/// The writes that a client has been told about. Unlike client metadata, it leaves out their
-/// dependencies, because a watch promises no order between keys.
+/// The writes that a watch has sent to its client. Unlike client metadata, this type omits the
+/// writes' own dependencies, because a watch promises no order between keys.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct SentWrites {
-    /// The versions that were sent. `base` stands for deletes whose tombstones were collected.
+    /// The versions that were sent. `writes.base` stands for the deletes whose tombstones the store
+    /// has discarded.
     pub writes: Dependencies,
     /// The latest deadline of a value that was reported as expired.
     pub expired_upto: Timestamp,
@@ -75,12 +76,13 @@ impl SentWrites {
 /// The position of a watch. The default is the start, at which the client has no keys.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Cursor {
-    /// All changes at or below this timestamp have been sent. Zero until the first listing is
-    /// complete and all shards have a GC horizon.
+    /// All changes at or below this timestamp have been sent. Zero until the client has received
+    /// the initial list of keys and every shard has reported a GC horizon.
     pub since: Timestamp,
     /// The writes above `since` that have been sent.
     pub sent: SentWrites,
-    /// For each shard, two generations of its owners that were running at `since`.
+    /// For each shard, the run IDs of two owners that were running at `since`. A replica uses them
+    /// to check that the cursor belongs to its own history.
     pub witnesses: Vec<Witnesses>,
 }
 
@@ -95,7 +97,8 @@ impl Cursor {
         self.since == Timestamp::ZERO
     }
 
-    /// Returns the metadata that a replica must satisfy before it continues from this cursor.
+    /// Returns the writes that a replica must have applied before it resumes a watch from this
+    /// cursor.
     pub fn dependencies(&self) -> Metadata {
         let mut deps = self.sent.writes.clone();
         deps.base = deps.base.max(self.since);
@@ -110,7 +113,8 @@ impl Cursor {
     /// # Panics
     /// Never: every cursor is serializable.
     pub fn encode(&self, query: &WatchQuery) -> String {
-        // A first listing can name every writer that ever wrote, and is never resumed.
+        // Encode an empty cursor until the initial list of keys is complete. That list is never
+        // resumed, and its cursor could name every writer that ever wrote.
         let start = Self::default();
         let cursor = if self.is_start() { &start } else { self };
         let head = [&[FORMAT][..], &query.hash()].concat();
@@ -119,8 +123,8 @@ impl Cursor {
         URL_SAFE_NO_PAD.encode(bytes)
     }
 
-    /// Parses the result of [`Cursor::encode`]. Returns the start if the cursor belongs to another
-    /// query, or has the format of another release.
+    /// Parses the result of [`Cursor::encode`]. Returns the initial cursor, which restarts the
+    /// watch, if the text belongs to another query or has the format of another release.
     ///
     /// # Errors
     /// [`MalformedCursor`] if the text was not issued as a cursor.

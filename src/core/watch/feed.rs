@@ -20,46 +20,50 @@ use crate::core::sharding::placement::slot_of;
 use crate::core::store::Store;
 use crate::core::write::{Content, Value, Version};
 
-/// A batch ends once its cost reaches this. The cost estimates both its bytes and the work for it,
-/// so the limit also keeps a feed from blocking the other actors for long.
+/// A feed stops adding keys to a batch once the batch's cost reaches this limit. The cost estimates
+/// both the size in bytes and the work to build the batch. The limit therefore also keeps a feed
+/// from blocking the other actors for long.
 const BATCH_COST_MAX: usize = 256 << 10;
-/// The cost of examining one key during a scan.
+/// The cost that a batch is charged for each key that a scan examines.
 const EXAMINED_COST: usize = 64;
-/// The cost of one change, apart from its key, its value and its dependencies.
+/// The fixed cost that a batch is charged for each changed key. The key, the value and the
+/// dependencies are charged separately.
 const CHANGE_COST: usize = 192;
-/// The cost of one entry in a change's metadata.
+/// The cost that a batch is charged for each clock entry in a change's metadata.
 const DEPENDENCY_COST: usize = 56;
 
-/// The state of a replica, as far as its feeds need it. It is valid for a store that has applied
-/// all writes that the replica had applied.
+/// The part of a replica's state that its change feeds need. Use it only with a store that has
+/// applied all writes that the replica had applied when this value was made.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FeedProgress {
-    /// The replica's writer, which changes with its shard range and its generation. `None` if the
-    /// replica serves no shard.
+    /// The ID under which the replica writes. It changes with the replica's shard range and
+    /// generation. `None` if the replica serves no shard.
     pub writer: Option<Writer>,
-    /// The time by which expiry is judged. Zero while the node is checking its clock.
+    /// The time against which the feeds check whether keys have expired. Zero while the node waits
+    /// for peers to confirm its wall clock.
     pub now: Timestamp,
-    /// A later time than this must come from a wrong clock.
+    /// The latest plausible time. Any later timestamp must come from a wrong clock.
     pub time_limit: Timestamp,
-    /// The stable watermark, which shortens the metadata of events.
+    /// The stable watermark, up to which no member waits for more writes. Feeds use it to drop old
+    /// entries from the metadata of events.
     pub stable: Arc<Watermark>,
-    /// The part of `stable` that also holds for the members that are away (automatically
-    /// forgotten).
+    /// Like `stable`, but it also takes into account the members that were forgotten automatically
+    /// and may return.
     pub shared: Arc<Watermark>,
     /// The latest time at which any member found that old data had returned, as with a forgotten
     /// node (protocol §8); zero if that has never happened.
     pub merge_mark: Timestamp,
-    /// The GC horizon; zero while returned old data is being merged, which can still change old
-    /// keys.
+    /// The GC horizon, up to which tombstones may have been discarded. Zero while the cluster
+    /// merges the old data of a returned node, because that merge can still change old keys.
     pub horizon: Timestamp,
-    /// Two current generations of the shard's owners, by which another replica can tell whether it
-    /// shares this history.
+    /// The current generations (run IDs) of two of the shard's owners. Another replica uses them to
+    /// check that it shares this replica's history.
     pub witnesses: Witnesses,
     /// The number of the shard's other owners from which the replica gets no writes.
     pub unreachable: usize,
 }
 
-/// A set of keys in the order in which they became due.
+/// A FIFO queue, without duplicates, of the changed keys that a feed has yet to send.
 #[derive(Debug, Default)]
 struct DueKeys {
     order: VecDeque<Key>,
@@ -77,7 +81,7 @@ impl DueKeys {
         let key = self.order.pop_front()?;
         self.keys.remove(&key);
         if self.order.is_empty() {
-            // A burst must not leave a large queue behind.
+            // Free the capacity that a burst of changes has allocated.
             self.order.shrink_to(16);
         }
         Some(key)
@@ -90,18 +94,21 @@ enum Phase {
     /// The scan continues after this key; `None` before the first key.
     Scanning(Option<Key>),
     Following,
-    /// The feed's next update is its last.
+    /// The feed has ended for this reason. Its next update tells the client to discard its copy.
     Reset(ResetReason),
 }
 
-/// One watch's feed for one shard: the keys that it has yet to send, and the state of its scan.
+/// The change feed of one watch for one shard: the keys that it has yet to send, and the state of
+/// its initial scan.
 #[derive(Debug)]
 pub(super) struct Feed {
     query: WatchQuery,
     range: ShardRange,
-    /// The cursor's `since`; zero if the scan lists all keys.
+    /// The scan sends only the keys that have changed after this timestamp, which comes from the
+    /// client's cursor. Zero if the scan lists all keys.
     since: Timestamp,
-    /// An earlier feed has reported values as expired up to this time, so this one hides them too.
+    /// An earlier feed has told the client that the values with deadlines up to this time have
+    /// expired. This feed therefore treats them as expired too.
     expired_upto: Timestamp,
     phase: Phase,
     due: DueKeys,
@@ -136,17 +143,19 @@ impl Feed {
         self.due.order.len()
     }
 
-    /// Returns the time by which the feed judges expiry, given the replica's time `now`.
+    /// Returns the time against which the feed checks whether keys have expired. `now` is the
+    /// replica's time.
     pub(super) fn time_at(&self, now: Timestamp) -> Timestamp {
         now.max(self.expired_upto)
     }
 
-    /// True if the feed has a reason to send an update.
+    /// True if the feed has something to send: scan results, changed keys, a checkpoint or a reset.
     pub(super) fn has_update(&self) -> bool {
         !matches!(self.phase, Phase::Following) || self.due_keys() > 0 || self.owes_checkpoint
     }
 
-    /// Makes a key with the feed's prefix due, unless it belongs to another shard.
+    /// Queues `key` to be sent, unless it belongs to another shard. The key must have the feed's
+    /// prefix. Resets the feed if too many keys are queued.
     pub(super) fn make_due(&mut self, key: &Key) {
         if !matches!(self.phase, Phase::Reset(_)) && self.range.contains(slot_of(key)) {
             self.due.push(key);
@@ -156,7 +165,8 @@ impl Feed {
         }
     }
 
-    /// Makes the feed send a checkpoint as soon as nothing is due.
+    /// Makes the feed send a checkpoint, which tells the client that it is up to date, as soon as
+    /// no keys are queued.
     pub(super) fn request_checkpoint(&mut self) {
         self.owes_checkpoint = true;
     }
@@ -166,8 +176,8 @@ impl Feed {
         self.due = DueKeys::default();
     }
 
-    /// Returns the next batch and its cost. `knows_all` is false while a change or an expiry may
-    /// not have made its key due yet.
+    /// Returns the next batch and its cost. `knows_all` is false while some changed or expired key
+    /// may not have been queued in the feed yet. The batch then has no checkpoint.
     pub(super) fn take_batch(
         &mut self,
         store: &Store,
@@ -183,7 +193,8 @@ impl Feed {
             collected_upto: store.recent_deletes().collected_upto(),
             values: self.query.values,
         };
-        // A busy prefix must not stop the scan, nor a long scan let the due keys pile up.
+        // During the scan, queued keys get half of the batch and the scan gets the rest. Frequent
+        // changes then cannot stall the scan, and a long scan cannot let the queue grow unchecked.
         let is_scanning = matches!(self.phase, Phase::Scanning(_));
         let due_share = BATCH_COST_MAX / if is_scanning { 2 } else { 1 };
         while batch.cost < due_share
@@ -198,7 +209,8 @@ impl Feed {
             Phase::Following if knows_all && self.due_keys() == 0 && self.owes_checkpoint => {
                 self.owes_checkpoint = false;
                 batch.batch.checkpoint = Some(FeedCheckpoint {
-                    // Expiries have been noted only up to the present.
+                    // Cap the horizon at the current time, because later expiries have not been
+                    // queued yet.
                     horizon: progress.horizon.min(progress.now),
                     witnesses: progress.witnesses,
                     unreachable: progress.unreachable,
@@ -227,14 +239,15 @@ impl Feed {
         }
         self.phase = Phase::Following;
         self.add_collected_deletes(store);
-        // The search for collected deletes reads the store's whole record of them. Its cost keeps
-        // one response from including many resumed feeds.
+        // A resumed feed reads the store's whole list of recent deletes. Charge the batch for that
+        // work, so that one response cannot include many resumed feeds.
         batch.cost +=
             usize::from(self.since > Timestamp::ZERO) * store.recent_deletes().bytes() / 32;
     }
 
-    /// Queues the keys whose tombstones above `since` have been collected. This comes after the
-    /// scan, because the store may collect a tombstone before the scan has reached it.
+    /// Queues the keys that were deleted after `since` and whose tombstones the store has already
+    /// discarded. This must run after the scan, because the store may discard a tombstone before
+    /// the scan reaches it.
     fn add_collected_deletes(&mut self, store: &Store) {
         if self.since == Timestamp::ZERO {
             return;
@@ -262,14 +275,15 @@ struct BatchBuilder<'a> {
 }
 
 impl BatchBuilder<'_> {
-    /// Adds a key that the scan has found, if the client may not know its state. With a `since` of
-    /// zero the scan is a *listing* of all keys, which leaves out the absent ones.
+    /// Adds a key that the scan has found, if the client may not know its current state. If `since`
+    /// is zero, the client has no keys yet, so deleted and expired keys are left out.
     fn add_scanned(&mut self, key: &Key, store: &Store, since: Timestamp) {
         let Some(version) = store.read(key, self.now, Detail::Outline) else {
             return;
         };
         if since == Timestamp::ZERO && version.value_at(self.now).is_none() {
-            // A listing needs no event, but a later feed must not show the value again.
+            // The client does not have this key, so it needs no event. Still record the version, so
+            // that a later feed cannot show the deleted or expired value.
             self.batch.sent.record(&version, self.now);
         } else if version.changed_at(self.now) > since {
             let lacks_value = self.values && matches!(version.content, Content::Merged(_));
@@ -289,7 +303,8 @@ impl BatchBuilder<'_> {
             metadata.timestamp = version.changed_at(self.now);
             metadata.prune(self.stable, |it, at| at <= self.shared.get(&it.member));
         } else {
-            // After a repair, the store can have collected tombstones above the stable watermark.
+            // The key's tombstone is gone, so the metadata must cover every discarded tombstone.
+            // After a repair, some of them can be above the stable watermark.
             let base = self.stable.highest().max(self.collected_upto);
             self.batch.sent.writes.base = base;
             metadata.timestamp = base;

@@ -18,33 +18,37 @@ use crate::core::store::{ExpiryScan, Store};
 
 /// The time between two calls of [`Feeds::pulse`].
 pub const PULSE_MS: Millis = 100;
-/// Each feed sends a checkpoint, and each poll is answered, once in this many pulses. The feeds
-/// take turns, so that many idle watches cause no burst of work.
+/// Each feed sends a checkpoint once in this many calls of [`Feeds::pulse`], and a waiting poll is
+/// answered after as many. The feeds take turns, so that many idle watches cause no burst of work.
 const CHECKPOINT_PULSES: u64 = 10;
-/// A reader that has not polled for this many pulses is dropped with its feeds, and so is a feed
-/// that no reader has claimed.
+/// A reader that has not polled for this many calls of [`Feeds::pulse`] is dropped with its feeds.
+/// A feed that no reader has ever polled is dropped after the same time.
 const LEASE_PULSES: u64 = 100;
-/// A response takes no further batch once the cost of its batches has reached this.
+/// The limit on the total cost (roughly the bytes) of the batches in one poll response. The last
+/// batch may exceed it.
 const RESPONSE_COST_MAX: usize = 512 << 10;
-/// If more changes than this have not reached the feeds yet, all feeds are reset.
+/// If the store has more than this many changed keys that are not yet queued in the feeds, all
+/// feeds are reset.
 const CHANGES_MAX: usize = 100_000;
 
 /// The limits of a replica's feeds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FeedLimits {
-    /// The most feeds at once. Further ones are refused.
+    /// The maximum number of open feeds. Requests for more are refused.
     pub feeds: usize,
-    /// The most due keys of one feed. A feed with more resets its watch.
+    /// The maximum number of changed keys that one feed may have waiting to be sent. Above this
+    /// limit, the feed resets its watch.
     pub due_keys: usize,
-    /// The most due (unsent) keys of all feeds together. Beyond it, the feeds with the most due
-    /// keys reset their watches.
+    /// The maximum number of keys waiting to be sent in all feeds together. Above this limit, the
+    /// feeds with the longest queues reset their watches.
     pub due_keys_in_all: usize,
 }
 
 /// The reason why no feed was opened.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OpenError {
-    /// The replica cannot continue from the cursor. It would open a feed from the start.
+    /// The replica cannot resume from the cursor. It would accept a request with the initial
+    /// cursor.
     Reset(ResetReason),
     /// The replica serves no shard, or has not built its key index yet.
     NotReady,
@@ -57,26 +61,28 @@ pub enum OpenError {
 struct Subscription {
     feed: Feed,
     opened_at: u64,
-    /// `None` until a poll has wanted the feed.
+    /// The reader that polls this feed. `None` until a poll has asked for the feed.
     reader: Option<ReaderId>,
-    /// True if the feed may send an update, and is not in its reader's queue yet.
+    /// True if the reader has asked for the feed's next update, and the feed is not in the reader's
+    /// `ready` queue yet.
     is_wanted: bool,
 }
 
 /// The state of one reader, which polls this replica for all watches of one HTTP worker.
 #[derive(Debug, Default)]
 struct Reader {
-    /// The wanted feeds that have an update, or have ended.
+    /// The feeds that the reader has asked for and that have an update or have ended.
     ready: VecDeque<FeedId>,
     polled_at: u64,
-    /// The number that follows the highest poll number so far.
+    /// One more than the highest poll number received so far.
     next_number: u64,
-    /// The number of a poll that a later one has overtaken. At most two polls are in flight.
+    /// The number of a poll that has not arrived yet, although a later poll has. One such number
+    /// suffices, because at most two polls are in flight.
     overtaken: Option<u64>,
 }
 
 impl Reader {
-    /// Records the number of a poll. Returns false if that poll has arrived before.
+    /// Records the sequence number of a poll. Returns false if the poll is a duplicate.
     fn accept_number(&mut self, number: u64) -> bool {
         if number < self.next_number {
             return self.overtaken.take_if(|it| *it == number).is_some();
@@ -91,15 +97,16 @@ impl Reader {
 
 type Readers = BTreeMap<ReaderId, Reader>;
 
-/// The feeds of one replica.
+/// The change feeds that one replica serves for watches, and the readers that poll them.
 #[derive(Debug)]
 pub struct Feeds {
     subscriptions: BTreeMap<FeedId, Subscription>,
-    /// The feeds by the length of their prefix, and by the prefix.
+    /// An index of the feeds, first by the length of their key prefix and then by the prefix
+    /// itself.
     by_prefix: BTreeMap<usize, BTreeMap<String, BTreeSet<FeedId>>>,
     readers: Readers,
-    /// `None` until the first call of [`Feeds::advance`]. Its `now` and `merge_mark` never
-    /// decrease, except that a wrong clock's time is taken back.
+    /// The replica's latest state; `None` until the first call of [`Feeds::advance`]. Its `now` and
+    /// `merge_mark` never decrease, except that `now` is set back if it came from a wrong clock.
     progress: Option<FeedProgress>,
     expiries: ExpiryScan,
     pulses: u64,
@@ -108,8 +115,8 @@ pub struct Feeds {
 }
 
 impl Feeds {
-    /// Returns an empty set. IDs count up from `first_id`, which must be far from those of the
-    /// node's earlier runs.
+    /// Returns an empty set of feeds. Feed and reader IDs count up from `first_id`. That value must
+    /// be far from the IDs of the node's earlier runs, so that no ID is reused.
     pub fn new(limits: FeedLimits, first_id: u64) -> Self {
         Self {
             subscriptions: BTreeMap::new(),
@@ -123,7 +130,8 @@ impl Feeds {
         }
     }
 
-    /// True if there is neither a feed nor a reader, so that changes and pulses have no effect.
+    /// True if there are no feeds and no readers. Key changes and calls of [`Feeds::pulse`] then
+    /// have no effect.
     pub fn is_idle(&self) -> bool {
         self.subscriptions.is_empty() && self.readers.is_empty()
     }
@@ -133,14 +141,14 @@ impl Feeds {
         self.subscriptions.len()
     }
 
-    /// Returns the number of due keys of the feed that has the most.
+    /// Returns the largest number of unsent keys that any feed has queued.
     pub fn longest_backlog(&self) -> usize {
         let backlogs = self.subscriptions.values().map(|it| it.feed.due_keys());
         backlogs.max().unwrap_or_default()
     }
 
-    /// Adopts the replica's progress, and begins to queue in the feeds the keys that have expired
-    /// since the last call.
+    /// Records the replica's latest state. Also starts to queue the keys that have expired since
+    /// the last call, in the feeds that watch them.
     pub fn advance(&mut self, mut progress: FeedProgress, store: &Store) {
         self.note_merge(progress.merge_mark);
         if let Some(previous) = self.progress.take() {
@@ -169,7 +177,8 @@ impl Feeds {
             store.changed_keys_mut().clear();
             self.reset_all(ResetReason::Slow);
         }
-        // A stream of changes must not keep the expiries waiting.
+        // Handle expiries first, so that a steady stream of changes cannot use up the work budget
+        // before them.
         self.note_expiries(store);
         while !store.meter().is_spent()
             && let Some(change) = store.changed_keys_mut().pop()
@@ -193,8 +202,9 @@ impl Feeds {
         self.progress.as_ref().map_or(Timestamp::ZERO, |it| it.now)
     }
 
-    /// Returns the time up to which the store may remove expired values. The feeds have yet to find
-    /// the later expiries, and would miss a value that is removed first.
+    /// Returns the time up to which the store may remove expired values. The feeds have not yet
+    /// found the keys that expire later. They would miss an expiry if the store removed the value
+    /// first.
     pub fn removable_upto(&self) -> Timestamp {
         if self.subscriptions.is_empty() {
             Timestamp::MAX
@@ -203,8 +213,9 @@ impl Feeds {
         }
     }
 
-    /// Resets all feeds if `mark` shows that old data has returned. Returning data can undo a
-    /// delete, so call this before the store applies it.
+    /// Resets all feeds if `mark` is new. `mark` is the latest time at which old data returned to
+    /// the cluster, for example with a forgotten node. Such data can undo a delete, so call this
+    /// method before the store applies the data.
     pub fn note_merge(&mut self, mark: Timestamp) {
         if let Some(progress) = self.progress.as_mut().filter(|it| mark > it.merge_mark) {
             progress.merge_mark = mark;
@@ -212,7 +223,8 @@ impl Feeds {
         }
     }
 
-    /// Makes `key` due in the feeds that follow it.
+    /// Queues `key` to be sent by each feed that watches it. Skips the feeds whose time has not
+    /// reached `visible_from`.
     fn note_change(&mut self, key: &Key, visible_from: Timestamp, meter: &WorkMeter) {
         let now = self.now();
         meter.count_scan(8 * self.by_prefix.len());
@@ -277,7 +289,8 @@ impl Feeds {
             self.remove(*id);
         }
         for id in &poll.wanted {
-            // A first poll that arrives twice makes two readers, which must not share a feed.
+            // Only the feed's first reader may use it. If a reader's first poll arrives twice, it
+            // creates two readers that ask for the same feeds.
             let subscription = self.subscriptions.get_mut(id);
             let own = subscription.filter(|it| it.reader.is_none_or(|owner| owner == reader));
             if let Some(subscription) = own {
@@ -298,7 +311,8 @@ impl Feeds {
         })
     }
 
-    /// Returns updates of the reader's wanted feeds, as many as fit into one response.
+    /// Returns updates from the feeds that the reader has asked for, as many as fit into one
+    /// response.
     pub fn take_updates(&mut self, reader: ReaderId, store: &Store) -> Vec<(FeedId, FeedUpdate)> {
         let mut updates = Vec::new();
         let mut total_cost = 0;
@@ -333,7 +347,8 @@ impl Feeds {
         self.close_where(|subscription| subscription.reader == Some(reader));
     }
 
-    /// Asks a tenth of the feeds for a checkpoint, and drops abandoned readers and feeds.
+    /// Runs the periodic work. Asks a tenth of the feeds for a checkpoint, and drops abandoned
+    /// readers and feeds.
     pub fn pulse(&mut self) {
         self.pulses += 1;
         self.limit_due_keys();
@@ -354,7 +369,8 @@ impl Feeds {
         self.close_where(|it| it.reader.is_none() && it.opened_at <= expired);
     }
 
-    /// Resets the feeds with the most due keys, until the rest are within the limit.
+    /// Enforces the limit on the unsent keys of all feeds together, by resetting the feeds with the
+    /// longest queues first.
     fn limit_due_keys(&mut self) {
         let backlogs = self.subscriptions.values().map(|it| it.feed.due_keys());
         let mut total: usize = backlogs.sum();
@@ -432,7 +448,8 @@ fn enqueue(feed: FeedId, reader: Option<ReaderId>, readers: &mut Readers) {
     }
 }
 
-/// Returns the reason why a scan of `store` would miss changes that the cursor's client lacks.
+/// Returns the reason why a feed cannot resume from `cursor`, or `None` if it can. A feed cannot
+/// resume if a scan of `store` would miss changes that the client lacks.
 fn reset_reason(cursor: &Cursor, progress: &FeedProgress, store: &Store) -> Option<ResetReason> {
     if cursor.is_start() {
         None

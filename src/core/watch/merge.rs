@@ -6,19 +6,22 @@ use super::update::{FeedBatch, FeedCheckpoint, KeyChange};
 /// An event for the client.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum WatchEvent {
-    /// The client must discard its copy. All keys follow.
+    /// The client must discard its copy of the watched keys. The following events send all keys
+    /// again.
     Reset,
     /// The current states of some keys. An empty list shows that the watch is alive but still
     /// scanning.
     Changes(Vec<KeyChange>),
-    /// Every feed has sent all that its replica had.
+    /// The client is up to date: the feed of every shard has sent all changes that its replica had.
     Synced {
-        /// The number of owners from which the feeds' replicas get no writes.
+        /// The number of other owners from which the replicas that serve this watch currently get
+        /// no writes. The client may be missing those owners' changes.
         unreachable: usize,
     },
 }
 
-/// An event, and the cursor that resumes the watch after it or after any part of it.
+/// An event for the client, with the cursor for resuming the watch. The cursor is valid even if the
+/// client has processed only a part of the event.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WatchUpdate {
     /// The event.
@@ -37,8 +40,9 @@ pub struct WatchMerge {
 }
 
 impl WatchMerge {
-    /// Begins to merge `feeds` feeds that were opened at `cursor`. Also returns the first event, if
-    /// the cursor is the start.
+    /// Creates the state of a watch that has `feeds` feeds, one for each shard, all opened at
+    /// `cursor`. If the cursor is the initial one, also returns the `Reset` event that the client
+    /// gets first.
     pub fn new(query: WatchQuery, cursor: Cursor, feeds: usize) -> (Self, Option<WatchUpdate>) {
         let merge = Self {
             query,
@@ -54,7 +58,8 @@ impl WatchMerge {
         &self.query
     }
 
-    /// Returns the events for the next batch of the feed with the index `feed`.
+    /// Processes the next batch from the feed with the index `feed`, and returns the resulting
+    /// events for the client.
     pub fn accept(&mut self, feed: usize, batch: FeedBatch) -> Vec<WatchUpdate> {
         let mut updates = Vec::new();
         self.cursor.sent.merge(&batch.sent);
@@ -69,7 +74,8 @@ impl WatchMerge {
         updates
     }
 
-    /// Advances `since` if every feed has sent a checkpoint.
+    /// If every feed has sent a checkpoint, advances the cursor's `since` to the lowest horizon
+    /// among them, and returns a `Synced` event.
     fn synchronize(&mut self) -> Option<WatchUpdate> {
         let all: Vec<FeedCheckpoint> = self.checkpoints.iter().copied().collect::<Option<_>>()?;
         self.checkpoints.fill(None);
@@ -82,9 +88,9 @@ impl WatchMerge {
         Some(self.update(WatchEvent::Synced { unreachable }))
     }
 
-    /// Drops the cursor's sent writes at or below `since`, which covers them. One feed's watermark
-    /// is not enough for this: it can pass a write that another feed has sent and that was lost
-    /// afterwards.
+    /// Removes from the cursor the writes at or below `since`, because `since` already stands for
+    /// them. Pruning by the watermark of a single feed would be wrong. That watermark can pass a
+    /// write that another feed has sent and that was lost afterwards.
     fn prune(&mut self) {
         let since = self.cursor.since;
         let clock = &mut self.cursor.sent.writes.clock;

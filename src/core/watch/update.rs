@@ -14,11 +14,13 @@ use crate::core::metadata::Metadata;
 use crate::core::metadata::binary::MetadataFields;
 use crate::core::write::Value;
 
-/// Identifies a feed at its node. Later runs of the node do not reuse it.
+/// Identifies a change feed at the node that serves it. The node does not reuse the ID after a
+/// restart.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct FeedId(pub u64);
 
-/// Identifies a reader at the node whose feeds it polls. Later runs of the node do not reuse it.
+/// Identifies a reader (an HTTP worker that polls change feeds) at the node that it polls. The node
+/// does not reuse the ID after a restart.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ReaderId(pub u64);
 
@@ -26,10 +28,10 @@ pub struct ReaderId(pub u64);
 /// waiting.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct FeedPoll {
-    /// `None` in the first poll, whose response assigns the ID.
+    /// The reader's ID. `None` in the first poll, whose response assigns the ID.
     pub reader: Option<ReaderId>,
-    /// The number of the reader's earlier polls. A poll that arrives twice is refused the second
-    /// time, because one of its two responses has no receiver.
+    /// The poll's sequence number, starting at 0. The node refuses a duplicate, because the reader
+    /// would receive only one of the two responses.
     pub number: u64,
     /// The feeds that may each send one more update, in this response or a later one.
     pub wanted: Vec<FeedId>,
@@ -37,13 +39,13 @@ pub struct FeedPoll {
     pub closed: Vec<FeedId>,
 }
 
-/// The response to a [`FeedPoll`]. A reader that misses one must give up all its feeds.
+/// The response to a [`FeedPoll`]. If a response is lost, the reader must give up all its feeds.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PollResponse {
     /// The reader's ID and its updates, of which there may be none.
     Updates(ReaderId, Vec<(FeedId, FeedUpdate)>),
-    /// The node has restarted, has dropped the reader and its feeds after a long silence, or has
-    /// already had this poll.
+    /// The poll is refused. The polled node has restarted, or has dropped the reader and its feeds
+    /// after a long silence, or the poll is a duplicate.
     UnknownReader,
 }
 
@@ -52,21 +54,22 @@ pub enum PollResponse {
 pub enum FeedUpdate {
     /// The feed's next changes. The feed stays open.
     Batch(FeedBatch),
-    /// The feed has ended, and the client must discard its copy.
+    /// The feed has ended, and the client must discard its copy of the watched keys.
     Reset(ResetReason),
     /// The feed has ended because its node has stopped serving the shard. The client can resume.
     Ended,
 }
 
-/// Some of a feed's due keys. It can be empty while the feed is scanning the store.
+/// A batch of changed keys from one feed. It can be empty while the feed is scanning the store.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct FeedBatch {
     /// The current states of the keys.
     pub changes: Vec<KeyChange>,
-    /// The versions that the feed has read for this batch, including absent keys that a listing
-    /// leaves out.
+    /// The versions that the feed has read for this batch. Includes the deleted and expired keys
+    /// that the initial list of keys leaves out.
     pub sent: SentWrites,
-    /// Present about once a second, if nothing is due after this batch.
+    /// Tells the reader that the feed is up to date. Present about once a second, and only if the
+    /// feed has no more keys queued.
     pub checkpoint: Option<FeedCheckpoint>,
 }
 
@@ -77,7 +80,7 @@ pub struct KeyChange {
     pub key: Key,
     /// Whether the key exists.
     pub state: KeyState,
-    /// The metadata that a GET of the key without metadata would return.
+    /// The causal metadata that a GET of this key would return to a client that sent no metadata.
     #[serde(with = "MetadataFields")]
     pub metadata: Metadata,
 }
@@ -91,31 +94,35 @@ pub enum KeyState {
     Absent,
 }
 
-/// A feed's statement that it has sent all that its replica has.
+/// A feed's confirmation that it has sent all changes that its replica has applied.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FeedCheckpoint {
     /// Every change to the shard at or below this timestamp has been sent, and every owner has it.
     pub horizon: Timestamp,
-    /// Two current generations of the shard's owners, for the cursor.
+    /// The run IDs of two current owners of the shard. The cursor stores them, so that another
+    /// replica can check that it has the same history.
     pub witnesses: Witnesses,
     /// The number of the shard's other owners from which the replica gets no writes.
     pub unreachable: usize,
 }
 
-/// The reason why a client must discard its copy.
+/// The reason why a watch restarts. The client must discard its copy of the keys, and receives all
+/// keys again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ResetReason {
     /// The replica no longer remembers all deletes above the cursor's `since`.
     Old,
-    /// The cursor names a lost write, or a shard has started empty since.
+    /// The cursor names a lost write, or a shard has restarted without its data since the cursor
+    /// was issued.
     Lost,
     /// The cursor is from another cluster, or from before the owners were emptied or restored.
     OtherHistory,
-    /// Old data has returned to the cluster, so keys may have changed below `since`.
+    /// Old data has returned to the cluster, for example with a forgotten node. Keys may therefore
+    /// have changes that are older than the cursor's `since`.
     Merge,
     /// Values were reported as expired by a clock that has turned out to be far ahead.
     WrongClock,
-    /// More keys were due than a feed may hold.
+    /// The client was too slow: more changed keys were waiting than a feed may queue.
     Slow,
 }
 

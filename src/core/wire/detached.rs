@@ -20,19 +20,20 @@ use crate::core::write::cell::{CellChange, CellContent};
 use crate::core::write::value::compression;
 use crate::core::write::{Content, Value, Write};
 
-/// The size from which a value is detached. A smaller value stays in its write.
+/// A value of at least this size is encoded separately from its write. A smaller value stays inside
+/// the write.
 const DETACHED_BYTES_MIN: usize = 2 << 10;
-/// The most text of one message that is compressed. More would take too long for one step of an
-/// actor.
+/// The maximum uncompressed size of all compressed values in one message. Compressing or expanding
+/// more would block an actor for too long.
 const INFLATED_BYTES_MAX: usize = 1 << 20;
-/// The largest compression ratio. The sender pads a text that compresses better, so that a few
-/// received bytes cannot cause much work.
+/// The maximum compression ratio. If a text compresses better, the sender pads the result. The
+/// limit prevents a few received bytes from causing much work.
 const EXPANSION_MAX: usize = 32;
 
-/// The text of one value. `B` owns or borrows the bytes.
+/// A large value that is encoded separately from its write. `B` owns or borrows the bytes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DetachedValue<B> {
-    /// The position of the value's cell in its patch; zero for a PUT.
+    /// The index of the value among the changes of its patch; zero for a PUT.
     pub index: usize,
     /// The XXH3 hash of the text.
     pub checksum: u64,
@@ -44,16 +45,17 @@ pub struct DetachedValue<B> {
     pub bytes: B,
 }
 
-/// A write and its large values.
+/// A write whose large values have been taken out, so that they can be encoded and compressed
+/// separately.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DetachedWrite<B = Bytes> {
-    /// The write, with `0` in place of each of `values`.
+    /// The write, in which the JSON value `0` replaces each value that was taken out.
     pub outline: Write,
-    /// The detached values, in the order of their cells.
+    /// The values that were taken out, in the order in which the write had them.
     pub values: Vec<DetachedValue<B>>,
 }
 
-/// A [`WriteBatch`] whose large values are detached.
+/// A [`WriteBatch`] whose large values are encoded separately from their writes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DetachedBatch {
     /// See [`WriteBatch::writer`].
@@ -74,12 +76,13 @@ pub struct SharedCompression {
 }
 
 impl SharedCompression {
-    /// Returns `None` if `write` is too small to have a large value.
+    /// Returns an empty cache for `write`, or `None` if the write is too small to have a large
+    /// value.
     pub fn for_write(write: &Write) -> Option<Self> {
         (write.version.content.bytes() >= DETACHED_BYTES_MIN).then(Self::default)
     }
 
-    /// Chooses the best method that a link in this protocol version has.
+    /// Selects the best compression method that the protocol `version` supports.
     #[must_use]
     pub fn for_version(self, version: u8) -> Self {
         Self {
@@ -90,7 +93,7 @@ impl SharedCompression {
 }
 
 impl DetachedWrite {
-    /// Detaches the large values of `write`, and compresses them if `compression` is given.
+    /// Takes the large values out of `write`, and compresses them if `compression` is given.
     pub fn of(write: &Write, compression: Option<&SharedCompression>) -> Self {
         match compression.filter(|_| write.version.content.bytes() <= INFLATED_BYTES_MAX) {
             Some(shared) => {
@@ -143,7 +146,7 @@ impl<B: AsRef<[u8]>> DetachedWrite<B> {
 }
 
 impl DetachedBatch {
-    /// Restores the batch.
+    /// Puts the large values back into their writes, and returns the resulting batch.
     ///
     /// # Errors
     /// [`WireError::Inconsistent`] if a value is damaged or too large.
@@ -181,7 +184,8 @@ fn check_inflated_size<'a, B: 'a>(
     Ok(())
 }
 
-/// Returns the [indices](DetachedValue::index) of the values to detach.
+/// Returns the [indices](DetachedValue::index) of the values that are large enough to be encoded
+/// separately.
 fn large_values(content: &Content) -> Vec<usize> {
     let Some(changes) = content.cell_changes() else {
         return Vec::from_iter((content.bytes() >= DETACHED_BYTES_MIN).then_some(0));
@@ -211,7 +215,7 @@ fn value_mut(write: &mut Write, index: usize) -> Option<&mut Value> {
     }
 }
 
-/// Returns the compressed form of a text, unless it would exceed the given size.
+/// A compression function. It returns `None` if the compressed text would exceed the given size.
 type Method = fn(&[u8], usize) -> Option<Vec<u8>>;
 
 /// Compresses `text`. Returns `None` unless that saves at least an eighth of its size.
@@ -232,7 +236,7 @@ fn deflate(text: &[u8], size_max: usize) -> Option<Vec<u8>> {
     (status.ok()? == Status::StreamEnd).then_some(bytes)
 }
 
-/// Returns `None` unless `bytes` hold exactly `length` bytes of text.
+/// Decompresses `bytes`. Returns `None` unless the result has exactly `length` bytes.
 fn inflate(bytes: &[u8], length: usize) -> Option<Vec<u8>> {
     if !(DETACHED_BYTES_MIN..=bytes.len() * EXPANSION_MAX).contains(&length) {
         return None;

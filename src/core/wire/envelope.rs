@@ -98,7 +98,8 @@ impl EnvelopeIdentity {
         &self.address
     }
 
-    /// Wraps a payload that this node sends to `receiver`. The packet has the payload's version.
+    /// Wraps a payload for `receiver` in an envelope. The packet gets the same protocol version as
+    /// the payload.
     pub fn seal(&self, receiver: Address, payload: &[u8]) -> Vec<u8> {
         let fields = [&self.cluster, &self.address, &receiver.to_string()];
         let version = VersionRange::SUPPORTED.check(payload).unwrap_or(PROTOCOL);
@@ -136,8 +137,9 @@ impl EnvelopeIdentity {
 }
 
 impl Rejection {
-    /// Returns the rejection of a message that `sender` meant for the address `intended` and that
-    /// has `reached` a node, or `None` if that is the right node.
+    /// Checks whether a message has reached the right node. `sender` addressed the message to
+    /// `intended`, and the node `reached` received it. Returns the rejection, or `None` if the
+    /// receiver and its cluster are right.
     ///
     /// # Errors
     /// [`WireError::Malformed`] if a name is too long or contains a control character.

@@ -53,20 +53,21 @@ pub enum ForwardedOperation {
     /// Lists one page of a shard's keys. It is used if the sender or the owner is too old for
     /// snapshot reads.
     List(ListRequest),
-    /// Opens a feed of a shard's changes.
+    /// Opens a feed: the stream of one shard's changes for a client's watch.
     OpenFeed(FeedRequest),
-    /// Reads a shard's part of a snapshot.
+    /// Reads the keys that one shard contributes to a snapshot read.
     ReadPart(PartRequest),
-    /// Executes writes of a batch.
+    /// Executes the writes of a batch that belong to one shard.
     WriteRun(WriteRun),
-    /// Asks how keys are stored.
+    /// Queries the store about its contents, such as the memory use of keys.
     Examine(ExamineRequest),
-    /// Evicts down to a share of the store limit, ahead of a reshard.
+    /// Evicts cache keys until the store is at the given fraction of its size limit. It prepares a
+    /// reshard to fewer shards.
     ShrinkCache(ShardRange, CacheShare),
 }
 
 impl ForwardedOperation {
-    /// True if the operation has no write of a client. The sender can then safely retry it, even if
+    /// True if the operation contains no client write. The sender can then safely retry it, even if
     /// an earlier attempt may have been executed.
     pub fn is_repeatable(&self) -> bool {
         match self {
@@ -121,7 +122,8 @@ impl ForwardedOperation {
         }
     }
 
-    /// Returns the shard range that the operation was made for, if any.
+    /// Returns the shard range (shard index and shard count) that the operation addresses, if it
+    /// names one.
     pub fn shard_range(&self) -> Option<ShardRange> {
         match self {
             Self::List(ListRequest { shard_range, .. })
@@ -147,8 +149,10 @@ impl ForwardedOperation {
         }
     }
 
-    /// True if the operation is of a kind that links carry, waits neither for dependencies nor for
-    /// replicas, and has no condition. A failed condition returns a value of any size.
+    /// True if the operation qualifies for forwarding over a link instead of HTTP. It must be a
+    /// single-key request, a snapshot read or a batch of writes. It must not wait for dependencies
+    /// or for replicas. It must also be unconditional, because a failed condition returns the
+    /// current value, which can have any size.
     pub fn never_waits(&self) -> bool {
         let (Self::Kvs(KvsRequest { wait, .. })
         | Self::ReadPart(PartRequest { wait, .. })
@@ -161,8 +165,8 @@ impl ForwardedOperation {
             && !self.is_conditional()
     }
 
-    /// Estimates the size on the wire, in bytes. Returns `None` for the kinds whose responses are
-    /// often too large for a link.
+    /// Estimates the operation's size on the wire, in bytes. Returns `None` for the kinds of
+    /// operation whose responses are often too large for a link.
     pub fn weight(&self) -> Option<usize> {
         match self {
             Self::Kvs(request) => Some(request.weight()),
@@ -182,7 +186,8 @@ impl ForwardedOperation {
         }
     }
 
-    /// Returns a copy that lets the owner wait for dependencies as `allowed` says.
+    /// Returns a copy of the operation in which the owner's wait for missing dependencies is set to
+    /// `allowed`.
     #[must_use]
     pub fn with_wait(&self, allowed: Wait) -> Self {
         let mut copy = self.clone();
@@ -211,25 +216,25 @@ pub struct ListRequest {
     /// The client's causal metadata.
     #[serde(with = "MetadataFields")]
     pub metadata: Metadata,
-    /// The wait for missing dependencies. `None` selects the owner's default.
+    /// How long the owner may wait for missing dependencies. `None` selects the owner's default.
     pub wait: Option<Wait>,
 }
 
-/// A question to the store of one shard.
+/// A request for information about the store of one shard, such as the memory use of keys.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ExamineRequest {
     /// The shard to ask. The request is refused if the owner's map has a different shard count.
     pub shard_range: ShardRange,
-    /// The question.
+    /// The information that is requested.
     pub examination: Examination,
     /// The writes that the answer must reflect.
     #[serde(with = "MetadataFields")]
     pub metadata: Metadata,
-    /// The wait for missing dependencies. `None` selects the owner's default.
+    /// How long the owner may wait for missing dependencies. `None` selects the owner's default.
     pub wait: Option<Wait>,
 }
 
-/// A request to one shard for the feed of a watch.
+/// A request to open a feed: the stream of one shard's changes for a client's watch.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FeedRequest {
     /// The shard to follow. The request is refused if the owner's map has a different shard count.
@@ -238,10 +243,11 @@ pub struct FeedRequest {
     pub query: WatchQuery,
     /// The position at which the feed starts.
     pub cursor: Cursor,
-    /// The client's causal metadata. The owner must satisfy it in addition to the cursor.
+    /// The client's causal metadata. The owner must have the writes that it names, in addition to
+    /// the writes that the cursor names.
     #[serde(with = "MetadataFields")]
     pub metadata: Metadata,
-    /// The wait for missing dependencies. `None` selects the owner's default.
+    /// How long the owner may wait for missing dependencies. `None` selects the owner's default.
     pub wait: Option<Wait>,
 }
 
@@ -327,7 +333,7 @@ pub enum ForwardResponse {
 }
 
 impl ForwardResponse {
-    /// Returns the response with which an owner passes on the refusal of its replica.
+    /// Converts a refusal by the owner's replica into the response for the forwarding node.
     pub fn refusing(refusal: ClientRefusal) -> Self {
         Self::Failed(match refusal {
             ClientRefusal::UnmetDependencies {
@@ -345,7 +351,8 @@ impl ForwardResponse {
             ClientRefusal::LongSpan => OwnerError::LongSpan(None),
             ClientRefusal::ValuesTooLarge(limit) => OwnerError::ValuesTooLarge(limit),
             ClientRefusal::LevelBlocked(members) => OwnerError::LevelBlocked(members),
-            // Another owner may still execute the request.
+            // These refusals concern only this node. `NotServing` lets the sender try another
+            // owner.
             ClientRefusal::Starting
             | ClientRefusal::Removed
             | ClientRefusal::Stopping
@@ -354,8 +361,8 @@ impl ForwardResponse {
         })
     }
 
-    /// Estimates the size of the values and the metadata in the response to a read on a link, in
-    /// bytes. A refusal has neither.
+    /// Estimates the bytes of values and metadata in a response to a read that was forwarded over a
+    /// link. Returns 0 for any other response, such as a refusal.
     pub fn weight(&self) -> usize {
         match self {
             Self::Kvs(response) => response.weight(),
@@ -375,8 +382,9 @@ impl ForwardResponse {
         matches!(self, Self::Failed(error) if error.is_transient())
     }
 
-    /// Turns a refusal for missing dependencies into [`OwnerError::LongSpan`], because the owner's
-    /// long span keeps those writes from being applied.
+    /// Turns a refusal for missing dependencies into [`OwnerError::LongSpan`]. Call it while the
+    /// owner runs a long span (a slow Redis transaction or script), which keeps the owner from
+    /// applying the missing writes.
     #[must_use]
     pub fn during_long_span(self) -> Self {
         match self {
@@ -387,8 +395,8 @@ impl ForwardResponse {
         }
     }
 
-    /// Replaces [`OwnerError::LongSpan`] with an ordinary refusal, for a sender that tries another
-    /// owner instead of waiting for the span to end.
+    /// Replaces [`OwnerError::LongSpan`] with an ordinary refusal. Use it for a sender that tries
+    /// another owner instead of waiting for this owner's slow transaction or script to end.
     #[must_use]
     pub fn without_long_span(self) -> Self {
         match self {
@@ -438,13 +446,15 @@ pub enum OwnerError {
     Overloaded,
     /// The values of the requested keys exceed this number of bytes.
     ValuesTooLarge(usize),
-    /// The write needs a higher level (set of write kinds). The owner cannot raise its level,
-    /// because it has no link in a new enough protocol version to these members.
+    /// The write needs a higher level (set of write kinds), and the owner cannot raise its level.
+    /// The listed members prevent that: the owner has no link to them in a new enough protocol
+    /// version.
     LevelBlocked(Vec<Address>),
     /// The owner's store is full, and evictions are about to make room.
     Evicting,
-    /// A long span (a slow Redis transaction or script) at the owner holds back the request's
-    /// write, or with `Some` the dependencies that the owner lacks. Only from protocol 13 on.
+    /// A long span (a slow Redis transaction or script) at the owner blocks the request. With
+    /// `None`, the span blocks the request's own write. With `Some`, it keeps the owner from
+    /// applying the given missing dependencies. Only from protocol 13 on.
     LongSpan(Option<Dependencies>),
 }
 

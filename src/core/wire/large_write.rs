@@ -13,8 +13,8 @@ use super::{MEMORY_VERSION, WireError};
 use crate::core::id::Key;
 use crate::core::write::{BorrowedVersion, Value, Write};
 
-/// Returns the parts whose concatenation is the response. With `compression`, its values are
-/// compressed if the version allows that.
+/// Encodes the response to a request for a large write, as buffers to send in order. Compresses the
+/// write's values if `compression` is given and the protocol `version` allows it.
 ///
 /// # Panics
 /// Never: every write is serializable.
@@ -42,7 +42,8 @@ pub fn encode(
     parts.finished
 }
 
-/// Like [`decode`](super::decode), but the value may keep the buffer of `message`.
+/// Like [`decode`](super::decode), but the write's value may share the buffer of `message` instead
+/// of copying it.
 ///
 /// # Errors
 /// [`WireError`] if the version is unknown, the bytes are malformed, or bytes follow the message.

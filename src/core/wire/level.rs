@@ -6,30 +6,31 @@ use super::PROTOCOL;
 
 /// The first protocol version that has patches.
 pub const PATCH_VERSION: u8 = 8;
-/// The first protocol version that has incarnations, and the
-/// [options](crate::core::request::WriteOptions) of a write.
+/// The first protocol version with incarnations (the parts of a key that share one expiry time),
+/// and with the [options](crate::core::request::WriteOptions) of a write.
 pub const INCARNATIONS_VERSION: u8 = 9;
-/// The first protocol version that has the strings of the Redis port.
+/// The first protocol version that can carry the string values of the Redis port.
 pub const STRINGS_VERSION: u8 = 11;
 /// The first protocol version that has the writes of [`Level::Shares`].
 const SHARES_VERSION: u8 = 12;
 
-/// The set of write kinds that a cluster uses. It only rises, and the highest level of any node
-/// wins.
+/// The feature level of a cluster: the set of write kinds that it uses. The level never decreases,
+/// and all nodes adopt the highest level of any node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
 pub enum Level {
-    /// PUT and DELETE.
+    /// Allows PUT and DELETE.
     #[default]
     Plain,
-    /// Also PATCH.
+    /// Adds PATCH.
     Mergeable,
-    /// Also touches, which move a key's deadline, and `if-exists`. Every new cell names its
-    /// incarnation.
+    /// Adds `if-exists`, and touches, which change only a key's expiry time. Every new cell (part
+    /// of a patched key) records which incarnation of the key it belongs to.
     Incarnations,
-    /// Also the strings of the Redis port, and cells that are named after their incarnation.
+    /// Adds the string values of the Redis port, and cells (parts of a key) whose names identify
+    /// the key's incarnation.
     Strings,
-    /// Also shares (each writer's running total for a field, as in a PN-counter), and the merges of
-    /// tags and of evictable sessions.
+    /// Adds shares (each writer's running total for a field, as in a PN-counter), and the merge
+    /// rules for tags and for evictable sessions.
     Shares,
 }
 

@@ -32,15 +32,17 @@ use crate::core::membership::liveness::LivenessReport;
 /// The byte with which the dialling node accepts the other node's hello.
 pub const CONFIRMATION: u8 = 1;
 
-/// Replaces [`CONFIRMATION`] if the link's running session moves to this new connection, as it does
-/// when the dialling node's cluster secret changes.
+/// The byte that replaces [`CONFIRMATION`] if the link's existing session continues on this new
+/// connection. A session moves to a new connection when the connecting node's cluster secret
+/// changes.
 pub const CONTINUATION: u8 = 2;
 
 /// The maximum length of a frame. It leaves room for the cluster state of thousands of members.
 pub const FRAME_MAX_BYTES: usize = 1 << 20;
 
-/// The maximum [weight](crate::core::write::Write::weight) of the writes in one frame. A
-/// heavier write is announced and then fetched by a call, so that no heartbeat waits behind it.
+/// The maximum [estimated size](crate::core::write::Write::weight) of the writes in one frame. A
+/// larger write is only announced on the link, and the peer fetches it over HTTP. No heartbeat
+/// therefore waits behind a large write.
 pub const PUSH_MAX_BYTES: usize = 256 << 10;
 
 /// The maximum number of pushes that may await their acknowledgement. At this limit the sender
@@ -60,11 +62,12 @@ pub enum Frame {
     Table(Bytes),
     /// The sender's progress, and the timing of the link.
     Heartbeat(HeartbeatFrame),
-    /// The members that the sender hears. It is sent again only when it has changed.
+    /// The members from which the sender currently receives messages. This frame is repeated only
+    /// when the report has changed.
     Liveness(Arc<LivenessReport>),
     /// A push of new writes.
     Push(WriteBatch),
-    /// A push of one large write, which the receiver fetches by a call.
+    /// Announces one write that is too large for a frame. The receiver fetches it over HTTP.
     LargeWrite(ArrivingWrites),
     /// Asks the receiver to acknowledge the pushes so far without waiting for its next heartbeat.
     AcknowledgementRequest,
@@ -74,11 +77,12 @@ pub enum Frame {
     Goodbye,
     /// A client's request or its response. Only from protocol 8 on.
     Forward(ForwardFrame),
-    /// A push with large values. Only from protocol 10 on, like all later frames.
+    /// A push whose large values are encoded separately from their writes. Only from protocol 10
+    /// on, like all later frames.
     DetachedPush(DetachedBatch),
     /// The lowest 32 bits of the hashes of evictable keys that clients have just read.
     Reads(Arc<[u32]>),
-    /// Replaces [`Frame::Push`] from protocol 11 on.
+    /// A push in a shorter encoding. Replaces [`Frame::Push`] from protocol 11 on.
     CompactPush(#[serde(with = "compact")] WriteBatch),
     /// A message between two Redis ports. A node without a site ignores it.
     Relay(RelayFrame),
@@ -92,26 +96,29 @@ pub enum Frame {
 pub struct HeartbeatFrame {
     /// The sender's uptime in microseconds.
     pub sent_at_us: u64,
-    /// The `sent_at_us` of the receiver's latest heartbeat, plus the time for which the sender has
-    /// held it. The receiver subtracts it from its own uptime to get the round trip. `None` if no
-    /// heartbeat has arrived since the last echo.
+    /// An echo for measuring the round trip: the `sent_at_us` of the latest heartbeat from the
+    /// receiver, plus the time since that heartbeat arrived. The receiver subtracts this value from
+    /// its own uptime to get the round trip. `None` if no heartbeat has arrived since the last
+    /// echo.
     pub echo_us: Option<u64>,
     /// The next heartbeat follows within this many heartbeat intervals: 1 to [`SLOW_STRIDE`].
     pub stride: u8,
     /// The writes that still wait in the sender's outbox, and that this heartbeat has overtaken.
     pub queued: Option<ArrivingWrites>,
-    /// The part that is the same for all peers; see [`ClusterTable::decode_heartbeat`].
+    /// The encoded part of the heartbeat that is the same for all peers; see
+    /// [`ClusterTable::decode_heartbeat`].
     pub progress: Bytes,
 }
 
-/// The response to the oldest pushes that had none yet.
+/// A cumulative acknowledgement of the oldest unacknowledged pushes (batches of writes).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Acknowledgement {
     /// The number of pushes; at least 1.
     pub pushes: usize,
     /// The writer of all these pushes.
     pub writer: Writer,
-    /// The response to the last of them. Either all were admitted, or all were refused.
+    /// The response to the last of the acknowledged pushes. The receiver has either admitted all of
+    /// these pushes or refused all of them.
     pub response: PushResponse,
 }
 

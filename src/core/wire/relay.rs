@@ -24,43 +24,47 @@ pub const CHUNK_BYTES: usize = 16 << 10;
 /// The number of a request. Each end of a connection numbers its own requests.
 pub type RelayId = u64;
 
-/// A node's fitness to be a home, the node that runs a site's Redis commands. The best comes first.
+/// A node's health as a candidate for the home, the node that runs a site's Redis commands. The
+/// variants are ordered from best to worst.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Condition {
-    /// None of the other conditions applies.
+    /// The node is up to date, has a working disk, and is not shutting down.
     Healthy,
-    /// The node has not caught up since a pause, or since a time in which it lacked links.
+    /// The node may have missed writes while it was paused or lacked links, and has not caught up
+    /// yet.
     Behind,
-    /// A checkpoint is or just was overdue, or the disk is full.
+    /// The disk is full, or a write to the log (a checkpoint) is taking too long or recently did.
     SlowDisk,
-    /// The node has not caught up since its start.
+    /// The node has not yet fetched the writes that it missed before it started.
     Starting,
     /// The node is shutting down.
     Stopping,
 }
 
-/// A node's rank among the candidates for a home. The node with the smallest value becomes the
-/// home.
+/// A node's rank among the candidates for the home, the node that runs Redis commands. The node
+/// with the smallest value wins: the best condition, and then the earliest `since_ms`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Seniority {
     /// The node's present condition.
     pub condition: Condition,
-    /// The wall time at which the condition began, raised above the times of all known peers.
+    /// The wall time at which the node entered `condition`. The node raises this time above the
+    /// times of all known peers, so that a wrong clock cannot improve its rank.
     pub since_ms: u64,
 }
 
-/// Whether a node is the home of one [`Scope`].
+/// Whether a node is the home (the node that runs the Redis commands) of one [`Scope`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum HomeRole {
     /// The node does not consider itself the home, and sends commands to the node that is.
     Sender,
-    /// The node considers itself the home, and waits for its peers to hand over.
+    /// The node considers itself the home, but waits for its peers to confirm that they have
+    /// stopped acting as the home.
     Successor,
     /// The node runs the scope's commands.
     Home,
 }
 
-/// The settings by which a node takes part in a site.
+/// The settings of a node's Redis port that the node reports to its peers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SiteMember {
     /// The name of the site.
@@ -69,31 +73,33 @@ pub struct SiteMember {
     pub has_global_keys: bool,
     /// The host and the port at which Redis clients reach the node.
     pub endpoint: (String, u16),
-    /// The sentinel's port at that host. It travels as [`RelayFrame::SentinelPort`].
+    /// The port at that host on which the node serves Redis Sentinel commands, if any. It is sent
+    /// separately, as [`RelayFrame::SentinelPort`].
     #[serde(skip)]
     pub sentinel_port: Option<u16>,
-    /// True if the node assigns keys to sites. It travels as [`RelayFrame::AssignsKeys`].
+    /// True if the node's settings assign key prefixes to specific sites. The flag is sent
+    /// separately, as [`RelayFrame::AssignsKeys`].
     #[serde(skip)]
     pub assigns_keys: bool,
 }
 
-/// The state of a node's Redis port, from which its peers choose their home. It is sent on each
-/// connection, and again whenever it has changed.
+/// The state of a node's Redis port. Peers use it to choose the home, the node that runs their
+/// Redis commands. The node sends it on each new connection, and again after each change.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SiteReport {
     /// The node's settings.
     pub member: SiteMember,
     /// The node's rank among the candidates for a home.
     pub seniority: Seniority,
-    /// Its role in each [chosen](Scope::CHOSEN) scope.
+    /// Whether the node is the home, for each scope in [`Scope::CHOSEN`].
     pub roles: [HomeRole; 2],
-    /// Its queues. They travel as [`RelayFrame::Queues`].
+    /// The node's job queues. They are sent separately, as [`RelayFrame::Queues`].
     #[serde(skip)]
     pub queues: QueueReport,
 }
 
-/// A node's databases with the role `queue`, and its take-overs (protocol §30). The default is the
-/// report of a node without queues.
+/// A node's job queues (its databases with the role `queue`), and its site's permissions to serve
+/// the queues of other sites (protocol §30). The default is the report of a node without queues.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct QueueReport {
     /// The site and the prefix of each database with the role `queue`, sorted.
@@ -102,19 +108,21 @@ pub struct QueueReport {
     pub takeovers: BTreeMap<Zone, Takeover>,
 }
 
-/// An operator's permission to serve the queues of a site that is out of reach. Of two for one
-/// site, the greater holds.
+/// An operator's permission for one site to serve the job queues of another, unreachable site. If
+/// two permissions concern the same unreachable site, the greater value wins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Takeover {
-    /// The wall time of the permission, raised above that of the previous one.
+    /// The wall time at which the permission was given. It is always later than the time of the
+    /// previous permission.
     pub began_ms: u64,
-    /// True once a node has had a link to the lost site again, or has seen a third site's earlier
-    /// take-over.
+    /// True once the permission has ended. It ends when a node has a link to the unreachable site
+    /// again, or learns that a third site took the queues over earlier.
     pub has_ended: bool,
 }
 
 impl SiteReport {
-    /// Returns the node's role. The commands for assigned keys go to the site's home.
+    /// Returns the node's role in `scope`. [`Scope::Assigned`] uses the role in [`Scope::Site`],
+    /// because the site's home runs the commands for assigned keys.
     pub fn role(&self, scope: Scope) -> HomeRole {
         match scope {
             Scope::Site | Scope::Assigned => self.roles[Scope::Site as usize],
@@ -129,44 +137,48 @@ impl SiteReport {
 pub enum RelayFrame {
     /// The sender's state.
     Report(Box<SiteReport>),
-    /// A part of a [`RelayRequest`] and its commands.
+    /// A chunk of a message that holds a [`RelayRequest`] and its Redis commands.
     Request(Chunk),
-    /// Asks for the receiver's [`RelayedHistory`], once the receiver has ceased to act as the home
-    /// of this scope.
+    /// Sent by a new home. Asks the receiver to reply with its [`RelayedHistory`] once it has
+    /// stopped acting as the home of this scope.
     Handover(RelayId, Scope),
-    /// A part of a [`RelayResponse`] and its replies, or of the response to a handover.
+    /// A chunk of a message that holds a [`RelayResponse`] and its replies, or of the response to a
+    /// `Handover`.
     Response(Chunk),
     /// The receiver of the request had no room for it, and has run nothing.
     Busy(RelayId),
     /// The receiver has given the request up. Its commands may have run.
     Abandoned(RelayId),
-    /// A part of a script's [`ScriptUse`] and its source. It gets no response.
+    /// A chunk of a message that shares a Lua script: a [`ScriptUse`], followed by the script's
+    /// source. It gets no response.
     Script(Chunk),
     /// A client has sent SCRIPT FLUSH.
     FlushScripts,
-    /// A part of a [`Publication`] and its payload. A node of the same site responds with the
-    /// number of its subscriptions that match.
+    /// A chunk of a pub/sub message: a [`Publication`], followed by the payload. A receiver in the
+    /// sender's site responds with the number of its matching subscriptions.
     Publication(Chunk),
     /// A message of a detour, a connection through a third node. Either the sender or the receiver
     /// is that third node. Only from protocol 12 on, like all later frames.
     Detour(Box<DetourId>, DetourStep),
-    /// Like `Request`, from a home to an owner of the commands' keys, which runs them itself.
+    /// Like `Request`, but sent by a home to an owner of the commands' keys. The owner runs the
+    /// commands itself.
     Delegation(Chunk),
     /// The sender's `--redis-sentinel-port`, which serves only Sentinel commands. This frame
     /// precedes the first report.
     SentinelPort(u16),
-    /// A part of a [`Callback`], from the owner that runs the receiver's `Delegation` request with
-    /// this number.
+    /// A chunk of a [`Callback`]. The sender is the owner that runs the receiver's `Delegation`
+    /// request with this ID.
     Callback(RelayId, Chunk),
-    /// The sender takes part in [`Scope::Assigned`]. This precedes its first report.
+    /// The sender's settings assign keys to specific sites ([`Scope::Assigned`]). This frame
+    /// precedes the sender's first report.
     AssignsKeys,
     /// A message about a blocked command, such as BLPOP. It gets no response.
     Waiter(Box<WaiterMessage>),
-    /// The writes that the homes of the sender's site have made to keys that are assigned to
-    /// another site, while that site was out of reach.
+    /// The writes that the sender's site made while it stood in for an unreachable site. They
+    /// concern keys that are assigned to the unreachable site.
     StandIns(Box<Clock>),
-    /// The sender's queues. This precedes each report in which they have changed. Only from
-    /// protocol 13 on.
+    /// The sender's job queues. This frame precedes the next report whenever the queues have
+    /// changed. Only from protocol 13 on.
     Queues(Box<QueueReport>),
 }
 
@@ -184,16 +196,17 @@ impl RelayFrame {
     }
 }
 
-/// The code of a [refusal](RelayResponse::refusal) after a wait for a long span. The sender repeats
-/// the commands at once if their client is still there. Only from protocol 13 on.
+/// The [error code](RelayResponse::refusal) for commands that were refused after waiting for a slow
+/// transaction or script (a long span). The requesting node repeats the commands at once if their
+/// client is still connected. Only from protocol 13 on.
 pub const DELAYED: &str = "DELAYED";
 
-/// The code of a [refusal](RelayResponse::refusal) whose text names the cause of an outage. The
-/// last reply may be incomplete, and the client's connection must close after it. Only for a sender
-/// that has reported [queues](QueueReport).
+/// The [error code](RelayResponse::refusal) that tells the requesting node to close the client's
+/// connection after the last reply, which may be incomplete. The error's text names the cause of
+/// the outage. Only a node that has reported [queues](QueueReport) gets this code.
 pub const CLOSED: &str = "CLOSED";
 
-/// The number of a blocked command at its client's node.
+/// Identifies a blocked command, such as BLPOP, at the node to which its client is connected.
 pub type TicketId = u64;
 
 /// The kind of data for which a blocked command waits.
@@ -210,55 +223,60 @@ pub enum AwaitedParts {
 /// A message between the node of a blocked command and an owner of its key (protocol §30).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum WaiterMessage {
-    /// The command waits for the key, or waits again after a wake-up.
+    /// Registers a blocked command as waiting for a key. It is also sent when the command waits
+    /// again after a wake-up.
     Wait {
-        /// The command.
+        /// The ID of the blocked command.
         ticket: TicketId,
-        /// One of its keys.
+        /// One of the keys for which the command waits.
         key: Key,
-        /// The parts that end the wait.
+        /// The kind of data for which the command waits.
         wanted: AwaitedParts,
-        /// The time since the command has blocked. The longest waiter is woken first.
+        /// How long the command has been blocked. The command that has waited longest is woken
+        /// first.
         waited_us: u64,
     },
-    /// Ends the wait of the command for the key.
+    /// The command has stopped waiting for the key.
     Leave(TicketId, Key),
-    /// The receiver's command should try again.
+    /// The receiver should retry its blocked command, because data may have arrived.
     Wake(TicketId),
-    /// The sender is stopping, and the receiver's blocking pops must take nothing for now.
+    /// The sender is shutting down. For the given time, the receiver's blocking pops must not
+    /// remove any element.
     Hold {
-        /// The remaining time, which replaces that of an earlier message.
+        /// How long the pause lasts from now on. It replaces the time in any earlier `Hold`
+        /// message.
         ms: u16,
     },
     /// Like `Wait`, for many keys. Only from protocol 13 on, like `Unlist`.
     List {
-        /// The command.
+        /// The ID of the blocked command.
         ticket: TicketId,
         /// Distinguishes the `List` messages of one command. A message replaces the earlier one
         /// with the same number.
         part: u64,
-        /// The keys, each with the parts that end the wait.
+        /// The keys, each with the kind of data for which the command waits.
         keys: Vec<(Key, AwaitedParts)>,
-        /// The time since the command has blocked.
+        /// How long the command has been blocked.
         waited_us: u64,
     },
-    /// Ends the wait for the keys of the command's `List` message with this `part` number.
+    /// The command has stopped waiting for the keys of its `List` message with this `part` number.
     Unlist(TicketId, u64),
 }
 
-/// Names a connection between two Redis ports that leads through a third node.
+/// Identifies a *detour*: a connection between two Redis ports that leads through a third node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct DetourId {
-    /// The node that has asked for it.
+    /// The node that asked for the detour.
     pub opener: Address,
-    /// The other end.
+    /// The node that the opener wants to reach.
     pub target: Address,
-    /// Counts the opener's attempts.
+    /// The sequence number of the opener's attempt.
     pub number: u64,
 }
 
 impl DetourId {
-    /// Returns the end that is not `node`, or `None` if `node` is no end.
+    /// Returns the end of the detour opposite to `node`, or `None` if `node` is neither of its
+    /// ends.
     pub fn other_end(self, node: Address) -> Option<Address> {
         if node == self.opener {
             Some(self.target)
@@ -268,29 +286,32 @@ impl DetourId {
     }
 }
 
-/// One message of a detour.
+/// One message on a detour, a connection between two Redis ports through a third node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DetourStep {
     /// The opener asks for the detour.
     Open,
     /// The target agrees to the detour.
     Accept,
-    /// The target runs, but still has another connection to the opener.
+    /// The target is up, but declines because it still has another connection to the opener.
     Decline,
-    /// A [`RelayFrame`] in postcard format. Before protocol 13, a node ignores any bytes behind the
-    /// frame, so a newer frame is [hidden behind a `Busy`](DetourStep::carrying).
+    /// A [`RelayFrame`] in postcard format. A frame that older nodes do not know is [appended to a
+    /// `Busy` frame](DetourStep::carrying). Nodes before protocol 13 ignore all bytes after the
+    /// first frame.
     Carry(Bytes),
     /// Any of the three nodes has refused or ended the detour.
     Close,
 }
 
 impl DetourStep {
-    /// Wraps `frame` for a detour. The two ends do not know each other's version, and an older node
-    /// would close the detour at an unknown frame. A newer frame therefore follows a harmless
-    /// `Busy`, behind which an older node does not read.
+    /// Wraps `frame` for a detour (a connection through a third node).
+    ///
+    /// The two ends do not know each other's version, and an older node would close the detour on
+    /// an unknown frame. A frame that is newer than protocol 12 is therefore appended to a harmless
+    /// `Busy` frame. An older node reads only the `Busy`.
     pub fn carrying(frame: &RelayFrame) -> Self {
         let bytes = if frame.oldest_version() > DETOUR_VERSION {
-            // No request has the number 0.
+            // The receiver ignores `Busy(0)`, because no request has the ID 0.
             encode_head(&(RelayFrame::Busy(0), frame), 0)
         } else {
             encode_head(frame, 0)
@@ -299,7 +320,8 @@ impl DetourStep {
     }
 }
 
-/// Reverses [`DetourStep::carrying`], unless the bytes are malformed.
+/// Decodes the frame that [`DetourStep::carrying`] wrapped. Returns `None` if the bytes are
+/// malformed.
 pub fn carried_frame(bytes: &[u8]) -> Option<RelayFrame> {
     match decode_head(bytes)? {
         (first, []) => Some(first),
@@ -307,33 +329,34 @@ pub fn carried_frame(bytes: &[u8]) -> Option<RelayFrame> {
     }
 }
 
-/// The way in which clients have used a script. Each kind of use has its own share of a node's
-/// script cache.
+/// The way in which clients have used a Lua script. A node's script cache has a separate budget for
+/// each kind of use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum ScriptUse {
-    /// Only by EVAL.
+    /// The script was only run by EVAL.
     Evaluated,
-    /// By SCRIPT LOAD.
+    /// The script was loaded by SCRIPT LOAD.
     Loaded,
-    /// By EVALSHA.
+    /// The script was run by EVALSHA.
     Called,
 }
 
-/// The head of a published message.
+/// The header of a pub/sub message that one node sends to another.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Publication {
-    /// The site of the node that has published it.
+    /// The site of the publishing node.
     pub site: Zone,
     /// A random number that identifies the publishing node's present run.
     pub run: u64,
-    /// The number of messages that the node has published in this run. From protocol 12 on, zero
-    /// with a channel publishes nothing, and only asks for the count of the channel's
-    /// subscriptions.
+    /// The message's sequence number: how many messages the node has published in this run. From
+    /// protocol 12 on, a header with the number zero and a channel publishes nothing. It only asks
+    /// how many subscriptions the channel has.
     pub number: u64,
-    /// The writes that precede the message.
+    /// The writes on which the message causally depends.
     #[serde(with = "MetadataFields")]
     pub metadata: Metadata,
-    /// `None` in the first head on a connection, which only tells the number.
+    /// The message's channel. `None` in the first header on a connection, which carries no message
+    /// and only announces the current sequence number.
     pub channel: Option<Bytes>,
 }
 
@@ -344,15 +367,16 @@ impl Publication {
     }
 }
 
-/// The payload of a [question](Publication::is_question) for PUBSUB. The response lists names, each
-/// with its number of subscribers.
+/// A query that the PUBSUB command sends to other nodes, as the payload of a
+/// [question](Publication::is_question). The response lists channel names or patterns, each with
+/// its number of subscribers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SubscriptionQuery {
-    /// These channels.
+    /// Asks about these channels.
     Channels(Vec<Bytes>),
-    /// The channels that begin with these bytes.
+    /// Asks about the channels whose names begin with these bytes.
     Prefix(Bytes),
-    /// All patterns.
+    /// Asks about all subscribed patterns.
     Patterns,
 }
 
@@ -363,14 +387,14 @@ pub struct Chunk {
     pub id: RelayId,
     /// The number of the message's bytes in earlier chunks.
     pub offset: usize,
-    /// The number of its bytes in later chunks.
+    /// The number of the message's bytes in later chunks.
     pub rest: usize,
-    /// At most [`CHUNK_BYTES`].
+    /// This chunk's bytes; at most [`CHUNK_BYTES`] of them.
     pub bytes: Bytes,
 }
 
 impl Chunk {
-    /// Divides a message, which must not be empty.
+    /// Splits `message` into chunks. The message must not be empty.
     pub fn split(id: RelayId, message: Bytes) -> impl Iterator<Item = Self> {
         (0..message.len()).step_by(CHUNK_BYTES).map(move |offset| {
             let end = message.len().min(offset + CHUNK_BYTES);
@@ -390,21 +414,23 @@ pub struct RelayedHistory {
     /// All writes that the clients have observed.
     #[serde(with = "MetadataFields")]
     pub metadata: Metadata,
-    /// The writes of the scope's decisions (commands that can grant a lock), which no later
-    /// decision may skip.
+    /// The writes that were made by commands that can grant a lock, such as `SET NX`. A later
+    /// command of that kind in the same scope must not skip these writes.
     pub decided: Clock,
 }
 
-/// The state of a key at a WATCH.
+/// The state that a key had when a client sent WATCH for it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WatchedKey {
     /// The stored key.
     pub key: Key,
-    /// A hash of its version, its deadline and its [stamp](crate::core::store::WatchStamps).
+    /// A hash of the key's version, its expiry time and its [watch
+    /// stamp](crate::core::store::WatchStamps). A different hash at EXEC means that the key has
+    /// changed.
     pub token: u64,
 }
 
-/// The connection from which relayed commands stem.
+/// The state of the client connection whose commands are relayed to another node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RelayedClient {
     /// The reply to CLIENT ID.
@@ -417,36 +443,40 @@ pub struct RelayedClient {
     pub name: Vec<u8>,
     /// True after HELLO 3.
     pub is_resp3: bool,
-    /// The grants of its token in postcard format; `None` if its node needs no token.
+    /// The permissions of the client's access token, in postcard format. `None` if the client's
+    /// node requires no token.
     pub grants: Option<Bytes>,
 }
 
-/// The head of a message with Redis commands. The receiver runs them in order, for as long as it is
-/// their home.
+/// The header of a message that relays Redis commands to their home, the node that must run them.
+/// The receiver runs the commands in order, and stops if it is not their home.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RelayRequest {
-    /// The scope of which the sender considers the receiver the home.
+    /// The scope in which the sender believes the receiver to be the home.
     pub scope: Scope,
-    /// The client.
+    /// The connection of the client that sent the commands.
     pub client: RelayedClient,
     /// The writes that the commands must see.
     pub history: RelayedHistory,
-    /// The watched keys, if the commands are a transaction without its MULTI.
+    /// `Some` if the commands form a transaction, and then holds the keys that the client watches.
+    /// The message omits the MULTI command.
     pub transaction: Option<Vec<WatchedKey>>,
 }
 
-/// The head of a message with the replies to the first commands of a request. The remaining
-/// commands have had no effect.
+/// The header of the response to a [`RelayRequest`]. The replies that follow it answer the first
+/// `answered` commands of the request. The remaining commands have had no effect.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RelayResponse {
     /// The number of replies. A transaction has one.
     pub answered: usize,
-    /// The code and the text of the error with which the home has refused the next command.
+    /// The error code and text, if the receiver of the request refused the first unanswered
+    /// command.
     pub refusal: Option<(String, String)>,
-    /// The home's metadata afterwards, which includes that of the request.
+    /// The responding node's causal metadata after the commands. It includes the request's
+    /// metadata.
     #[serde(with = "MetadataFields")]
     pub metadata: Metadata,
-    /// The writes of the commands.
+    /// The writes that the commands have made.
     pub written: Clock,
     /// The keys that the commands have begun to watch.
     pub watched: Vec<WatchedKey>,
@@ -456,39 +486,42 @@ pub struct RelayResponse {
     pub name: Vec<u8>,
 }
 
-/// A request to the home from an owner that runs a transaction or a script for it (protocol §29).
+/// A request that an owner sends back to the home (the node that normally runs the Redis commands)
+/// while the owner runs a transaction or script on the home's behalf (protocol §29).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Callback {
-    /// Asks for exclusive use of keys that a script has not declared. The response is the
-    /// [`RelayedHistory`] that the script must see at these keys, or `None` if its transaction or
-    /// script must start again.
+    /// Asks for exclusive use of keys that a script accesses without having declared them. The
+    /// response is the [`RelayedHistory`] that the script must see for these keys. It is `None` if
+    /// the transaction or script must restart.
     Claim {
         /// The script's SHA-1 hash.
         script: [u8; 20],
         /// The stored keys.
         keys: Vec<Key>,
-        /// True if the group has had no effect yet.
+        /// True if the transaction or script has had no effect yet, so that it can safely restart.
         may_restart: bool,
     },
     /// Asks for the number of the site's subscriptions that match a channel.
     CountSubscribers(Bytes),
-    /// Publishes payloads on channels, after the writes of a history. The response is `true`.
+    /// Publishes each `(channel, payload)` pair. The messages causally follow the writes in the
+    /// history. The response is `true`.
     Publish(RelayedHistory, Vec<(Bytes, Bytes)>),
-    /// Asks whether SCRIPT KILL has named the script. The response is a `bool`. A home before
-    /// protocol 13 declines it.
+    /// Asks whether a client has sent SCRIPT KILL for the running script. The response is a `bool`.
+    /// A home before protocol 13 declines this request.
     CheckKill,
 }
 
-/// Begins a message, with room for `body_bytes` more.
+/// Encodes the header of a message, in a buffer with room for a body of `body_bytes`.
 ///
 /// # Panics
-/// If the head cannot be serialized, which never happens.
+/// If the header cannot be serialized, which never happens.
 pub fn encode_head(head: &impl Serialize, body_bytes: usize) -> Vec<u8> {
     let message = Vec::with_capacity(256 + body_bytes);
     postcard::to_extend(head, message).expect("heads are always serializable")
 }
 
-/// Returns the head and the body of a message, unless it is malformed.
+/// Splits a message into its decoded header and its body. Returns `None` if the header is
+/// malformed.
 pub fn decode_head<H: DeserializeOwned>(message: &[u8]) -> Option<(H, &[u8])> {
     postcard::take_from_bytes(message).ok()
 }

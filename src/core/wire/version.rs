@@ -9,7 +9,8 @@ use super::{Level, PROTOCOL, WireError};
 /// The latest version of the peer protocol that this release speaks.
 const LATEST: u8 = 13;
 
-/// The protocol versions that a node can speak. A link uses the latest version of both nodes.
+/// The protocol versions that a node can speak. A link uses the latest version that both of its
+/// nodes speak.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VersionRange {
     /// The oldest version.
@@ -25,7 +26,7 @@ impl VersionRange {
         latest: LATEST,
     };
 
-    /// Only the oldest version of this release, as release 0.1.0 speaks it.
+    /// A range with only the oldest supported version, which is the one that release 0.1.0 speaks.
     pub const OLDEST: Self = Self {
         oldest: PROTOCOL,
         latest: PROTOCOL,
@@ -41,8 +42,8 @@ impl VersionRange {
         known.ok_or(WireError::Version(version))
     }
 
-    /// Returns the versions that a node at `level` offers: those that have all write kinds of the
-    /// level.
+    /// Restricts the range to the versions that can carry every kind of write that `level` allows.
+    /// A node at that level offers only these versions to its peers.
     #[must_use]
     pub fn at(self, level: Level) -> Self {
         Self {

@@ -28,7 +28,7 @@ pub struct ForgetDecision {
 }
 
 impl ForgetDecision {
-    /// Returns the latest generation that can have started before the decision.
+    /// Returns the largest generation (run ID) of a run that may have started before this decision.
     fn last_generation(self) -> Generation {
         Generation::new(self.decided_at.ms() + CLOCK_MARGIN_MS, u64::MAX)
     }
@@ -47,7 +47,8 @@ impl ClusterState {
     /// Stops waiting for `member`. This applies to every generation (run) that the member has
     /// started so far, including those that this node has not heard of.
     pub fn forget(&mut self, member: Member, mut decision: ForgetDecision) {
-        // An operator's decision must replace an automatic one, even if this node's clock is slow.
+        // Make the decision later than the previous one, so that it wins the merge. An operator's
+        // decision must replace an automatic one even if this node's clock is slow.
         if let Some(earlier) = self.forget_decisions.get(&member) {
             decision.decided_at = decision.decided_at.max(earlier.decided_at.next());
         }
@@ -80,14 +81,16 @@ impl ClusterState {
             || self.generation(node.member) > node.generation
     }
 
-    /// True from the automatic forgetting of `member` until it returns or an operator forgets it.
-    /// No watermark waits for a member that is away, but it may hold data that no other has.
+    /// True if `member` is *away*: the cluster has automatically stopped waiting for it, it has not
+    /// returned, and no operator has forgotten it. No watermark waits for such a member, but it may
+    /// hold data that no other node has.
     pub fn is_away(&self, member: Member) -> bool {
         let decision = self.forget_decisions.get(&member);
         decision.is_some_and(|decision| !decision.by_operator) && !self.is_member(member)
     }
 
-    /// Returns the members that are [away](Self::is_away), sorted.
+    /// Returns the members that were forgotten automatically and have not returned
+    /// ([away](Self::is_away)), sorted.
     pub fn away_members(&self) -> impl Iterator<Item = Member> + '_ {
         let decided = self.forget_decisions.keys().copied();
         decided.filter(|member| self.is_away(*member))

@@ -103,7 +103,8 @@ pub struct MembershipSnapshot {
     pub cluster: Arc<ClusterState>,
     /// The nodes in the view, sorted. Includes this node unless it is removed.
     pub view: Vec<Address>,
-    /// The nodes that only the grace period of the start-up keeps in the view, after a failed dial.
+    /// The configured nodes to which a connection attempt has failed. They are in the view only
+    /// because the grace period after start-up has not ended.
     pub unreached: Vec<Address>,
     /// True if an operator has removed this node, which then serves no clients.
     pub removed: bool,
@@ -117,7 +118,7 @@ pub struct MembershipSnapshot {
 /// An action for the caller of the membership state machine. Effects must be performed in order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum MembershipEffect {
-    /// Send this node's changed report to its peers.
+    /// Send this node's changed liveness report to its peers.
     Announce(Arc<LivenessReport>),
     /// Dial a forgotten node once, in case it is running again.
     Probe(Address),

@@ -70,15 +70,16 @@ impl Membership {
             self.outnumbered_at = now;
         }
         let allowed_ms = now - self.forget_delay_start.max(self.outnumbered_at);
-        // When a partition heals, members return one by one. The first to return may complete a
-        // majority, which must not forget the others just before they return too.
+        // Wait for a while after regaining the majority. When a partition heals, members return one
+        // by one. The first to return may complete a majority, which would otherwise forget the
+        // other members just before they return too.
         if after == 0 || allowed_ms < after.min(FORGET_STAGGER_MS) {
             return Vec::new();
         }
         let deadline_ms = after.saturating_add(self.forget_rank() * FORGET_STAGGER_MS);
         let mut overdue = self.down_for(deadline_ms, now);
-        // A member that was never seen may still have to be set up. Only too many tombstones
-        // justify forgetting it, and its downtime does not.
+        // Skip the members that were never seen, because an operator may still be setting them up.
+        // Such a member is forgotten only if there are too many tombstones.
         overdue.retain(|address| self.generation_of(*address) != Generation::UNKNOWN);
         if overdue.is_empty() {
             return Vec::new();
@@ -89,12 +90,13 @@ impl Membership {
         self.reconcile(now)
     }
 
-    /// Forgets the members that are down, so that tombstones can be collected. `over_limit_ms` says
-    /// how long this node has had too many tombstones. Logs a [`ForgetBlocker`] if no member can be
-    /// forgotten.
+    /// Forgets (stops waiting for) the members that are down, so that tombstones can be collected.
+    /// `over_limit_ms` says how long this node has had too many tombstones. Logs a
+    /// [`ForgetBlocker`] if no member can be forgotten.
     ///
-    /// Collection waits for every member, so one decision takes all that have been down for
-    /// a few seconds. Otherwise the store could fill while a large zone is forgotten.
+    /// One call forgets all members that have been down for a few seconds, because any one of them
+    /// blocks the collection. If a large zone were forgotten one member at a time, the store could
+    /// fill up meanwhile.
     pub fn forget_down_members(
         &mut self,
         over_limit_ms: Millis,
@@ -144,9 +146,9 @@ impl Membership {
             && self.cluster.is_member(own)
     }
 
-    /// True if more than half of the members are up, or exactly half including the one with the
-    /// lowest address. Forgetting for a long downtime requires this, so that the two sides of a
-    /// partition do not both forget each other for that reason.
+    /// True if more than half of the members are up, or exactly half including the member with the
+    /// lowest address. Only such a node may forget a member because of a long downtime. The two
+    /// sides of a partition therefore cannot both forget each other for that reason.
     fn is_on_larger_side(&self) -> bool {
         let lowest = self.cluster.members().next();
         match self.compare_with_half() {
@@ -204,9 +206,9 @@ impl Membership {
             .push(MembershipEvent::ForgottenLocally(address, reason));
     }
 
-    /// Makes a stranger (a node without effect on the view) of each node that is not a member,
-    /// unless it is up or still has time to respond. Drops the records of the strangers that have
-    /// no link, except that a member that is away (automatically forgotten) keeps its zone.
+    /// Cleans up the records of nodes that are not members, not up, and not in a grace period. Each
+    /// such node becomes a *stranger*, which has no effect on the view. Its record is dropped
+    /// unless it has a link, or was forgotten automatically and its zone must stay known.
     pub(super) fn prune_peers(&mut self) {
         self.peers.retain(|address, peer| {
             if peer.is_up_or_awaited() || self.cluster.is_member(Member::new(*address)) {
@@ -217,8 +219,8 @@ impl Membership {
         });
     }
 
-    /// Returns the address to probe in this round, if any. The members that the cluster has stopped
-    /// waiting for take turns, except those that an operator told the cluster to forget.
+    /// Returns the address of the next forgotten member to try to contact, if any. The members take
+    /// turns. Those that an operator told the cluster to forget are skipped.
     pub(super) fn next_probe(&mut self) -> Option<Address> {
         let forgotten = self.cluster.probed_members();
         let mut rest = forgotten.filter(|member| Some(*member) > self.last_probed);

@@ -21,14 +21,16 @@ pub enum SenderState {
     Ignored,
 }
 
-/// True if a peer can have this generation: it is known, and leaves room for its successors.
+/// True if a peer can have this generation (run ID). The value must not be `UNKNOWN`, and must be
+/// small enough that later generations cannot overflow.
 fn is_plausible(generation: Generation) -> bool {
     generation != Generation::UNKNOWN && generation < Generation::new(1 << 50, 0)
 }
 
 impl Membership {
-    /// Merges the membership state from a heartbeat. An unknown sender becomes a member. Takes
-    /// logarithmic time if the sender's previous heartbeat had the same `Arc` and generation.
+    /// Merges the membership state from a heartbeat. An unknown sender becomes a member. Skips the
+    /// merge, and takes only logarithmic time, if the sender's previous heartbeat had the same
+    /// `Arc` and generation.
     pub fn merge_peer_state(
         &mut self,
         from: NodeIdentity,

@@ -49,7 +49,7 @@ impl Membership {
         self.peer(address).map(PeerRecord::contact)
     }
 
-    /// Records the report of the node at `address`. The next tick evaluates it.
+    /// Records the liveness report that the node at `address` has sent. The next tick evaluates it.
     pub fn set_report(&mut self, address: Address, report: Arc<LivenessReport>) {
         if !self.left && address != self.own_address {
             self.peers.entry(address).or_default().set_report(report);
@@ -111,7 +111,8 @@ impl Membership {
         }
     }
 
-    /// Applies the reports of the heard peers to the peers that this node does not hear.
+    /// For each peer to which this node has no working link, records what the other peers' liveness
+    /// reports say about it.
     pub(super) fn evaluate_indirect_evidence(&mut self) {
         let valid = self.known_peers().filter_map(|(_, it)| it.valid_report());
         let reports: Vec<Arc<LivenessReport>> = valid.collect();
@@ -125,7 +126,8 @@ impl Membership {
         }
     }
 
-    /// Returns an effect if this node's own report has changed since the last call.
+    /// Returns an `Announce` effect if this node's own liveness report has changed since the last
+    /// call.
     pub(super) fn take_announcement(&mut self) -> Option<MembershipEffect> {
         let members = |is_listed: fn(&PeerRecord) -> bool| {
             let listed = self.known_peers().filter(|(_, peer)| is_listed(peer));

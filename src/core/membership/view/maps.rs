@@ -23,7 +23,8 @@ pub enum MapChange {
         /// The shard that the node is added to.
         shard: ShardId,
     },
-    /// Spreads the nodes in the view evenly over the shards, and each shard over sites and zones.
+    /// Changes the number of shards. Divides the nodes in the view evenly among the shards, and
+    /// spreads each shard's owners over sites and zones.
     Reshard {
         /// The new number of shards.
         shards: usize,
@@ -95,8 +96,8 @@ impl Membership {
     ) -> Result<ShardMap, MapOutcome> {
         let newest = self.cluster.newest_map();
         let member = Member::new(node);
-        // An address that was never seen may have no node behind it. A map that listed the address
-        // would make it a member, and all watermarks would wait for it.
+        // Require that the node has been seen, because no node may exist at the address. A map that
+        // listed the address would make it a member, and all watermarks would wait for it.
         let was_seen = self.cluster.is_member(member)
             && self.cluster.generation(member) != Generation::UNKNOWN;
         if !newest.has_shard(shard) {
@@ -113,8 +114,9 @@ impl Membership {
         }
     }
 
-    /// Checks that each active shard with any of `slots` has an owner that is up, unless an
-    /// operator has forgotten all its owners.
+    /// Checks that the data of `slots` can be copied. Each shard of the active map that contains
+    /// any of `slots` needs an owner that is up. A shard is exempt if an operator has forgotten all
+    /// its owners.
     fn require_owners(&self, slots: &SlotSet) -> Result<(), MapOutcome> {
         let map = self.cluster.active_map();
         let is_up = |owner: &Member| self.is_up(*owner) || self.is_in_view(owner.address());
@@ -130,10 +132,12 @@ impl Membership {
             .map_or(Ok(()), |shard| Err(MapOutcome::ShardDown(shard)))
     }
 
-    /// Confirms the initial shard map once most of its nodes use it. Returns true if it did.
+    /// Confirms the initial shard map once most of its nodes use it. A confirmed map wins over any
+    /// map that nodes derive from their settings. Returns true if this call confirmed the map.
     ///
-    /// A group of newcomers may be a majority of the map that they derive. Unless all nodes agree,
-    /// this node therefore first finishes its search for a running cluster.
+    /// Nodes that join an existing cluster could form a majority of their own initial map. A
+    /// majority therefore suffices only after this node has finished its search for a running
+    /// cluster. Until then, all nodes of the map must agree.
     pub(super) fn confirm_initial_map(&mut self) -> bool {
         let map = self.cluster.active_map();
         let Some(confirmed) = map.confirmed() else {

@@ -24,10 +24,11 @@ pub(super) enum PeerStatus {
     Removed,
 }
 
-/// This node's conclusion from the evidence about a peer.
+/// The failure detector's verdict on a peer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 enum Liveness {
-    /// The node has a link, but is neither a member nor added. Evidence about it has no effect.
+    /// The node has a link, but is not a member, and no operator has added it. Whether it is alive
+    /// does not affect the view.
     #[default]
     Stranger,
     Down,
@@ -35,42 +36,44 @@ enum Liveness {
     Configured {
         until: Millis,
     },
-    /// The peer is within the grace period that an operator's request began.
+    /// An operator has added the peer, which has until this time to respond.
     Added {
         until: Millis,
     },
-    /// This node or one of its heard peers hears the peer.
+    /// This node receives messages from the peer, or a directly connected peer reports that it
+    /// does.
     Up,
-    /// Neither this node nor any of its heard peers hears the peer any more. It still counts as up,
-    /// to give its links time to reconnect.
+    /// Neither this node nor any directly connected peer receives messages from the peer. The peer
+    /// still counts as up until this time, so that its links can reconnect.
     Suspected {
         until: Millis,
     },
 }
 
-/// What the reports of other peers say about a peer that this node does not hear itself.
+/// What other nodes report about a peer to which this node has no working link.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 enum IndirectEvidence {
     #[default]
     Unheard,
     Heard,
-    /// The peer has said goodbye, so a report that lists it as heard is out of date. This lasts
-    /// until this node hears the peer or learns of a later generation.
+    /// The peer has announced its shutdown, so reports that still list it as alive are ignored.
+    /// This state lasts until this node receives a message from the peer or learns of its restart.
     Outdated,
 }
 
-/// This node's information about one other node. The default is a stranger without a link.
+/// This node's information about one other node. The default describes a node that is not a member
+/// and has no link.
 #[derive(Debug, Clone, Default)]
 pub(super) struct PeerRecord {
     /// The peer's latest known generation (run); `UNKNOWN` until the peer is seen or reported.
     pub(super) generation: Generation,
-    /// The zone in the peer's last report.
+    /// The zone that the peer named in its last liveness report.
     pub(super) zone: Option<Zone>,
     pub(super) site: Option<Zone>,
-    /// The status of this node's link to the peer; `None` before its first message and after its
-    /// end.
+    /// The status of this node's link to the peer. `None` before the link's first message, and
+    /// after the link has stopped.
     link: Option<LinkStatus>,
-    /// The peer's latest report; `None` if none has arrived since the link last broke.
+    /// The peer's latest liveness report; `None` if none has arrived since the link last broke.
     report: Option<Arc<LivenessReport>>,
     /// The generation and the membership state of the last accepted heartbeat; `None` if there was
     /// none since the peer last went down.
@@ -115,8 +118,8 @@ impl PeerRecord {
         }
     }
 
-    /// Discards everything about the peer, except its link status, report, zone and site, which its
-    /// link would not deliver again.
+    /// Resets the record to that of a stranger, a node that is not a member. Keeps the link status,
+    /// the liveness report, the zone and the site, because the link would not deliver them again.
     pub(super) fn make_stranger(&mut self) {
         *self = Self {
             link: self.link,
@@ -127,7 +130,8 @@ impl PeerRecord {
         };
     }
 
-    /// Starts a grace period for an operator's request, unless the peer is up.
+    /// Gives a peer that an operator has added a grace period in which to respond. Does nothing if
+    /// the peer is already up.
     pub(super) fn await_until(&mut self, until: Millis) {
         if !self.is_up() {
             self.liveness = Liveness::Added { until };
@@ -150,14 +154,15 @@ impl PeerRecord {
         self.link.unwrap_or_default().contact
     }
 
-    /// Records the status of the link; `None` if the link has stopped. A goodbye takes the peer
-    /// down at once.
+    /// Records the status of the link; `None` if the link has stopped. If the peer has announced
+    /// its shutdown, it counts as down at once.
     pub(super) fn set_link(&mut self, link: Option<LinkStatus>) {
         let before = self.contact();
         self.link = link;
         let contact = self.contact();
         if before.is_heard() && !contact.is_heard() {
-            // The report would otherwise count again between a reconnection and the next report.
+            // Discard the peer's liveness report. Otherwise the stale report would count as
+            // evidence again after a reconnection, until a new report arrives.
             self.report = None;
         }
         if contact.is_heard() {
@@ -176,15 +181,18 @@ impl PeerRecord {
         self.report = Some(report);
     }
 
-    /// Returns the peer's report if it counts as evidence, which it does while the peer is heard.
+    /// Returns the peer's liveness report, if the link to the peer works. Only then does the report
+    /// count as evidence about other nodes.
     pub(super) fn valid_report(&self) -> Option<Arc<LivenessReport>> {
         self.report.clone().filter(|_| self.contact().is_heard())
     }
 
-    /// Records whether any valid report lists the peer as heard, and whether any lists it as down.
+    /// Records what other nodes report about this peer. `is_heard` is true if any of them receives
+    /// messages from it. `is_down` returns true if any of them considers it down.
     ///
-    /// A report that the peer is down ends only the grace period of the start-up. It does not end
-    /// that of an added address, which an operator adds in spite of such reports.
+    /// A report that the peer is down ends the grace period that began at start-up. It does not end
+    /// the grace period of a peer that an operator has added, because the operator acted in spite
+    /// of such reports.
     pub(super) fn set_indirect_evidence(&mut self, is_heard: bool, is_down: impl FnOnce() -> bool) {
         self.indirect_evidence = match self.indirect_evidence {
             IndirectEvidence::Outdated => IndirectEvidence::Outdated,
@@ -196,7 +204,8 @@ impl PeerRecord {
         }
     }
 
-    /// True if the last accepted heartbeat had this generation and the same `Arc` as `state`.
+    /// True if a heartbeat with this content has already been merged: the last accepted heartbeat
+    /// had this generation and the same `Arc` as `state`.
     pub(super) fn has_merged(&self, generation: Generation, state: &Arc<ClusterState>) -> bool {
         let merged = self.merged.as_ref();
         merged.is_some_and(|merged| merged.0 == generation && Arc::ptr_eq(&merged.1, state))
@@ -219,7 +228,9 @@ impl PeerRecord {
             .map(|(_, state)| state.active_map().id())
     }
 
-    /// Applies the evidence: the peer is up while there is any, and suspected once it has ended.
+    /// Updates the peer's liveness. The peer is up while this node receives its messages, or
+    /// another node reports that it does. When that evidence ends, the peer is suspected for
+    /// `suspicion_ms`.
     pub(super) fn update(&mut self, now: Millis, suspicion_ms: u64) {
         if self.contact().is_heard() || self.indirect_evidence == IndirectEvidence::Heard {
             self.liveness = Liveness::Up;
@@ -230,7 +241,8 @@ impl PeerRecord {
         self.down_since = (!self.is_up()).then(|| self.down_since.unwrap_or(now));
     }
 
-    /// Returns the end of the peer's grace period or suspicion, if it has one.
+    /// Returns the time at which the peer's grace period or suspicion timeout ends, if either is
+    /// running.
     pub(super) fn deadline(&self) -> Option<Millis> {
         match self.liveness {
             Liveness::Configured { until }
@@ -240,7 +252,8 @@ impl PeerRecord {
         }
     }
 
-    /// Takes the peer down if its deadline has passed and no report lists it as heard.
+    /// Marks the peer as down if its grace period or suspicion timeout has ended, and no other node
+    /// reports receiving messages from it.
     pub(super) fn expire(&mut self, now: Millis) {
         if self.deadline().is_some_and(|until| until <= now)
             && self.indirect_evidence != IndirectEvidence::Heard
@@ -249,7 +262,8 @@ impl PeerRecord {
         }
     }
 
-    /// Moves the end of a running suspicion to `end`.
+    /// If the peer is suspected of having failed, moves the time at which it counts as down to
+    /// `end`.
     pub(super) fn prolong_suspicion(&mut self, end: Millis) {
         if let Liveness::Suspected { until } = &mut self.liveness {
             *until = end;
@@ -266,7 +280,8 @@ impl PeerRecord {
         self.down_since.filter(|_| !self.is_awaited())
     }
 
-    /// True if the peer is within the grace period of the start-up, and a dial of it has failed.
+    /// True if the peer is in the grace period that began at start-up, and an attempt to connect to
+    /// it has failed.
     pub(super) fn is_unreached(&self) -> bool {
         matches!(self.liveness, Liveness::Configured { .. }) && self.contact() == Contact::Absent
     }
@@ -281,7 +296,7 @@ impl PeerRecord {
         matches!(self.liveness, Liveness::Up | Liveness::Suspected { .. })
     }
 
-    /// True if the peer has been up, and no longer is.
+    /// True if the peer was up at some time, and is not up now.
     pub(super) fn is_lost(&self) -> bool {
         self.was_up && !self.is_up()
     }

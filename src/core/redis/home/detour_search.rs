@@ -10,18 +10,19 @@ use crate::core::Millis;
 use crate::core::id::Address;
 use crate::core::wire::relay::DetourId;
 
-/// A link carries detours from this age on. The links of a starting or returning node come up one
-/// after another. Its peers would otherwise open needless detours, and give up their seniority
-/// because of them.
+/// A link must be this old before it is used for a detour (a connection through a third node). The
+/// links of a starting or returning node come up one after another. Without this delay, its peers
+/// would open needless detours, and so lower their rank as candidates for the home.
 pub const CARRIER_AGE_MS: Millis = 2_000;
 
-/// An attempt ends after this time and two of its round trips without an answer.
+/// An attempt to open a detour times out after this time plus two round trips through the third
+/// node.
 const ANSWER_MS: Millis = 1_000;
 
-/// The pause after a refusal.
+/// The delay between the answer to one attempt and the next attempt.
 const RETRY_MS: Millis = 100;
 
-/// A peer whose link can carry a detour.
+/// A peer that can act as the third node of a detour, by relaying frames to the target.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct DetourPeer {
     /// The round trip of a detour through this peer, assuming that the target is near this node.
@@ -30,18 +31,18 @@ pub struct DetourPeer {
     pub address: Address,
 }
 
-/// An attempt to open a detour, which the caller must make.
+/// An attempt to open a detour (a connection through a third node), which the caller must make.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DetourAttempt {
     /// The detour to ask for.
     pub id: DetourId,
-    /// The third node.
+    /// The third node, which relays the frames.
     pub via: DetourPeer,
-    /// True for the first attempt since the target had a connection.
+    /// True for the first attempt since this node lost its connection to the target.
     pub is_first: bool,
 }
 
-/// The attempts to open a detour to one peer.
+/// The state of this node's attempts to reach one peer through a third node.
 #[derive(Debug, Default)]
 struct TargetSearch {
     attempts: usize,
@@ -50,7 +51,8 @@ struct TargetSearch {
     next_at: Millis,
 }
 
-/// One node's attempts to open detours to the peers to which it has no connection.
+/// Schedules one node's attempts to open detours (connections through a third node) to the peers
+/// that it cannot reach directly.
 #[derive(Debug)]
 pub struct DetourSearch {
     own: Address,
@@ -59,7 +61,7 @@ pub struct DetourSearch {
 }
 
 impl DetourSearch {
-    /// Returns a search without a target.
+    /// Returns the initial state for the node at `own`, with no peer to reach yet.
     pub fn new(own: Address) -> Self {
         Self {
             own,
@@ -68,8 +70,9 @@ impl DetourSearch {
         }
     }
 
-    /// Returns the attempts that are due. `targets` are the members that are up and have no
-    /// connection. The `carriers` take turns, the nearest first.
+    /// Returns the attempts to make now. `targets` are the members that are up but have no
+    /// connection to this node. `carriers` are the possible third nodes. Attempts for one target
+    /// try them in turn, the nearest first.
     pub fn advance(
         &mut self,
         targets: &[Address],
@@ -103,8 +106,9 @@ impl DetourSearch {
         due
     }
 
-    /// Records the answer to the attempt `id`. Returns false if that attempt had already ended. If
-    /// the third node `has_reached` the target, the next attempt uses it again.
+    /// Records the answer to the attempt `id`. Returns false if that attempt had already ended.
+    /// `has_reached` is true if the third node reached the target. The next attempt then uses the
+    /// same third node.
     pub fn finish(&mut self, id: DetourId, has_reached: bool, now: Millis) -> bool {
         let Some(search) = self
             .targets
@@ -119,8 +123,9 @@ impl DetourSearch {
         true
     }
 
-    /// True if this node and `opener` are asking for a detour to each other at once, and this
-    /// node's attempt wins. The lower address does.
+    /// Breaks the tie if this node and `opener` ask for a detour to each other at the same time.
+    /// Returns true if this node has an attempt pending and has the lower address, so that its
+    /// attempt wins.
     pub fn prevails_over(&self, opener: Address) -> bool {
         self.own < opener
             && self

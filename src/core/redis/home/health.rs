@@ -1,19 +1,21 @@
-//! Follows a node's own [`Condition`].
+//! Tracks a node's own [`Condition`]: its health as a candidate for running a site's Redis
+//! commands.
 
 use crate::core::Millis;
 use crate::core::replica::ReplicaHealth;
 use crate::core::wire::relay::Condition;
 
-/// A disk is slow once a checkpoint has taken this long.
+/// A disk counts as slow once a checkpoint (a write to the log) has taken this long.
 const SLOW_DISK_MS: Millis = 1_000;
 
-/// A disk counts as slow for this long after the last slow checkpoint. Checkpoints do not wait for
-/// the first 2 s of a background sync, so the disk would otherwise seem to recover with each new
-/// sync.
+/// A disk still counts as slow for this long after the last slow checkpoint. Without this delay,
+/// the disk would seem to recover whenever a new background sync starts, because checkpoints do not
+/// wait during the first 2 s of a sync.
 const SLOW_DISK_HOLD_MS: Millis = 3_000;
 
-/// A node that is not the home reports its recovery this much later. If several nodes recover
-/// together, as after a start or a partition, the home then stays the most senior.
+/// A node that is not the home delays the report of its recovery by this time. If several nodes
+/// recover together, as after a start or a partition, the home then has been healthy the longest.
+/// It therefore stays the home.
 const DEFERENCE_MS: Millis = 1_000;
 
 /// Derives a node's [`Condition`] from successive observations of its replica.
@@ -37,7 +39,8 @@ impl HealthTracker {
         self.behind_at.is_some()
     }
 
-    /// Returns the node's condition, or `None` if it keeps its present one.
+    /// Returns the node's condition according to `health`, or `None` if the node should keep
+    /// reporting its current condition.
     pub(super) fn observe(
         &mut self,
         health: ReplicaHealth,

@@ -11,7 +11,8 @@ use crate::core::id::{Address, Scope, Zone};
 use crate::core::roles::Assignments;
 use crate::core::wire::relay::{SiteReport, Takeover};
 
-/// The reason why a site may not take over another. Nothing was changed.
+/// The reason why this node's site may not take over the job queues of another site. Nothing was
+/// changed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum TakeoverRefusal {
     /// The node has no site.
@@ -23,13 +24,14 @@ pub enum TakeoverRefusal {
     /// This node itself belongs to the named site.
     #[error("this node belongs to {0}; select a node of the site that is to stand in")]
     OwnSite(Zone),
-    /// The named site is within reach, and may be handing out its jobs itself.
+    /// The named site is reachable, and may be handing out the jobs of its queues itself.
     #[error("{0} is within reach, and serves its queues itself")]
     WithinReach(Zone),
-    /// This third site already stands in.
+    /// The given third site has already taken over the queues.
     #[error("{0} has already taken over these queues; run their workers there")]
     TakenBy(Zone),
-    /// This linked peer would ignore the take-over.
+    /// The given connected peer would ignore the take-over, because it does not report the same
+    /// queues.
     #[error("{0} runs a release before 0.7.0, or has other queues in its --redis-db")]
     OtherRoles(Address),
 }
@@ -75,7 +77,8 @@ impl Homes {
         Ok(())
     }
 
-    /// Adopts the take-overs that a node of the same site reports.
+    /// Merges a peer's take-overs (permissions to serve another site's job queues) into this
+    /// node's. Does nothing unless the peer is in the same site.
     pub(super) fn merge_takeovers(&mut self, peer: &SiteReport) {
         if !self.shares(Scope::Site, peer) {
             return;
@@ -87,7 +90,8 @@ impl Homes {
         }
     }
 
-    /// Ends the take-over of each site that is back, or that a third site took over first.
+    /// Stops serving the job queues of each site that is reachable again, or whose queues a third
+    /// site took over first.
     pub(super) fn review_takeovers(&mut self) {
         let ending = self.taken_over().filter(|site| {
             let own = (
@@ -102,33 +106,38 @@ impl Homes {
         }
     }
 
-    /// Iterates over the sites for which this node's site may stand in.
+    /// Iterates over the other sites whose job queues this node's site currently has permission to
+    /// serve.
     pub fn taken_over(&self) -> impl Iterator<Item = &Zone> {
         let takeovers = self.report.queues.takeovers.iter();
         takeovers.filter(|it| !it.1.has_ended).map(|it| it.0)
     }
 
-    /// True if each linked node of this site reports the same take-overs as this one.
+    /// True if every connected node of this site reports the same take-overs (permissions to serve
+    /// another site's job queues) as this node.
     pub fn are_takeovers_shared(&self) -> bool {
         let mut peers = self.linked().filter(|it| self.shares(Scope::Site, it.1));
         peers.all(|it| it.1.queues.takeovers == self.report.queues.takeovers)
     }
 
-    /// True if no node may now hand out the jobs of the queues of `site`.
+    /// True if the job queues of `site` are unavailable: `site` is another site, none of its nodes
+    /// is reachable, and this node's site has not taken the queues over.
     pub fn is_queue_out_of_reach(&self, site: &Zone, now: Millis) -> bool {
         self.report.member.site != *site
             && self.nodes_of(site, now).next().is_none()
             && self.taken_over().all(|it| it != site)
     }
 
-    /// Iterates over the sites whose queues [lack a home](NextHop::OutOfReach). A site may repeat.
+    /// Iterates over the sites whose job queues are [unavailable](NextHop::OutOfReach). A site may
+    /// appear more than once.
     pub fn queues_out_of_reach(&self, now: Millis) -> impl Iterator<Item = &Zone> {
         let sites = self.report.queues.roles.iter().map(|it| &it.0);
         sites.filter(move |it| self.hop_without_queue(it, now) == Some(NextHop::OutOfReach))
     }
 
-    /// Returns the next hop of a command for a queue of `site`, or `None` unless that queue is out
-    /// of reach. After a start or a pause, the command waits for the first links.
+    /// Returns what happens to a command for a job queue of `site` if that queue is unavailable.
+    /// Returns `None` if the queue is available. Shortly after a start or a pause, the result is
+    /// [`NextHop::Unknown`], so that the command waits for links to come up.
     pub fn hop_without_queue(&self, site: &Zone, now: Millis) -> Option<NextHop> {
         let is_starting = self.started_at.is_none_or(|it| now < it + SEEK_MS);
         let hop = if is_starting || self.awaits_other_sites(Scope::Assigned) {
@@ -139,8 +148,8 @@ impl Homes {
         self.is_queue_out_of_reach(site, now).then_some(hop)
     }
 
-    /// Returns the earliest running take-over of `lost` by another site within reach, and that
-    /// site.
+    /// Returns the earliest active take-over of the queues of the site `lost` by another reachable
+    /// site. Also returns the name of the site that took them over.
     fn first_other_takeover(&self, lost: &Zone) -> Option<(Takeover, &Zone)> {
         let others = self.linked().filter(|it| !self.shares(Scope::Site, it.1));
         others

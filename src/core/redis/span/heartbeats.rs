@@ -1,10 +1,12 @@
-//! Keeps a node's links alive while a span holds back its ticks.
+//! Keeps a node's links alive during a span (running Redis transactions and scripts). The span
+//! defers the replica's ticks, so the replica sends no heartbeats.
 
 use crate::core::Millis;
 use crate::core::wire::Heartbeat;
 
-/// Repeats the last heartbeat from before a span. A new one would report writes of the span, and
-/// its time would let the peers close their timestamps.
+/// Resends the last heartbeat from before a span, while the span's transactions and scripts run. A
+/// fresh heartbeat would report writes that the span has not released yet. Its time would also let
+/// the peers advance their closed timestamps, at or below which they accept no pushed writes.
 #[derive(Debug)]
 pub struct HeartbeatRepeater {
     period_ms: Millis,
@@ -26,7 +28,8 @@ impl HeartbeatRepeater {
         self.last = Some((heartbeat, now));
     }
 
-    /// Returns the heartbeat if the next is due. Only its reading of the wall clock is new.
+    /// Returns a copy of the last heartbeat if a heartbeat is due. Only the wall clock reading in
+    /// the copy is updated.
     pub fn repeat(&mut self, raw_wall_ms: u64, now: Millis) -> Option<Heartbeat> {
         let (heartbeat, sent_at) = self.last.as_mut()?;
         (now >= *sent_at + self.period_ms).then(|| {

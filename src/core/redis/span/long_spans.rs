@@ -1,14 +1,17 @@
-//! Records the time that a node spends in long spans, and the cooldown after each.
+//! Records the time that a node spends in long spans (slow Redis transactions and scripts), and the
+//! cooldown after each.
 
 use super::LONG_SPAN_US;
 
-/// The long spans of one process. Times are in microseconds of its uptime.
+/// Tracks the time that this process spends in long spans (slow Redis transactions and scripts).
+/// Times are in microseconds of uptime.
 ///
-/// A *cooldown* follows each long span, and lasts as long. Meanwhile no group that is known to be
-/// long may open. A client that repeats a slow script thus leaves half of the time to other writes.
+/// A *cooldown* of the same length follows each long span. During the cooldown, no transaction or
+/// script that is known to be slow may start. A client that repeats a slow script therefore leaves
+/// half of the time to other writes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct LongSpans {
-    /// The time at which the open span became long; `None` if there is no such span.
+    /// The time at which the open span began to count as long. `None` if no long span is open.
     open_since: Option<u64>,
     /// The total time that the node has spent in long spans that have ended.
     ended_us: u64,
@@ -20,7 +23,8 @@ impl LongSpans {
         self.open_since.get_or_insert(now_us);
     }
 
-    /// Records the end of any span. Its `age_us` excludes pauses of the process.
+    /// Records the end of a span, whether long or short. A long span starts a cooldown. `age_us` is
+    /// the span's duration without pauses of the process.
     pub(super) fn end(&mut self, age_us: u64, now_us: u64) {
         if let Some(since_us) = self.open_since.take() {
             self.ended_us += now_us - since_us;
@@ -35,12 +39,13 @@ impl LongSpans {
         self.open_since.is_some()
     }
 
-    /// Returns the rest of the cooldown, which is zero outside one.
+    /// Returns the remaining time of the cooldown after a long span, or zero if no cooldown is
+    /// running.
     pub fn cooldown_us(self, now_us: u64) -> u64 {
         self.cooldown_until.saturating_sub(now_us)
     }
 
-    /// Returns the reading of a clock that stands still during long spans.
+    /// Returns the process's uptime minus the time that it has spent in long spans.
     pub fn time_outside_us(self, now_us: u64) -> u64 {
         let until_us = self.open_since.unwrap_or(now_us);
         until_us.saturating_sub(self.ended_us)

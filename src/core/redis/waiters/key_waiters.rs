@@ -9,17 +9,21 @@ use crate::core::request::RedisType;
 use crate::core::wire::relay::AwaitedParts;
 use crate::core::write::element::StreamId;
 
-/// Pops are woken one after the other for this long, and then one for each element at once. The
-/// round trip to a distant waiter thus does not limit the rate of pops.
+/// While a key has spare elements, blocked pops are woken one at a time for this long, which keeps
+/// their order. After that, one pop is woken for each spare element at once. Otherwise the round
+/// trip to a distant client's node would limit the rate of pops.
 const ORDER_US: i64 = 100_000;
 
-/// A woken pop reserves an element for at most this long, because its node may have frozen.
+/// After a pop command is woken, one element is reserved for it for at most this long. The limit is
+/// needed because the command's node may have frozen.
 const PATIENCE_US: i64 = 1_000_000;
 
-/// A waiter's place in the order of wake-ups: the start of its wait, and a unique number.
+/// A blocked command's position in the order of wake-ups: the time at which it began to wait, and a
+/// unique number that breaks ties.
 pub(super) type QueuePosition = (i64, u64);
 
-/// What a key offers to blocked commands: its type, its length and its last stream ID.
+/// The facts about a key that decide which blocked commands to wake: its type, its length and its
+/// last stream ID.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Supply {
     /// The key's type.
@@ -45,27 +49,29 @@ impl Supply {
 pub(super) struct WakeUps {
     /// The waiters to wake, in order.
     pub(super) woken: Vec<QueuePosition>,
-    /// The time of the next review, if nothing changes before.
+    /// The time at which [`KeyWaiters::review`] must run again, even if the key does not change.
     pub(super) review_at: Option<i64>,
 }
 
-/// The waiters of one key.
+/// The blocked commands, such as BLPOP, that wait for one key.
 #[derive(Debug, Default)]
 pub(super) struct KeyWaiters {
-    /// The waiters that have not been woken, sorted by position. They mostly join at the back, and
-    /// leave at the front.
+    /// The commands that have not been woken, sorted by position. Commands are mostly added at the
+    /// back and removed at the front.
     sleeping: VecDeque<(QueuePosition, AwaitedParts)>,
-    /// The woken pops, each with the time of its wake-up.
+    /// The pop commands that have been woken, each with the time of its wake-up. Each reserves one
+    /// element.
     woken: Vec<(QueuePosition, i64)>,
-    /// The time since which the key has had both a spare element and a sleeping pop.
+    /// The time since which the key has had both an unreserved element and a pop command that has
+    /// not been woken.
     backlog_since: Option<i64>,
 }
 
 impl KeyWaiters {
-    /// Adds a waiter, unless it is asleep here already.
+    /// Adds a blocked command, unless it is already waiting at this position.
     pub(super) fn add(&mut self, place: QueuePosition, wanted: AwaitedParts) {
         if self.sleeping.capacity() == 0 {
-            // Most keys have one waiter.
+            // Allocate room for only one entry, because most keys have only one waiting command.
             self.sleeping.reserve_exact(1);
         }
         if self.sleeping.back().is_none_or(|it| it.0 < place) {
@@ -93,12 +99,12 @@ impl KeyWaiters {
         }
     }
 
-    /// True if a change of the key could wake a waiter.
+    /// True if some command has not been woken yet, so that a change of the key could wake it.
     pub(super) fn has_sleepers(&self) -> bool {
         !self.sleeping.is_empty()
     }
 
-    /// Wakes all waiters, because the state of the key is unknown.
+    /// Wakes all waiting commands. Call it if the key could not be read.
     pub(super) fn wake_all(&mut self) -> WakeUps {
         WakeUps {
             woken: std::mem::take(self)
@@ -110,7 +116,8 @@ impl KeyWaiters {
         }
     }
 
-    /// Wakes the waiters that are due. `supply` is `None` if the key is absent.
+    /// Chooses the commands to wake, given the key's current contents. `supply` is `None` if the
+    /// key is absent.
     pub(super) fn review(&mut self, supply: Option<Supply>, now: i64) -> WakeUps {
         self.woken.retain(|(_, at)| now < at + PATIENCE_US);
         let began = self.backlog_since.take().unwrap_or(now);

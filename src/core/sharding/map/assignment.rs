@@ -24,14 +24,15 @@ use crate::core::id::writer::Member;
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Candidate {
     pub(super) member: Member,
-    /// The shard that the node owns now. `None` if it owns none, or one that the new map lacks.
+    /// The shard that the node owns now. `None` if it owns no shard, or if its shard does not exist
+    /// in the new map.
     pub(super) shard: Option<usize>,
 }
 
-/// The nodes of one site, by zone, and within each zone sorted by address.
+/// The nodes of one site, grouped by zone. Each zone's nodes are sorted by address.
 pub(super) type SiteNodes = Vec<Vec<Candidate>>;
 
-/// Returns the sorted owners of each shard.
+/// Assigns the nodes of `sites` to `shards` shards, and returns the sorted owners of each shard.
 pub(super) fn assign(sites: &[SiteNodes], shards: usize) -> Vec<Vec<Member>> {
     let zones: Vec<_> = sites.iter().flatten().collect();
     let quotas = match zones[..] {
@@ -57,8 +58,9 @@ fn current_counts(nodes: &[Candidate], shards: usize) -> Vec<usize> {
     counts
 }
 
-/// Returns the quotas in a cluster of one zone. The spare nodes go to the shards that already have
-/// the most owners, to minimize moves.
+/// Returns how many nodes each shard gets if all nodes are in one zone. If the nodes do not divide
+/// evenly, the remainder goes to the shards that already have the most owners, so that few nodes
+/// move.
 fn even_quotas(nodes: &[Candidate], shards: usize) -> Vec<usize> {
     let counts = current_counts(nodes, shards);
     let mut order: Vec<usize> = (0..shards).collect();
@@ -70,7 +72,9 @@ fn even_quotas(nodes: &[Candidate], shards: usize) -> Vec<usize> {
     quotas
 }
 
-/// Adds the nodes of one zone to `owners`. Nodes with lower addresses are the first to stay.
+/// Assigns the nodes of one zone to shards, and adds them to `owners`. `quotas` says how many of
+/// the nodes each shard gets. A node keeps its current shard while that quota has room, and lower
+/// addresses have priority.
 fn fill_quotas(nodes: &[Candidate], mut quotas: Vec<usize>, owners: &mut [Vec<Member>]) {
     debug_assert_eq!(quotas.iter().sum::<usize>(), nodes.len());
     let mut moving = Vec::new();
@@ -89,7 +93,8 @@ fn fill_quotas(nodes: &[Candidate], mut quotas: Vec<usize>, owners: &mut [Vec<Me
     }
 }
 
-/// Returns the quotas of each zone, from a minimum-cost flow in which each node is one unit.
+/// Returns for each zone how many of its nodes each shard gets. The counts come from a minimum-cost
+/// flow in which each node is one unit of flow.
 fn spread_quotas(sites: &[SiteNodes], shards: usize) -> Vec<Vec<usize>> {
     let mut model = FlowModel::new(sites.iter().flatten().map(Vec::len).sum(), shards);
     let mut routes = Vec::new();
@@ -127,8 +132,9 @@ struct FlowModel {
     surplus_cost: u128,
 }
 
-/// A pair of vertices that prefers units from distinct origins (zones or sites). One unit of each
-/// origin may enter at `distinct`, and further units enter at `all`.
+/// A pair of vertices that makes flow from different origins (zones or sites) cheaper than more
+/// flow from the same origin. The first unit from each origin may enter at `distinct`. Further
+/// units must enter at `all`.
 #[derive(Clone, Copy)]
 struct Spread {
     distinct: Vertex,
@@ -172,8 +178,8 @@ impl FlowModel {
         }
     }
 
-    /// Adds a site with this number of `nodes`. Returns for each shard the vertices through which
-    /// the site's nodes reach it.
+    /// Adds a site with this number of `nodes` to the flow network. Returns for each shard the
+    /// vertices through which the site's nodes reach that shard.
     fn add_site(&mut self, nodes: usize) -> Vec<Spread> {
         let even = nodes / self.shards.len();
         let add_share = |shard: &Spread| {
@@ -191,8 +197,9 @@ impl FlowModel {
         self.shards.iter().map(add_share).collect()
     }
 
-    /// Adds a zone and routes its nodes, which may reroute those of earlier zones. Returns for each
-    /// shard the two edges that carry the zone's nodes to it.
+    /// Adds a zone to the flow network, and sends one unit of flow for each of its nodes. This may
+    /// reroute the flow of earlier zones. Returns two edges for each shard: one for the nodes that
+    /// stay in the shard, and one for the nodes that move to it.
     fn add_zone(&mut self, nodes: &[Candidate], shares: &[Spread]) -> Vec<[EdgeId; 2]> {
         let network = &mut self.network;
         let zone = network.add_vertex();

@@ -13,7 +13,8 @@ pub(super) struct Vertex(usize);
 pub(super) struct EdgeId(usize);
 
 impl EdgeId {
-    /// Returns the edge that undoes this one. The two are stored next to each other.
+    /// Returns the edge in the opposite direction, which cancels flow on this edge. The two edges
+    /// are stored next to each other.
     fn reverse(self) -> Self {
         Self(self.0 ^ 1)
     }
@@ -41,7 +42,7 @@ impl Network {
         Vertex(self.outgoing.len() - 1)
     }
 
-    /// Adds an edge. It must not offer a cheaper path to a unit that was already sent.
+    /// Adds an edge. The new edge must not create a cheaper path for flow that was already sent.
     pub(super) fn add_edge(
         &mut self,
         from: Vertex,

@@ -14,21 +14,23 @@ use crate::core::request::{ClientWrite, KeyOutcome};
 use crate::core::store::{JournalPosition, PartEntry, Resume, Selection};
 use crate::core::write::{Dependencies, Version};
 
-/// A bound on the entries of a [`Part`] without their values: a thousand of the longest keys, or a
-/// page of tombstones, each with a write ID.
+/// An upper bound on the size of a [`Part`]'s entries, excluding their values. It allows for a
+/// thousand keys of maximum length or for a page of tombstones, each with a write ID.
 pub const PART_ENTRIES_MAX_BYTES: usize = 5 << 20;
 
-/// The keys that a [`PartRequest`] reads, and its relation to earlier rounds.
+/// The keys that one round of a snapshot read requests from a shard, and the position that earlier
+/// rounds have reached.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartQuery {
     /// The shard to read. The request is refused if the owner's map has a different shard count.
     pub shard_range: ShardRange,
     /// The keys to read.
     pub selection: Selection,
-    /// True after the first round. Such a request starts the owner's journal.
+    /// True in every round but the first. Such a request makes the owner keep a journal of the
+    /// writes that it applies, so that later rounds can fetch only the changes.
     pub is_repeated: bool,
-    /// The position and the end of the part from an earlier round, if the owner should send only
-    /// the changes since then.
+    /// `Some` if the owner should send only the changes since its response in an earlier round.
+    /// Holds the journal position and the last key of that response.
     pub resume: Option<Resume>,
 }
 
@@ -37,16 +39,17 @@ pub struct PartQuery {
 pub struct PartRequest {
     /// The keys to read.
     pub query: PartQuery,
-    /// The cut: the client's metadata, and all that earlier rounds have observed.
+    /// The writes that the snapshot must reflect (the *cut*): the client's metadata, and all writes
+    /// that earlier rounds have observed.
     #[serde(with = "MetadataFields")]
     pub metadata: Metadata,
-    /// The wait for missing dependencies. `None` selects the owner's default.
+    /// How long the owner may wait for missing dependencies. `None` selects the owner's default.
     pub wait: Option<Wait>,
 }
 
 impl PartRequest {
-    /// Returns a request that reads nothing. It only has an owner check `metadata` for all its
-    /// slots.
+    /// Returns a request that reads no keys. It only makes an owner check that it has the writes in
+    /// `metadata`, in all its slots.
     pub fn without_keys(shard_range: ShardRange, metadata: Metadata, wait: Option<Wait>) -> Self {
         let query = PartQuery {
             shard_range,
@@ -62,21 +65,23 @@ impl PartRequest {
     }
 }
 
-/// The relation of a part's entries to the state of their shard.
+/// Whether a shard's response in a snapshot read holds the keys' current versions, or only the
+/// changes since an earlier round.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PartKind {
     /// The entries are the current versions.
     Current {
-        /// The writes that the entries reflect: no entry is older than a write to its key in this
-        /// set.
+        /// The writes that the entries reflect. If this set has a write to a key, the key's entry
+        /// is at least as new as that write.
         coverage: Dependencies,
-        /// The last key that the page covers. `None` if it covers all that follow.
+        /// The last key that this page covers. `None` if the page covers all remaining keys.
         end: Option<Key>,
         /// The position of this read in the owner's journal of applied writes; `None` unless the
         /// journal is running.
         position: Option<JournalPosition>,
     },
-    /// The entries are the writes since the earlier part that the request's metadata covers.
+    /// The entries are the changes since the owner's response in an earlier round. They include
+    /// only the writes that the request's metadata covers.
     Changes,
 }
 
@@ -85,9 +90,9 @@ pub enum PartKind {
 pub struct Part {
     /// Whether `entries` are current versions, or changes to an earlier part.
     pub kind: PartKind,
-    /// At most one for each key.
+    /// The entries that were read, at most one for each key.
     pub entries: Vec<PartEntry>,
-    /// The owner's time for the request.
+    /// The time at which the owner read the entries, by its own clock.
     pub now: Timestamp,
     /// The request's metadata, merged with the versions that were read and their dependencies.
     #[serde(with = "MetadataFields")]
@@ -103,32 +108,35 @@ pub struct WriteRun {
     pub shard_range: ShardRange,
     /// The writes; never empty.
     pub writes: Arc<[ClientWrite]>,
-    /// True if each write depends on the one before, and a conflict ends the run.
+    /// True if each write causally depends on the previous one. A failed condition then stops the
+    /// remaining writes.
     pub is_ordered: bool,
     /// The dependencies of the first write.
     #[serde(with = "MetadataFields")]
     pub metadata: Metadata,
-    /// The original values of the clock entries that were lowered in `metadata` to skip unavailable
-    /// writes. Some writes, such as conditional ones, still wait for them.
+    /// The client's original clock entries, where `metadata` has lowered them to skip unavailable
+    /// writes. Some kinds of write, such as conditional ones, still wait for the original entries.
     pub waived: Clock,
-    /// The wait for missing dependencies. `None` selects the owner's default.
+    /// How long the owner may wait for missing dependencies. `None` selects the owner's default.
     pub wait: Option<Wait>,
-    /// The number of replicas that the run waits for.
+    /// The number of replicas that should have the writes before the owner responds.
     pub write_concern: WriteConcern,
 }
 
 /// The outcome of one write of a batch, with the facts that its client is told.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct WriteReceipt {
-    /// The result of the write at its owner.
+    /// The result of the write at the node that executed it.
     pub outcome: KeyOutcome,
     /// The write that was made, if any.
     pub id: Option<WriteId>,
-    /// The key's state after a patch or a conflict. In the other cases it follows from `id`.
+    /// The key's version tag after a patch or a failed condition. After any other outcome, the tag
+    /// can be computed from `id`.
     pub tag: Option<VersionTag>,
     /// The counter after an increment.
     pub counter: Option<i128>,
-    /// The time left after a patch, in milliseconds, if the key has a deadline.
+    /// The key's remaining time to live after a patch, in milliseconds. `None` if the key does not
+    /// expire.
     pub ttl_ms: Option<u64>,
 }
 
@@ -142,7 +150,8 @@ pub struct VersionTag {
 }
 
 impl VersionTag {
-    /// Returns the tag of a key without cells. `id` is that of its value, if it has one.
+    /// Returns the tag of a key that holds a whole value, not patched cells. `id` is the write ID
+    /// of the value, or `None` if the key is absent.
     pub fn of(key: &Key, id: Option<WriteId>) -> Self {
         Self {
             timestamp: id.map_or(Timestamp::ZERO, |id| id.timestamp),
@@ -152,7 +161,7 @@ impl VersionTag {
 }
 
 impl WriteReceipt {
-    /// Returns a receipt without a tag, a counter or a time.
+    /// Returns a receipt in which only `outcome` and `id` are set.
     pub fn new(outcome: KeyOutcome, id: Option<WriteId>) -> Self {
         Self {
             outcome,
@@ -163,7 +172,8 @@ impl WriteReceipt {
         }
     }
 
-    /// Returns the receipt for `write`, after which its key had `state` at the time `now`.
+    /// Returns the receipt for `write`. `state` is the key's version after the write, at the time
+    /// `now`.
     pub fn of(
         write: &ClientWrite,
         outcome: KeyOutcome,
@@ -193,8 +203,8 @@ impl WriteReceipt {
         receipt
     }
 
-    /// Returns the state of the key after the write; `None` if the outcome, such as a rejection,
-    /// does not tell it.
+    /// Returns the key's version tag after the write. Returns `None` if the outcome does not reveal
+    /// the version, as with a rejection.
     pub fn version(self, key: &Key) -> Option<VersionTag> {
         match self.outcome {
             KeyOutcome::Created | KeyOutcome::Replaced => Some(VersionTag::of(key, self.id)),
@@ -209,12 +219,14 @@ impl WriteReceipt {
 /// The result of a [`WriteRun`] of which the owner has executed at least one write.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RunResponse {
-    /// One for each write. `None` if the owner has refused it, or has stopped before it.
+    /// One receipt for each write. An entry is `None` if the owner refused that write, or stopped
+    /// before reaching it.
     pub receipts: Vec<Option<WriteReceipt>>,
-    /// The run's metadata, with the versions that it has written or read.
+    /// The request's metadata, merged with the versions that the owner has written or read for it.
     #[serde(with = "MetadataFields")]
     pub metadata: Metadata,
-    /// The number of replicas that are known to have all writes, if the run waited for others.
+    /// The number of replicas that are known to have all the writes. `None` unless the request
+    /// waited for other replicas.
     pub replicas: Option<usize>,
     /// The writes that the client depends on but that no replica has any more.
     pub lost: LossReport,

@@ -28,8 +28,9 @@ use crate::core::write::Value;
 use crate::core::write::decimal::Decimal;
 use crate::core::write::patch::{Patch, PatchError};
 
-/// Encodes and decodes a type in the shape that `$freeze` returns. That function returns `None` if
-/// the value lacks a field that its outcome requires, such as the write ID of `Created`.
+/// Implements `Serialize` and `Deserialize` for the type `$live`, by converting it to and from its
+/// wire format `$frozen`. The conversion function `$freeze` returns `None` if the value lacks a
+/// field that its outcome requires, such as the write ID of `Created`.
 macro_rules! encode_as {
     ($live:ty, $frozen:ty, $freeze:path) => {
         impl Serialize for $live {
@@ -53,7 +54,7 @@ encode_as!(KvsResponse, FrozenResponse, freeze_response);
 encode_as!(ClientWrite, FrozenWrite, freeze_write);
 encode_as!(WriteReceipt, FrozenReceipt, freeze_receipt);
 
-/// The shape of a [`KvsRequest`].
+/// The wire format of a [`KvsRequest`].
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct FrozenRequest {
     pub operation: FrozenOperation,
@@ -64,7 +65,8 @@ pub struct FrozenRequest {
     pub write_concern: WriteConcern,
 }
 
-/// The shape of a [`KvsOperation`], without its condition.
+/// The wire format of a [`KvsOperation`]. A write's condition is in
+/// [`FrozenRequest::expected_token`] instead.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub enum FrozenOperation {
     Get {
@@ -97,7 +99,7 @@ pub enum FrozenOperation {
     Query(Key, Arc<KeyQuery>),
 }
 
-/// True if a write needs the shapes of protocol 9.
+/// True if a write can be encoded only by the `WithOptions` variants, which protocol 9 added.
 fn has_options(change: &Change, options: WriteOptions) -> bool {
     options != WriteOptions::default()
         || !matches!(change, Change::Put(_) | Change::Delete | Change::Patch(_))
@@ -132,7 +134,8 @@ fn freeze_request(request: KvsRequest) -> FrozenRequest {
             };
             (operation, if_unchanged)
         }
-        // No owner compares the token of a malformed request.
+        // Any token marks a malformed request as conditional. Zero will do, because no owner
+        // compares the token of such a request.
         KvsOperation::Invalid {
             key,
             method,
@@ -196,7 +199,7 @@ impl From<FrozenRequest> for KvsRequest {
     }
 }
 
-/// The shape of a [`KvsResponse`].
+/// The wire format of a [`KvsResponse`].
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct FrozenResponse {
     pub outcome: FrozenOutcome,
@@ -207,7 +210,7 @@ pub struct FrozenResponse {
     pub lost: LossReport,
 }
 
-/// The shape of a [`KeyOutcome`] with its value.
+/// The wire format of a [`KeyOutcome`], together with the value that the response returns.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub enum FrozenOutcome {
     Created,
@@ -227,7 +230,7 @@ pub enum FrozenOutcome {
         ttl_ms: u64,
     },
     Edited(u32),
-    /// Only from protocol 12 on.
+    /// The sum after an addition. Only from protocol 12 on.
     Added(Decimal),
 }
 
@@ -297,7 +300,8 @@ impl From<FrozenResponse> for KvsResponse {
     }
 }
 
-/// The shape of a [`ClientWrite`] in a batch. With neither a value nor a patch, it is a DELETE.
+/// The wire format of a [`ClientWrite`] in a batch. A write with neither a value nor a patch is a
+/// DELETE.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct FrozenWrite {
     pub key: Key,
@@ -307,7 +311,7 @@ pub struct FrozenWrite {
     pub if_unchanged: Option<u64>,
 }
 
-/// The shape of a [`Patch`] in a batch, or of any change that has options.
+/// The wire format of a [`Patch`] in a batch, or of any change that has options.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub enum FrozenPatch {
     Increment { amount: i64, id: Option<Arc<str>> },
@@ -378,7 +382,7 @@ impl From<FrozenWrite> for ClientWrite {
     }
 }
 
-/// The shape of a [`WriteReceipt`].
+/// The wire format of a [`WriteReceipt`].
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub enum FrozenReceipt {
     Created(WriteId),
@@ -402,8 +406,8 @@ pub enum FrozenReceipt {
         ttl_ms: u64,
     },
     Edited(WriteId, u32),
-    /// The outcome of a trial, in which the write is checked but not made: the bytes that it would
-    /// add. Only from protocol 12 on.
+    /// The outcome of a dry run, in which the write is checked but not made. Holds the bytes that
+    /// the write would add. Only from protocol 12 on.
     Judged(u32),
 }
 

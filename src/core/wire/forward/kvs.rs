@@ -18,7 +18,7 @@ pub struct KvsRequest {
     pub operation: KvsOperation,
     /// The client's causal metadata. The owner must have applied the writes that it names.
     pub metadata: Metadata,
-    /// The wait for missing dependencies. `None` selects the server's default.
+    /// How long the owner may wait for missing dependencies. `None` selects the server's default.
     pub wait: Option<Wait>,
     /// The number of replicas that a write waits for.
     pub write_concern: WriteConcern,
@@ -63,7 +63,8 @@ impl KvsRequest {
         }
     }
 
-    /// True if the request may run without the dependencies that `Prefer: available` waives.
+    /// True if the request may skip unavailable dependencies when the client sends
+    /// `Prefer: available`.
     pub fn may_waive(&self) -> bool {
         match &self.operation {
             KvsOperation::Write(write) => write.may_waive(),
@@ -96,8 +97,8 @@ pub enum KvsOperation {
         /// The key to read.
         key: Key,
     },
-    /// Reads the [answer](crate::core::request::Answer) to a query, in place of the key's value.
-    /// Only a node at level 4 may send it.
+    /// Runs a query on a key, and returns the [answer](crate::core::request::Answer) instead of the
+    /// whole value. A node may send this operation only from cluster level 4 on.
     Query(Key, Arc<KeyQuery>),
     /// Puts, patches or deletes a key.
     Write(ClientWrite),
@@ -232,8 +233,8 @@ pub struct KvsResponse {
     /// The value that a GET has found, the current value after a conflict, or the counter after an
     /// increment.
     pub value: Option<StoredValue>,
-    /// The time left after a patch that returns no value, in milliseconds. `None` if the key has no
-    /// deadline, and after any other request.
+    /// The key's remaining time to live in milliseconds, after a patch that returns no value.
+    /// `None` if the key does not expire, and after any other request.
     pub ttl_ms: Option<u64>,
     /// The client's new metadata. It combines the request's metadata with the version that the
     /// request read or wrote.
@@ -248,7 +249,8 @@ pub struct KvsResponse {
 }
 
 impl KvsResponse {
-    /// Returns the ID of the request's write, which is later than all others in its metadata.
+    /// Returns the ID of the write that the request made, or `None` if it made none. That write is
+    /// the latest entry in the response's metadata.
     pub fn write_id(&self) -> Option<WriteId> {
         let clock = self
             .outcome

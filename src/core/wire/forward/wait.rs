@@ -1,4 +1,5 @@
-//! How long, and for which missing writes, a request may be parked (contract §2).
+//! Limits on how long a request may wait for missing dependencies, and for which of them (contract
+//! §2).
 
 use serde::{Deserialize, Serialize};
 

@@ -23,7 +23,8 @@ struct WriteShape<K, D, C> {
     key: K,
     timestamp: Timestamp,
     base: Timestamp,
-    /// The entries of the dependencies. `None` stands for the writer of the push.
+    /// The clock entries of the write's dependencies. In an entry, `None` stands for the writer of
+    /// the batch.
     entries: D,
     content: C,
 }
@@ -49,7 +50,8 @@ type ReceivedCell = CellShape<CellName, CellContent, Option<IncarnationTag>>;
 type ReceivedWrite =
     WriteShape<Key, Vec<(Option<Writer>, Timestamp)>, ContentShape<Content, Vec<ReceivedCell>>>;
 
-/// Encodes the items of a function's iterator without collecting them.
+/// Wraps a function that returns an iterator. Serializes the iterator's items as a sequence,
+/// without collecting them first.
 struct SerializedIter<F>(F);
 
 impl<F: Fn() -> I, I: Iterator<Item: Serialize>> Serialize for SerializedIter<F> {

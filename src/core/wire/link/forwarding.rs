@@ -5,8 +5,8 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use crate::core::sharding::map::MapId;
 use crate::core::wire::forward::{ForwardResponse, ForwardedOperation};
 
-/// The maximum [weight](ForwardedOperation::weight) of a request in a frame, and of a read's
-/// response.
+/// The maximum [estimated size](ForwardedOperation::weight) of a forwarded request on a link, and
+/// of the response to a read. Larger ones are sent over HTTP.
 pub const FORWARD_MAX_BYTES: usize = 16 << 10;
 
 /// The maximum number of requests that may await their responses, in each direction.
@@ -15,18 +15,19 @@ pub const FORWARD_WINDOW: usize = 1_024;
 /// The number of a request. Each end of a connection numbers its own requests.
 pub type RequestId = u64;
 
-/// A request that the link's other end executes.
+/// A client's request that is forwarded over a link, for the peer to execute.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LinkRequest {
     /// The shard map that the sender used to choose the receiver.
     pub map: MapId,
-    /// The operation, which [never waits](ForwardedOperation::never_waits). Before protocol 11, it
-    /// concerns one key.
+    /// The operation, which [never waits](ForwardedOperation::never_waits). Before protocol 11,
+    /// only operations on a single key are allowed.
     pub operation: ForwardedOperation,
 }
 
 impl LinkRequest {
-    /// True if the request may travel as a frame. Any other needs a call of its own.
+    /// True if the request can be sent as a frame on the link. Otherwise it needs its own HTTP
+    /// request.
     pub fn fits_in_frame(&self) -> bool {
         self.operation.never_waits()
             && self
@@ -36,12 +37,12 @@ impl LinkRequest {
     }
 }
 
-/// A request or a response. Responses may come in any order.
+/// A forwarded request or its response, as sent on a link. Responses may arrive in any order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ForwardFrame {
     /// A request, which gets exactly one response unless the connection ends.
     Request(RequestId, Box<LinkRequest>),
-    /// The response to a request. `None` tells the sender to repeat a read as a call.
+    /// The response to a request. `None` tells the requester to repeat its read over HTTP.
     Response(RequestId, Option<Box<ForwardResponse>>),
 }
 

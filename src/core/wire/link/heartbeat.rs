@@ -31,7 +31,7 @@ use crate::core::wire::{
 #[derive(Debug, Clone)]
 pub struct ClusterTable {
     cluster: Arc<ClusterState>,
-    /// The known members of `cluster`.
+    /// All members that `cluster` has a record of, including forgotten ones.
     members: MemberList,
     bytes: Bytes,
 }
@@ -45,14 +45,15 @@ pub struct EncodedHeartbeat {
     pub table: ClusterTable,
     /// The rest of the heartbeat, encoded relative to `table`.
     pub progress: Bytes,
-    /// The length of the part of `progress` that protocols 7 and 8 have.
+    /// The length of the prefix of `progress` that is sent to peers of protocol 7 or 8.
     common_length: usize,
-    /// The sender's level, which is also part of `progress`.
+    /// The sender's level (the set of write kinds that it uses). It is also encoded in `progress`.
     pub level: Level,
 }
 
 impl EncodedHeartbeat {
-    /// Returns the progress for a link in this protocol version.
+    /// Returns the bytes of `progress` to send on a link with this protocol version. Older versions
+    /// get only the fields that they know.
     pub fn progress_in(&self, version: u8) -> Bytes {
         if version >= INCARNATIONS_VERSION {
             self.progress.clone()
@@ -62,7 +63,8 @@ impl EncodedHeartbeat {
     }
 }
 
-/// The wire form of a [`Heartbeat`], without its cluster state, its level and its founding flag.
+/// The wire form of a [`Heartbeat`], without the fields `cluster`, `level` and `is_founding`, which
+/// are encoded separately.
 #[derive(Serialize, Deserialize)]
 struct PackedHeartbeat {
     from: NodeIdentity,
@@ -91,7 +93,8 @@ struct PackedRangeState {
 /// The wire form of a [`Watermark`], relative to the members of a [`ClusterTable`].
 #[derive(Serialize, Deserialize)]
 enum PackedWatermark {
-    /// Every known member of the table has this timestamp, and there is no other entry.
+    /// Every member in the [`ClusterTable`] has this timestamp, and the watermark has no other
+    /// entry.
     Uniform(Timestamp),
     Listed(Watermark),
 }
@@ -102,8 +105,8 @@ impl ClusterTable {
         Self::with_bytes(encode(&cluster), cluster)
     }
 
-    /// Decodes a peer's table. If it equals `own`, as it normally does, shares the memory of `own`
-    /// and decodes nothing.
+    /// Decodes the cluster state that a peer has sent. If the bytes equal those of `own`, as they
+    /// normally do, returns a cheap clone of `own` and decodes nothing.
     ///
     /// # Errors
     /// [`WireError::Malformed`] if the bytes are not a cluster state.
@@ -133,7 +136,7 @@ impl ClusterTable {
         &self.bytes
     }
 
-    /// Encodes a heartbeat whose cluster state is this table.
+    /// Encodes `heartbeat` relative to this cluster state, which must be the one in the heartbeat.
     pub fn encode_heartbeat(&self, heartbeat: &Heartbeat) -> EncodedHeartbeat {
         debug_assert!(heartbeat.cluster == self.cluster, "the table is outdated");
         let report = &heartbeat.report;
@@ -157,7 +160,8 @@ impl ClusterTable {
             digest: heartbeat.digest,
             merge_mark: heartbeat.merge_mark,
         };
-        // The level and the flag take one byte each.
+        // The level and `is_founding` take one byte each. The common prefix omits the flag, and
+        // also omits the level if it is `Plain`.
         let progress = encode(&(packed, heartbeat.level, heartbeat.is_founding));
         let common_length = progress.len() - 1 - usize::from(heartbeat.level == Level::Plain);
         EncodedHeartbeat {

@@ -12,12 +12,13 @@ use crate::core::wire::WireError;
 use crate::core::wire::envelope::{EnvelopeIdentity, Rejection};
 use crate::core::wire::version::VersionRange;
 
-/// The first byte that either end sends on a link. No HTTP request or TLS record starts with it.
+/// The first byte that either end sends on a link. No HTTP request or TLS record starts with this
+/// byte, so a listener can tell the protocols apart.
 pub const LINK_FIRST_BYTE: u8 = 0xC5;
 
 const PREFACE: [u8; 7] = [LINK_FIRST_BYTE, b'c', b'a', b'u', b's', b'e', b't'];
 
-/// The maximum length of a hello's fields. Today's fields need at most 610 bytes.
+/// The maximum length of the fields of a [`Hello`]. The current fields need at most 610 bytes.
 const FIELDS_MAX_BYTES: usize = 4_096;
 
 /// The reason why a handshake was refused; nothing was changed.
@@ -46,15 +47,16 @@ fn own_versions(other: VersionRange) -> String {
     }
 }
 
-/// Names the two ends of a link. The accepting node answers every well-formed hello with its own,
-/// even if it then closes the connection, so that the dialling node learns the reason.
+/// The handshake message of a link, which names the link's two ends. The accepting node answers
+/// every well-formed `Hello` with its own. It does so even if it then closes the connection, so
+/// that the connecting node learns the reason.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Hello {
     /// The protocol versions that the sender can speak.
     pub versions: VersionRange,
     /// The sender's cluster and address.
     pub sender: EnvelopeIdentity,
-    /// The sender's generation; `UNKNOWN` in a refusal.
+    /// The sender's generation (run ID). `UNKNOWN` if the sender refuses the connection.
     pub generation: Generation,
     /// The address of the intended receiver.
     pub receiver: String,
@@ -74,7 +76,7 @@ impl Hello {
         }
     }
 
-    /// Returns the hello with which this node refuses `self`.
+    /// Returns the answer with which this node refuses the connection that sent `self`.
     #[must_use]
     pub fn refusal(&self, own: &EnvelopeIdentity) -> Self {
         Self {
@@ -85,7 +87,7 @@ impl Hello {
         }
     }
 
-    /// Returns the head and the fields.
+    /// Encodes the message: the preface, the length of the fields, and the fields.
     ///
     /// # Panics
     /// If the hello cannot be serialized, which never happens.
@@ -145,7 +147,8 @@ impl Hello {
         Ok(())
     }
 
-    /// Returns the version of a link on which this hello and one with `other` were exchanged.
+    /// Returns the latest protocol version that both this hello's sender and the range `other`
+    /// support.
     ///
     /// # Errors
     /// [`HelloError::Incompatible`] if the two have none in common.
@@ -153,7 +156,9 @@ impl Hello {
         (self.versions.negotiate(other)).ok_or(HelloError::Incompatible(other))
     }
 
-    /// Checks the identities first: the versions of an unrelated node do not matter.
+    /// Checks that the connection has reached the intended node, and that the two nodes share a
+    /// protocol version. The identities come first, because the versions of an unrelated node do
+    /// not matter.
     fn check(
         &self,
         dialler: &EnvelopeIdentity,
