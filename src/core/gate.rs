@@ -68,7 +68,8 @@ pub struct GateConfig {
     /// The usual time between two [`GateEvent::Tick`]s. A much longer gap is a pause of the
     /// process.
     pub tick_ms: u64,
-    /// Tells which keys are evictable. Their writes must leave room for those of all other keys.
+    /// Tells which keys are evictable (cache entries). Writes to evictable keys must leave room in
+    /// the store for writes to all other keys.
     pub roles: KeyRoles,
 }
 
@@ -94,7 +95,7 @@ impl<C: ReplyChannel> Gate<C> {
         }
     }
 
-    /// Processes an event, and then the parked requests that it has satisfied.
+    /// Processes an event, and then retries the waiting requests whose dependencies are now met.
     pub fn handle(&mut self, event: GateEvent<C>, node: &mut NodeState<'_>) {
         match event {
             GateEvent::Request(request) => self.admit(request, node),
@@ -141,9 +142,9 @@ impl<C: ReplyChannel> Gate<C> {
     /// `promised_bytes`.
     ///
     /// # Errors
-    /// A refusal, after which the group must wait and try again. A group that wants an atomic span
-    /// must find all its dependencies met and no backlog, because the span holds back incoming
-    /// writes and checkpoints.
+    /// A refusal, after which the group must wait and try again. A group that wants atomic writes
+    /// (`wants_span`) is refused unless its dependencies are met and the node has no backlog. The
+    /// reason is that incoming writes and checkpoints wait while such a group runs.
     pub fn open_group(
         &self,
         request: &GroupRequest,
@@ -200,13 +201,13 @@ impl<C: ReplyChannel> Gate<C> {
         self.waiting.len()
     }
 
-    /// Returns the number of patches that wait for an earlier one of their key.
+    /// Returns the number of patches that wait for an earlier patch of the same key.
     pub fn waiting_patches(&self) -> usize {
         self.pipeline.waiting()
     }
 
-    /// Evicts as many of `keys` as the node can write now. Half of the mailboxes' room stays for
-    /// clients.
+    /// Evicts as many of `keys` as the node can write now. Evictions use at most half of the free
+    /// capacity of the store's and the links' mailboxes, so that clients' requests still fit.
     fn evict(&mut self, mut keys: Vec<Key>, node: &mut NodeState<'_>) {
         let wall = node.wall_time();
         let can_write = node.status_refusal().is_none()
@@ -225,8 +226,8 @@ impl<C: ReplyChannel> Gate<C> {
 
     /// Tries each parked request again once its awaited dependency is met.
     ///
-    /// Such a request may make a write that another request waits for. This loops instead of
-    /// recursing, so that a long chain cannot overflow the stack.
+    /// A retried request may make a write that another request waits for. The function loops
+    /// instead of recursing, so that a long chain cannot overflow the stack.
     fn release_parked(&mut self, node: &mut NodeState<'_>) {
         while self.waiting.has_parked() {
             let released = self.waiting.take_released(node.replica, node.now);
@@ -237,7 +238,8 @@ impl<C: ReplyChannel> Gate<C> {
         }
     }
 
-    /// Tries the requests again whose deadline has passed, or whose wall time has become known.
+    /// Retries each waiting request whose deadline has passed. Once the wall time is known, also
+    /// retries the requests that waited for it.
     fn end_waits(&mut self, node: &mut NodeState<'_>) {
         let expired = self.waiting.take_expired(node.now);
         self.admit_all(expired, node);
@@ -253,7 +255,7 @@ impl<C: ReplyChannel> Gate<C> {
         }
     }
 
-    /// Performs a request, refuses it, or holds it.
+    /// Performs a request, refuses it, or makes it wait for a dependency or for the wall time.
     fn admit(&mut self, request: GateRequest<C>, node: &mut NodeState<'_>) {
         if request.reply.channel.is_closed() {
             return;
@@ -278,7 +280,8 @@ impl<C: ReplyChannel> Gate<C> {
         }
     }
 
-    /// Returns the reason, if any, why the node takes no such request at the moment.
+    /// Returns a refusal if the node's state rules out this request, for example an overload or a
+    /// hung disk.
     fn node_refusal(
         &self,
         request: &GateRequest<C>,
@@ -286,16 +289,18 @@ impl<C: ReplyChannel> Gate<C> {
     ) -> Option<ClientRefusal> {
         let role = request.metadata.role;
         let is_write = matches!(request.operation, Operation::Write(_));
-        // A request that is forwarded or was parked always has a wait. For any other, the client's
-        // timeout is unknown, so a pause does not refuse it.
+        // After a pause of the process, a write is refused if the pause outlasted its `wait`.
+        // Forwarded and parked requests always have a `wait`. A request without one is not refused,
+        // because its client's timeout is unknown.
         let has_expired = |wait: Wait| self.pauses.was_paused(wait.limit_ms(), node.now);
         if let Some(refusal) = node.status_refusal() {
             Some(refusal)
         } else if is_write && node.replica.is_disk_hung() {
             Some(ClientRefusal::DiskHung)
         } else if request.metadata.is_in_span {
-            // The request's group was checked for a backlog when it opened. Its timestamps date
-            // from that time, so a pause cannot make it overwrite newer writes.
+            // The request belongs to a running transaction or script, which was checked for
+            // overload when it began. Its timestamps date from that moment, so even after a pause
+            // of the process it cannot overwrite newer writes.
             None
         } else if node.room == 0 || is_write && node.replica.is_disk_behind() {
             Some(ClientRefusal::Overloaded)
@@ -321,7 +326,8 @@ impl<C: ReplyChannel> Gate<C> {
             ..
         } = request;
         node.room = node.room.saturating_sub(1);
-        // A feed that depends on lost writes resets its watch, and reports no loss.
+        // A request to open a watch's feed is not counted: lost writes reset the watch, and its
+        // client gets no loss report.
         if admission.has_losses() && !matches!(operation, Operation::OpenFeed(_)) {
             self.effects.push(GateEffect::Count(GateMetric::LostWrites));
         }
@@ -376,7 +382,7 @@ impl<C: ReplyChannel> Gate<C> {
     }
 }
 
-/// Returns the replica's writer if the replica owns the shard range that a request was made for.
+/// Returns this node's writer identity, or `None` unless the replica owns the shard range `range`.
 fn writer_in(range: ShardRange, replica: &Replica) -> Option<Writer> {
     replica.writer().filter(|writer| writer.range == range)
 }
@@ -399,7 +405,8 @@ fn read_part<C>(
     GateEffect::ReadPart(Box::new(read), reply)
 }
 
-/// Opens a feed whose dependencies are met, unless the watch needs a reset.
+/// Opens a feed (one shard's part of a watch) whose dependencies are met. Rejects the watch's
+/// cursor instead if this replica cannot continue from it.
 fn open_feed<C>(
     start: Box<FeedStart>,
     reply: ReplyTo<C>,

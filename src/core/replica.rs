@@ -108,20 +108,21 @@ pub struct ReplicaConfig {
     /// closed timestamp, and keeps that timestamp this far behind the slowest member's wall clock.
     /// Distant peers add a few round trips to the margin.
     pub margin_ms: u64,
-    /// How long a node looks for a peer from which to copy its new slots, before it may do without
-    /// one.
+    /// How long a node looks for a peer from which to copy its new slots. After that, the node may
+    /// start without a copy.
     pub bootstrap_ms: Millis,
     /// Extends the wait of `bootstrap_ms` up to this time while a member's link is still pending.
     pub pending_max_ms: Millis,
     /// A peer counts as unreachable once it has sent no heartbeat for this long, or for as long as
     /// its link may be silent if that is longer.
     pub silence_ms: Millis,
-    /// How long after a peer's repair request the node keeps all its handoff copies.
+    /// After a peer's repair request, the node keeps the data of slots that it no longer owns for
+    /// at least this long.
     pub handoff_hold_ms: Millis,
     /// Two nodes' wall clocks count as agreeing if they differ by at most this much.
     pub max_drift_ms: u64,
-    /// The maximum number of vector clock entries in one response; at least 1. Peers fetch the
-    /// entries of ended writers in pages of this size.
+    /// The maximum number of vector clock entries in one response; at least 1. Peers fetch a
+    /// clock's old entries, those of writers that have ended, in pages of this size.
     pub clock_page_entries: usize,
     /// The capacity of the causal buffer, where pushed writes wait for the writes that precede
     /// them.
@@ -135,15 +136,16 @@ pub struct ReplicaOptions {
     pub heartbeat_ms: Millis,
     /// When checkpoints are synced to disk; `None` if the node has no data directory.
     pub sync: Option<SyncPolicy>,
-    /// Clients' writes are refused while values of more bytes than this wait for the disk.
+    /// Clients' writes are refused while more than this many bytes of values wait for the disk.
     pub disk_backlog_bytes: usize,
-    /// A page of a full repair is shortened if it might remove more entries than this.
+    /// The most keys, tombstones and cells that one page of a full repair should remove from the
+    /// store. A page that might remove more is cut to fewer slots.
     pub page_removals_max: u64,
     /// The level (the set of write kinds in use) that the replica takes as soon as the members
     /// allow it.
     pub level: Level,
-    /// True if the replica may found a new cluster, which takes the highest level by itself. If
-    /// false, the replica counts as part of an existing cluster.
+    /// True if the replica may start a new cluster, which enables all write kinds (the highest
+    /// level) automatically. If false, the replica counts as part of an existing cluster.
     pub may_found: bool,
 }
 
@@ -176,13 +178,14 @@ struct Maintenance {
     /// True if the replica has just finished comparing all its data with the other owners, after
     /// old data returned to the cluster.
     has_merged: bool,
-    /// True if a report of lost data has begun, shrunk or ended.
+    /// True if the list of data losses for the operator has changed.
     have_losses_changed: bool,
     /// Tombstones at or below this timestamp can be collected.
     collect_upto: Timestamp,
     /// Whether the tombstones of DELETEs are exempt from `collect_upto`.
     delete_retention: DeleteRetention,
-    /// The handoff copies that the store can drop, because their new owners have them.
+    /// The slots that this node no longer owns and can drop, because their new owners have the
+    /// data.
     released_slots: SlotSet,
     /// The slots that the store must keep until their new owners have them.
     handoff_copies: SlotSet,
@@ -219,10 +222,11 @@ pub struct Replica {
     disk: Option<PersistSchedule>,
     /// The number of keys, tombstones and cells that the store has last reported.
     store_entries: u64,
-    /// The latest wall time that a write of the open span uses; `None` between spans. A span is all
-    /// that the node writes while a Redis transaction or script runs (protocol §29).
+    /// The latest wall time that the writes of the running Redis transactions and scripts may use
+    /// for their timestamps; `None` while none runs (protocol §29).
     span_ceiling_ms: Option<u64>,
-    /// The bytes that the open span may still add once the store is full and its reserve is spent.
+    /// The bytes that the running transactions and scripts may still add to a completely full
+    /// store. They earn this credit by removing data.
     span_credit: u64,
     memory_pressure: MemoryPressure,
     options: ReplicaOptions,
@@ -340,7 +344,7 @@ impl Replica {
             self.slots.assign(&assigned);
             self.merging.record_new_slots();
             self.bootstrap.restart(&assigned, now);
-            // The requests in flight were made for the old set of slots.
+            // Cancel the repair requests in flight, because they name the old set of slots.
             self.requests.cancel(|_| true);
         }
     }
@@ -350,7 +354,8 @@ impl Replica {
         self.peers.set_link(peer, status);
         self.levels.record_link(status.unwrap_or_default());
         if status.is_none() {
-            // A link that has stopped reports the end of no request.
+            // Cancel the repair requests to this peer, because a stopped link will never report
+            // their end.
             self.requests.cancel(|request| request.peer.member == peer);
         }
     }
@@ -376,8 +381,8 @@ impl Replica {
             let closed = self.possibly_closed_upto(now);
             self.merging
                 .inspect_heartbeat(&self.peers, &self.slots, &heartbeat, closed);
-            // Only a touch (a change of a key's TTL) can keep a key alive that another replica has
-            // collected, and lower levels have no touches.
+            // Only a TTL change can keep a key alive that another replica has collected. The
+            // cluster makes no such writes below `Level::Incarnations`.
             if self.level() >= Level::Incarnations {
                 self.merging.inspect_return(&self.slots, &heartbeat, closed);
             }
@@ -402,7 +407,8 @@ impl Replica {
 
 /// The level: the set of write kinds that the cluster uses (protocol §23).
 impl Replica {
-    /// Raises the level if the cluster is new, or the settings ask for it.
+    /// Raises the level (the set of write kinds in use) if the cluster is new, or if the settings
+    /// ask for a higher one.
     fn review_level(&mut self) {
         if self.levels.may_rise() && self.is_bootstrapped() {
             self.levels.review(&self.peers, self.slots.has_writes());
@@ -423,7 +429,8 @@ impl Replica {
         self.raise_level(level)
     }
 
-    /// Takes the level of the node from which a client's write has come, if that is higher.
+    /// Raises the level to `level`, which the node that forwarded a client's write is known to
+    /// have.
     pub(in crate::core) fn adopt_level(&mut self, level: Level) {
         self.levels.adopt(level);
     }
@@ -431,7 +438,8 @@ impl Replica {
     /// Raises the level to at least `level`.
     ///
     /// # Errors
-    /// The members, including those that are away, that have no link in a version with that level.
+    /// The members that block the rise, including those that are away: this node has no link to
+    /// them in a protocol version that supports `level`.
     fn raise_level(&mut self, level: Level) -> Result<(), Vec<Member>> {
         self.levels.raise(&self.peers, level)
     }
@@ -469,37 +477,41 @@ impl Replica {
         Some((Write { key, version }, previous))
     }
 
-    /// Limits the timestamps of writes to `lead_ms` from now, until [`Replica::end_span`]. After a
-    /// pause of the process, the span's writes then lose to those that other nodes have made.
+    /// Begins a span, the atomic write batch of Redis transactions and scripts. Until
+    /// [`Replica::end_span`], timestamps stay within `lead_ms` of the current wall time. If the
+    /// process is paused, the span's writes therefore lose to those that other nodes make
+    /// meanwhile.
     pub fn begin_span(&mut self, lead_ms: Millis) {
         self.span_ceiling_ms = Some(self.time.last_wall().ms + lead_ms);
     }
 
-    /// Lets the timestamps of writes follow the wall time again.
+    /// Ends the atomic write batch, so that the timestamps of writes follow the wall time again.
     pub fn end_span(&mut self) {
         self.span_ceiling_ms = None;
         self.span_credit = 0;
     }
 
-    /// Credits the open span with room for the parts of keys that it has removed, whose size is
-    /// `weight`. Their tombstones occupy the room for a while. Without the credit, a transaction
-    /// that moves the parts to another key could not finish in a full store.
+    /// Lets the running transaction add more data to a full store, because it has removed fields or
+    /// members of `weight` bytes. Their tombstones occupy that space for a while. Without this
+    /// credit, a transaction that moves data to another key could not finish in a full store.
     pub(in crate::core) fn credit_span(&mut self, weight: usize) {
-        // The factor also allows a few small writes for each removed part. The size limit of a span
-        // bounds the total credit.
+        // A factor above 1 allows a few small extra writes for each removed field or member. The
+        // size limit on a transaction's writes bounds the total credit.
         const FACTOR: u64 = 8;
         if self.span_ceiling_ms.is_some() {
             self.span_credit += FACTOR * weight as u64;
         }
     }
 
-    /// Takes `bytes` from the [credit](Self::credit_span) of the open span, if that has enough.
+    /// Takes `bytes` from the running transaction's [credit](Self::credit_span). Returns false, and
+    /// takes nothing, if the credit is too small.
     pub(in crate::core) fn use_span_credit(&mut self, bytes: u64) -> bool {
         let rest = self.span_credit.checked_sub(bytes);
         rest.inspect(|it| self.span_credit = *it).is_some()
     }
 
-    /// Returns the wall time for the timestamp of a write whose request runs at `request_time`.
+    /// Returns the wall time to use in a new write's timestamp: `wall_ms`, capped while a
+    /// transaction or script runs. The cap is never below `request_time`.
     pub(in crate::core) fn timestamp_ms(&self, wall_ms: u64, request_time: Timestamp) -> u64 {
         let ceiling_ms = self.span_ceiling_ms.unwrap_or(u64::MAX);
         wall_ms.min(ceiling_ms.max(request_time.ms()))
@@ -577,17 +589,20 @@ impl Replica {
         self.time.wall_time(raw_ms, now)
     }
 
-    /// Pins the time at which a request with `metadata` would run now. Returns `None` while the
-    /// wall time is pending.
+    /// Fixes the time at which a transaction with `metadata` evaluates expiry, until the returned
+    /// pin is dropped. Returns `None` while the node is still comparing its clock with its peers'
+    /// clocks.
     pub fn pin_time(&mut self, metadata: &Metadata, raw_ms: u64, now: Millis) -> Option<TimePin> {
         let wall = self.wall_time(raw_ms, now);
         let time = self.time_for(metadata, wall);
         (wall.support != TimeSupport::Pending).then(|| self.time.pin(time, now))
     }
 
-    /// Returns the writes that a node session should not wait for, because only a long repair will
-    /// bring them. `outsiders` are the members outside this node's site. They count as owners of a
-    /// shard only if no other owner is as near.
+    /// Returns the writes that only a long repair will bring to a shard's nearest owners. The
+    /// session that all callers of this node share should not wait for these writes.
+    ///
+    /// `outsiders` are the members outside this node's site. They count as owners of a shard only
+    /// if no other owner is as near.
     pub fn backlog(&mut self, outsiders: &BTreeSet<Member>, now: Millis) -> Backlog {
         self.backlogs
             .report(&self.peers, &self.slots, outsiders, now)
@@ -612,8 +627,8 @@ impl Replica {
         let have_losses_changed = self
             .data_losses
             .review(&self.peers, &self.slots, now, wall.ms);
-        // A repair page refers by ID to the stable clock parts of the time when it was read. Those
-        // parts must stay cached for as long as its request is in flight.
+        // A repair page names the old entries of a vector clock only by an ID. The cache must
+        // therefore keep those entries for as long as the page's request is in flight.
         let oldest_request = self.requests.oldest_sent_at();
         self.stable_clocks.prune(oldest_request.unwrap_or(now));
         self.backlogs.tick(&self.peers, &self.slots, now);
@@ -646,9 +661,12 @@ impl Replica {
         }
     }
 
-    /// Returns a limit for the closed timestamp, in milliseconds: just before the oldest buffered
-    /// write whose writer's further pushes are delayed. That write may begin a span. If its
-    /// timestamp were closed, the span would be dropped, and a repair would bring it slot by slot.
+    /// Returns an upper limit for the closed timestamp, in milliseconds, that protects transactions
+    /// whose writes are still arriving.
+    ///
+    /// The limit lies just before the oldest buffered write whose writer has further pushes delayed
+    /// on its link. That write may begin a transaction. Closing its timestamp would drop the
+    /// transaction, and a repair would then bring it slot by slot instead of atomically.
     fn arriving_spans_ms(&self) -> u64 {
         let arriving = self.peers.arriving().values();
         let heads = arriving.filter_map(|it| self.buffer.first_of(it.first.writer));
@@ -660,7 +678,8 @@ impl Replica {
         self.watermarks.stable_upto(self.peers.cluster())
     }
 
-    /// Lets peers fetch the stable parts of all clocks that this replica reports.
+    /// Caches the old entries (stable parts) of all vector clocks that this replica reports, so
+    /// that peers can fetch them.
     fn register_own_clocks(&mut self, now: Millis) {
         let persisted = self.persisted_report.iter().flat_map(|it| &it.range_states);
         self.stable_clocks
@@ -678,7 +697,8 @@ impl Replica {
     }
 
     fn digest_due(&mut self, now: Millis, wall_ms: u64) -> Option<(DigestScope, SlotSet)> {
-        // Replicas may differ until a merge has settled.
+        // Digests may rightly differ while slots are being copied, or while the owners are still
+        // reconciling old data that has returned.
         if self.merging.pending().is_some() || !self.slots.uncopied().is_empty() {
             self.digests.discard_own_digest();
             return None;

@@ -144,7 +144,8 @@ impl Store {
     /// in place of the key's value.
     ///
     /// # Errors
-    /// A [`LongQuery`] for the caller to finish, if the answer exceeds the budget of one step.
+    /// A [`LongQuery`] for the caller to finish, if the answer takes too much work for the store's
+    /// thread.
     pub fn query_key(
         &self,
         key: &Key,
@@ -154,8 +155,8 @@ impl Store {
         queries::query_key(self.contents(), key, query, now)
     }
 
-    /// Expands the key of a patch from its compact stored form, so that the check and the write
-    /// need not each unpack it.
+    /// If `write` patches a key that is stored in compact form, unpacks that key. Checking and
+    /// applying the write would otherwise each unpack it.
     pub fn prepare_for(&mut self, write: &ClientWrite) {
         let is_packed = |it: &PatchedKey| it.packed_len() > 0 && it.as_lone_string().is_none();
         if write.change.writes_cells() && self.contents().patched(&write.key).is_some_and(is_packed)
@@ -170,8 +171,8 @@ impl Store {
         self.keyspace.tick_busy_keys(free_bytes)
     }
 
-    /// Returns the keys that must leave the cache of unpacked keys to their compact form, as far as
-    /// the step's budget allows.
+    /// Packs the keys that are due to leave the cache of unpacked keys. Stops when the work budget
+    /// is spent.
     pub fn pack_busy_keys(&mut self) {
         while !self.meter().is_spent() && self.keyspace.pack_oldest_key(0) {}
     }
@@ -203,9 +204,9 @@ impl Store {
         Ok(crdt::Planner::new(key, &cells, query).plan()?.0)
     }
 
-    /// Applies a write that a client has made at this replica. `decided` is the outcome, if the
-    /// write's check has fixed it. Otherwise the outcome depends on whether the key had a value at
-    /// `now`.
+    /// Applies a write that a client has made at this replica. `decided` is the outcome for the
+    /// client, if the earlier check of the write has determined it. Otherwise the outcome depends
+    /// on whether the key had a value at `now`.
     pub fn apply_local(
         &mut self,
         write: Write,
@@ -289,7 +290,7 @@ impl Store {
     }
 
     /// Applies a repair page from a peer. In slots that get a full repair, also removes each
-    /// version and cell that the peer has applied and does not store. The caller must first
+    /// version and cell that the peer once applied but no longer stores. The caller must first
     /// [adapt](RepairPage::adapt) the page to this replica's clock.
     ///
     /// Returns the evictable keys that were removed because one replica had missed a write below
@@ -372,13 +373,13 @@ impl Store {
 
 /// Memory and garbage.
 impl Store {
-    /// Declares the prefixes of `--redis-sessions`: evictable keys for which a SET continues the
-    /// live value, so that a concurrent DEL wins.
+    /// Sets the prefixes of `--redis-sessions`. For these evictable keys, a SET updates the live
+    /// value instead of replacing the key, so a concurrent DEL wins over the SET.
     pub fn declare_sessions(&mut self, prefixes: KeyPrefixes) {
         self.keyspace.declare_sessions(prefixes);
     }
 
-    /// Declares the keys that are assigned to a site, such as its job queues.
+    /// Sets the prefixes of the keys that belong to one site (region), such as its job queues.
     pub fn declare_assigned(&mut self, prefixes: KeyPrefixes) {
         self.keyspace.declare_assigned(prefixes);
     }
@@ -398,14 +399,14 @@ impl Store {
         self.keyspace.take_erased()
     }
 
-    /// Removes the values whose deadline is at most `upto`, as far as the step's budget allows.
+    /// Removes the values whose deadline is at most `upto`, as far as the work budget allows.
     pub fn expire(&mut self, upto: Timestamp) {
         expiry::expire(&mut self.keyspace, upto);
     }
 
-    /// Removes the tombstones whose timestamp is at most `upto`, as far as the step's budget
-    /// allows, and returns how many it removed. Keeps the tombstone of an expired value if the
-    /// value's deadline is after `upto`.
+    /// Removes the tombstones whose timestamp is at most `upto`, as far as the work budget allows,
+    /// and returns how many it removed. Keeps the tombstone of an expired value if the value's
+    /// deadline is after `upto`.
     pub fn collect_tombstones(&mut self, upto: Timestamp) -> usize {
         let bounds = GarbageBounds {
             gc_horizon: upto,
@@ -414,8 +415,8 @@ impl Store {
         self.collector(&bounds).collect_unneeded()
     }
 
-    /// Like [`Store::collect_tombstones`], but keeps those that a member which is away may need, as
-    /// far as `limits` leave room.
+    /// Like [`Store::collect_tombstones`], but keeps the tombstones that an absent member may need
+    /// when it returns, as far as `limits` leave room.
     pub fn collect_garbage(
         &mut self,
         bounds: &GarbageBounds,
@@ -441,9 +442,9 @@ impl Store {
         self.keyspace.retain_collected(recent_writers);
     }
 
-    /// Replaces the dependencies of the versions up to `gc_horizon` with a `base`, if all of them
-    /// are at or below the `stable` watermark. A call stops at the step's budget, and the next call
-    /// continues it.
+    /// Frees the dependency lists of the versions up to `gc_horizon` whose dependencies are all at
+    /// or below the `stable` watermark. One timestamp, the `base`, replaces each list. A call stops
+    /// when the work budget is spent, and the next call continues.
     pub fn prune_dependencies(&mut self, gc_horizon: Timestamp, stable: &Watermark) {
         self.pruning.advance(&mut self.keyspace, gc_horizon, stable);
     }
@@ -534,7 +535,7 @@ impl Store {
         self.keyspace.changed_keys()
     }
 
-    /// Like [`Store::changed_keys`], for the caller that takes them.
+    /// Like [`Store::changed_keys`], but mutable, so that the caller can remove the keys.
     pub fn changed_keys_mut(&mut self) -> &mut ChangedKeys {
         self.keyspace.changed_keys_mut()
     }
@@ -544,7 +545,7 @@ impl Store {
         &self.contents().recent_deletes
     }
 
-    /// Like [`Store::recent_deletes`], for the caller that drops old entries as time passes.
+    /// Like [`Store::recent_deletes`], but mutable, so that the caller can drop old entries.
     pub fn recent_deletes_mut(&mut self) -> &mut RecentDeletes {
         self.keyspace.recent_deletes_mut()
     }

@@ -17,7 +17,8 @@ pub struct CheckStamp {
     patches: u64,
 }
 
-/// How a key has changed during a check. A new version outranks a patch.
+/// How a key has changed while the store was checking a write to it. If the key got both a patch
+/// and a new version, `Version` applies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Interference {
     None,
@@ -27,14 +28,15 @@ pub(super) enum Interference {
     Version,
 }
 
-/// The number of a key's open checks, and the counts of its changes while it has had any.
+/// The number of a key's unanswered checks, and the counts of its changes since this entry was
+/// made.
 #[derive(Debug, Default)]
 struct CheckedKey {
     open: usize,
     changes: CheckStamp,
 }
 
-/// The keys whose checks the store has not answered yet.
+/// The keys with a write that the store is still checking. Detects if such a key changes meanwhile.
 #[derive(Debug, Default)]
 pub(super) struct OpenChecks {
     keys: KeyMap<CheckedKey>,
@@ -48,7 +50,7 @@ impl OpenChecks {
         checked.changes
     }
 
-    /// Records writes that go to the store.
+    /// Counts each of `writes`, which are on their way to the store, as a change of its key.
     pub(super) fn record(&mut self, writes: &[Write]) {
         if self.keys.is_empty() {
             return;
@@ -62,14 +64,15 @@ impl OpenChecks {
         }
     }
 
-    /// Records a page of a repair, which may also remove keys that it does not name.
+    /// Counts a repair page as a change of every key under check, because a page may also remove
+    /// keys that it does not name.
     pub(super) fn record_page(&mut self) {
         for checked in self.keys.values_mut() {
             checked.changes.versions += 1;
         }
     }
 
-    /// Ends the check that began with `stamp`, and returns the largest change of its key since.
+    /// Ends the check that began with `stamp`, and returns how its key has changed since then.
     pub(super) fn end(&mut self, key: &Key, stamp: CheckStamp) -> Interference {
         let Some(checked) = self.keys.get_mut(key) else {
             return Interference::Version;

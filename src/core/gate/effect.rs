@@ -29,7 +29,8 @@ pub enum GateEvent<C> {
     Checked(WriteCheck<C>, Result<WritePlan, KeyResult>),
     /// The replica has applied these pushed writes, and the store must get them.
     Delivered(Vec<Write>),
-    /// The replica has applied a page of a repair, and then the buffered writes that waited for it.
+    /// The replica has applied a repair page, and then the listed writes, which were buffered until
+    /// the page arrived.
     Repaired(RepairPage, Vec<Write>),
     /// A repair has begun or continued to fetch a large key in fragments.
     Staged(Box<StagingStep>),
@@ -58,7 +59,7 @@ pub enum GateEffect<C> {
     ReadKey(Key, ReplyTo<C>),
     /// Has the store answer a query of the Redis port.
     QueryKey(Key, Arc<KeyQuery>, ReplyTo<C>),
-    /// Has the store answer with a part of a snapshot.
+    /// Has the store answer with this shard's part of a snapshot read.
     ReadPart(Box<AdmittedQuery>, ReplyTo<C>),
     /// Has the store open a feed, which is one shard's part of a watch, and answer with its ID.
     OpenFeed(Box<FeedStart>, Box<FeedProgress>, ReplyTo<C>),
@@ -66,8 +67,9 @@ pub enum GateEffect<C> {
     Check(WriteCheck<C>),
     /// Has the store apply a client's write and answer, and pushes the write to the other owners.
     Commit(Commit<C>),
-    /// Has the store apply this node's evictions, and pushes them to the other owners. There are
-    /// fewer than the store has asked for, or none, if the node cannot write now.
+    /// Has the store apply this node's evictions, and pushes them to the other owners. If the node
+    /// is overloaded or cannot write, the list lacks some or all of the keys that the store has
+    /// chosen.
     Evicted(Vec<PushedWrite>),
     /// Has the store apply the writes of peers.
     ApplyWrites(Vec<Write>),
@@ -78,7 +80,8 @@ pub enum GateEffect<C> {
     /// Queues the replica's `CheckpointTick` behind the waiting requests, so that one checkpoint
     /// covers them all.
     RequestCheckpoint,
-    /// Passes `LevelRaised` to the replica. No effect follows this one.
+    /// Passes `LevelRaised` to the replica, because a write has raised the level (the set of write
+    /// kinds in use). No effect follows this one.
     PublishLevel,
     /// Increments a counter in the metrics.
     Count(GateMetric),
@@ -102,11 +105,12 @@ pub struct PendingWrite<C> {
     pub write: ClientWrite,
     /// The client's causal metadata, without lost writes.
     pub metadata: Metadata,
-    /// Receives the response. Its time is that of the write's latest check.
+    /// The channel for the response. Its `now` is the time of the write's latest check.
     pub reply: ReplyTo<C>,
 }
 
-/// A write on its way to the store's check and back.
+/// A write that the gate sends to the store for a check against its key's state. The store sends it
+/// back with the verdict.
 #[derive(Debug)]
 pub struct WriteCheck<C> {
     /// The write to check.
@@ -115,18 +119,20 @@ pub struct WriteCheck<C> {
     pub context: PatchContext,
     /// Tells the gate afterwards whether the key has changed during the check.
     pub stamp: CheckStamp,
-    /// The number of patches behind this one that may share its check.
+    /// The number of queued patches of the same key that may reuse this check's result.
     pub followers: usize,
 }
 
 /// A client's write that has got its write ID.
 #[derive(Debug)]
 pub struct Commit<C> {
-    /// The write, with its place among those of its writer.
+    /// The write in the form that is pushed to peers, with the timestamp of its writer's previous
+    /// write.
     pub pushed: PushedWrite,
-    /// The outcome, if the check has decided it.
+    /// The outcome for the client, if the store's check of the write has already decided it.
     pub outcome: Option<KeyOutcome>,
-    /// The room that the store must release once it has applied the write.
+    /// The bytes of store capacity that are reserved for the write. The store releases the
+    /// reservation once it has applied the write.
     pub reserved_bytes: u64,
     /// Receives the response.
     pub reply: ReplyTo<C>,

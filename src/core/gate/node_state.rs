@@ -11,7 +11,7 @@ use crate::core::wire::ServingStatus;
 pub struct NodeState<'a> {
     /// Checks dependencies, assigns write IDs, and accounts for the room on the disk.
     pub replica: &'a mut Replica,
-    /// The number of further requests for which the store and the links have room.
+    /// How many more requests fit into the mailboxes of the store and the links.
     pub room: usize,
     /// The monotonic time.
     pub now: Millis,
@@ -24,7 +24,8 @@ impl NodeState<'_> {
         self.replica.wall_time(self.raw_wall_ms, self.now)
     }
 
-    /// Returns the refusal for all requests, unless the node is serving.
+    /// Returns the refusal that every request gets while the node is not serving, or `None` if it
+    /// serves.
     pub(super) fn status_refusal(&self) -> Option<ClientRefusal> {
         match self.replica.status() {
             ServingStatus::Serving => None,

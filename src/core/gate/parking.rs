@@ -71,7 +71,8 @@ impl<T> ParkingLot<T> {
         while let Some((awaited, ticket)) = next {
             let parked = self.parked.get(&ticket);
             let is_released = parked.is_some_and(|parked| is_met(&parked.request, &awaited));
-            // Continue with this writer's next request if this one is met, else skip the writer.
+            // If this request is released, continue with the next one that waits for the same
+            // writer. Otherwise skip all requests that wait for that writer.
             let rest = if is_released {
                 released.push(ticket);
                 (awaited, ticket + 1)

@@ -14,7 +14,8 @@ use std::collections::VecDeque;
 use super::key_map::KeyMap;
 use crate::core::id::Key;
 
-/// The most patches that share another's check. A longer run would delay other keys' requests.
+/// The most queued patches that may reuse the store's check of one earlier patch. A larger batch
+/// would delay the requests for other keys.
 const FOLLOWERS_MAX: usize = 64;
 
 /// The keys that have a patch in progress, each with the patches that wait for it.
@@ -34,8 +35,8 @@ impl<T> Default for PatchQueues<T> {
 }
 
 impl<T> PatchQueues<T> {
-    /// Returns the patch if no other patch of its key is in progress. Otherwise queues it, and
-    /// [`PatchQueues::pass`] returns it later.
+    /// Returns `patch` if it can start at once, because no other patch of its key is in progress.
+    /// Otherwise queues the patch, and [`PatchQueues::pass`] returns it later.
     pub(super) fn join(&mut self, key: &Key, patch: T) -> Option<T> {
         if let Some(turn) = self.keys.get_mut(key) {
             turn.push_back(patch);
@@ -46,7 +47,8 @@ impl<T> PatchQueues<T> {
         Some(patch)
     }
 
-    /// Ends the turn of a key's patch. Returns the patch whose turn begins, if one waits.
+    /// Records that the key's patch in progress has ended. Returns the next queued patch, if any,
+    /// which is then in progress.
     pub(super) fn pass(&mut self, key: &Key) -> Option<T> {
         let turn = self.keys.get_mut(key)?;
 
@@ -59,13 +61,14 @@ impl<T> PatchQueues<T> {
         next
     }
 
-    /// Returns how many of the key's waiting patches may share a check that begins now.
+    /// Returns how many of the key's queued patches may reuse the result of a check that begins
+    /// now.
     pub(super) fn followers(&self, key: &Key) -> usize {
         let turn = self.keys.get(key);
         turn.map_or(0, |turn| turn.len().min(FOLLOWERS_MAX))
     }
 
-    /// Returns the number of patches whose turn has not begun.
+    /// Returns the number of queued patches, over all keys.
     pub(super) fn waiting(&self) -> usize {
         self.waiting
     }

@@ -36,7 +36,7 @@ use crate::core::write::{Content, PushedWrite, Write};
 /// The most patches that may wait for an earlier patch of their key. Further ones are refused.
 const WAITING_MAX: usize = 16_384;
 
-/// The writes between their admission and their write ID.
+/// Holds the clients' writes whose dependencies are met until they get a write ID or are refused.
 #[derive(Debug)]
 pub(super) struct WritePipeline<C> {
     checks: OpenChecks,
@@ -116,7 +116,8 @@ impl<C: ReplyChannel> WritePipeline<C> {
         }
     }
 
-    /// Makes an admitted write, begins its check, or queues it behind the patches of its key.
+    /// Starts a write whose dependencies are met. The write is committed at once, sent to the store
+    /// for a check, or queued behind the earlier patches of its key.
     pub(super) fn start(
         &mut self,
         pending: PendingWrite<C>,
@@ -158,20 +159,22 @@ impl<C: ReplyChannel> WritePipeline<C> {
     }
 
     fn needs_check(&self, write: &ClientWrite, node: &NodeState<'_>) -> bool {
-        // A forced DELETE of a Redis key needs no check while there is room for tombstones. The
-        // store can tell the outcome as it applies the write.
+        // A forced DELETE of a Redis key needs no check by the store while the tombstones are
+        // within their budget. The store determines the outcome as it applies the write.
         if write.is_forced_delete() && self.room.roles().is_deleted_in_bulk(&write.key) {
             return !node.replica.has_tombstone_room();
         }
         write.needs_check()
-            // Without room, only a check can tell whether a PUT fits in place of the key's value.
+            // In a full store, a PUT is allowed only if it is no larger than the key's current
+            // value. Only the store's check can tell that.
             || self.room.is_exhausted(&write.key)
-            // A cache entry depends on the version that it replaces.
+            // A write to a Redis cache entry must list the replaced version as a dependency, and
+            // only the store knows that version.
             || self.room.roles().is_cache_entry(&write.key) && node.replica.level() >= Level::Strings
     }
 
-    /// Handles the store's verdict on a write: makes the write, responds with its failure, or
-    /// repeats the check if the verdict is outdated.
+    /// Handles the result of the store's check of a write. Commits the write, responds with its
+    /// failure, or repeats the check if the result is outdated.
     pub(super) fn finish_check(
         &mut self,
         check: WriteCheck<C>,
@@ -206,8 +209,8 @@ impl<C: ReplyChannel> WritePipeline<C> {
 
     /// Deletes those of `keys` that the node owns, by writes without dependencies.
     ///
-    /// Each eviction writes the tombstone of an expired value. It thus never displaces the
-    /// tombstones of clients' DELETEs, which are kept for a member that is away.
+    /// An eviction writes the same kind of tombstone as an expiry. It therefore never displaces the
+    /// tombstones of clients' DELETEs, which are kept for members that may return from an outage.
     pub(super) fn evict(&mut self, keys: Vec<Key>, context: &mut WriteContext<'_, '_, C>) {
         let replica = &mut *context.node.replica;
         let metadata = Metadata::default();
@@ -254,8 +257,8 @@ impl<C: ReplyChannel> WritePipeline<C> {
         self.patch_queues.waiting()
     }
 
-    /// Has the store check `next`. If the node has no writer because it owns no shard, refuses
-    /// `next` and the patches that wait behind it.
+    /// Sends the write `next` to the store for a check. If the node owns no shard, refuses that
+    /// write instead, and also the patches that are queued behind it.
     fn check_next(
         &mut self,
         mut next: Option<Box<PendingWrite<C>>>,
@@ -283,8 +286,8 @@ impl<C: ReplyChannel> WritePipeline<C> {
         takes_turns(write).then(|| self.patch_queues.pass(&write.key))?
     }
 
-    /// Makes a checked write, and then up to `followers` queued patches of its key that can use the
-    /// same plan. Returns the next queued patch, which needs a check of its own.
+    /// Commits a checked write, and then up to `followers` queued patches of its key that can use
+    /// the same plan. Returns the next queued patch, which needs a check of its own.
     fn commit_with_followers(
         &mut self,
         mut pending: Box<PendingWrite<C>>,
@@ -328,7 +331,8 @@ impl<C: ReplyChannel> WritePipeline<C> {
         }
     }
 
-    /// Makes a client's write, or refuses it. Advances `plan` past that write.
+    /// Gives a client's write its ID and emits it, or refuses it. Updates `plan` to include the
+    /// write, so that the next patch of the key can build on it.
     fn commit(
         &mut self,
         mut pending: PendingWrite<C>,
@@ -349,7 +353,7 @@ impl<C: ReplyChannel> WritePipeline<C> {
         }
     }
 
-    /// Emits the effect by which the store applies a write, and the peers get it.
+    /// Emits the effect that applies a committed write to the store and pushes it to the peers.
     fn announce(&mut self, commit: Commit<C>, context: &mut WriteContext<'_, '_, C>) {
         space::credit_span(&commit, context.node.replica);
         self.checks
@@ -375,8 +379,9 @@ fn is_still_valid<C>(
     let replica = &*context.node.replica;
     let has_same_key = match interference {
         Interference::None => true,
-        // This node's patches of a key are serialized, so such a write has met only the patches of
-        // other replicas. It merges with them, unless it is conditional or became a DELETE.
+        // A patch stays valid if the key was only patched during its check. Those patches came from
+        // other replicas, because this node serializes its own, and they merge with this one. The
+        // exceptions are a conditional patch and a patch that became a DELETE.
         Interference::Patch => {
             takes_turns(write)
                 && write.if_unchanged.is_none()
@@ -384,7 +389,8 @@ fn is_still_valid<C>(
         }
         Interference::Version => false,
     };
-    // Only a patch builds on the level, and on the totals of the node's writer.
+    // A patch's plan is also outdated if the node's writer identity, its counter totals or the
+    // write kinds in use have changed. Other writes do not depend on these.
     let has_same_context = !takes_turns(write)
         || replica
             .patch_context(context.node.now)
@@ -396,7 +402,7 @@ fn is_still_valid<C>(
         && reply.admitted.now <= replica.time_for(metadata, context.wall)
 }
 
-/// True if a write waits for the earlier patches of its key. Any other is checked at once.
+/// True if `write` changes cells, and must therefore queue behind the earlier patches of its key.
 fn takes_turns(write: &ClientWrite) -> bool {
     write.change.writes_cells()
 }

@@ -14,7 +14,8 @@ use crate::core::watch::{Cursor, FeedId, ResetReason, WatchQuery};
 use crate::core::wire::forward::{PartQuery, Wait};
 use crate::core::write::Version;
 
-/// The way back to a client. The gate only carries it, and asks whether the client still waits.
+/// The channel on which a client gets its response. The gate only passes the channel on, and asks
+/// it whether the client still waits.
 pub trait ReplyChannel {
     /// True if the client has disconnected or has stopped waiting. It may have written again since,
     /// so its request must not be carried out any more.
@@ -41,29 +42,31 @@ pub struct GateRequest<C> {
 pub struct GroupRequest {
     /// The writes that the group depends on.
     pub metadata: Metadata,
-    /// True if the group's writes should be stored and replicated atomically, as part of a span.
-    /// False if they are made one by one.
+    /// True if the transaction's writes should be stored and replicated atomically. False if they
+    /// are made one by one.
     pub wants_span: bool,
-    /// True if the previous run of this script or client kept a span open for long. Such a group
-    /// waits during the cooldown after a long span (protocol §29).
+    /// True if the previous run of this script or client kept its atomic write batch (span) open
+    /// for a long time. This run must then wait during the cooldown that follows any long-running
+    /// span (protocol §29).
     pub was_long: bool,
-    /// False for a group that only reads.
+    /// False for a transaction or script that only reads.
     pub may_write: bool,
-    /// True if the group may write evictable keys.
+    /// True if the transaction or script may write evictable keys.
     pub writes_cache: bool,
-    /// The number of commands that wait for the group's keys. They run one by one, but can share a
-    /// checkpoint.
+    /// The number of commands that wait for the keys of this transaction or script. Those commands
+    /// run one by one, but can share a checkpoint.
     pub followers: usize,
 }
 
 /// A request's channel, together with the parts of its response that the gate has decided.
 #[derive(Debug)]
 pub struct ReplyTo<C> {
-    /// The way back to the client.
+    /// The channel on which the client gets its response.
     pub channel: C,
     /// The result of the dependency check; the default until the request has passed it.
     pub admitted: Admission,
-    /// The replica's shard at that check, if the cluster has shards.
+    /// The shard that the replica owned when the request passed the dependency check, if the
+    /// cluster has shards.
     pub shard: Option<ShardId>,
 }
 
@@ -111,7 +114,7 @@ pub enum Operation {
 pub struct FeedStart {
     /// The keys to follow.
     pub query: WatchQuery,
-    /// The position of the watch.
+    /// The cursor from which the watch resumes.
     pub cursor: Cursor,
     /// The shard range that the caller expects this replica to own. If it owns another one, the
     /// request is refused with [`ClientRefusal::Moved`].
@@ -136,10 +139,10 @@ impl Operation {
 pub enum ClientOutcome {
     /// The outcome for one key, and the [state](KeyResult::state) on which the client now depends.
     Key(KeyOutcome, Option<Arc<Version>>),
-    /// The answer is too large for one step of the store. The caller must finish the query on
-    /// another thread.
+    /// The query's answer is too large to compute on the store's thread. The caller must finish the
+    /// query on another thread.
     Unfinished(Box<LongQuery>),
-    /// The store has read a part of a snapshot.
+    /// The store has read this shard's part of a snapshot read.
     Part(Box<PartContents>),
     /// The store has opened this feed.
     FeedOpened(FeedId),
@@ -193,7 +196,8 @@ impl ClientResponse {
                 sent.merge(&part.observed);
                 sent.raise_base(self.admitted.gc_horizon);
             }
-            // The key may be absent by a delete whose tombstone is gone.
+            // The key may have been deleted, and its tombstone collected. The client therefore
+            // depends on all writes up to the GC horizon.
             ClientOutcome::Key(_, None) => {
                 sent.raise_base(self.admitted.gc_horizon);
             }

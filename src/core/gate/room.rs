@@ -17,25 +17,27 @@ use crate::core::request::ClientRefusal;
 use crate::core::roles::KeyRoles;
 use crate::core::store::FreeBytes;
 
-/// The store's report on its room.
+/// The store's report of its free capacity to the gate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RoomReport {
     /// The bytes that are left for writes.
     pub free_bytes: FreeBytes,
-    /// The reservations of the writes that the store has applied since its previous report.
+    /// The bytes that were reserved for the writes which the store has applied since its last
+    /// report.
     pub released_bytes: u64,
 }
 
-/// The room that a Redis transaction or script (a group) finds when it opens, in bytes.
+/// The store's free capacity, in bytes, when a Redis transaction or script begins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct GroupRoom {
-    /// If the group adds less than this, all its writes fit without the reserve.
+    /// If the transaction adds less than this, all its writes fit below the store's limit.
     pub free: u64,
-    /// The most that the group can add to keys that are not evictable.
+    /// The most that the transaction can add to keys that are not evictable. This includes the
+    /// reserve, a margin beyond the store's limit.
     pub with_reserve: u64,
-    /// True once half of the reserve is spent.
+    /// True once half of the reserve beyond the store's limit is used.
     pub is_reserve_low: bool,
-    /// True if the store is so near its limit that those of other shards may be full.
+    /// True if the store is so near its limit that the stores of other shards may be full.
     pub is_nearly_full: bool,
 }
 
@@ -54,7 +56,8 @@ impl GroupRoom {
 pub(super) struct SpaceReservations {
     free_bytes: FreeBytes,
     reserved_bytes: u64,
-    /// The bytes that touches have taken since the store last had room.
+    /// The bytes beyond the store's limit that TTL changes have taken since the store last had
+    /// room.
     used_reserve: u64,
     roles: KeyRoles,
 }
@@ -87,8 +90,8 @@ impl SpaceReservations {
         }
     }
 
-    /// Like [`Self::refusal`], for a write that only moves a deadline. Without other room, it takes
-    /// `bytes` from the reserve.
+    /// Like [`Self::refusal`], for a write that only changes a TTL. If the store is full, takes
+    /// `bytes` from the reserve beyond the store's limit.
     pub(super) fn admit_touch(&mut self, bytes: u64) -> Option<ClientRefusal> {
         let refusal = self.refusal_within(self.free_bytes.lasting, 1)?;
         if self.used_reserve >= self.free_bytes.reserve {
@@ -98,15 +101,16 @@ impl SpaceReservations {
         None
     }
 
-    /// Returns a refusal unless several writes of `bytes` in all will find room. The margin covers
-    /// the error that [`RoomReporter`] allows.
+    /// Returns a refusal unless a series of writes with `bytes` in total will fit. An eighth of the
+    /// free bytes is held back, because the last report of [`RoomReporter`] may be wrong by that
+    /// much.
     pub(super) fn refusal_of_all(&self, bytes: u64) -> Option<ClientRefusal> {
         let free = self.free_bytes.lasting;
         (self.reserved_bytes.saturating_add(bytes) >= free - free / 8)
             .then_some(ClientRefusal::StoreFull)
     }
 
-    /// True if a write of a group that has begun can add `bytes` to `key`.
+    /// True if a running transaction or script can add `bytes` to `key`.
     pub(super) fn fits_in_group(&self, key: &Key, bytes: u64) -> bool {
         let free = if self.roles.is_evictable(key) {
             self.free_bytes.evictable_in_group
@@ -116,8 +120,9 @@ impl SpaceReservations {
         self.reserved_bytes.saturating_add(bytes) <= free
     }
 
-    /// Returns the room for a new group, given that other open groups expect to add
-    /// `promised_bytes`. Refuses a group that `writes_cache` while the evictions are far behind.
+    /// Returns the free capacity for a new transaction or script, given that the running ones
+    /// expect to add `promised_bytes`. If it `writes_cache`, it is refused while the evictions are
+    /// far behind.
     pub(super) fn for_group(
         &self,
         writes_cache: bool,
@@ -133,7 +138,7 @@ impl SpaceReservations {
         } else {
             free.lasting
         };
-        // The margin covers the error that `RoomReporter` allows.
+        // An eighth is held back, because the store's last report may be wrong by that much.
         let certain =
             |bytes: u64| (bytes - bytes / 8).saturating_sub(self.reserved_bytes + promised_bytes);
         Ok(GroupRoom {
@@ -155,7 +160,7 @@ impl SpaceReservations {
         }
     }
 
-    /// True if no write may add to `key`.
+    /// True if the store has no free bytes for a write that enlarges `key`.
     pub(super) fn is_exhausted(&self, key: &Key) -> bool {
         self.free_bytes.lasting == 0
             || self.free_bytes.evictable == 0 && self.roles.is_evictable(key)
@@ -182,8 +187,8 @@ impl SpaceReservations {
     }
 }
 
-/// Decides when the store reports its room: whenever the gate's view may be wrong by an eighth.
-/// A store that is far from its limit therefore sends few reports.
+/// Decides when the store reports its free bytes to the gate: whenever the last report may be wrong
+/// by an eighth. A store that is far from its limit therefore sends few reports.
 #[derive(Debug, Default)]
 pub struct RoomReporter {
     /// `None` before the first report.
@@ -192,7 +197,7 @@ pub struct RoomReporter {
 }
 
 impl RoomReporter {
-    /// Records that the store has applied a write with this reservation.
+    /// Records that the store has applied a write for which `bytes` were reserved.
     pub fn release(&mut self, bytes: u64) {
         self.released_bytes += bytes;
     }

@@ -30,7 +30,7 @@ impl<C> ParkedRequest<C> {
     }
 }
 
-/// The requests that cannot be admitted yet.
+/// The requests that wait for a missing dependency, or for the node to learn the wall time.
 #[derive(Debug)]
 pub(super) struct ParkedRequests<C> {
     parked: ParkingLot<ParkedRequest<C>>,
@@ -77,7 +77,7 @@ impl<C: ReplyChannel> ParkedRequests<C> {
             return effects.refuse(request.reply, unmet(missing));
         }
         if self.parked.is_full() {
-            // Requests of disconnected clients make room.
+            // Drop the requests of disconnected clients, to make room for this one.
             self.parked
                 .retain(|it| !it.request.reply.channel.is_closed());
         }

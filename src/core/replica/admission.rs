@@ -40,10 +40,11 @@ use crate::core::sharding::placement::{Slot, slot_of};
 use crate::core::wire::forward::LossReport;
 use crate::core::write::{Dependencies, Version};
 
-/// Metadata keeps at most this many entries in doubt (stable, but possibly lost), the newest ones.
-/// That many fit into a cookie.
+/// The most entries that a client's metadata keeps although they are stable, because their writes
+/// may yet prove lost. The newest ones stay. This number fits into a cookie.
 const DOUBTS_MAX: usize = 16;
-/// An entry in doubt leaves the metadata after ten days, the lifetime of a cookie.
+/// A stable entry whose write may yet prove lost stays in a client's metadata for at most ten days,
+/// the lifetime of a cookie.
 const DOUBT_MAX_MS: u64 = 10 * 86_400_000;
 
 /// The event that a parked request waits for. With `Some(writer)`, it waits for that writer's write
@@ -66,10 +67,12 @@ pub struct Admission {
     /// The stable watermark. All owners have the writes at or below it, so the response's metadata
     /// need not list those writes.
     pub stable: Arc<Watermark>,
-    /// The part of `stable` that holds for the members that are away too.
+    /// The part of `stable` that also holds for the members which the cluster has stopped waiting
+    /// for, and which may return.
     pub shared: Arc<Watermark>,
-    /// The entries that must stay in the metadata although they are stable: those of ended writers
-    /// that this replica cannot confirm, and placeholders for a `base` that another shard has lost.
+    /// The entries that must stay in the client's metadata although they are stable, so that a loss
+    /// can still be reported. They are writes of ended writers that this replica cannot confirm,
+    /// and placeholders for writes up to the client's `base` that another shard has lost.
     pub unchecked: Clock,
     /// The writes in the request's metadata that are lost: the replica lacks them and no longer
     /// waits for them.
@@ -174,7 +177,8 @@ impl Admission {
         timestamp > self.shared.get(&writer.member) || self.unchecked.get(writer) > Timestamp::ZERO
     }
 
-    /// Returns the timestamp up to which even the entries in doubt leave `clock`.
+    /// Returns the cutoff for the entries of `clock` that are stable but may yet prove lost. Only
+    /// those after the cutoff stay, which bounds their number and their age.
     fn doubts_kept_after(&self, clock: &Clock) -> Timestamp {
         if self.unchecked.is_empty() && Arc::ptr_eq(&self.shared, &self.stable) {
             return Timestamp::MAX;
@@ -244,7 +248,8 @@ impl<'a> DependencyCheck<'a> {
             for (writer, timestamp) in
                 entries.filter(|it| self.range_overlaps(it.0.range, range_state, slot))
             {
-                // The write is not awaited, so it is lost unless the clock covers it.
+                // The replica no longer waits for this write, so the write is lost unless the
+                // vector clock covers it.
                 let last = applied.get(&writer);
                 if timestamp > last.max(range_state.history.untracked_upto) {
                     admission.lost.insert(writer, (last, timestamp));
@@ -257,9 +262,9 @@ impl<'a> DependencyCheck<'a> {
         is_held.then_some(admission).ok_or(AdmitError::NotOwner)
     }
 
-    /// Adds a placeholder entry for each shard that has lost the writes up to `base`. The response
-    /// may raise the base, which would hide that loss. No clock covers a placeholder, so the owners
-    /// report it as lost.
+    /// Adds a placeholder to `entries` for each shard that has lost the writes up to the client's
+    /// `base` timestamp. The response may raise `base`, which would otherwise hide that loss. No
+    /// vector clock covers a placeholder, so the shard's owners report it as lost.
     fn add_placeholders(&self, base: Timestamp, entries: &mut Clock) {
         for range in self.peers.emptied_since(base) {
             let writer = Writer {
@@ -271,8 +276,9 @@ impl<'a> DependencyCheck<'a> {
         }
     }
 
-    /// Returns the stable entries whose writers have ended, unless all assigned slots cover
-    /// them. The stable watermark proves only that the writes of running generations have survived.
+    /// Returns the entries of `clock` that are stable but may be lost: their writer has ended, and
+    /// some slot of this replica lacks the write. The stable watermark proves survival only for the
+    /// writes of nodes that have not restarted or left.
     fn unchecked(&self, clock: &Clock) -> Clock {
         let mut unchecked = Clock::default();
         for (writer, timestamp) in clock.iter() {
@@ -384,8 +390,8 @@ impl<'a> DependencyCheck<'a> {
     /// True if a request need not wait for this write: the replica has applied it, or has stopped
     /// waiting for it and may remove its entry from the client's metadata.
     ///
-    /// The entry may go only once all owners have the writes that it stands for and that have
-    /// survived. The GC horizon proves that.
+    /// A metadata entry stands for all earlier writes of its writer too. It may be removed only
+    /// once all owners have the surviving ones, which the GC horizon proves.
     fn is_write_met(&self, range_state: &RangeState, id: &WriteId) -> bool {
         let applied = range_state.coverage.clock.get(&id.writer);
         if id.timestamp <= applied {
@@ -401,8 +407,9 @@ impl<'a> DependencyCheck<'a> {
                 || all_owners_have(applied) && self.is_lost_in_all_slots(id, applied))
     }
 
-    /// True if this replica holds all slots of the write's shard range, and none of them has or
-    /// awaits a write of its writer after `applied` and up to `id`.
+    /// True if all writes of `id`'s writer after `applied` and up to `id` are known to be lost.
+    /// This replica must hold the writer's whole shard range, and no slot may have or await such a
+    /// write.
     fn is_lost_in_all_slots(&self, id: &WriteId, applied: Timestamp) -> bool {
         let holds_range = |own: Writer| [id.writer.range, ShardRange::ALL].contains(&own.range);
         self.writer.current().is_some_and(holds_range)

@@ -22,21 +22,22 @@ use crate::core::write::{SpanBounds, Write};
 /// An action for the caller. Large contents are boxed, so that the effects of a push stay cheap.
 #[derive(Debug)]
 pub enum ReplicaEffect<R: Replies> {
-    /// Passes a notice to the gate, which holds the clients' requests. The caller performs the
-    /// gate's effects, and then returns the continuation as `GateNotified`, before any other event.
-    /// No effect follows this one.
+    /// Passes a notice to the gate, which holds the clients' requests. The caller must perform the
+    /// gate's effects, and then pass the `Continuation` back in a `GateNotified` event, before any
+    /// other event. No effect follows this one.
     NotifyGate(GateNotice, Continuation<R>),
     /// Sets the timer for the next `Tick`.
     ScheduleTick(Millis),
     /// Sends a heartbeat to all peers.
     SendHeartbeat(Box<Heartbeat>),
-    /// Sends a request to a peer. Its end must come back as `RepairEnded`.
+    /// Sends a repair request to a peer. The result must come back as a `RepairEnded` event.
     FetchRepair(Member, Box<RepairRequest>),
     /// Refuses a push. Nothing was applied.
     RefusePush(PushRefusal, R::Push),
     /// Has the store acknowledge a writer's writes up to this timestamp, once they are persisted.
     AcknowledgePush(Timestamp, R::Push),
-    /// Tells the store's journal which of the following writes form spans (atomic runs of writes).
+    /// Tells the store which of the following writes form atomic batches (spans), so that snapshot
+    /// reads do not split them.
     RecordSpans(Vec<SpanBounds>),
     /// Answers a repair request that needs nothing from the store.
     AnswerRepair(Box<RepairResponse>, R::Repair),
@@ -44,7 +45,8 @@ pub enum ReplicaEffect<R: Replies> {
     ReadPage {
         /// The slots to read, with the clocks of both replicas.
         ranges: Vec<PageQuery>,
-        /// The time at which old data returned, if that merge is still pending; otherwise zero.
+        /// The time at which old data returned to the cluster, if the owners have not finished
+        /// comparing their data since; otherwise zero.
         merge_mark: Timestamp,
         /// The page size that the peer wants; `None` for the default.
         page_bytes: Option<usize>,
@@ -56,8 +58,8 @@ pub enum ReplicaEffect<R: Replies> {
     /// Has the store answer with the next fragment of a key that was too large for its repair page,
     /// in the size that the peer wants.
     ReadFragment(Box<FragmentQuery>, Option<usize>, R::Repair),
-    /// Answers a request to raise the level: with the previous level, or with the members that
-    /// block the rise.
+    /// Answers a request to raise the level (the set of write kinds in use): with the previous
+    /// level, or with the members that block the rise.
     AnswerLevel(Result<Level, Vec<Member>>, R::Level),
     /// Has the store answer an export, without the values that have expired by this time.
     ReadSnapshot(Timestamp, R::Export),
@@ -70,7 +72,8 @@ pub enum ReplicaEffect<R: Replies> {
     CollectGarbage(Box<GarbageBounds>),
     /// Has the store hash the values in these slots. The hash comes back as `DigestComputed`.
     ComputeDigest(DigestScope, Box<SlotSet>),
-    /// Has the store drop these handoff copies, because their new owners have them.
+    /// Has the store drop these slots, which this node no longer owns. Their new owners have the
+    /// data.
     ReleaseSlots(Box<SlotSet>),
     /// Queues a `CheckpointTick` behind the waiting events, so that one checkpoint covers them all.
     RequestCheckpoint,
@@ -92,14 +95,15 @@ pub enum ReplicaEffect<R: Replies> {
     AnnounceDiskHung(bool),
     /// Tells the membership that the bootstrap has ended (true), or has begun again.
     AnnounceBootstrapped(bool),
-    /// Has the membership activate a shard map. All members that are up have copied their slots.
+    /// Has the membership activate a shard map, because all members that are up have copied the
+    /// slots that it assigns to them.
     ActivateMap(MapId),
-    /// Asks the membership to forget the members that are down. They have kept the tombstones over
-    /// their budget for this long.
+    /// Asks the membership to stop waiting for (forget) the members that are down. Their absence
+    /// has blocked collection, and kept the tombstones over their budget, for this long.
     ForgetDownMembers(Millis),
     /// Answers the requests whose [`ClusterCondition`](super::ClusterCondition) now holds.
     ReviewConditions,
-    /// Updates the requests that wait for copies of a write.
+    /// Has the caller recheck the requests that wait until enough owners have a write.
     ReviewCopies,
     /// Updates the log and the metrics.
     Report(Observation),
@@ -110,10 +114,11 @@ pub enum ReplicaEffect<R: Replies> {
 pub enum GateNotice {
     /// The replica has applied these pushed writes.
     Delivered(Vec<Write>),
-    /// The replica has applied a page of a repair, and then the buffered writes that waited for it.
+    /// The replica has applied a repair page, and then the listed writes, which were buffered until
+    /// the page arrived.
     Repaired(Box<RepairPage>, Vec<Write>),
-    /// A part of a repair page with large keys has arrived. The store must stage it until the page
-    /// is complete.
+    /// A piece of a repair page with large keys has arrived. The store must keep the piece hidden
+    /// from readers until the page is complete.
     Staged(Box<StagingStep>),
     /// The watermarks may have risen.
     Tick,
@@ -127,16 +132,16 @@ pub enum GateNotice {
     Closed,
 }
 
-/// A fact that only the log and the metrics show.
+/// An event that the replica reports only to the log and the metrics.
 #[derive(Debug)]
 pub enum Observation {
     /// A tick has advanced the watermarks.
     Ticked(Box<TickReport>),
-    /// The running node has taken a new generation.
+    /// The node has rejoined under a new generation (run ID), without restarting.
     Rejoined,
     /// The node has caught up with all members within reach.
     CaughtUp,
-    /// The level has risen to this one.
+    /// The cluster's level (set of write kinds in use) has risen to this value.
     LevelRose(Level),
     /// The replica has accepted a push.
     Delivered {
@@ -151,7 +156,7 @@ pub enum Observation {
     Repaired {
         /// The number of writes that were new to the replica.
         writes: usize,
-        /// The number of new writes that the sender has only passed on from other members.
+        /// The number of new writes that were made by other members than the page's sender.
         relayed: usize,
     },
     /// A repair from this peer has failed for this reason.
@@ -166,7 +171,8 @@ pub enum Observation {
 pub struct TickReport {
     /// The wall time of the tick.
     pub wall: WallTime,
-    /// True if a merge has just completed.
+    /// True if the replica has just finished comparing its data with the other owners, after old
+    /// data returned to the cluster.
     pub has_merged: bool,
     /// How far the hybrid logical clock is ahead of the wall time; `None` within the allowed drift.
     pub timestamps_ahead_ms: Option<u64>,
@@ -174,7 +180,8 @@ pub struct TickReport {
     pub gc_horizon: Timestamp,
     /// The member that delays tombstone collection the most, among those that are down.
     pub held_back_by: Option<Member>,
-    /// True if a member that is down keeps the tombstones over their budget.
+    /// True if the tombstones are over their budget while a member that is down blocks their
+    /// collection.
     pub is_at_tombstone_limit: bool,
     /// For how long each recipient of this node's pushes has lacked a write.
     pub lags_ms: BTreeMap<Member, Millis>,

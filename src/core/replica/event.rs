@@ -23,8 +23,8 @@ pub trait Clocks {
     fn raw_wall_ms(&self) -> u64;
 }
 
-/// The types of the channels on which requests are answered. The replica only carries each channel
-/// from its event to the effect that answers it.
+/// The types of the reply channels for requests to the replica. The replica never uses a channel
+/// itself. It only moves the channel from the request's event to the effect with the answer.
 pub trait Replies {
     /// The channel of a [`ReplicaEvent::Pushed`].
     type Push: Debug;
@@ -49,7 +49,7 @@ pub enum ReplicaEvent<R: Replies> {
     Stopping,
     /// The link to a peer has a new status. `None` means that the link has stopped.
     LinkChanged(Member, Option<LinkStatus>),
-    /// These writes of a peer are delayed on its link. `None` means that none is.
+    /// A peer's pushes are delayed on its link, starting with this write. `None` means no delay.
     PushesDelayed(Member, Option<ArrivingWrites>),
     /// A heartbeat has arrived from the current generation of a member.
     PeerReported(Arc<Heartbeat>),
@@ -66,17 +66,18 @@ pub enum ReplicaEvent<R: Replies> {
     PushAcknowledged(Member, Writer, Timestamp),
     /// A peer asks for the writes that it lacks.
     RepairRequested(Box<RepairRequest>, R::Repair),
-    /// A request of `FetchRepair` has ended.
+    /// The request that a `FetchRepair` effect has sent was answered, or has failed.
     RepairEnded(Box<EndedRepair>),
-    /// An operator asks for at least this level.
+    /// An operator asks to raise the cluster's level (set of write kinds in use) to at least this
+    /// value.
     LevelRequested(Level, R::Level),
     /// Clients' writes have raised the level, and the gate has passed them on. The replica must
     /// still persist and announce the new level.
     LevelRaised,
     /// An operator has dismissed the reports of losses. With a disk, a checkpoint always follows.
     LossesDismissed,
-    /// An export asks for all owned keys. The channel is dropped unless the node is serving and
-    /// its slots are consistent with each other.
+    /// An export asks for all owned keys. The reply channel is dropped without an answer if the
+    /// node is not serving, or if a repair may have left its slots inconsistent with each other.
     ExportRequested(R::Export),
     /// A tool asks for a summary of the data.
     SummaryRequested(R::Summary),
@@ -85,7 +86,8 @@ pub enum ReplicaEvent<R: Replies> {
     CheckpointTick,
     /// The timer for periodic syncs of the log has fired.
     SyncTick,
-    /// The delay of a `GatherChanges` has passed, or a peer waits for its acknowledgements.
+    /// The delayed checkpoint is due: the timer of a `GatherChanges` effect has fired, or a peer
+    /// waits for its pushes to be acknowledged.
     GatheringEnded,
     /// The checkpoint of a `Persist` is on the disk.
     Persisted(WrittenCheckpoint),
@@ -100,13 +102,14 @@ pub enum ReplicaEvent<R: Replies> {
     StoreCounted(u64),
     /// The tombstones have used up their budget (true), or are within it again.
     TombstonesFull(bool),
-    /// The resident memory of the process has been measured, and amounts to this pressure.
+    /// The process's resident memory has been measured, and results in this level of memory
+    /// pressure.
     MemoryMeasured(MemoryPressure),
     /// The gate has handled the notice of a `NotifyGate`.
     GateNotified(Continuation<R>),
 }
 
-/// The end of a repair request.
+/// The result of a repair request: the peer's response, or a failure.
 #[derive(Debug)]
 pub struct EndedRepair {
     /// The peer that was asked.
@@ -117,7 +120,8 @@ pub struct EndedRepair {
     pub result: Result<Option<RepairResponse>, String>,
 }
 
-/// The rest of an event's work, which must see the writes that the gate makes in between.
+/// The remaining work of an event, which the replica resumes once the gate has handled a notice.
+/// That work must see the writes that the gate makes in between.
 #[derive(Debug)]
 pub struct Continuation<R: Replies>(pub(super) Remainder<R>);
 

@@ -4,7 +4,7 @@
 use crate::core::Millis;
 use crate::core::id::timestamp::Timestamp;
 
-/// The state of a replica at one moment.
+/// The facts that decide whether a node is fit to run its site's Redis commands.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub struct ReplicaHealth {
@@ -17,12 +17,12 @@ pub struct ReplicaHealth {
     /// The replica's lag: it has all writes that its peers had reported this long ago. `None`
     /// stands for over five seconds.
     pub lag_ms: Option<Millis>,
-    /// The time that the checkpoint in progress has taken so far; zero while the checkpoint's size
-    /// explains the wait.
+    /// The time that the checkpoint in progress has taken so far. It is zero while even a healthy
+    /// disk could still be writing a checkpoint of that size.
     pub disk_wait_ms: Millis,
     /// True if the disk has no room for a client's value.
     pub is_disk_full: bool,
-    /// The timestamp of the node's latest write; zero if its present identity has made none.
+    /// The timestamp of the node's latest write; zero if its current writer identity has made none.
     pub last_written: Timestamp,
     /// True while a long transaction or script holds back the node's writes.
     pub is_in_long_span: bool,

@@ -22,7 +22,8 @@ impl Lifecycle {
         self.is_stopping = true;
     }
 
-    /// Records the state of the bootstrap as announced. Returns true if it has changed.
+    /// Records `is_bootstrapped` as the value that the membership was last told. Returns true if it
+    /// differs from the previous value.
     pub(super) fn announce_bootstrap(&mut self, is_bootstrapped: bool) -> bool {
         std::mem::replace(&mut self.has_announced_bootstrap, is_bootstrapped) != is_bootstrapped
     }

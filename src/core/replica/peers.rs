@@ -34,8 +34,8 @@ pub(super) struct Peers {
     cluster: Arc<ClusterState>,
     /// The members that the failure detector considers up.
     up: BTreeSet<Member>,
-    /// The members that are in `up` only by the grace period after this node's start, and to which
-    /// a connection attempt has failed.
+    /// The members that this node has failed to connect to, but that are still in `up` because
+    /// every member counts as up for a grace period after this node's start.
     unreached: BTreeSet<Member>,
     /// The latest status of the link to each peer.
     links: BTreeMap<Member, LinkStatus>,
@@ -78,8 +78,8 @@ impl Peers {
         self.unreached = unreached;
     }
 
-    /// Adopts a membership state. Earlier reports no longer raise the watermarks if they were made
-    /// under another state, or if this node gains slots.
+    /// Adopts a membership state. If the state disagrees with the previous one, or this node gains
+    /// slots, the peers' earlier reports no longer raise the watermarks.
     pub(super) fn set_cluster(&mut self, cluster: Arc<ClusterState>) {
         let agreed = self.cluster.agrees_with(&cluster);
         let held = self.cluster.slots_of(self.own());
@@ -110,8 +110,8 @@ impl Peers {
         };
     }
 
-    /// Records a heartbeat. The watermarks do not wait for a report unless it `is_readable`, that
-    /// is, unless this replica knows the stable parts of its clocks.
+    /// Records a heartbeat. Its report can advance the watermarks only if it `is_readable`, which
+    /// means that this replica knows all entries of its vector clocks.
     pub(super) fn record_heartbeat(
         &mut self,
         heartbeat: Arc<Heartbeat>,
@@ -128,9 +128,9 @@ impl Peers {
         self.stability.set_held_slots(slots);
     }
 
-    /// Returns the timestamp to which this node's watermark may rise: no member makes more writes
-    /// up to it, and `assigned` has the writes that they have reported. `closed` is this node's
-    /// closed timestamp.
+    /// Returns the timestamp to which this node's watermark may rise. No member will make more
+    /// writes up to that timestamp, and the slots in `assigned` have all writes that the members
+    /// have reported. `closed` is this node's closed timestamp.
     pub(super) fn closed_and_covered(
         &mut self,
         closed: Timestamp,
@@ -198,14 +198,14 @@ impl Peers {
         self.up.contains(&member)
     }
 
-    /// True if `member` is up, unless that is only by the grace period after this node's start and
-    /// a connection attempt to it has failed.
+    /// True if `member` is up and may be reachable. False also if it counts as up only because this
+    /// node has just started, and a connection attempt to it has failed.
     pub(super) fn may_exchange_writes(&self, member: Member) -> bool {
         self.is_up(member) && !self.unreached.contains(&member)
     }
 
-    /// True if `peer` is still a member in this generation. The response of an ended generation may
-    /// hold writes that the cluster no longer waits for.
+    /// True if `peer` is still a member in this generation. A response from a generation that has
+    /// ended may hold writes that the cluster no longer waits for.
     pub(super) fn is_current(&self, peer: NodeIdentity) -> bool {
         self.cluster.is_member(peer.member)
             && self.cluster.generation(peer.member) == peer.generation
@@ -253,8 +253,8 @@ impl Peers {
             .filter_map(move |it| self.reachable_peer(it, now))
     }
 
-    /// Returns the time up to which this replica has the reported writes of all other owners.
-    /// Returns `None` if it has not caught up with any report of some owner.
+    /// Returns the latest time such that this replica has every write that the other owners had
+    /// reported by then. Returns `None` if it has not caught up with any report of some owner.
     pub(super) fn heard_owners_at(&self, now: Millis) -> Option<Millis> {
         let mut times = self.other_owners().map(|it| self.reports(it)?.covered_at());
         times.try_fold(now, |earliest, time| Some(earliest.min(time?)))
@@ -271,8 +271,8 @@ impl Peers {
         self.stability.all(others, &self.cluster, predicate)
     }
 
-    /// Like [`Peers::all_up`], but skips the peers whose links are broken. Such a peer stays up
-    /// for as long as another node hears it, and sends this node no heartbeat meanwhile.
+    /// Like [`Peers::all_up`], but skips the peers whose links are broken. Such a peer counts as up
+    /// while any other node hears it, but its heartbeats do not reach this node.
     pub(super) fn all_up_and_linked(&self, predicate: impl Fn(&PeerReports) -> bool) -> bool {
         let is_linked =
             |it: &Member| *it != self.own() && self.link(*it).contact != Contact::Absent;
@@ -280,7 +280,7 @@ impl Peers {
         self.stability.all(linked, &self.cluster, predicate)
     }
 
-    /// Returns the largest round trip to a peer that is heard, in milliseconds.
+    /// Returns the largest round trip among the working links, in milliseconds.
     pub(super) fn largest_round_trip_ms(&self) -> u64 {
         let heard = self.links.values().filter(|link| link.contact.is_heard());
         heard.map(|link| link.round_trip_ms).max().unwrap_or(0)
@@ -299,7 +299,8 @@ impl Peers {
         clocks.fold(own_ms, u64::min)
     }
 
-    /// Returns the ranges of the active map with slots that have started empty at or after `time`.
+    /// Returns the shard ranges of the active map in which some slots started without data at or
+    /// after `time`.
     pub(super) fn emptied_since(&self, time: Timestamp) -> impl Iterator<Item = ShardRange> {
         self.stability.emptied_since(time).flat_map(|slots| {
             let map = self.cluster.active_map();
@@ -315,8 +316,8 @@ impl Peers {
         self.stability.highest_watermark(assigned)
     }
 
-    /// True if `watermark` has reached the write. For a write from a node that is not a member, it
-    /// suffices that the entries of all members have.
+    /// True if `watermark` has reached the timestamp of the write `id`. If the writer is no longer
+    /// a member, it suffices that the watermark has reached that timestamp for all current members.
     pub(super) fn has_passed(&self, watermark: &Watermark, id: &WriteId) -> bool {
         let has_reached = |member| watermark.get(&member) >= id.timestamp;
         has_reached(id.writer.member)
@@ -336,8 +337,8 @@ impl Peers {
         down.min_by_key(closed_timestamp_of)
     }
 
-    /// Returns the slots whose owners the pending map changes, and none of whose owners in that map
-    /// is up. No node would serve them if the map became active.
+    /// Returns the slots that no node would serve if the pending shard map became active: the map
+    /// changes their owners, and none of the new owners is up.
     pub(super) fn stranded_slots(&self) -> SlotSet {
         let active = self.cluster.active_map();
         let pending = self.cluster.newest_map();

@@ -76,7 +76,8 @@ impl Replica {
         rule.duration_ms(missing)
     }
 
-    /// Returns the part of a request's `deps` that the request should not wait for.
+    /// Returns the dependencies in `deps` that a request with `Prefer: available` may skip, because
+    /// their writers are down and no reachable owner has them.
     pub fn waiver(&self, deps: &Dependencies, now: Millis) -> Waiver {
         availability::waiver(
             &self.peers,
@@ -88,7 +89,8 @@ impl Replica {
         )
     }
 
-    /// Returns the state on which this replica's patches build, or `None` if it owns no shard.
+    /// Returns what the store needs from the replica to plan a patch, such as the writer identity
+    /// and the write kinds in use. Returns `None` if the node owns no shard.
     pub fn patch_context(&self, now: Millis) -> Option<PatchContext> {
         self.writer.patch_context(self.level(), now)
     }
@@ -99,8 +101,8 @@ impl Replica {
         self.copies.count(&self.peers, key, id)
     }
 
-    /// Returns the reason why this replica's history does not continue that of `cursor`, if any.
-    /// `admission` is the result of admitting the cursor's dependencies for all slots.
+    /// Returns the reason why a watch cannot resume from `cursor` at this replica, if any.
+    /// `admission` is the result of checking the cursor's dependencies for all slots.
     pub fn check_cursor(&self, cursor: &Cursor, admission: &Admission) -> Option<ResetReason> {
         self.watch_history
             .check_cursor(self.cluster(), &self.slots, cursor, admission)
@@ -172,7 +174,7 @@ impl Replica {
         }
     }
 
-    /// Returns the wall time of the latest event or request that has needed one.
+    /// Returns the most recent reading of the wall time, without reading the clock again.
     pub fn last_wall_time(&self) -> WallTime {
         self.time.last_wall()
     }
@@ -217,8 +219,8 @@ impl Replica {
         }
     }
 
-    /// True if no member is down or away, and the replica has the writes that the other owners have
-    /// lately reported.
+    /// True if this node has a steady link to every member, none is away, and the replica has all
+    /// writes that the other owners had reported three heartbeat periods ago.
     pub fn has_all_reported_writes(&self, now: Millis) -> bool {
         let is_steady = |peer| self.link(peer).contact == Contact::Steady;
         let heard_at = self.peers.heard_owners_at(now);
@@ -227,14 +229,14 @@ impl Replica {
             && self.cluster().away_members().next().is_none()
     }
 
-    /// True if a linked peer applies each span (a transaction's writes) in one step, as v0.6.0
-    /// does. This node must then keep its spans small.
+    /// True if a linked peer applies all writes of a transaction in one uninterrupted step, as
+    /// v0.6.0 does. This node must then keep its atomic write batches (spans) small.
     pub fn has_peer_for_small_spans(&self) -> bool {
         let mut versions = self.peers.others().filter_map(|it| self.link(it).version);
         versions.any(|it| (SPAN_VERSION..LONG_SPAN_VERSION).contains(&it))
     }
 
-    /// True while the checkpoint in progress is overdue.
+    /// True if the checkpoint in progress has taken so long that the disk counts as hung.
     pub fn is_disk_hung(&self) -> bool {
         self.disk.as_ref().is_some_and(PersistSchedule::is_hung)
     }
@@ -249,7 +251,8 @@ impl Replica {
         !self.garbage.is_over_budget()
     }
 
-    /// True if the level has risen, and neither the disk nor the peers have been told.
+    /// True if the level (the set of write kinds in use) has risen, and neither the disk nor the
+    /// peers have been told.
     pub(in crate::core) fn has_unpublished_level(&self) -> bool {
         self.levels.has_risen()
     }
@@ -321,9 +324,9 @@ impl Replica {
         &self.buffer
     }
 
-    /// True once the node may serve reads and writes. Each slot that the active shard map assigns
-    /// to it must be copied or provisional. A peer must also have confirmed the node's current
-    /// generation (run), unless the node found no peer.
+    /// True once the node may serve reads and writes. The node must have copied each slot that the
+    /// active shard map assigns to it, or have given up waiting for the slot's data. A peer must
+    /// also have confirmed the node's current generation (run), unless the node found no peer.
     pub fn is_bootstrapped(&self) -> bool {
         self.bootstrap.is_complete(&self.peers, &self.slots)
     }
@@ -356,13 +359,14 @@ impl Replica {
         self.levels.current()
     }
 
-    /// Returns the level that clients can count on. It exceeds [`Replica::level`] only at a new
-    /// node that is alone and has had no write.
+    /// Returns the level (set of write kinds) that clients can use. It exceeds [`Replica::level`]
+    /// only at a new node that has no peers and has had no write.
     pub fn offered_level(&self) -> Level {
         self.levels.offered(&self.peers)
     }
 
-    /// Returns the level that heartbeats carry, and by which the links refuse older nodes.
+    /// Returns the level (set of write kinds) that heartbeats announce. The links refuse nodes
+    /// whose version is too old for this level.
     pub(super) fn announced_level(&self) -> Level {
         self.levels.announced()
     }
@@ -381,8 +385,8 @@ impl Replica {
     }
 
     /// True if the sender of `report` holds slots that this node holds too. Only such a report can
-    /// lead to a repair request. Handoff copies count, because their release may need the peer's
-    /// stable clock.
+    /// lead to a repair request. Slots that this node keeps only for their new owners count too:
+    /// before it drops them, it may have to fetch old entries of the peer's vector clock.
     pub(super) fn shares_slots(&self, report: &ProgressReport) -> bool {
         self.slots.overlaps(&report.range_states)
     }
@@ -392,7 +396,7 @@ impl Replica {
         self.digests.differing()
     }
 
-    /// True if `condition` holds for a request that has waited `since` this time.
+    /// True if `condition` holds for a request that began to wait at the time `since`.
     pub fn holds(&self, condition: ClusterCondition, since: Millis) -> bool {
         let peers = &self.peers;
         match condition {

@@ -110,7 +110,8 @@ impl<R: Replies> Step<'_, R> {
         self.emit(ReplicaEffect::Report(observation));
     }
 
-    /// Ends the step. The event continues with `remainder` once the gate has handled `notice`.
+    /// Passes `notice` to the gate, which holds the clients' requests. The event's work resumes at
+    /// `remainder` once the gate has handled the notice.
     fn notify_gate(&mut self, notice: GateNotice, remainder: Remainder<R>) {
         self.emit(ReplicaEffect::NotifyGate(notice, Continuation(remainder)));
     }

@@ -38,14 +38,15 @@ pub(super) struct Timekeeper {
     last_wall: WallTime,
     /// The latest reading of the hybrid logical clock.
     hlc: Timestamp,
-    /// The latest timestamp of a write that was not too far ahead when the replica applied it.
-    /// `hlc` cannot supply this value once a write from the far future has raised it.
+    /// The latest timestamp of any applied write that was not implausibly far ahead of the wall
+    /// time. `hlc` cannot supply this value once a write from the far future has raised it.
     plausible_write: Timestamp,
     /// The limit for `plausible_write`, from the latest reading of the wall time.
     plausible_upto: Timestamp,
     checked: CheckedTime,
     pins: TimePins,
-    /// The time up to which the latest tick has let the store remove values.
+    /// As of the latest tick, the store may remove the expired values with a deadline up to this
+    /// time.
     removable_upto: Timestamp,
     started_at: Millis,
     max_drift_ms: u64,
@@ -138,7 +139,7 @@ impl Timekeeper {
         self.hlc
     }
 
-    /// Returns the latest wall time that other members have checked, or zero.
+    /// Returns the latest wall time that other members' clocks have confirmed, or zero.
     pub(super) fn checked_ms(&self) -> u64 {
         self.checked.latest_ms()
     }
@@ -153,8 +154,10 @@ impl Timekeeper {
         self.pins.hold(wall.ms)
     }
 
-    /// Returns the time for a request that asks for `as_of`, and would otherwise run at `present`.
-    /// It is later than `as_of` only if the pin has failed to hold this replica back.
+    /// Returns the time at which to evaluate a request that asks for its transaction's fixed time
+    /// `as_of`. `present` is the time that the request would otherwise get. The result is later
+    /// than `as_of` only if this replica has already closed a later timestamp or removed later
+    /// values.
     pub(super) fn pinned_time(
         &self,
         as_of: Timestamp,

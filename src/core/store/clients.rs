@@ -30,8 +30,9 @@ pub(super) fn read_key(
     Ok(KeyResult { outcome, state })
 }
 
-/// Applies a write that a client has made at this replica. `decided` is the outcome, if the write's
-/// check has fixed it. Otherwise the outcome depends on whether the key had a value at `now`.
+/// Applies a write that a client has made at this replica. `decided` is the outcome for the client,
+/// if the earlier check of the write has determined it. Otherwise the outcome depends on whether
+/// the key had a value at `now`.
 pub(super) fn apply_local(
     keyspace: &mut Keyspace,
     write: Write,
@@ -64,8 +65,8 @@ pub(super) fn apply_local(
     }
 }
 
-/// Applies a patch that a client has made at this replica. Returns the key's
-/// [outline](Detail::Outline) afterwards.
+/// Applies a patch that a client has made at this replica. Returns the key's new state, with its
+/// value only if that is cheap to get ([`Detail::Outline`]).
 fn apply_local_patch(keyspace: &mut Keyspace, write: Write, now: Timestamp) -> Version {
     let key = write.key.clone();
     let id = write.id();

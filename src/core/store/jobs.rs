@@ -25,13 +25,14 @@ use crate::core::id::writer::Writer;
 use crate::core::id::{Address, Key};
 use crate::core::sharding::slots::SlotSet;
 
-/// A write causes up to this many times its own work in later jobs.
+/// A write causes up to this multiple of its own work in later background jobs.
 const JOB_WORK_PER_WRITE: u64 = 4;
 
-/// A request to shrink the cache holds for this many ticks, in case its reshard never begins.
+/// A request to shrink the cache before a reshard expires after this many ticks, in case the
+/// reshard never begins.
 const SHRINK_TICKS: u32 = 40;
 
-/// Work that grows with the store, and therefore runs in steps.
+/// A background job of the store. Its work grows with the store, so it runs in bounded steps.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Job {
     Expire,
@@ -67,7 +68,8 @@ impl Job {
     }
 }
 
-/// The replica's bounds for expiry, collection and pruning. They hold until the next tick.
+/// The limits that the replica sets at each tick for the store's expiry, tombstone collection and
+/// pruning of dependencies.
 #[derive(Debug, Default)]
 pub struct GarbageBounds {
     /// The latest timestamp that the replica has made or seen.
@@ -83,9 +85,8 @@ pub struct GarbageBounds {
     pub gc_horizon: Timestamp,
     /// Whether the tombstones of DELETEs are exempt from `gc_horizon`.
     pub delete_retention: DeleteRetention,
-    /// The expired versions and incarnations that began by this time stay as long as DELETEs do,
-    /// because a member may have touched them while it was away. `None` if no member can have done
-    /// so.
+    /// Expired values that were created by this time are kept as long as the tombstones of DELETEs,
+    /// because an absent member may have extended their TTL. `None` if no member can have done so.
     pub cut: Option<Timestamp>,
     /// True while a member that is down keeps `gc_horizon` from advancing.
     pub is_held_back: bool,
@@ -95,8 +96,8 @@ pub struct GarbageBounds {
     pub stable_watermark: Arc<Watermark>,
     /// The slots that the store must keep until their new owners have them.
     pub handoff_copies: SlotSet,
-    /// The numbers of the repair requests in flight. The store drops the large keys that it has
-    /// staged for any other request.
+    /// The numbers of the repair requests in flight. The store drops the partly fetched large keys
+    /// of all other requests.
     pub repair_numbers: Vec<u64>,
     /// The other owners, whose evictions must spare the keys that are read here.
     pub co_owners: Arc<BTreeSet<Address>>,
@@ -109,7 +110,8 @@ pub struct GarbageBounds {
     pub cache_share: Option<CacheShare>,
 }
 
-/// The part of a job's turn that the caller performs, before it asks for the next turn.
+/// Work that a background job hands to the caller. The caller performs it before it runs the next
+/// job.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum JobEffect {
     ReportCollection(CollectionResult, DeleteRetention),
@@ -119,19 +121,19 @@ pub(crate) enum JobEffect {
     UpdateFeeds,
 }
 
-/// The jobs that may have work left, and their arguments.
+/// The scheduler of the store's background jobs: the jobs that may have work left, and their state.
 #[derive(Debug)]
 pub(crate) struct Jobs {
     pace: JobPace,
     limits: StoreLimits,
-    /// In the order of their next turns.
+    /// The jobs that wait to run, next first.
     pending: VecDeque<Job>,
-    /// The job whose turn it is; `None` between steps.
+    /// The job that is running; `None` between steps.
     running: Option<Job>,
     is_step_scheduled: bool,
-    /// The meter's total at the end of the latest step.
+    /// The total work that the store's meter had counted when the jobs last ran.
     work_at_step: u64,
-    /// `None` before the first tick.
+    /// The limits from the replica's latest tick; `None` before the first tick.
     garbage: Option<GarbageBounds>,
     digest_cutoff: Timestamp,
     presumed_pass: PresumedPass,
@@ -140,7 +142,7 @@ pub(crate) struct Jobs {
     /// ticks for which that request still holds.
     requested_share: Option<(CacheShare, u32)>,
     footprint: Footprint,
-    /// True from a [`JobEffect::Evict`] until its response.
+    /// True from a [`JobEffect::Evict`] until the gate has reported the result.
     awaits_evictions: bool,
 }
 
@@ -202,7 +204,7 @@ impl Jobs {
         self.eviction.tick(store)
     }
 
-    /// Takes a measurement of the process, and starts the jobs that free memory.
+    /// Records a measurement of the process's memory, and starts to defragment if that is needed.
     pub(crate) fn note_memory(&mut self, store: &mut Store, memory: MemoryUse) {
         store.is_memory_short = memory.pressure >= MemoryPressure::RefuseGrowth;
         let bytes = store.summary().bytes + store.busy_key_bytes();
@@ -211,7 +213,8 @@ impl Jobs {
         }
     }
 
-    /// Evicts down to `share` of the limit. Returns the bytes that have yet to go.
+    /// Starts to evict down to the fraction `share` of the store's limit. Returns the bytes that
+    /// still have to be evicted.
     pub(crate) fn shrink_cache(&mut self, store: &Store, share: CacheShare) -> u64 {
         self.requested_share = Some((share, SHRINK_TICKS));
         self.review_eviction(store, EvictionTrigger::ClientWrite);
@@ -252,7 +255,7 @@ impl Jobs {
         }
     }
 
-    /// Starts the job of eviction if the store needs it after this event.
+    /// Schedules the eviction jobs if the store needs them after the event `trigger`.
     pub(crate) fn review_eviction(&mut self, store: &Store, trigger: EvictionTrigger) {
         let limits = self.eviction_limits(store);
         self.eviction.spare_bytes = self.limits.bytes - self.shared_limits().bytes;
@@ -264,12 +267,13 @@ impl Jobs {
         }
     }
 
-    /// Records that the gate has deleted or refused the latest victims.
+    /// Records that the gate has deleted, or refused to delete, the keys last chosen for eviction.
     pub(crate) fn note_evicted(&mut self) {
         self.awaits_evictions = false;
     }
 
-    /// Starts the compaction of the log, if the batch that was just taken has left a backlog.
+    /// Schedules log compaction if it is still behind after the batch of changes that was just
+    /// taken.
     pub(crate) fn note_batch(&mut self, store: &Store) {
         if store.keyspace.has_compaction_backlog() {
             self.add(Job::CompactLog);
@@ -294,19 +298,20 @@ impl Jobs {
     }
 }
 
-/// Steps and turns.
+/// Scheduling.
 impl Jobs {
     pub(crate) fn pending_count(&self) -> usize {
         self.pending.len()
     }
 
-    /// True if messages have used a quarter of a budget since the last step. The jobs must then get
-    /// a step before the next message.
+    /// True if the store's messages have done a quarter of a step's work budget since the jobs last
+    /// ran. The jobs must then run before the next message, so that they do not starve.
     pub(crate) fn is_step_overdue(&self, meter: &WorkMeter) -> bool {
         meter.total() - self.work_at_step > self.pace.budget / JOB_WORK_PER_WRITE
     }
 
-    /// Returns the pause before the next step, if one is needed and no timer runs for it yet.
+    /// Returns the delay until the jobs should next run. Returns `None` if no job is pending, or if
+    /// a timer is already set.
     pub(crate) fn schedule_step(&mut self) -> Option<Millis> {
         if self.pending.is_empty() || self.is_step_scheduled {
             return None;
@@ -315,17 +320,18 @@ impl Jobs {
         Some(self.pace.pause_ms)
     }
 
-    /// Records that the pause of [`Jobs::schedule_step`] has ended.
+    /// Records that the timer for the delay from [`Jobs::schedule_step`] has fired.
     pub(crate) fn note_pause_ended(&mut self) {
         self.is_step_scheduled = false;
     }
 
-    /// Gives the work that follows a new budget.
+    /// Starts a step: resets the work budget on `meter`.
     pub(crate) fn begin_step(&self, meter: &WorkMeter) {
         meter.begin_step(self.pace.budget);
     }
 
-    /// Ends the current turn, and returns the next job to run. `None` ends the step.
+    /// Returns the next job to run, or `None` if the work budget is spent or no job is pending. A
+    /// job that has spent the budget goes to the back of the queue.
     pub(crate) fn next_turn(&mut self, meter: &WorkMeter) -> Option<Job> {
         match self.running.take() {
             Some(unfinished) if meter.is_spent() => self.add(unfinished),
@@ -337,8 +343,8 @@ impl Jobs {
         self.running
     }
 
-    /// Runs one turn of `job`. Values that expire after `removable_upto` stay, because the watches
-    /// have yet to find and report their expiry.
+    /// Runs `job` until it is done or the work budget is spent. Values that expire after
+    /// `removable_upto` stay, because the watches have yet to find and report their expiry.
     pub(crate) fn run(
         &mut self,
         job: Job,

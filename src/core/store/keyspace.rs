@@ -59,10 +59,12 @@ use crate::core::write::{Content, Write};
 /// The most cells that [`Keyspace::evict_upto`] removes at a time, because the list of their names
 /// takes more memory than the cells do.
 const REMOVED_AT_ONCE: usize = 1_000;
-/// Freeing more erased cells than this would exceed a step's budget, so the caller frees them.
+/// If a write erases more cells than this, the caller frees them on another thread. Freeing them
+/// here would block the store for too long.
 const FREED_AT_ONCE: usize = 10_000;
 
-/// The meter's charge, in keys, for updating the sums within a large key after cells were removed.
+/// The work of updating a large key's internal totals after cells were removed. The unit is the
+/// work of visiting one key.
 const SUMMARY_WORK: usize = 2;
 
 /// The store's contents, with the logs and caches that every change of a key must update.
@@ -104,21 +106,23 @@ impl Keyspace {
         }
     }
 
-    /// Applies the writes of a repair page, and adopts the peer's record of deletes.
+    /// Applies the writes of a repair page, and merges the peer's list of recently collected
+    /// tombstones into this store's.
     pub(super) fn apply_repaired(&mut self, writes: Vec<Write>, deletes: CopiedDeletes) {
         self.contents.recent_deletes.merge(deletes);
         self.apply_all(writes);
         self.journal.invalidate();
     }
 
-    /// Replaces the cells of large keys with the copies that the repair request `number` has
-    /// staged.
+    /// Replaces the cells of large keys with the hidden copies that the repair request `number` has
+    /// fetched in fragments.
     pub(super) fn install_staged(&mut self, number: u64) {
         let mut changed_slot = None;
         let copies = self.staging.take(number).into_iter();
         for mut staged in copies.filter(|it| it.has_additions || it.has_removals) {
             let key = staged.key;
-            // The staged copy has received the key's new versions, but not a version's removal.
+            // The hidden copy has followed the key's new versions, but not the removal of a
+            // version. Bring it up to date.
             if staged.cells.version_id() != self.contents.version_id(&key) {
                 let hash = KeyHash::of(&key);
                 let row = self.contents.slot(hash.slot()).versions.find(hash, &key);
@@ -142,12 +146,12 @@ impl Keyspace {
 
     /// Removes the values of a key whose deadline is at most `upto`.
     ///
-    /// All parts of an incarnation expire in one step. A key with many incarnations may need
-    /// further steps.
+    /// All cells that share a deadline (an incarnation) expire in one call. A key with many
+    /// incarnations may need further calls.
     pub(super) fn expire(&mut self, key: &Key, upto: Timestamp) {
         self.contents.meter.count_keys(1);
         if let Some(cells) = self.contents.patched(key) {
-            // The charge is capped, because a large key expires by buckets and not cell by cell.
+            // Cap the counted work, because a large key expires whole groups of cells at once.
             self.contents
                 .meter
                 .count_keys(cells.len().min(PARTS_PER_STEP));
@@ -215,7 +219,8 @@ impl Keyspace {
         ids.inspect(raise).count()
     }
 
-    /// Makes the collection times of a patched key exact, after tombstones have gone.
+    /// Recomputes when a patched key's remaining tombstones can be collected, after some were
+    /// removed.
     pub(super) fn refresh_collection_times(&mut self, key: &Key) {
         self.change_cells(key, KeyCells::refresh_collection_times);
     }
@@ -398,14 +403,16 @@ impl Keyspace {
         }
     }
 
-    /// Tells the cells of a key that its version has changed or gone.
+    /// Updates a patched key's cells after the version that they build on has been replaced or
+    /// removed.
     fn rebase_cells(&mut self, key: &Key) {
         let version = self.contents.version(key);
         let old = self.contents.patched(key).filter(|_| version.is_some());
         let mut freed = old.map_or(0, PatchedKey::len);
         if let Some(erased) = self.erased.as_mut().filter(|_| freed > FREED_AT_ONCE) {
             erased.0.extend(old.map(|it| it.cells().into_owned()));
-            // Charging this much work makes a step of the jobs overdue, which frees the cells.
+            // Counting this much work makes the background jobs run before the next message. The
+            // erased cells are freed then.
             freed = PARTS_PER_STEP;
         }
         let recounted = self.change_cells(key, |cells| cells.set_version(version.as_ref()));
@@ -416,7 +423,8 @@ impl Keyspace {
         self.change_patched(key, |patched, _| patched.edit(change))
     }
 
-    /// Runs `change` on a key with cells, and updates its record, the ledger and the index.
+    /// Runs `change` on a patched key, and then updates the key's version record, the store's
+    /// totals and the key index.
     fn change_patched<T>(
         &mut self,
         key: &Key,
@@ -439,10 +447,11 @@ impl Keyspace {
         data.newest = data.newest.max(patched.newest().unwrap_or_default());
         data.has_unpruned_cells |= patched.has_unpruned();
         let is_gone = patched.len() == 0;
-        // Schedule the slot even if no cell is left: these times include the version's cleanup.
+        // Queue the slot for cleanup even if no cell is left, because `due` also covers the expiry
+        // or collection of the key's version.
         self.contents.ledger.schedule(slot, *patched.due());
-        // Bring the version's record up to date. Only the working form needs this, because a key
-        // that was changed while packed has no version.
+        // Copy the value and the deadline that are now in effect into the version's record. Only an
+        // unpacked key needs this: a key that is changed in its packed form has no version.
         let outdated = patched
             .as_working()
             .and_then(KeyCells::record_content)
@@ -481,7 +490,7 @@ impl Keyspace {
         result
     }
 
-    /// Unpacks a key ahead of its change.
+    /// Unpacks a key that is about to be changed, and adds it to the cache of unpacked keys.
     pub(super) fn make_busy(&mut self, key: &Key) {
         let slot = slot_of(key);
         if let Some(data) = Arc::get_mut(&mut self.contents.slots[usize::from(slot)])
@@ -495,16 +504,16 @@ impl Keyspace {
         }
     }
 
-    /// Packs up to two of the oldest unpacked keys, to make room in their cache. A job packs any
-    /// further excess.
+    /// Packs up to two of the oldest keys in the cache of unpacked keys, to make room. If the cache
+    /// is still too large, a background job packs more.
     fn make_room_for_busy_key(&mut self) {
         if self.pack_oldest_key(busy_keys::ENTRIES_MIN) {
             self.pack_oldest_key(busy_keys::ENTRIES_MIN);
         }
     }
 
-    /// Packs the oldest key in the cache of unpacked keys, if it is due and not among the `spared`
-    /// latest ones. Returns false if no key was due.
+    /// Packs the oldest key in the cache of unpacked keys, if the cache is too large or the key too
+    /// old. The `spared` newest keys are exempt. Returns false if no key was packed.
     pub(super) fn pack_oldest_key(&mut self, spared: usize) -> bool {
         let Some((slot, key)) = self.busy_keys.pop_due(spared) else {
             return false;
@@ -583,7 +592,8 @@ impl Keyspace {
     ) {
         let data = &mut self.contents.slots[usize::from(slot)];
         let unpruned = data.versions.unpruned_count();
-        // A slot that a snapshot shares waits for a later pass, because a copy would take memory.
+        // Skip a slot that a snapshot shares, because changing it would copy the slot. A later pass
+        // prunes it.
         if unpruned > 0
             && let Some(data) = Arc::get_mut(data)
         {
@@ -595,7 +605,7 @@ impl Keyspace {
         }
     }
 
-    /// Prunes the clocks of a slot's keys with cells.
+    /// Drops the stable dependencies of a slot's patched keys.
     pub(super) fn prune_cells(&mut self, slot: Slot, gc_horizon: Timestamp, stable: &Watermark) {
         let data = &mut self.contents.slots[usize::from(slot)];
         if !data.has_unpruned_cells {
@@ -633,12 +643,14 @@ impl Keyspace {
                 .iter_mut()
                 .map(PatchedKey::reallocate);
             let copied = data.versions.reallocate() + strings.sum::<usize>();
-            // The meter's rate for bytes is that of parsing, and copying is far quicker.
+            // Count only an eighth of the bytes: the meter prices a byte as if it were parsed, and
+            // copying is far quicker.
             self.contents.meter.count_bytes(copied / 8);
         }
     }
 
-    /// Raises the `base` that stands for pruned dependencies.
+    /// Raises the timestamp that versions report as their dependencies once their own lists are
+    /// pruned.
     pub(super) fn raise_base(&mut self, base: Timestamp) {
         self.contents.shared.raise_base(base);
     }
@@ -649,7 +661,7 @@ impl Keyspace {
     }
 }
 
-/// The upkeep of the ledger, the index and the records. These methods change no key.
+/// Maintenance of the totals, the key index and the logs. These methods change no key.
 impl Keyspace {
     pub(super) fn contents(&self) -> &Contents {
         &self.contents
@@ -661,12 +673,14 @@ impl Keyspace {
         self.schedule(slot, cleanup, time);
     }
 
-    /// Like [`Keyspace::reschedule`], for a caller that tracks the earlier cleanups itself.
+    /// Queues a slot for `cleanup` at `time`. Unlike [`Keyspace::reschedule`], it does not scan the
+    /// slot, so the caller must keep track of anything that is due earlier.
     pub(super) fn schedule(&mut self, slot: Slot, cleanup: Cleanup, time: Timestamp) {
         self.contents.ledger.queues[cleanup].set(slot, time);
     }
 
-    /// Sets the slots that count against the limit. Until the first call, all do.
+    /// Sets the slots that count against the store's size limit. Until the first call, all slots
+    /// count.
     pub(super) fn set_owned_slots(&mut self, owned: &SlotSet) {
         let exempt = SlotSet::all().difference(owned);
         if exempt != self.contents.ledger.exempt {
@@ -694,8 +708,8 @@ impl Keyspace {
         self.contents.assigned = prefixes;
     }
 
-    /// Updates the slots' digest hashes for a new `cutoff`, as far as the step's budget allows.
-    /// Returns true once all slots are done.
+    /// Updates the slots' digest hashes, so that they omit the values that expire before `cutoff`.
+    /// Stops when the work budget is spent. Returns true once all slots are done.
     pub(super) fn move_digest_cutoff(&mut self, cutoff: Timestamp) -> bool {
         let contents = &mut self.contents;
         while !contents.ledger.cutoff.is_at(cutoff) && !contents.meter.is_spent() {

@@ -20,26 +20,30 @@ use crate::core::write::Value;
 use crate::core::write::patch::Patch;
 use crate::core::write::plan::PatchPlan;
 
-/// The facts about a key on which a checked write builds.
+/// The result of the store's check of a write: the facts about the key that the gate needs to make
+/// the write.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct WritePlan {
-    /// What a patch builds on: the key's incarnation and deadline, and a counter's running total.
+    /// The key's state on which a patch builds: its incarnation (the creation that its cells belong
+    /// to), its deadline, and a counter's running total.
     pub patch: PatchPlan,
-    /// The outcome of a patch or a DELETE. The check decides the outcome and whether the `ttl`
-    /// applies together, because another replica's patch may arrive before the write is applied.
+    /// The outcome to report for a patch or a DELETE. It is fixed during the check, together with
+    /// whether the `ttl` applies. Otherwise another replica's patch could arrive before the write
+    /// is applied, and make the two disagree.
     pub outcome: Option<KeyOutcome>,
     /// The most bytes that a patch or a DELETE adds to the store. Zero if it only removes what
     /// exists.
     pub added_bytes: usize,
     /// True if the key does not grow, apart from its dependencies. A full store takes such a write.
     pub fits_in_place: bool,
-    /// True if no value grows, as in a touch. A full store takes such a write from its reserve.
+    /// True if no value grows, as in a TTL change. A full store accepts such a write, using the
+    /// reserve beyond its limit.
     pub may_use_reserve: bool,
     /// For the first write of a large RENAME or import, the bytes by which the following writes
     /// will enlarge the key.
     pub room_afterwards: Option<u64>,
-    /// The change to make in place of a Redis edit, copy or save, if the check has chosen one. A
-    /// chosen PUT has the deadline of `patch`.
+    /// The PUT, DELETE or patch that carries out a Redis command, if the check has chosen one in
+    /// place of the requested change. A chosen PUT gets the deadline in `patch`.
     pub chosen: Option<Change>,
 }
 
@@ -59,7 +63,8 @@ pub(super) fn check_write(
         .if_unchanged
         .is_some_and(|expected| expected != token())
     {
-        // Only HTTP shows the value, whose merge may take long.
+        // Include the value only for HTTP, whose conflict response shows it. Merging the value may
+        // take long.
         let detail = Detail::with_values(!write.needs_strings());
         return Err(KeyResult {
             outcome: KeyOutcome::Conflict,
@@ -93,7 +98,8 @@ pub(super) fn check_write(
     }
 }
 
-/// Returns the result of a write that is not made. Its client depends on the state that it has met.
+/// Returns the result for a write that was rejected with `outcome`. It includes the key's state,
+/// because the client now depends on that state.
 fn failure(contents: &Contents, key: &Key, now: Timestamp, outcome: KeyOutcome) -> KeyResult {
     KeyResult {
         outcome,
@@ -142,7 +148,7 @@ fn plan_forced_delete(contents: &Contents, key: &Key, now: Timestamp) -> WritePl
     }
 }
 
-/// Plans a patch, or a touch if `query` has no patch.
+/// Plans a patch. If `query` has no patch, plans a change of the key's TTL only.
 fn plan_patch(contents: &Contents, key: &Key, query: PatchQuery) -> Result<WritePlan, KeyResult> {
     let PatchQuery { patch, now, .. } = query;
     let cells = contents.cells_or_none(key);

@@ -16,8 +16,8 @@ use crate::core::wire::Level;
 use crate::core::write::Content;
 use crate::core::write::plan::PatchPlan;
 
-/// Returns the level that the node which has sent `write` must have reached. `None` for the writes
-/// of HTTP, which any node may send.
+/// Returns the lowest level (set of write kinds in use) at which a node can have sent `write`.
+/// Returns `None` for the writes of the HTTP API, which any node may send.
 pub(super) fn level_of_sender(write: &ClientWrite) -> Option<Level> {
     if !write.needs_strings() {
         None
@@ -28,8 +28,8 @@ pub(super) fn level_of_sender(write: &ClientWrite) -> Option<Level> {
     }
 }
 
-/// Replaces the requested change if the plan has chosen another one. Returns the deadline that a
-/// PUT gives its value.
+/// Replaces the requested change in `pending` if the store's check has chosen another one. Returns
+/// the expiry deadline for the value of a PUT.
 pub(super) fn adopt<C>(
     pending: &mut PendingWrite<C>,
     plan: &mut WritePlan,

@@ -37,16 +37,17 @@ pub(super) fn claim<C>(
     refusal.map_or(Ok(bytes), Err)
 }
 
-/// Credits the open span (the atomic writes of Redis transactions and scripts) for a patch that
-/// only removes. The span can then move data even in a full store.
+/// If the write is a patch of a running Redis transaction or script and only removes data, credits
+/// the freed bytes to that transaction. It can then move data even in a full store.
 pub(super) fn credit_span<C>(commit: &Commit<C>, replica: &mut Replica) {
     if commit.sent.is_in_span && commit.patch.is_some() && commit.reserved_bytes == 0 {
         replica.credit_span(commit.pushed.write.weight());
     }
 }
 
-/// Returns the most that a write adds to the store. Removing what exists needs no room. Neither
-/// does a forced DELETE while the budget for tombstones lasts, so a full store takes revocations.
+/// Returns an upper bound of the bytes that a write adds to the store. Removing existing data
+/// counts as zero. So does a forced DELETE while the tombstones are within their budget, so that a
+/// full store still accepts revocations.
 fn added_bytes_max(
     write: &ClientWrite,
     metadata: &Metadata,
@@ -83,8 +84,8 @@ fn store_refusal(
     }
 }
 
-/// Claims room on the disk for the copy of the value that a TTL override carries. Returns the
-/// refusal if there is no room.
+/// Reserves disk space for a write that changes a key's TTL, because such a write can carry a copy
+/// of the value. Returns a refusal if the copy does not fit.
 fn claim_disk_for_copy(
     plan: &PatchPlan,
     role: GroupRole,

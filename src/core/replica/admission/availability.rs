@@ -13,7 +13,8 @@ use crate::core::replica::peers::Peers;
 use crate::core::replica::progress::stable_clocks::StableClocks;
 use crate::core::write::Dependencies;
 
-/// Returns the part of a request's `deps` that the request should not wait for.
+/// Returns the dependencies in `deps` that a request with `Prefer: available` may skip, because
+/// their writers are down and no reachable owner has them.
 pub(crate) fn waiver(
     peers: &Peers,
     slots: &HeldSlots,
@@ -42,9 +43,9 @@ pub(crate) fn waiver(
     waiver
 }
 
-/// True if `base` was issued by the other side of a partition, which has forgotten this side. Some
-/// reachable owner's watermark is then below `base`, and no reachable owner can raise it by a
-/// repair.
+/// True if waiting for the client's `base` timestamp is futile, because it comes from the other
+/// side of a partition, which has stopped waiting for this side. Some reachable owner's watermark
+/// is then below `base`, and no repair among the reachable owners can raise it.
 fn is_base_out_of_reach(peers: &Peers, slots: &HeldSlots, base: Timestamp, now: Millis) -> bool {
     let states = || {
         let up = peers

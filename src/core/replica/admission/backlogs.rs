@@ -30,16 +30,18 @@ use crate::core::sharding::routing::Distance;
 
 /// A healthy owner needs less than this to receive, persist and report a write.
 const LAG_MS: Millis = 2_000;
-/// A shard counts as far behind for this long after it last was, which covers the short last rounds
-/// of its repair.
+/// A shard still counts as far behind for this long after its owners seem to have caught up. This
+/// covers the short final rounds of their repair.
 const LINGER_MS: Millis = 3_000;
 const SAMPLE_INTERVAL_MS: Millis = 450;
 const SAMPLES_MAX: usize = 12;
 
-/// Tracks which shards are far behind, and which links withhold writes.
+/// Tracks the shards whose nearest owners lag far behind, and the links that are not delivering
+/// writes because they are broken or recovering.
 #[derive(Debug, Default)]
 pub(crate) struct Backlogs {
-    /// The latest writes that this node or a reachable peer had at each time, oldest first.
+    /// Periodic samples, oldest first. Each has a time, and the latest writes that this node or any
+    /// reachable peer had at that time.
     samples: VecDeque<(Millis, Clock)>,
     behind_until: BTreeMap<ShardId, Millis>,
     withheld_until: BTreeMap<Member, Millis>,
@@ -114,7 +116,8 @@ impl Backlogs {
             if !owners.is_empty() && owners.iter().all(is_behind) {
                 self.behind_until.insert(range.shard(), now + LINGER_MS);
             }
-            // This node serves its own shard itself.
+            // If this node owns the shard, it serves the requests itself, so the other owners do
+            // not matter.
             if owners.first().is_some_and(|it| it.member == peers.own()) {
                 owners.truncate(1);
             }
@@ -167,8 +170,8 @@ impl OwnerState<'_> {
         })
     }
 
-    /// True if another owner's GC horizon is far ahead of this owner's watermark, as after this
-    /// owner was forgotten.
+    /// True if another owner's GC horizon is far ahead of this owner's watermark. That happens
+    /// after the cluster has stopped waiting for this owner.
     fn was_passed(&self, peers: &Peers, now: Millis) -> bool {
         peers.reachable(now).flat_map(states_of).any(|theirs| {
             let horizon_ms = theirs.gc_horizon.highest().ms();
@@ -189,9 +192,9 @@ impl OwnerState<'_> {
     }
 }
 
-/// Returns the reachable owners that have copied `range` and are about as near as the nearest. This
-/// node comes first if it is one. `outsiders`, the members outside this node's site, count only if
-/// no other owner is left.
+/// Returns the reachable owners that have the data of `range` and are about as near as the nearest
+/// of them. This node comes first if it is such an owner. `outsiders`, the members outside this
+/// node's site, count only if no other owner is left.
 fn nearest_owners<'a>(
     peers: &'a Peers,
     slots: &'a HeldSlots,
@@ -230,7 +233,8 @@ fn nearest_owners<'a>(
     owners
 }
 
-/// Caps each writer of `writes` at the last write that all `owners` have.
+/// For each writer in `writes`, lowers its entry in `caps` to the last write that all `owners`
+/// have.
 fn lower_caps(caps: &mut WriterCaps, writes: &Clock, owners: &[OwnerState]) {
     for (writer, _) in writes.iter() {
         let had = owners.iter().filter_map(|it| it.last_of(writer));

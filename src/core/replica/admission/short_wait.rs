@@ -30,7 +30,8 @@ const FLOOR_MS: Millis = 250;
 /// A push needs half a round trip. The rest allows for jitter and for retransmissions.
 const ROUND_TRIPS: u64 = 4;
 
-/// The parts of a replica that decide the short wait.
+/// A view of the replica that decides whether a request should wait briefly, because its missing
+/// writes are about to arrive.
 pub(crate) struct ShortWait<'a> {
     pub(crate) peers: &'a Peers,
     pub(crate) slots: &'a HeldSlots,
@@ -41,7 +42,8 @@ impl ShortWait<'_> {
     /// Returns how long a request should wait for the dependencies `missing`, or `None` if any of
     /// them is not on its way. The caller limits the request's total wait.
     pub(crate) fn duration_ms(&self, missing: &Dependencies) -> Option<Millis> {
-        // A `base` stands for writes that all owners once had. No push will bring them again.
+        // A missing `base` stands for old writes that all owners once had. No push will bring those
+        // writes again, so a short wait cannot help.
         let is_expected = missing.base == Timestamp::ZERO && self.are_on_their_way(missing);
         is_expected.then(|| {
             let round_trips_ms = ROUND_TRIPS.saturating_mul(self.longest_round_trip_ms(missing));
@@ -62,7 +64,8 @@ impl ShortWait<'_> {
                 None if self.is_overdue(id) => return false,
                 // The first buffered write holds back all later writes of its writer.
                 Some(first) if checked_queues.insert(id.writer) => {
-                    // A link delivers in order, so a gap before that write is a lost push.
+                    // A link delivers in order, so if the predecessor of `first` is missing, its
+                    // push was lost.
                     let has_gap = |previous| self.holds_back(previous, first);
                     if first.previous().is_some_and(has_gap) {
                         return false;

@@ -19,7 +19,8 @@ use crate::core::membership::cluster::ClusterState;
 use crate::core::replica::delivery::held_slots::HeldSlots;
 use crate::core::watch::{Cursor, ResetReason, RunId};
 
-/// The number of ended runs that a replica remembers. Cursors that name only older ones are reset.
+/// The number of ended node runs that a replica remembers. A watch whose cursor names only older
+/// runs is reset.
 const ENDED_RUNS_MAX: usize = 1_024;
 
 /// The history against which a replica checks the cursors of watches. It is not persisted.
@@ -27,8 +28,9 @@ const ENDED_RUNS_MAX: usize = 1_024;
 pub(crate) struct WatchHistory {
     /// The runs that have ended, oldest first, each with this replica's watermark at its end.
     ended_runs: VecDeque<(RunId, Timestamp)>,
-    /// The latest merge mark in a peer's heartbeat. Watches need it even if this replica takes no
-    /// part in that merge.
+    /// The latest time at which old data returned to the cluster, according to any peer's
+    /// heartbeat. Watches need this time even if the data belongs to other slots than this
+    /// replica's.
     peers_merge_mark: Timestamp,
 }
 
@@ -41,8 +43,8 @@ impl WatchHistory {
         self.peers_merge_mark
     }
 
-    /// Returns the reason why this replica's history does not continue that of `cursor`, if any.
-    /// `admission` is the result of admitting the cursor's dependencies for all slots.
+    /// Returns the reason why a watch cannot resume from `cursor` at this replica, if any.
+    /// `admission` is the result of checking the cursor's dependencies for all slots.
     pub(crate) fn check_cursor(
         &self,
         cluster: &ClusterState,
@@ -66,7 +68,8 @@ impl WatchHistory {
         }
     }
 
-    /// True if `run` was still a member when this replica's watermark reached `until`.
+    /// True if the node run (generation) `run` was still a member when this replica's watermark
+    /// reached `until`.
     fn saw_run(&self, cluster: &ClusterState, run: RunId, until: Timestamp) -> bool {
         let current = cluster.members().map(|it| cluster.generation(it));
         let mut ended = self.ended_runs.iter();
@@ -74,7 +77,8 @@ impl WatchHistory {
             || ended.any(|(id, watermark)| *id == run && until <= *watermark)
     }
 
-    /// Records the runs that end when `next` replaces the membership state `cluster`.
+    /// Records each member's run (generation) that ends when `next` replaces the membership state
+    /// `cluster`.
     pub(crate) fn record_ended_runs(
         &mut self,
         slots: &HeldSlots,
@@ -91,7 +95,8 @@ impl WatchHistory {
     }
 
     /// Records that the run `generation` has ended, with the lowest watermark of the assigned
-    /// slots. A higher one would be wrong for a slot that is not copied yet, and may start empty.
+    /// slots. A higher watermark would be wrong for a slot that has not been copied yet, because
+    /// that slot may start empty.
     pub(crate) fn record_ended_run(
         &mut self,
         slots: &HeldSlots,

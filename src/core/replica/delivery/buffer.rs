@@ -19,7 +19,7 @@ use crate::core::write::PushedWrite;
 /// The capacity of a [`CausalBuffer`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BufferLimits {
-    /// The maximum number of buffered writes. A span counts as one.
+    /// The maximum number of buffered writes. An atomic batch of writes (a span) counts as one.
     pub writes: usize,
     /// The maximum total `Write::weight` of the buffered writes, in bytes.
     pub bytes: usize,
@@ -29,7 +29,8 @@ pub struct BufferLimits {
 #[derive(Debug, Default)]
 struct WriterQueue {
     writes: VecDeque<PushedWrite>,
-    /// How many writes at the back of the queue belong to a span whose end has not arrived.
+    /// How many writes at the back of the queue belong to an atomic batch (a span) whose last write
+    /// has not arrived.
     unfinished: usize,
 }
 
@@ -38,7 +39,7 @@ struct WriterQueue {
 pub struct CausalBuffer {
     queues: BTreeMap<Writer, WriterQueue>,
     writes: usize,
-    /// The number of complete spans in the buffer. A write outside any span counts as one.
+    /// The number of complete atomic batches (spans) in the buffer. A single write counts as one.
     spans: usize,
     bytes: usize,
     limits: BufferLimits,
@@ -78,15 +79,15 @@ impl CausalBuffer {
         fits
     }
 
-    /// Passes the first span of each writer's queue to `try_apply`, as far as it has arrived, and
-    /// removes it if the call returns true. Repeats until `try_apply` accepts no more, because
-    /// applying one span may unblock another queue.
+    /// Passes the first span (atomic batch, or single write) of each writer's queue to `try_apply`,
+    /// even if it is incomplete. Removes the span if the call returns true. Repeats until
+    /// `try_apply` accepts no more, because applying one span may unblock another queue.
     pub fn release(&mut self, try_apply: impl FnMut(&[PushedWrite]) -> bool) {
         self.release_spans(true, try_apply);
     }
 
-    /// Like [`CausalBuffer::release`], but skips the spans that are still arriving. A long span
-    /// would otherwise be examined again for each push.
+    /// Like [`CausalBuffer::release`], but skips the atomic batches whose last write has not
+    /// arrived. A large batch would otherwise be examined again after each push.
     pub fn release_finished(&mut self, try_apply: impl FnMut(&[PushedWrite]) -> bool) {
         self.release_spans(false, try_apply);
     }
@@ -123,9 +124,9 @@ impl CausalBuffer {
         self.queues.retain(|_, queue| !queue.writes.is_empty());
     }
 
-    /// Drops the spans that begin at or below `closed_timestamp` from the front of each queue. This
-    /// node no longer accepts such old writes when a peer pushes them. Returns the number of
-    /// dropped writes.
+    /// Drops the spans (atomic batches, or single writes) that begin at or below `closed_timestamp`
+    /// from the front of each queue. This node no longer accepts such old writes when a peer pushes
+    /// them. Returns the number of dropped writes.
     pub fn discard_upto(&mut self, closed_timestamp: Timestamp) -> usize {
         let before = self.writes;
         self.remove_spans_while(true, |span| {

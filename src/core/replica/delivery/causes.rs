@@ -6,7 +6,8 @@ use crate::core::sharding::placement::{Slot, slot_of};
 use crate::core::write::cell::CellChange;
 use crate::core::write::{PushedWrite, Write};
 
-/// True if `own` has applied the previous write of the writer of `pushed`, or there is none.
+/// True if `own` has applied the write that the same writer made just before `pushed`, or if
+/// `pushed` is the writer's first.
 pub(crate) fn follows(own: &RangeState, pushed: &PushedWrite) -> bool {
     let previous = pushed.previous();
     previous.is_none_or(|previous| own.coverage.clock.covers(&previous))
@@ -19,8 +20,9 @@ pub(super) fn has_causes(range_state: &RangeState, write: &Write) -> bool {
         && (patched_slot(range_state, write).is_none() || has_base())
 }
 
-/// Returns the slot of a patch, if `range_state` has it. One read shows a patch together with the
-/// key's other cells, so the patch must follow all its causes in that slot.
+/// Returns the slot of `write` if it is a patch and `range_state` holds that slot. A patch must
+/// wait for all its dependencies in that slot, because a read shows it together with the key's
+/// other cells.
 fn patched_slot(range_state: &RangeState, write: &Write) -> Option<Slot> {
     let slot = write.is_patch().then(|| slot_of(&write.key));
     slot.filter(|slot| range_state.slots.contains(*slot))
@@ -28,7 +30,7 @@ fn patched_slot(range_state: &RangeState, write: &Write) -> Option<Slot> {
 
 /// Returns the dependencies for which `range_state` is waiting: those in the write's own shard
 /// range, and for a patch also those from before a reshard. The writer's own earlier writes are
-/// left to [`follows`], because they may belong to the same span.
+/// left to [`follows`], because they may belong to the same atomic batch.
 pub(crate) fn awaited_causes(
     range_state: &RangeState,
     write: &Write,
@@ -45,9 +47,11 @@ pub(crate) fn awaited_causes(
     causes.chain(slot.and_then(|_| missing_origin(range_state, write)))
 }
 
-/// If `write` continues a cell that another writer began (a string's incarnation or a counter's
-/// share), returns that first write unless the replica has applied it. `write` waits for it even
-/// below the watermark. Otherwise the replica would conclude that the cell had been erased.
+/// Returns the write that created a cell which `write` updates, if another writer made it and the
+/// replica has not applied it. This concerns the cells of Redis strings and counters.
+///
+/// `write` must wait for that creation even below the watermark. Otherwise the replica would
+/// conclude that the cell had been erased.
 fn missing_origin(range_state: &RangeState, write: &Write) -> Option<WriteId> {
     let changes = write.version.content.cell_changes()?.iter();
     let mut origins = changes.filter_map(CellChange::origin);

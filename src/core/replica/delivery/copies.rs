@@ -28,7 +28,7 @@ struct Lag {
     since: Millis,
 }
 
-/// The peers' acknowledgements of this node's writes.
+/// Tracks which of this node's writes each peer has, and for how long a peer has been behind.
 #[derive(Debug, Default)]
 pub(crate) struct Copies {
     /// The peers to which this node pushes its writes.

@@ -24,7 +24,7 @@ use crate::core::sharding::slots::SlotSet;
 use crate::core::wire::RepairPage;
 use crate::core::write::{PushedWrite, Write};
 
-/// The vector clocks, watermarks and GC horizons of a replica's slots.
+/// The replication state of a replica's slots: their vector clocks, watermarks and GC horizons.
 #[derive(Debug)]
 pub(crate) struct HeldSlots {
     assigned: RangeStates,
@@ -32,7 +32,8 @@ pub(crate) struct HeldSlots {
     /// True if the vector clocks may list writers that cannot write to any of this replica's slots.
     /// The next tick removes those entries.
     has_foreign_writers: bool,
-    /// When this node last received a repair request, which may still be reading handoff copies.
+    /// When this node last received a repair request. The store may still be reading `handoff`
+    /// slots for that request.
     last_repair_served_at: Option<Millis>,
     handoff_hold_ms: Millis,
     /// A cache of the slots of recently used shard ranges.
@@ -53,14 +54,16 @@ impl HeldSlots {
         }
     }
 
-    /// Replaces the states with those of a checkpoint. The same slots stay assigned.
+    /// Replaces the slots' clocks and watermarks with those of a checkpoint. The same slots stay
+    /// assigned.
     pub(crate) fn resume(&mut self, persisted: RangeStates) {
         let slots = std::mem::take(&mut self.assigned).slots();
         self.handoff = persisted;
         self.assign(&slots);
     }
 
-    /// Makes `slots` the assigned ones, and all others handoff copies. New slots are uncopied.
+    /// Assigns `slots` to this node. Slots that it loses are kept for the handoff to their new
+    /// owners. Slots that it gains are marked as not copied yet.
     pub(crate) fn assign(&mut self, slots: &SlotSet) {
         let lost = self.assigned.slots().difference(slots);
         self.handoff.take_from(&mut self.assigned, &lost);
@@ -69,7 +72,7 @@ impl HeldSlots {
         self.has_foreign_writers = true;
     }
 
-    /// Records that no member has data to copy into these slots.
+    /// Marks `slots` as copied although they are empty, because no member has data for them.
     pub(crate) fn start_empty(&mut self, slots: &SlotSet) {
         self.assigned.mark_bootstrapped(slots);
     }
@@ -78,9 +81,9 @@ impl HeldSlots {
         self.last_repair_served_at = Some(now);
     }
 
-    /// Drops handoff copies, and returns their slots. A slot is dropped once all its
-    /// new owners are reachable and have all its writes. Nothing is dropped while a peer's repair
-    /// request may still be reading from the store.
+    /// Drops the slots that this node kept only for their new owners, and returns them. A slot is
+    /// dropped once all its new owners are reachable and have all its writes. Nothing is dropped
+    /// while a peer's repair request may still be reading from the store.
     pub(crate) fn release_handoff_copies(&mut self, peers: &Peers, now: Millis) -> SlotSet {
         let may_be_in_progress = |served_at| now - served_at < self.handoff_hold_ms;
         let mut released = self.handoff.slots();
@@ -128,12 +131,13 @@ impl HeldSlots {
         }
     }
 
-    /// Tries to apply consecutive writes of one span. Returns false if they must still wait.
+    /// Tries to apply a span: an atomic batch of one writer's writes, or a single write. Returns
+    /// false if the span must still wait.
     ///
-    /// Each range state in the writer's shard range records them in its own vector clock, all or
-    /// none. It does so once the whole span has arrived, if it has the writer's previous write and
-    /// the causes of every write in the span. A write is added to `ready` when the range state that
-    /// contains its key records it.
+    /// Each group of slots (range state) in the writer's shard range records all of the writes in
+    /// its vector clock, or none. It needs the whole span, the writer's previous write, and the
+    /// dependencies of every write. A write is added to `ready` when the group with its key records
+    /// it.
     pub(super) fn try_apply(&mut self, span: &[PushedWrite], ready: &mut Vec<Write>) -> bool {
         let Some(last) = span.last() else {
             return true;
@@ -142,8 +146,8 @@ impl HeldSlots {
         let range_slots = self.slots_of(id.writer.range);
         let mut is_done = true;
         for range_state in self.assigned.iter_mut() {
-            // A write below the watermark is left to a repair. The repair notices that old data has
-            // returned, and starts a merge.
+            // Skip writes that are applied or below the watermark. A repair fetches the latter,
+            // notices that old data has returned, and makes the owners compare their data.
             let start = span
                 .iter()
                 .position(|it| range_state.coverage.awaits(&it.write.id()));
@@ -166,7 +170,8 @@ impl HeldSlots {
         is_done
     }
 
-    /// Adopts the states in a page of a repair, and returns their slots.
+    /// Merges the vector clocks and watermarks of a repair page into those of this replica. Returns
+    /// the page's slots.
     pub(crate) fn merge_page(&mut self, page: &RepairPage) -> SlotSet {
         let mut repaired = SlotSet::empty();
         for part in &page.parts {
@@ -215,7 +220,8 @@ impl HeldSlots {
         let horizon = self.gc_horizon(cluster);
         for range_state in self.assigned.iter_mut() {
             let clock = &mut range_state.coverage.clock;
-            // A node that returns to a shard range in the same generation is a new writer there.
+            // If a node leaves a shard range and returns without a restart, it gets a new writer
+            // identity. Its old identity has then ended.
             let writers: Vec<Writer> = clock.recent().iter().map(|(writer, _)| writer).collect();
             let has_successor = |old: &Writer| {
                 let mut later = writers.iter().filter(|new| new.generation > old.generation);
@@ -287,8 +293,8 @@ impl HeldSlots {
     /// Returns the timestamp up to which this replica has applied all writes of `writer`.
     ///
     /// Returns zero if this node owns only a part of the writer's shard range, as in a reshard. The
-    /// writer may have another map, and could not tell which part is meant. It then counts this
-    /// node's copies by heartbeats, which name the slots.
+    /// writer may have another shard map, so it could not tell for which slots the result holds. It
+    /// then relies on this node's heartbeats, which name the slots.
     pub(crate) fn applied_upto(&mut self, writer: Writer) -> Timestamp {
         let range_slots = self.slots_of(writer.range);
         if !range_slots.difference(&self.assigned.slots()).is_empty() {

@@ -11,8 +11,7 @@ use crate::core::write::{PushedWrite, SpanBounds, Write};
 pub(crate) struct Delivery {
     /// The writes that the store has to apply, in order. Each write comes after its dependencies.
     pub(crate) ready: Vec<Write>,
-    /// The bounds of the spans (atomic runs of several writes) to which the writes in `ready`
-    /// belong.
+    /// The first and last write of each atomic batch (span) to which the writes in `ready` belong.
     pub(crate) spans: Vec<SpanBounds>,
     /// The number of writes in the batch that were buffered, because earlier writes are still
     /// missing.
@@ -34,8 +33,8 @@ impl Delivery {
     }
 }
 
-/// Applies, buffers or drops each span of a batch that a peer has pushed. Then applies the
-/// buffered writes that were waiting for this batch.
+/// Applies, buffers or drops the writes that a peer has pushed, keeping each transaction's writes
+/// together. Then applies the buffered writes that were waiting for this batch.
 pub(crate) fn deliver(
     batch: WriteBatch,
     closed_timestamp: Timestamp,

@@ -11,11 +11,12 @@ use crate::core::membership::cluster::NodeIdentity;
 use crate::core::sharding::map::ShardMap;
 use crate::core::wire::Level;
 
-/// Another owner counts as silent after this time. While one is silent, a *total* (the cell that
-/// sums one writer's increments) takes increments only for a window of at least this length.
+/// Another owner counts as silent once this replica has had no confirmed progress from it for this
+/// long. During the silence, this node starts a new running total for a counter's increments after
+/// a time window. The window is never shorter than this.
 const WINDOW_MIN_MS: Millis = 1_000;
-/// In a long silence, a total's window is the silence divided by this number. An hour of silence
-/// then creates about a hundred totals.
+/// While another owner is silent, a counter's running total takes increments for the length of the
+/// silence divided by this number. An hour of silence then creates about a hundred totals.
 const WINDOWS_PER_SILENCE: Millis = 16;
 
 /// The writer identity that this node puts into new write IDs, and the state that its next write
@@ -29,8 +30,8 @@ pub(crate) struct LocalWriter {
     next_generation: Generation,
     /// The timestamp of the current identity's last write; zero if it has made none.
     last_written: Timestamp,
-    /// Increments do not continue the totals (this writer's sums of increments) that began at or
-    /// below this timestamp.
+    /// A counter's running total that began at or below this timestamp takes no more increments.
+    /// The next increment starts a new total.
     totals_ended: Timestamp,
     /// The replica has every write that the other owners had reported by this time.
     heard_at: Millis,
@@ -38,7 +39,8 @@ pub(crate) struct LocalWriter {
     gc_horizon: Timestamp,
     /// The time of the current identity's first tick; `None` before that.
     started: Option<Timestamp>,
-    /// See [`PatchContext::inherits_shares`].
+    /// True once the replica has all writes of this node's earlier writer identities. See
+    /// [`PatchContext::inherits_shares`].
     inherits_shares: bool,
 }
 
@@ -58,7 +60,7 @@ impl LocalWriter {
         }
     }
 
-    /// Takes a new identity if the node's shard range has changed.
+    /// Takes a new writer identity if `map` gives the node another shard range than before.
     pub(crate) fn follow(&mut self, map: &ShardMap) {
         let range = map.range_of(self.member);
         if range == self.current.map(|writer| writer.range) {
@@ -75,7 +77,7 @@ impl LocalWriter {
         self.next_generation = self.next_generation.next();
     }
 
-    /// Takes a new identity in a later generation of the node.
+    /// Takes a new writer identity, because the node has switched to the later `generation`.
     pub(crate) fn renew(&mut self, generation: Generation, map: &ShardMap) {
         self.next_generation = generation;
         self.current = None;
@@ -88,21 +90,23 @@ impl LocalWriter {
         std::mem::replace(&mut self.last_written, timestamp)
     }
 
-    /// Makes later increments start new totals, in place of those that began up to `timestamp`.
+    /// Closes this writer's running totals of counters that began at or before `timestamp`. Later
+    /// increments start new totals.
     pub(crate) fn end_totals(&mut self, timestamp: Timestamp) {
         self.totals_ended = timestamp;
     }
 
-    /// Records the replica's progress at a tick. It has all writes that the other owners had
-    /// reported by `heard_at`, which is `None` until it has caught up with a report of each owner.
+    /// Records the replica's progress at a tick. The replica has all writes that the other owners
+    /// had reported by `heard_at`. `None` means that it has not caught up with any report of some
+    /// owner.
     pub(crate) fn record_progress(&mut self, heard_at: Option<Millis>, gc_horizon: Timestamp) {
         self.heard_at = self.heard_at.max(heard_at.unwrap_or_default());
         self.gc_horizon = gc_horizon;
     }
 
-    /// Decides at a tick whether the replica has all writes of this node's earlier identities. The
-    /// GC horizon proves that only while no member is away: such a member may have some of the
-    /// writes, and does not hold the horizon back.
+    /// Sets `inherits_shares` once the replica has all writes of this node's earlier writer
+    /// identities. A GC horizon beyond the current identity's start proves that, unless a member is
+    /// away. Such a member may have some of the writes, and the horizon advances without it.
     pub(crate) fn review_inheritance(&mut self, now: Timestamp, is_any_away: bool) {
         let started = *self.started.get_or_insert(now);
         self.inherits_shares |= self.gc_horizon > started && !is_any_away;

@@ -36,8 +36,9 @@ pub struct ReplicaCheckpoint {
     /// The latest reading of the hybrid logical clock.
     pub hlc: Timestamp,
     /// The progress that the replica reports to its peers: which writes it has applied, which it
-    /// still waits for, and up to which timestamp it makes no more writes. Its wall time is the
-    /// latest that other members have checked, or zero. Heartbeats replace it with the present one.
+    /// still waits for, and up to which timestamp it makes no more writes. Its `wall_ms` is the
+    /// latest time that other members' clocks have confirmed, or zero. Heartbeats carry the current
+    /// time instead.
     pub report: Arc<ProgressReport>,
     /// The stable watermark: all owners have the writes at or below it.
     pub stable: Arc<Watermark>,
@@ -49,12 +50,13 @@ pub struct ReplicaCheckpoint {
     /// The kinds of write that the store may hold.
     pub level: Level,
     /// The reports of lost data and dropped tombstones, for the operator. `None` below level 4,
-    /// whose formats cannot hold any, and if recovery from the disk has found none.
+    /// whose disk format cannot hold them. Also `None` if the recovery from disk found no reports.
     pub losses: Option<LossReports>,
 }
 
 impl ReplicaCheckpoint {
-    /// Returns the timestamp up to which the persisted store may lack collected tombstones.
+    /// Returns the timestamp up to which tombstones may have been collected from the persisted
+    /// store.
     pub fn collected_upto(&self) -> Timestamp {
         let horizons = self
             .report
@@ -81,9 +83,9 @@ impl Replica {
         replica
             .slots
             .resume(RangeStates::from(report.range_states.clone()));
-        // At the same address the node can write at once: peers wait at its persisted closed
-        // timestamp, and it writes only above that. At a new address a peer must acknowledge it
-        // first.
+        // A node that restarts at the same address can write at once: its peers still wait for its
+        // writes above the persisted closed timestamp, and it writes only above that. A node at a
+        // new address must first be acknowledged by a peer.
         if checkpoint.member == own && replica.slots.uncopied().is_empty() {
             replica.bootstrap.acknowledge();
         }
@@ -161,7 +163,8 @@ impl Replica {
             Some(persisted) => ProgressReport {
                 status,
                 wall_ms,
-                // The persisted flag may refer to an earlier shard map.
+                // Compute `ready` afresh, because the persisted value may refer to an earlier shard
+                // map.
                 ready: is_ready(&self.peers, &self.slots),
                 ..ProgressReport::clone(persisted)
             },

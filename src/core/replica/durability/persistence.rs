@@ -26,20 +26,20 @@ pub enum SyncPolicy {
 /// progress timestamps, which change too often to write a checkpoint for each change.
 const PROGRESS_EVERY_MS: Millis = 1_000;
 
-/// The least time from one checkpoint to the next if no client waits for it. A checkpoint costs far
-/// more than a write within it, so a peer's stream of pushes shares few checkpoints.
+/// The minimum interval between checkpoints while no client waits for one. A checkpoint has a high
+/// fixed cost, so this lets many writes from peers share one checkpoint.
 const GATHER_MS: Millis = 10;
 
-/// A checkpoint waits at most this long for further clients' writes to join it. The other tasks'
-/// last run before the checkpoint may exceed this limit.
+/// A checkpoint is deferred for at most this long, so that more clients' writes can join it. The
+/// limit is tested only after yielding to the thread's other tasks, so the delay can be longer.
 const DEFERRAL_MS: Millis = 2;
 /// A checkpoint is deferred no further once it has this many clients' writes, or has reserved
 /// `DEFERRED_BYTES_MAX` of disk room. A larger checkpoint saves little more.
 const DEFERRED_WRITES_MAX: usize = 128;
 const DEFERRED_BYTES_MAX: u64 = 256 << 10;
 
-/// New checkpoints may begin during a background sync for this long, and then wait for it. That
-/// bounds the writes which a power failure can lose.
+/// Once a background sync has run for this long, new checkpoints wait until it ends. This bounds
+/// the writes that a power failure can lose.
 const PASSING_MAX_MS: Millis = 2_000;
 
 /// A disk that spends this long on one checkpoint counts as hung.
@@ -50,14 +50,15 @@ pub const DISK_HUNG_AFTER_MS: Millis = 10_000;
 const LARGE_BYTES: u64 = 4 << 20;
 const LARGE_BYTES_PER_MS: u64 = 10 << 10;
 
-/// The bytes that a value needs in the log besides its text: its key, its metadata and a
-/// checkpoint.
+/// The bytes that a value needs in the log besides its content: for its key, its metadata and a
+/// checkpoint record.
 const VALUE_OVERHEAD_BYTES: u64 = 256;
 
 /// A repair requests no further page while this many bytes of its pages wait for the disk.
 const REPAIR_BACKLOG_MAX: usize = 2 << 20;
 
-/// The origin of a value. Each origin has its own limit on a filling disk.
+/// Whether a value comes from a client or from a peer. When the disk fills, clients' values are
+/// refused first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ValueSource {
     /// A client's PUT.
@@ -94,7 +95,8 @@ impl DiskRoom {
 pub struct WrittenCheckpoint {
     /// The replication progress as of the checkpoint. Heartbeats may now report it to peers.
     pub report: Arc<ProgressReport>,
-    /// The checkpoint's level. Its format is synced, even if the checkpoint is not.
+    /// The checkpoint's level (set of write kinds). The data directory durably has that level's
+    /// format, even if the checkpoint itself was not synced.
     pub level: Level,
     /// The room that the disk has for further values.
     pub room: DiskRoom,
@@ -102,20 +104,21 @@ pub struct WrittenCheckpoint {
     pub is_compacting: bool,
 }
 
-/// Returns how long a deferred checkpoint waits for `followers` commands that queue behind a Redis
-/// transaction or script. They run one by one, so yielding to the other tasks once would bring none
-/// of their writes.
+/// Returns how long to defer a checkpoint, so that the writes of `followers` commands can join it.
+/// Those commands queue behind a Redis transaction or script and run one by one, so yielding to the
+/// other tasks just once would not be enough.
 pub fn deferral_for(followers: usize) -> Millis {
     const FOLLOWERS_PER_MS: u64 = 6;
     (followers as u64 / FOLLOWERS_PER_MS).min(DEFERRAL_MS)
 }
 
-/// Returns the growth of the log by a value. Compaction rewrites as many bytes as the value has.
+/// Returns the disk space that a value needs in the log. The value counts twice, because log
+/// compaction rewrites one byte for each new byte.
 fn log_bytes(value_bytes: usize) -> u64 {
     2 * (value_bytes as u64 + VALUE_OVERHEAD_BYTES)
 }
 
-/// The changes that no checkpoint holds yet.
+/// Whether there are changes that no checkpoint holds yet, and how urgent they are.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum UnsavedChanges {
     None,
@@ -129,9 +132,9 @@ enum UnsavedChanges {
 #[derive(Debug, Default)]
 struct WriteGroup {
     writes: usize,
-    /// The number of writes at the latest deferral.
+    /// The value of `writes` when the checkpoint was last deferred.
     deferred_writes: usize,
-    /// The time of the first deferral.
+    /// When the checkpoint was first deferred, if it was.
     deferred_at: Option<Millis>,
 }
 
@@ -159,17 +162,17 @@ pub(crate) struct PersistSchedule {
     is_unsynced: bool,
     started_at: Millis,
     synced_at: Millis,
-    /// For how long the running process has waited for the checkpoint in progress.
+    /// For how long the checkpoint in progress has taken, not counting pauses of the process.
     waited_ms: Millis,
     /// Even a healthy disk may be busy with a large checkpoint until this time.
     busy_until: Millis,
     /// The room that the disk had after the last checkpoint.
     room: DiskRoom,
-    /// The room promised to the values in the checkpoint that is being written.
+    /// The disk space that is reserved for the values in the checkpoint that is being written.
     promised_in_progress: u64,
-    /// The room promised to the values that wait for the next checkpoint.
+    /// The disk space that is reserved for the values that wait for the next checkpoint.
     promised: u64,
-    /// Clients' writes are refused while more room than this is promised.
+    /// Clients' writes are refused while more disk space than this is reserved.
     promised_max: u64,
     /// The bytes of repair pages in the checkpoint that is being written.
     repaired_in_progress: usize,
@@ -228,8 +231,8 @@ impl PersistSchedule {
         self.repaired_in_progress + self.repaired >= REPAIR_BACKLOG_MAX
     }
 
-    /// Promises room on the disk to values of these sizes in bytes. Returns false, and promises
-    /// nothing, if they do not all fit beside the values that are not written yet.
+    /// Reserves disk space for values of these sizes in bytes. Returns false, and reserves nothing,
+    /// unless they all fit in addition to the earlier reservations.
     pub(crate) fn claim_room(
         &mut self,
         source: ValueSource,
@@ -286,8 +289,9 @@ impl PersistSchedule {
         self.mark_dirty()
     }
 
-    /// True if the requested checkpoint should let the other tasks run first, because their last
-    /// run has brought more writes (ADR 52). The caller must then ask again.
+    /// True if the requested checkpoint should be deferred until the thread's other tasks have run,
+    /// so that more writes can join it (ADR 52). That holds while each deferral brings new writes,
+    /// up to fixed limits. The caller must then ask again.
     pub(crate) fn defer(&mut self, now: Millis) -> bool {
         let group = &mut self.group;
         let earlier = std::mem::replace(&mut group.deferred_writes, group.writes);
@@ -297,9 +301,9 @@ impl PersistSchedule {
             && now - *group.deferred_at.get_or_insert(now) < DEFERRAL_MS
     }
 
-    /// Records changes for which no client waits. Returns the time after which the caller must [end
-    /// the gathering](Self::end_gathering), or `None` if earlier changes are already waiting for a
-    /// checkpoint.
+    /// Records changes for which no client waits, so their checkpoint can be delayed. Returns the
+    /// delay after which the caller must call [`end_gathering`](Self::end_gathering), or `None` if
+    /// earlier changes are already waiting for a checkpoint.
     pub(crate) fn gather(&mut self, now: Millis) -> Option<Millis> {
         if self.changes != UnsavedChanges::None {
             return None;
@@ -308,7 +312,8 @@ impl PersistSchedule {
         Some((self.started_at + GATHER_MS).saturating_sub(now))
     }
 
-    /// Like [`mark_dirty`](Self::mark_dirty) if changes are being gathered; otherwise false.
+    /// Makes the checkpoint for delayed changes due. Returns the result of
+    /// [`mark_dirty`](Self::mark_dirty), or false if no changes were being delayed.
     pub(crate) fn end_gathering(&mut self) -> bool {
         self.changes == UnsavedChanges::Gathering && self.mark_dirty()
     }
@@ -344,8 +349,9 @@ impl PersistSchedule {
         Some(sync)
     }
 
-    /// Allows the disk extra time if `bytes` of writes reach it together. A peer's span needs its
-    /// own call, because it has claimed its room earlier, push by push.
+    /// Extends the time for which a busy disk counts as healthy, if `bytes` of writes reach it at
+    /// once. A peer's transaction needs a separate call: it reserves its disk space push by push,
+    /// but is written in one checkpoint.
     pub(crate) fn expect_writes(&mut self, bytes: u64, now: Millis) {
         if bytes >= LARGE_BYTES {
             let expected_ms = DISK_HUNG_AFTER_MS.min(bytes / LARGE_BYTES_PER_MS);
@@ -353,8 +359,8 @@ impl PersistSchedule {
         }
     }
 
-    /// Records the progress in a checkpoint that has just [begun](Self::begin) with a sync. Returns
-    /// true if that sync runs in the background.
+    /// Starts to track the sync of a checkpoint that has just [begun](Self::begin). `report` is the
+    /// progress that the sync will make durable. Returns true if the sync runs in the background.
     pub(crate) fn begin_sync(&mut self, report: &Arc<ProgressReport>) -> bool {
         if let SyncPolicy::Background(_) = self.sync {
             self.synced_at = self.started_at;
@@ -389,14 +395,16 @@ impl PersistSchedule {
         }
     }
 
-    /// Returns the time that the checkpoint in progress has taken, or the sync that holds one up.
+    /// Returns how long the checkpoint in progress has taken, or how long a background sync has
+    /// taken if that is longer and already blocks new checkpoints.
     fn waited_ms(&self) -> Millis {
         let of_sync = self.running_sync.as_ref().map(|it| it.waited_ms);
         self.waited_ms
             .max(of_sync.filter(|it| *it >= PASSING_MAX_MS).unwrap_or(0))
     }
 
-    /// Like [`waited_ms`](Self::waited_ms), but 0 while a large checkpoint explains the wait.
+    /// Like [`waited_ms`](Self::waited_ms), but returns 0 while even a healthy disk could still be
+    /// writing a large checkpoint.
     pub(crate) fn unexplained_wait_ms(&self, now: Millis) -> Millis {
         if now < self.busy_until {
             0
@@ -405,8 +413,8 @@ impl PersistSchedule {
         }
     }
 
-    /// True while the checkpoint in progress is overdue. A full disk does not count: it waits for
-    /// room, and its node already refuses values.
+    /// True if the checkpoint in progress has taken so long that the disk counts as hung. A full
+    /// disk never counts as hung: it waits for space, and the node already refuses new values.
     pub(crate) fn is_hung(&self) -> bool {
         self.waited_ms() >= DISK_HUNG_AFTER_MS && !self.is_full()
     }

@@ -29,10 +29,10 @@ pub(crate) struct Levels {
     published: Level,
     /// The level whose format the data directory has. `None` without a directory.
     persisted: Option<Level>,
-    /// The level of the settings.
+    /// The level that the node's settings ask for.
     configured: Level,
-    /// The oldest protocol version of any link since an empty start. `None` if the node has
-    /// started with writes.
+    /// The oldest protocol version that any link has used since the node started without data.
+    /// `None` if the node started with data.
     oldest_version: Option<u8>,
     is_founding: bool,
 }
@@ -50,7 +50,8 @@ impl Levels {
         }
     }
 
-    /// Returns the levels of a node whose checkpoint has `level`, and has writes or none.
+    /// Returns the levels of a node that resumes from a checkpoint with `level`. `has_writes` is
+    /// false if the checkpoint holds no write.
     pub(crate) fn resumed(level: Level, has_writes: bool) -> Self {
         Self {
             level,
@@ -71,7 +72,8 @@ impl Levels {
         self.configured = level;
     }
 
-    /// Keeps the node from taking the highest level unasked.
+    /// Records that the node belongs to an existing cluster, so it does not take the highest level
+    /// automatically.
     pub(crate) fn end_founding(&mut self) {
         self.is_founding = false;
     }
@@ -79,7 +81,8 @@ impl Levels {
     /// Raises the level to at least `level`.
     ///
     /// # Errors
-    /// The members, including those that are away, that have no link in a version with that level.
+    /// The members that block the rise, including those that are away: this node has no link to
+    /// them in a protocol version that supports `level`.
     pub(crate) fn raise(&mut self, peers: &Peers, level: Level) -> Result<(), Vec<Member>> {
         if level <= self.level {
             return Ok(());
@@ -102,7 +105,8 @@ impl Levels {
     /// Takes the highest level in a new cluster, and otherwise the configured level, if the members
     /// allow it. The node must be serving, or it may not know all members.
     ///
-    /// A node that is alone waits until it `has_writes`, because it may yet join an older cluster.
+    /// A node without peers takes the highest level only once it `has_writes`, because it may yet
+    /// join a cluster that runs an older version.
     pub(crate) fn review(&mut self, peers: &Peers, has_writes: bool) {
         let is_founding = |it| peers.reports(it).is_some_and(|it| it.latest.is_founding);
         if self.is_founding
@@ -135,7 +139,8 @@ impl Levels {
         self.is_founding &= heartbeat.is_founding;
     }
 
-    /// Adopts the level that a peer's writes need. They may overtake the peer's heartbeat.
+    /// Raises the level to the one that a peer's `writes` require. The writes may arrive before the
+    /// heartbeat that announces that level.
     pub(crate) fn learn_from(&mut self, writes: &[Write]) {
         if self.level == Level::HIGHEST {
             return;
@@ -160,7 +165,7 @@ impl Levels {
         self.level != self.published
     }
 
-    /// Returns the level, once after each rise.
+    /// Returns the level if it has risen since the last call.
     pub(crate) fn take_rise(&mut self) -> Option<Level> {
         let risen = self.has_risen().then_some(self.level);
         self.published = self.level;
@@ -171,7 +176,8 @@ impl Levels {
         self.level
     }
 
-    /// Returns the level that the node's next write would have.
+    /// Returns the level at which the node would make its next write. A new node without peers
+    /// would first rise to the highest level.
     pub(crate) fn offered(&self, peers: &Peers) -> Level {
         if self.is_founding() && other_members(peers).next().is_none() {
             Level::HIGHEST

@@ -25,10 +25,11 @@ pub struct StabilityTracker {
     peers: BTreeMap<Member, PeerReports>,
     /// The stable watermark: the least watermark of all members. It never decreases.
     stable: Watermark,
-    /// The latest origin (the time at which slots started empty) in any report. `origins` is
-    /// computed again when this changes.
+    /// The latest time at which any reported slots started without data. `origins` is recomputed
+    /// when this changes.
     latest_origin: Timestamp,
-    /// All slots of the cluster, grouped by their origins in ascending order.
+    /// All slots of the cluster, grouped by the time at which they started without data, earliest
+    /// first.
     origins: Vec<(Timestamp, SlotSet)>,
     /// The slots that this node holds, as of the last call of `set_held_slots`.
     held_slots: SlotSet,
@@ -43,7 +44,8 @@ pub struct PeerReports {
     pub latest: Arc<Heartbeat>,
     /// When the latest heartbeat arrived.
     pub received_at: Millis,
-    /// When the peer last repeated a heartbeat, as it does during a long transaction or script.
+    /// When the peer last sent a heartbeat with an unchanged report, as it does during a long
+    /// transaction or script.
     pub repeated_at: Option<Millis>,
     /// The report in the peer's second-latest heartbeat. The peer's pushes from that time are no
     /// longer in flight: each has arrived or is lost.
@@ -56,7 +58,7 @@ pub struct PeerReports {
     /// this node has all of those writes. The watermark can therefore advance even if this node
     /// always lags behind the peer's latest report.
     target: Option<TimedReport>,
-    /// The latest target that this node has caught up with.
+    /// The latest report of the peer whose writes this node has in full.
     covered: Option<TimedReport>,
     /// The latest closed timestamp of the peer that this node has caught up with. The peer makes no
     /// more writes up to it, and this node has every write that the peer reported with it.
@@ -80,7 +82,8 @@ impl StabilityTracker {
     }
 
     /// True if the sender of `heartbeat` has the same membership state as this node. Takes constant
-    /// time if the heartbeat shares its state with the sender's last one that agreed.
+    /// time if the heartbeat has the same `Arc` of that state as the sender's last agreeing
+    /// heartbeat.
     pub fn agrees(&self, heartbeat: &Heartbeat, cluster: &ClusterState) -> bool {
         let reports = self.peers.get(&heartbeat.from.member);
         let agreed = reports.and_then(|reports| reports.agreed_cluster.as_ref());
@@ -207,8 +210,8 @@ impl StabilityTracker {
     /// this node, and `watermark` its watermark. The result never decreases. That is safe even if a
     /// member loses its data, because the member copies the data back before it serves again.
     ///
-    /// A peer's watermark counts only once this node awaits none of the writes that came with it.
-    /// One of them may extend the TTL of a key that would otherwise be collected.
+    /// A peer's watermark counts only once this node awaits none of the writes in the same report.
+    /// One of those writes may extend the TTL of a key that would otherwise be collected.
     ///
     /// The stable watermark also stands still until it can pass the origins of all members' slots,
     /// the times at which they started empty. A client's `base` comes from the stable watermark,

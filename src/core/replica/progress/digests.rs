@@ -24,15 +24,15 @@ const QUIET_MS: Millis = 1_000;
 /// the same period thus omit the same values, including all that either sees as expired.
 const PERIOD_MS: u64 = 60_000;
 
-/// The minimum time between two full comparisons of data with a peer whose values hash differently.
+/// The minimum interval between full repairs with a peer whose digest differs from this replica's.
 const REPAIR_EVERY_MS: Millis = 60_000;
 
 /// A replica's own digest (a hash of its values) and the results of comparing it with the peers'
 /// digests.
 #[derive(Debug, Default)]
 pub(crate) struct Digests {
-    /// The current vector clocks and expiry cutoff, which determine the values to hash, and the
-    /// time at which either last changed.
+    /// The hash of the vector clocks and the expiry cutoff for the next digest, with the time at
+    /// which either last changed.
     scope: Option<(DigestScope, Millis)>,
     own: Option<Digest>,
     differing: BTreeSet<Member>,
@@ -87,9 +87,11 @@ impl Digests {
         }
     }
 
-    /// Compares a peer's digest with this replica's, if both have the same scope. Returns true if a
-    /// full repair with the peer must start. A repair over a slow link may take longer than the
-    /// interval, and must not start over while it `is_running`.
+    /// Compares a peer's digest with this replica's, if both cover the same writes and expiry
+    /// cutoff. Returns true if they differ and a full repair with the peer must start.
+    ///
+    /// `is_running` is true during such a repair. It is then not restarted, because over a slow
+    /// link it may take longer than `REPAIR_EVERY_MS`.
     pub(crate) fn compare(
         &mut self,
         peer: Member,

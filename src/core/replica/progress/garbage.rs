@@ -10,7 +10,8 @@ use crate::core::id::timestamp::Timestamp;
 pub(crate) struct GcState {
     horizon: Timestamp,
     is_over_budget: bool,
-    /// Since when a member that is down has kept the tombstones over their budget, if one does.
+    /// Since when the tombstones have been over their budget while a member that is down blocks
+    /// their collection; `None` if that is not the case now.
     blocked_since: Option<Millis>,
 }
 

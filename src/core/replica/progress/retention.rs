@@ -22,15 +22,16 @@ use crate::core::membership::cluster::ClusterState;
 use crate::core::replica::peers::Peers;
 use crate::core::store::DeleteRetention;
 
-/// Added to the cut, to cover the writes between a tick and a member's departure from the view.
+/// A member may receive writes for this long after the last tick at which it was seen to be up.
 const CUT_MARGIN_MS: u64 = 1_000;
 
-/// Records when members were away, to decide for how long the store keeps tombstones for them.
+/// Decides for how long the store keeps tombstones for members that the cluster has stopped waiting
+/// for. Such a member may return with older writes to deleted keys.
 #[derive(Debug)]
 pub(crate) struct Retention {
     /// The tombstones of DELETEs stay until the stable watermark has passed this timestamp.
     keep_deletes_until: Timestamp,
-    /// The latest timestamp that each member may have received.
+    /// For each member, an upper bound of the timestamps of the writes that it has received.
     last_in_view: BTreeMap<Member, Timestamp>,
     /// The latest timestamp that an absent member may have received; `None` if no tombstones are
     /// being kept for such a member.
@@ -50,8 +51,9 @@ impl Retention {
         }
     }
 
-    /// Keeps the deletes if `next` shows that a member was forgotten automatically. The nodes that
-    /// were cut off with that member learn of its absence only when it is over.
+    /// Keeps the tombstones of DELETEs if `next` shows that the cluster has automatically stopped
+    /// waiting for a member. Nodes on that member's side of a partition learn of the decision only
+    /// after the partition has healed.
     pub(crate) fn note_absences(&mut self, before: &ClusterState, next: &ClusterState) {
         let is_known = |decision| before.forget_decisions().any(|it| it == decision);
         if (next.forget_decisions()).any(|it| !it.1.by_operator && !is_known(it)) {
@@ -59,7 +61,7 @@ impl Retention {
         }
     }
 
-    /// Updates the latest timestamp that each member may have received, and from it the cut.
+    /// Updates `last_in_view` for the members that are up, and `cut` for those that are away.
     /// `latest` is the largest timestamp that the replica knows.
     pub(crate) fn record_view(&mut self, peers: &Peers, latest: Timestamp) {
         let cluster = peers.cluster();
@@ -81,13 +83,15 @@ impl Retention {
         }
     }
 
-    /// Returns the cut, if there is one. An absent member may have extended the TTL of any key
-    /// whose incarnation began by then.
+    /// Returns the latest timestamp that an absent member may have received, if tombstones are kept
+    /// for such a member. That member may have extended the TTL of any key that was created by
+    /// then.
     pub(crate) fn cut(&self) -> Option<Timestamp> {
         self.cut
     }
 
-    /// Returns the part of the stable watermark that holds for the absent members too.
+    /// Returns a stable watermark that also holds for absent members. While tombstones are kept for
+    /// such a member, this is the stable watermark from before its absence.
     pub(crate) fn shared<'a>(&'a self, watermarks: &'a Watermarks) -> &'a Arc<Watermark> {
         match self.cut {
             Some(_) => &self.stable_before_cut,
@@ -95,7 +99,8 @@ impl Retention {
         }
     }
 
-    /// Returns whether the store must keep the deletes.
+    /// Decides whether the store must keep the tombstones of DELETEs beyond the GC horizon, for
+    /// members that are away or have just returned.
     pub(crate) fn decide(
         &mut self,
         peers: &Peers,
@@ -107,8 +112,8 @@ impl Retention {
             self.keep_deletes_until = Timestamp::MAX;
             return DeleteRetention::MemberAway;
         }
-        // The first tick with no member away records the time of the return. Later ticks lower that
-        // time if it came from a clock that was ahead.
+        // The first tick with no member away sets `keep_deletes_until` to the current time. Later
+        // ticks lower the value if it came from a clock that was ahead.
         let present = Timestamp::from_ms(peers.slowest_reachable_clock_ms(wall_ms, now));
         self.keep_deletes_until =
             (self.keep_deletes_until).min(present.max(watermarks.closed_timestamp()));

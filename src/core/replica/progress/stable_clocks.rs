@@ -47,12 +47,13 @@ struct Fetch {
     may_continue: bool,
 }
 
-/// The result of receiving a page of entries.
+/// The result of receiving one page of a peer's vector clock entries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ClockPageOutcome {
     /// The fetch is complete, or may go on.
     Accepted,
-    /// No fetch was in progress, or its entries do not match the ID. The fetch has ended.
+    /// No fetch was in progress, or the fetched entries do not hash to the requested ID. The fetch
+    /// has ended.
     Discarded,
 }
 
@@ -73,7 +74,7 @@ impl StableClocks {
         self.known.insert(stable.id(), (stable.clone(), now));
     }
 
-    /// Drops the cached stable parts that had been unused for `UNUSED_MAX_MS` at the time `as_of`.
+    /// Drops the cached clock entries that had been unused for `UNUSED_MAX_MS` at the time `as_of`.
     pub(crate) fn prune(&mut self, as_of: Millis) {
         (self.known).retain(|_, (_, used_at)| as_of < *used_at + UNUSED_MAX_MS);
     }
@@ -96,9 +97,9 @@ impl StableClocks {
         }
     }
 
-    /// Replaces the ID of the stable part in a peer's `clock` with the part's entries. Takes them
-    /// from the cache, or derives them from this replica's clocks. Returns false if this replica
-    /// must fetch them from the peer.
+    /// Fills in the old entries (the stable part) of a peer's `clock`, which messages name only by
+    /// an ID. Takes the entries from the cache, or derives them from this replica's clocks. Returns
+    /// false if this replica must fetch them from the peer.
     pub(crate) fn resolve(
         &mut self,
         slots: &HeldSlots,
@@ -220,7 +221,8 @@ impl StableClocks {
     }
 }
 
-/// True if `theirs` concerns held slots, and has only the ID of its clock's stable part.
+/// True if `theirs` overlaps this replica's slots, and its vector clock still lacks the old entries
+/// that messages name only by an ID.
 pub(crate) fn needs_resolving(slots: &HeldSlots, theirs: &RangeState) -> bool {
     let is_resolved = theirs.coverage.clock.stable().is_resolved();
     !is_resolved && slots.iter().any(|own| own.slots.intersects(&theirs.slots))

@@ -17,7 +17,8 @@ use crate::core::membership::cluster::ClusterState;
 use crate::core::replica::delivery::held_slots::HeldSlots;
 use crate::core::replica::peers::Peers;
 
-/// The round trips that the closed timestamp's margin allows for retransmissions of a push.
+/// The closed timestamp trails the wall time by this many extra round trips, so that a
+/// retransmitted push still arrives in time.
 const MARGIN_ROUND_TRIPS: u64 = 4;
 
 /// The closed timestamp and the stable watermark of a replica. The watermark of each slot is in
@@ -25,7 +26,8 @@ const MARGIN_ROUND_TRIPS: u64 = 4;
 #[derive(Debug)]
 pub(crate) struct Watermarks {
     closed_timestamp: Timestamp,
-    /// In an `Arc`, so that each request can hold it without a copy.
+    /// The stable watermark: all owners have the writes at or below it. The `Arc` lets each request
+    /// hold it without a copy.
     stable: Arc<Watermark>,
     margin_ms: u64,
 }
@@ -69,8 +71,9 @@ impl Watermarks {
         }
     }
 
-    /// Returns the slowest member's wall time minus the margin, or less if that would make a
-    /// delayed push too late.
+    /// Returns the time up to which the closed timestamp may advance: the slowest member's wall
+    /// time minus the margin. The result also stays below any push that is delayed on a link,
+    /// because the replica would otherwise drop that push.
     fn closable_ms(&self, peers: &Peers, wall_ms: u64) -> u64 {
         let distance_ms = MARGIN_ROUND_TRIPS.saturating_mul(peers.largest_round_trip_ms());
         let margin_ms = self.margin_ms.saturating_add(distance_ms);
@@ -85,9 +88,9 @@ impl Watermarks {
         if timestamp == Timestamp::ZERO {
             return;
         }
-        // Slots that have started empty take their first watermark as their origin. With a slow
-        // clock, that could predate the loss of their data, so the origin is raised above all known
-        // watermarks.
+        // Slots that started without data record the time of their first watermark as `origin`.
+        // With a slow clock, that time could be earlier than the loss of their data. `origin` is
+        // therefore raised above all known watermarks.
         let earlier = peers.highest_watermark(slots.assigned());
         let origin = timestamp.max(earlier.next());
         slots.raise_watermarks(&uniform(peers, timestamp), origin);

@@ -22,7 +22,8 @@ use crate::core::replica::peers::stability::PeerReports;
 use crate::core::sharding::slots::SlotSet;
 use crate::core::wire::ServingStatus;
 
-/// How long a node waits for a source that has fallen silent, before it serves an incomplete copy.
+/// If the peer that supplies a slot's data falls silent, the node waits this long before it serves
+/// its incomplete copy.
 const SOURCE_PATIENCE_MS: Millis = 30_000;
 
 /// The state of a replica's search for the data of its slots. It is not persisted.
@@ -35,11 +36,13 @@ pub(crate) struct Bootstrap {
     offers: BTreeMap<Member, (Millis, SlotSet)>,
     /// The slots of which the replica has received a page, even if the sender's copy is incomplete.
     fetched: SlotSet,
-    /// The slots that the node serves even if they are uncopied.
+    /// The slots that the node serves without a complete copy, because it has given up waiting for
+    /// the members that may have their data.
     provisional: SlotSet,
     /// The members with another protocol version or secret that keep the node from starting.
     blockers: BTreeSet<Member>,
-    /// The silent members that may have uncopied slots which no peer offers.
+    /// The silent members that may have data for slots which this node still lacks and no reachable
+    /// peer offers.
     awaited: BTreeSet<Member>,
     /// True once a peer's heartbeat has listed this node's current generation (run), or the node
     /// has given up looking for a peer. Until then the node must not write: peers that do not know
@@ -47,7 +50,7 @@ pub(crate) struct Bootstrap {
     is_acknowledged: bool,
     /// How long the node looks for a peer to copy from.
     search_ms: Millis,
-    /// The longer limit for that search while a member's link is still pending.
+    /// Replaces `search_ms` as the limit while the link to some member is still being established.
     pending_max_ms: Millis,
 }
 
@@ -68,7 +71,8 @@ impl Bootstrap {
         self.provisional = self.provisional.intersection(assigned);
     }
 
-    /// Records that the peers wait for this generation before they raise their watermarks.
+    /// Records that the peers know this node's current generation, and therefore wait for its
+    /// writes before they raise their watermarks.
     pub(crate) fn acknowledge(&mut self) {
         self.is_acknowledged = true;
     }
@@ -77,8 +81,9 @@ impl Bootstrap {
         self.fetched = self.fetched.union(slots);
     }
 
-    /// Lets the uncopied slots that no peer offers start empty or provisionally, once that is due.
-    /// Call it only while no repair request is in flight.
+    /// Once the search for peers has timed out, decides about the slots that no peer offers. Each
+    /// starts empty, or is served incomplete if a silent member may have its data. Call this only
+    /// while no repair request is in flight.
     pub(crate) fn review(&mut self, peers: &Peers, slots: &mut HeldSlots, now: Millis) {
         self.blockers.clear();
         self.awaited.clear();
@@ -87,8 +92,8 @@ impl Bootstrap {
             return;
         }
         let missing = self.unoffered_slots(peers, slots, now);
-        // A node that has its data or a source needs only an acknowledgement, which any reachable
-        // peer will give.
+        // Every slot is copied or offered by a peer. The node then only needs a peer to acknowledge
+        // its generation, and any reachable peer will do so.
         if missing.is_empty() && peers.reachable(now).next().is_some() {
             return;
         }
@@ -106,8 +111,8 @@ impl Bootstrap {
         self.serve_provisionally(owned, now);
     }
 
-    /// Lets the node serve `slots` although they are uncopied, except those whose source has only
-    /// recently fallen silent.
+    /// Lets the node serve `slots` without a complete copy. Skips the slots that a peer has offered
+    /// within the last `SOURCE_PATIENCE_MS`.
     fn serve_provisionally(&mut self, slots: SlotSet, now: Millis) {
         self.offers
             .retain(|_, (at, _)| now - *at < SOURCE_PATIENCE_MS);
@@ -115,7 +120,7 @@ impl Bootstrap {
         self.provisional = self.provisional.union(&overdue);
     }
 
-    /// Notes which slots the latest heartbeat of `peer` offers.
+    /// Records which slots `peer` can supply in full, according to its latest heartbeat.
     pub(crate) fn record_offer(
         &mut self,
         peers: &Peers,
@@ -139,8 +144,8 @@ impl Bootstrap {
         offers.fold(slots.uncopied(), |rest, it| rest.difference(&it))
     }
 
-    /// Returns the uncopied slots to fetch from `peer`: those of which it has a complete copy, and
-    /// those that it serves provisionally. A provisional slot is fetched only once.
+    /// Returns the missing slots to fetch from `peer`: those of which the peer has a complete copy,
+    /// and those that it serves from an incomplete copy. An incomplete copy is fetched only once.
     pub(super) fn offered_slots(&self, slots: &HeldSlots, peer: &PeerReports) -> SlotSet {
         let uncopied = slots.uncopied();
         if uncopied.is_empty() {
@@ -186,9 +191,9 @@ impl Bootstrap {
         is_expected && peers.reachable_peer(peer, now).is_none()
     }
 
-    /// True once the node may serve reads and writes. Each slot that the active shard map assigns
-    /// to it must be copied or provisional. A peer must also have confirmed the node's current
-    /// generation (run), unless the node found no peer.
+    /// True once the node may serve reads and writes. The node must have copied each slot that the
+    /// active shard map assigns to it, or have given up waiting for the slot's data. A peer must
+    /// also have confirmed the node's current generation (run), unless the node found no peer.
     pub(crate) fn is_complete(&self, peers: &Peers, slots: &HeldSlots) -> bool {
         let required = || peers.owned_slots().difference(&self.provisional);
         let mut uncopied = slots.assigned().iter().filter(|it| !it.bootstrapped);
@@ -216,7 +221,8 @@ fn possible_slots(peers: &Peers, member: Member) -> SlotSet {
             peer.bootstrapped_slots()
         }
         Some(peer) => peer.bootstrapped_slots().union(&owned),
-        // A new cluster must be able to start without a member that no node has ever heard.
+        // A member that no node has ever heard from is assumed to have none of this node's slots.
+        // Otherwise a new cluster could not start without that member.
         None if peers.cluster().generation(member) == Generation::UNKNOWN => {
             owned.difference(&peers.owned_slots())
         }

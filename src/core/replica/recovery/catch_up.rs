@@ -24,12 +24,13 @@ use crate::core::replica::peers::stability::{PeerReports, includes_all};
 use crate::core::replica::progress::stable_clocks::needs_resolving;
 use crate::core::wire::{ProgressReport, ServingStatus};
 
-/// How long the node waits for a silent member, for a link that keeps settling, and for a peer's
-/// next checkpoint. A new pod's network and name lookups can take seconds to work, so a refused
-/// connection does not prove that a member is down.
+/// How long the node waits for a silent member, for a link that does not become steady, and for a
+/// peer's next checkpoint. A new pod's network and name lookups can take seconds to work, so a
+/// refused connection does not prove that a member is down.
 const PATIENCE_MS: Millis = 10_000;
 
-/// A node that has reached its target within this time lacks only writes that are about to arrive.
+/// If the node has fetched the writes of a peer's report within this time, it counts as caught up
+/// with that peer. Any writes that it still lacks are about to arrive.
 const SHORT_ROUND_MS: Millis = 1_000;
 
 /// Whether a node has caught up since its start.
@@ -54,7 +55,8 @@ pub(crate) struct CatchUp {
 struct PeerProgress {
     /// When the peer was last able to supply writes; `None` if it never was.
     heard_at: Option<Millis>,
-    /// `None` until the peer's current generation has acknowledged this node's.
+    /// The writes to fetch from the peer; `None` until the peer's current generation has
+    /// acknowledged this node's generation.
     target: Option<CatchUpTarget>,
     is_caught_up: bool,
 }
@@ -65,14 +67,14 @@ struct CatchUpTarget {
     generation: Generation,
     /// When the node noticed the peer's acknowledgement.
     acknowledged_at: Millis,
-    /// The peer's wall time at that moment.
+    /// The peer's wall time when this node noticed the acknowledgement.
     wall_ms: u64,
     /// The first report that includes the writes which the peer had at its acknowledgement; `None`
     /// until it arrives.
     report: Option<Arc<ProgressReport>>,
     /// When `report` was chosen.
     chosen_at: Millis,
-    /// The time that the node has needed to reach the previous report, if there was one.
+    /// How long the node took to fetch the writes of the previous `report`, if there was one.
     previous_round_ms: Option<Millis>,
 }
 
@@ -119,8 +121,9 @@ impl CatchUp {
             .other_owners()
             .any(|it| self.peers.get(&it).is_some_and(|peer| peer.is_caught_up));
         let is_awaited = |member: Member, peer: &PeerProgress| {
-            // A node with the wrong version or secret must stop a rolling update, which would
-            // otherwise split the cluster. The nodes that still have each other are not held up.
+            // A node that cannot link to its peers, because of its version or secret, must not
+            // count as caught up. That stops a rolling update, which would otherwise split the
+            // cluster. A node that has caught up with some peer does not wait for mismatched ones.
             let is_shut_out = is_alone && replica.link(member).contact.is_mismatch();
             let silence_ms = now - peer.heard_at.unwrap_or(self.started_at);
             let is_only_source =
@@ -198,15 +201,16 @@ impl CatchUpTarget {
 
     /// Takes the peer's latest report as the target, if there is none yet and the report is recent.
     ///
-    /// A peer reports its last checkpoint, which may be older than its acknowledgement. The closed
-    /// timestamp dates the checkpoint, because it trails the wall time by at least the margin. The
+    /// A peer reports its last checkpoint, which may be older than its acknowledgement. The
+    /// report's closed timestamp plus the margin gives the earliest time of that checkpoint. The
     /// closed timestamp stands still while a member is down, so any report is accepted after
     /// `PATIENCE_MS`.
     fn choose_report(&mut self, replica: &Replica, reports: &PeerReports, now: Millis) {
         let report = &reports.latest.report;
         let made_after_ms = report.closed_timestamp.ms() + replica.watermarks.margin_ms();
         let is_recent = made_after_ms >= self.wall_ms || self.is_overdue(now);
-        // A clock whose stable part is unknown could never be compared.
+        // A report is usable only if this replica knows all entries of its vector clocks. Otherwise
+        // the replica could never confirm that it has the report's writes.
         let is_readable =
             !(report.range_states.iter()).any(|it| needs_resolving(&replica.slots, it));
         if is_recent && is_readable && self.report.is_none() {
@@ -215,8 +219,8 @@ impl CatchUpTarget {
         }
     }
 
-    /// Drops the reached report and returns true, if catching up with a later report would bring
-    /// the node much closer to the peer.
+    /// Drops the current target report, whose writes the node now has, if another round of catching
+    /// up is worthwhile. That holds while rounds are long but getting shorter. Returns true if so.
     fn renew(&mut self, now: Millis) -> bool {
         let round_ms = now - self.chosen_at;
         let previous_ms = self.previous_round_ms.replace(round_ms);

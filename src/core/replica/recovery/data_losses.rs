@@ -24,7 +24,7 @@ use crate::core::sharding::slots::SlotSet;
 
 /// A loss is reported for three days, which outlasts a weekend.
 const REPORT_MS: Millis = 3 * 86_400_000;
-/// Beyond this number of final reports, the oldest is dropped.
+/// The most reports of peers' ended runs that the node keeps. Beyond this, the oldest is dropped.
 const FINAL_REPORTS_MAX: usize = 256;
 
 /// The writes that an ended generation of a peer last reported, and that may be lost.
@@ -43,7 +43,7 @@ struct Discovery {
     wall_ms: u64,
     /// The monotonic time since which this process has known of the loss.
     known_since: Millis,
-    /// True if an earlier process noticed it.
+    /// True if the loss was noticed before this process started, and was read from a checkpoint.
     is_restored: bool,
 }
 
@@ -57,11 +57,12 @@ pub struct ShardLoss {
     pub found_at: Option<Millis>,
 }
 
-/// Tracks the final reports of ended generations, and which of their writes are lost.
+/// Detects lost writes. Keeps the last report of each peer's ended run, until some member turns out
+/// to have the reported writes.
 #[derive(Debug, Default)]
 pub(crate) struct DataLosses {
     final_reports: VecDeque<FinalReport>,
-    /// The final reports whose writes were lost at the last review, in the form for checkpoints.
+    /// The losses that the last review has found, in the form that checkpoints store.
     lost: Arc<[LostWriteReport]>,
 }
 
@@ -88,8 +89,8 @@ impl DataLosses {
         &self.lost
     }
 
-    /// Stops reporting the known losses. A final report that is still undecided may cause a new
-    /// one.
+    /// Stops reporting the known losses. Writes that are missing but not yet known to be lost may
+    /// still cause a new report.
     pub(crate) fn dismiss(&mut self) {
         self.final_reports.retain(|it| it.lost_at.is_none());
         self.lost = Arc::default();
@@ -112,8 +113,8 @@ impl DataLosses {
         }
     }
 
-    /// Compares the final reports with the latest state of each member. Returns true if the list of
-    /// losses has changed.
+    /// Checks whether any member has the writes that peers reported before their runs ended.
+    /// Returns true if the list of losses has changed.
     pub(crate) fn review(
         &mut self,
         peers: &Peers,
@@ -198,9 +199,10 @@ impl FinalReport {
     fn find_in(&mut self, state: &RangeState) {
         let common = self.slots.intersection(&state.slots);
         let clock = &state.coverage.clock;
-        // An unresolved stable part counts as covering all writes up to its largest timestamp.
-        // Writers that end after a loss raise that timestamp, and would make the lost writes seem
-        // to be back.
+        // If a clock's old entries are known only by their ID, `may_cover` assumes that they cover
+        // all writes up to their largest timestamp. Writers that end after a loss raise that
+        // timestamp. Such a clock is ignored, because it would make the lost writes seem to be
+        // back.
         let is_evidence = self.lost_at.is_none()
             || clock.stable().is_resolved() && self.clock.stable().is_resolved()
             || clock.stable().highest() <= self.clock.highest();

@@ -16,7 +16,8 @@ use crate::core::store::{CollectionResult, DeleteRetention};
 pub struct LossReports {
     /// The losses of data. Checkpoints share the list while it is unchanged.
     pub lost: Arc<[LostWriteReport]>,
-    /// The tombstones that the store had no room for.
+    /// The tombstones that the store dropped for lack of room, although an absent member may need
+    /// them.
     pub dropped: DroppedTombstones,
 }
 
@@ -56,7 +57,8 @@ impl DroppedTombstones {
         !self.deletes && !self.expired
     }
 
-    /// Returns the report after a collection. Earlier drops count until all members are back.
+    /// Returns this report, updated with the result of a garbage collection. Earlier drops stay in
+    /// the report until all absent members are back.
     #[must_use]
     pub fn after(self, collection: CollectionResult, retention: DeleteRetention) -> Self {
         let lasts = retention != DeleteRetention::Unneeded;

@@ -23,9 +23,11 @@ pub enum ClusterCondition {
     MapActive(MapId),
     /// Every peer has all of the writes that this node has, for the keys that both nodes store.
     WritesReplicated,
-    /// Another owner of this node's shard has all the writes up to this time that this node has.
+    /// Another owner of this node's shard has every write that this node has with a timestamp up to
+    /// this one.
     WritesPassedOn(Timestamp),
-    /// Every member has at least this level, and has persisted it if it has a disk.
+    /// Every member has at least this level (set of write kinds), and has persisted it if it has a
+    /// disk.
     LevelReached(Level),
 }
 
@@ -37,7 +39,8 @@ pub struct MemberProgress {
     pub member: Member,
     /// True if the failure detector considers the member up.
     pub up: bool,
-    /// True if the member was forgotten automatically and has not returned.
+    /// True if the cluster has automatically stopped waiting for the member, and it has not
+    /// returned.
     pub is_away: bool,
     /// True if the member is silent, and this node's bootstrap or the pending shard map waits for
     /// it.
@@ -51,13 +54,13 @@ pub struct MemberProgress {
     pub ready: bool,
     /// True if this node cannot start because it cannot get a link to the member.
     pub blocks_bootstrap: bool,
-    /// Whether this node hears the member on its own link, and why not.
+    /// The state of this node's own link to the member, including the reason if the link is down.
     pub contact: Contact,
 }
 
-/// Returns the ID of the pending shard map if it is ready to become active. It is ready once
-/// every member that is up has copied the slots that the map assigns to that member, and each
-/// slot that changes owners has such a member.
+/// Returns the ID of the pending shard map if it is ready to become active. It is ready once every
+/// member that is up has copied the slots that the map assigns to that member, and each slot that
+/// changes owners has a new owner that is up.
 pub(crate) fn map_to_activate(peers: &Peers, slots: &HeldSlots) -> Option<MapId> {
     let next = peers.cluster().newest_map().id();
     let reports_ready = |reports: &PeerReports| {
@@ -115,7 +118,8 @@ pub(crate) fn is_passed_on(peers: &Peers, slots: &HeldSlots, time: Timestamp) ->
 /// True if the range states `theirs` include the writes of `own` up to `time`.
 fn has_writes_until(theirs: &[RangeState], own: &RangeState, time: Timestamp) -> bool {
     let has_writes = |other: &RangeState| {
-        // Writes become stable without a node that is away, so it lacks them after its return.
+        // Writes become stable even while a member is away, so an owner that has returned may lack
+        // stable writes.
         let has_stable = other.coverage.watermark.dominates(&own.gc_horizon);
         let has_unstable = own.unstable_writes().all(|write| {
             let timestamp = write.timestamp.min(time);

@@ -43,12 +43,12 @@ pub struct MergeMarks {
     pub settled: Timestamp,
 }
 
-/// The step that a merge has taken at a tick.
+/// The progress, at one tick, of the data comparison that follows the return of old data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum MergeStep {
     None,
-    /// The full repairs begin. A repair page that is still in flight was read before the merge mark
-    /// became stable, so it must not count towards them.
+    /// The full repairs with the other owners begin. Pages that are still in flight must not count
+    /// towards these repairs, because they were read before all owners had the returned data.
     Began,
     /// The last full repair has ended.
     Completed,
@@ -63,16 +63,18 @@ pub(crate) enum RejoinKind {
     Forgotten,
 }
 
-/// A replica's merge marks, and the full repairs that it still has to make.
+/// Tracks the comparison of all data with the other owners, which is needed after old data returns
+/// to the cluster: when the data returned, and which full repairs remain.
 #[derive(Debug, Default)]
 pub(crate) struct Merging {
     marks: MergeMarks,
-    /// The mark whose full repairs are in progress, if any.
+    /// The value of `marks.latest` for which full repairs are in progress, if any.
     settling: Option<Timestamp>,
     /// For each peer, the slots whose whole content this replica still has to compare with that
     /// peer.
     full_repairs: BTreeMap<Member, SlotSet>,
-    /// How this replica has returned to the cluster, while it may still need a merge mark for that.
+    /// How this replica has rejoined the cluster. `Some` while the rejoin may still require the
+    /// owners to compare all their data.
     unmarked_return: Option<RejoinKind>,
 }
 
@@ -89,16 +91,18 @@ impl Merging {
         self.unmarked_return = self.unmarked_return.max(Some(kind));
     }
 
-    /// Records that the replica's slots have changed. A peer's GC horizon is normally ahead of
-    /// newly assigned slots, so that is then no sign of an old checkpoint.
+    /// Records that the replica's slots have changed. From then on, a peer's GC horizon that is
+    /// ahead of this replica no longer indicates an old checkpoint, because that is normal for new
+    /// slots.
     pub(crate) fn record_new_slots(&mut self) {
         self.unmarked_return
             .take_if(|it| *it == RejoinKind::FromDisk);
     }
 
-    /// Sets the merge mark if the replica was forgotten, or has started below the GC horizon of the
-    /// heartbeat's sender. The replica may then keep a key alive that the peer has collected,
-    /// although no write is late. `closed` is as for [`Self::inspect_page`].
+    /// Schedules a comparison of all data (sets the merge mark) if the cluster had stopped waiting
+    /// for this replica, or if the replica has restarted below the GC horizon of the heartbeat's
+    /// sender. The replica may then hold a key that the peer has collected. `closed` is the latest
+    /// time that any watermark may have passed.
     pub(crate) fn inspect_return(
         &mut self,
         slots: &HeldSlots,
@@ -138,10 +142,13 @@ impl Merging {
         (latest > settled).then_some(latest)
     }
 
-    /// Updates the merge mark from a page of a repair. Call it before applying the page, which must
-    /// hold only writes that are new to this replica. `has_missed_deletes` is true if the peer may
-    /// have collected tombstones that this replica never applied. A new mark is later than
-    /// `closed`, the latest time that any watermark may have passed.
+    /// Schedules a comparison of all data (raises the merge mark) if a repair page shows that
+    /// either side has missed old writes or deletes. Call this before applying the page, which must
+    /// hold only writes that are new to this replica.
+    ///
+    /// `has_missed_deletes` is true if the peer may have collected tombstones that this replica
+    /// never applied. A new mark is later than `closed`, the latest time that any watermark may
+    /// have passed.
     pub(super) fn inspect_page(
         &mut self,
         peers: &Peers,
@@ -165,10 +172,12 @@ impl Merging {
         self.marks.latest = mark;
     }
 
-    /// Sets the merge mark if another owner's watermark has passed a write that only this replica
-    /// has. That owner would set the mark when it fetches the write, but may stop before it has
-    /// passed the mark on. The heartbeat's clocks must be resolved. `closed` is as for
-    /// [`Self::inspect_page`].
+    /// Schedules a comparison of all data (sets the merge mark) if another owner has stopped
+    /// waiting for a write that only this replica has. That owner would do so itself when it
+    /// fetches the write, but may stop before it tells the others.
+    ///
+    /// The heartbeat's clocks must have all their entries. `closed` is the latest time that any
+    /// watermark may have passed.
     pub(crate) fn inspect_heartbeat(
         &mut self,
         peers: &Peers,
@@ -185,11 +194,11 @@ impl Merging {
         }
     }
 
-    /// Joins the merge of another owner. A full repair corrects only the replica that requests it,
-    /// so a replica must learn the mark even if it has no write to fetch from that owner.
+    /// Adopts another owner's merge mark, the time at which old data returned. A full repair
+    /// corrects only the replica that requests it, so every owner must learn the mark.
     ///
-    /// A heartbeat also has the mark of a completed merge. The stable watermark has passed such a
-    /// mark, unless the replica is too new to have a stable watermark.
+    /// Heartbeats keep the mark after the repairs have ended. A mark is therefore ignored if the
+    /// stable watermark has passed it, or if this replica has no stable watermark yet.
     pub(crate) fn adopt_mark(
         &mut self,
         slots: &HeldSlots,
@@ -206,8 +215,9 @@ impl Merging {
         }
     }
 
-    /// Returns a time after `closed` that no watermark of `states` has reached yet. A peer that had
-    /// forgotten the slowest member has followed a faster clock, and repairs copy its watermark.
+    /// Returns a new merge mark: a time after `closed` and after every watermark in `states`. Those
+    /// watermarks can exceed `closed`, because a peer that stopped waiting for the slowest member
+    /// has followed a faster clock.
     fn new_mark<'a>(
         &self,
         states: impl Iterator<Item = &'a RangeState>,
@@ -219,9 +229,9 @@ impl Merging {
             .next()
     }
 
-    /// True if the peer's watermark may have passed a write that only this replica has, and the
-    /// merge mark is not above that watermark yet. The peer cannot be relied on to notice: if it is
-    /// handing the slots off, it never fetches the write.
+    /// True if the peer may have stopped waiting for a write that only this replica has, and the
+    /// current merge mark does not cover that yet. This replica must detect the case itself,
+    /// because a peer that is handing its slots off never fetches the write.
     fn holds_late_write(&self, peers: &Peers, held: &HeldSlots, theirs: &RangeState) -> bool {
         let RangeState {
             slots,
@@ -235,8 +245,9 @@ impl Merging {
             let last = own.coverage.clock.get(&writer);
             let precedes_history = cluster.generation(writer.member) != writer.generation
                 && own.coverage.watermark.highest() < history.origin;
-            // The clock shows only the last write. If the peer has not waited for the writer, it
-            // may lack earlier ones.
+            // A vector clock shows only a writer's last write. If the peer has not waited for this
+            // writer, it may lack earlier writes too, so the test uses the first one that it may
+            // lack.
             let first =
                 if precedes_history || cluster.was_forgotten(writer.member, writer.generation) {
                     let covered = coverage.clock.get(&writer);
@@ -253,8 +264,9 @@ impl Merging {
             })
     }
 
-    /// Schedules a full repair with each other owner once all owners have all writes up to the
-    /// pending mark, that is, once `stable_upto` has reached it.
+    /// Schedules a full repair with each other owner if old data has returned, and reports when
+    /// those repairs have ended. They begin once `stable_upto` has reached the time of the return,
+    /// because all owners have then applied the same old writes.
     pub(crate) fn settle(
         &mut self,
         peers: &Peers,
@@ -282,7 +294,7 @@ impl Merging {
         MergeStep::Began
     }
 
-    /// Schedules a full repair outside of a merge.
+    /// Schedules a full repair of `slots` with `peer`, as after a mismatch of their digests.
     pub(crate) fn start_full_repair(&mut self, peer: Member, slots: SlotSet) {
         self.full_repairs.insert(peer, slots);
     }
@@ -325,8 +337,8 @@ fn is_late(slots: &HeldSlots, write: &Write) -> bool {
     let is_late = |id: WriteId| Some(id.timestamp) <= watermark;
     match write.version.content.cell_changes() {
         None => is_late(write.id()),
-        // A counter's total is dated by its first increment, however recent its last one is. That
-        // date decides whether a PUT or DELETE erases the total.
+        // Each cell is judged by its first write. For a counter's running total, the first
+        // increment decides whether a PUT or DELETE erases it, however recent the last one is.
         Some(changes) => (changes.iter())
             .any(|change| matches!(change, CellChange::Set(cell) if is_late(cell.first_id()))),
     }

@@ -66,7 +66,8 @@ pub(crate) enum RepairOutcome {
     /// The replica needs more of the peer's vector clock before it can fetch writes. The caller may
     /// send the next request at once.
     ClockFetch,
-    /// The store has to stage a part of a page whose large keys are still arriving in fragments.
+    /// A piece of a page has arrived, and the rest of its large keys will follow in fragments. The
+    /// store must keep the piece hidden from readers until the page is complete.
     Stage(StagingStep),
     /// The store has to apply the page first. It then applies the listed writes, which were
     /// buffered until their dependencies arrived.
@@ -109,8 +110,8 @@ impl Replica {
         Some((source.peer, request))
     }
 
-    /// Returns the next query for writes, with its peer and slots. Returns `None` also if a part of
-    /// the peer's clock must be fetched first.
+    /// Returns the next repair query for writes, with its peer and slots. Returns `None` if no
+    /// repair is due, or if old entries of the peer's vector clock must be fetched first.
     fn next_writes_query(&mut self, now: Millis) -> Option<(DueRepair, RepairQuery)> {
         if self.stable_clocks.is_fetching() {
             return None;
@@ -147,20 +148,23 @@ impl Replica {
         }
     }
 
-    /// True if a repair with a distant peer begins with several requests.
+    /// True if a repair for this `purpose` begins with several parallel requests when the peer is
+    /// distant.
     fn starts_wide(&self, purpose: RepairReason) -> bool {
         let cluster = self.peers.cluster();
         match purpose {
             RepairReason::Bootstrap => true,
             // Most catch-up repairs fit into one page.
             RepairReason::CatchUp => false,
-            // A reshard waits for catch-up repairs, which wait for all requests in flight. A full
-            // repair therefore starts with one request while a shard map is pending.
+            // A full repair starts with only one request while a reshard is pending. The reshard
+            // needs catch-up repairs, and those cannot begin until all requests in flight have
+            // ended.
             RepairReason::Compare => cluster.newest_map().id() == cluster.active_map().id(),
         }
     }
 
-    /// Returns the next query for clock entries, once no other request is in flight.
+    /// Returns the next query for old entries of a peer's vector clock, once no other repair
+    /// request is in flight.
     fn next_clock_source(&mut self) -> Option<(DueRepair, RepairQuery)> {
         if !self.requests.is_idle() {
             return None;
@@ -344,7 +348,8 @@ impl Replica {
         step.map_or(RepairOutcome::Discarded, RepairOutcome::Stage)
     }
 
-    /// Processes the response to a query for a fragment. Drops the open page if it cannot continue.
+    /// Processes the response to a request for the next fragment of a large key. Abandons the
+    /// incomplete page if the transfer cannot continue.
     fn continue_page(
         &mut self,
         request: &mut RepairInFlight,
@@ -376,12 +381,13 @@ impl Replica {
         Some(fragment)
     }
 
-    /// Leaves only the new writes in a page. Returns false if its clocks must be fetched first.
+    /// Removes the writes from `page` that this replica already has. Returns false if old entries
+    /// of the page's vector clocks must first be fetched from `peer`.
     fn adapt_page(&mut self, page: &mut RepairPage, peer: Member, now: Millis) -> bool {
         for part in &mut page.parts {
             let clock = &mut part.range_state.coverage.clock;
             if !self.stable_clocks.resolve(&self.slots, clock, now) {
-                // The peer's stable part has changed since its last heartbeat.
+                // The old entries of the peer's vector clock have changed since its last heartbeat.
                 self.stable_clocks.begin_fetch(peer, clock.stable().id());
                 return false;
             }
@@ -406,7 +412,8 @@ impl Replica {
         self.levels.learn_from(&page.writes);
         self.time.observe(&page.writes);
         self.look_for_returning_data(&page, now);
-        // The store resets its watches before it applies returning data.
+        // With this mark, the store can reset its watches before it applies old data that has
+        // returned to the cluster.
         page.merge_mark = self.merging.marks().latest;
         page.previous_states = self.slots.assigned().iter().cloned().collect();
         let repaired = self.slots.merge_page(&page);
@@ -425,14 +432,15 @@ impl Replica {
         RepairOutcome::Apply(page, release_buffered(&mut self.slots, &mut self.buffer))
     }
 
-    /// Starts a merge if a page shows that either side has missed old writes or deletes.
+    /// Schedules a comparison of all data with the other owners if `page` shows that either side
+    /// has missed old writes or deletes.
     fn look_for_returning_data(&mut self, page: &RepairPage, now: Millis) {
         let provisional = self.bootstrap.provisional();
         let mut parts = page.parts.iter();
         let has_missed = parts.any(|part| has_missed_deletes(&self.slots, provisional, part));
         if has_missed {
-            // A replica that still had one of the missed tombstones may have erased this writer's
-            // counter totals, so later increments must start new ones.
+            // Later increments must start new running totals. Another replica may have erased this
+            // writer's current totals with a tombstone that this replica has missed.
             self.writer.end_totals(self.time.hlc());
         }
         let closed = self.possibly_closed_upto(now);

@@ -69,7 +69,8 @@ pub struct Members {
     pub all: BTreeSet<Address>,
     /// The members that are up and have sent a heartbeat.
     pub up: BTreeSet<Address>,
-    /// The former members that may be running beyond a partition, and accepting writes.
+    /// The members that the cluster has stopped waiting for. They may still be running on the other
+    /// side of a partition, and accepting writes.
     pub forgotten: BTreeSet<Address>,
 }
 
@@ -81,14 +82,15 @@ impl Members {
     }
 }
 
-/// The merged reports of all members that have responded so far.
+/// The writes that an export must contain, merged from the reports of all members that have
+/// responded so far.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Survey {
     /// The node that began the survey.
     origin: EnvelopeIdentity,
     members: Members,
     responded: BTreeSet<Address>,
-    /// The members that run a version without reports. They count as having responded.
+    /// The members whose version is too old to report its writes. They count as having responded.
     outdated: BTreeSet<Address>,
     writes: AppliedWrites,
 }
@@ -129,7 +131,8 @@ impl Survey {
         }
     }
 
-    /// True if the node `found` would accept a message that the origin sends to `member`.
+    /// True if `found`, the node that has answered, really is `member` of this cluster. The test is
+    /// whether it would accept a message that the survey's origin addresses to `member`.
     pub fn is_peer(&self, member: Address, found: &EnvelopeIdentity) -> bool {
         let packet = self.origin.seal(member, &[]);
         matches!(found.open(&packet), Ok(OpenedPacket::Accepted(_)))
@@ -150,7 +153,7 @@ impl Survey {
         &self.members.up - &self.responded
     }
 
-    /// Returns the members that run a version without reports.
+    /// Returns the members whose version is too old to report its writes.
     pub fn outdated(&self) -> &BTreeSet<Address> {
         &self.outdated
     }

@@ -109,8 +109,8 @@ impl<R: Replies> Step<'_, R> {
         }
     }
 
-    /// Adds `period_ms` to the time that the checkpoint in progress has taken, and announces it if
-    /// the disk then counts as hung.
+    /// Adds `period_ms` to the time that the checkpoint in progress has taken. If the disk then
+    /// counts as hung, tells the membership and the links.
     pub(super) fn check_disk(&mut self, period_ms: Millis) {
         if let Some(disk) = &mut self.replica.disk {
             let was_hung = disk.is_hung();

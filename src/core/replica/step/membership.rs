@@ -76,15 +76,15 @@ impl<R: Replies> Step<'_, R> {
         self.emit(ReplicaEffect::AnswerLevel(raised.map(|()| before), reply));
     }
 
-    /// Raises the level if possible: to the highest in a new cluster, otherwise to the configured
-    /// one.
+    /// Raises the level (the set of write kinds in use) if the members allow it: to the highest in
+    /// a new cluster, and otherwise to the configured one.
     pub(super) fn review_level(&mut self) {
         self.replica.review_level();
         self.publish_level();
     }
 
-    /// If the level has risen, requests a checkpoint. A node without a disk tells its peers at
-    /// once.
+    /// If the level (the set of write kinds in use) has risen, requests a checkpoint to persist it.
+    /// A node without a disk announces the new level to its peers at once.
     pub(super) fn publish_level(&mut self) {
         let Some(level) = self.replica.levels.take_rise() else {
             return;

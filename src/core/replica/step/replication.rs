@@ -75,7 +75,8 @@ impl<R: Replies> Step<'_, R> {
         let contents = writes.iter().map(|it| &it.version.content);
         let sizes = contents.filter(|it| !it.only_removes()).map(Content::bytes);
         let deletes = || writes.len() - sizes.clone().count();
-        // A few values must not keep out the deletes that would free the memory.
+        // Even without free memory, accept a batch that is mostly deletes, because those deletes
+        // free memory.
         let has_memory = self.replica.memory_pressure < MemoryPressure::RefuseValues
             || sizes.clone().sum::<usize>() <= deletes() * BYTES_PER_DELETE;
         let disk = self.replica.disk.as_mut();
@@ -140,7 +141,8 @@ impl<R: Replies> Step<'_, R> {
         }
     }
 
-    /// Requests the next fragment of an open page, or applies the page after its last one.
+    /// Requests the next fragment of a page's large keys, or applies the page once its last
+    /// fragment has arrived.
     pub(super) fn finish_fragment(&mut self, number: u64) {
         let Some((peer, page)) = self.replica.requests.take_complete_page(number) else {
             return self.start_repairs();

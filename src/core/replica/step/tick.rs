@@ -23,8 +23,8 @@ impl<R: Replies> Step<'_, R> {
         let gc_horizon = self.replica.garbage.raise_horizon(due.collect_upto);
         let held_back_by = self.replica.peers.held_back_by();
         let is_held_back = held_back_by.is_some();
-        // An absent member can keep a key alive that has expired here only by a touch (a change of
-        // the key's TTL), and lower levels have no touches.
+        // An absent member can keep a key alive that has expired here only by changing its TTL. The
+        // cluster makes no such writes below `Level::Incarnations`.
         let has_touches = self.replica.level() >= Level::Incarnations;
         let cut = self.replica.retention.cut().filter(|_| has_touches);
         let round_trips = recipients

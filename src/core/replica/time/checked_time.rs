@@ -26,43 +26,50 @@ impl Reading {
     }
 }
 
-/// The checked time and the presumed time, which limit the removal of expired values.
+/// The two wall times up to which a node removes expired values. The *checked* time was confirmed
+/// by a majority of the members' clocks. The *presumed* time is the node's estimate without a
+/// majority.
 #[derive(Debug, Default)]
 pub(crate) struct CheckedTime {
-    /// `None` until other members have checked a time.
+    /// The time that a majority of the members' clocks has confirmed; `None` until that first
+    /// happens.
     checked: Option<Reading>,
-    /// `None` until the node has a wall time. Later jumps of its clock have no effect.
+    /// The node's estimate of the time; `None` until it has a wall time. Later jumps of its wall
+    /// clock do not move the estimate.
     presumed: Option<Reading>,
 }
 
 impl CheckedTime {
-    /// Continues from `ms`. Zero stands for no checked time.
+    /// Sets the confirmed time to `ms`. Zero means that no time has been confirmed.
     pub(super) fn set(&mut self, ms: u64, now: Millis) {
         self.checked = (ms > 0).then_some(Reading { ms, taken_at: now });
     }
 
-    /// Returns the checked time as of the latest [`Self::advance`], or zero.
+    /// Returns the time that the members' clocks had confirmed at the latest [`Self::advance`], or
+    /// zero.
     pub(crate) fn latest_ms(&self) -> u64 {
         self.checked.map_or(0, |it| it.ms)
     }
 
-    /// Returns the presumed time, which is at least the checked time.
+    /// Returns the node's estimate of the wall time, which is never below the confirmed time.
     pub(super) fn presumed_ms(&self, now: Millis) -> u64 {
         let readings = self.presumed.into_iter().chain(self.checked);
         readings.map(|it| it.at(now)).max().unwrap_or(0)
     }
 
-    /// Returns the presumed time as an extra limit for the closed timestamp, if members are away
-    /// and no majority is reachable. A member that is merely down needs no such limit, because its
-    /// last report already holds the closed timestamp back.
+    /// Returns the node's estimate of the time as an extra limit for the closed timestamp, if the
+    /// cluster has stopped waiting for some members and no majority is reachable. A member that is
+    /// merely down needs no such limit, because its last report already holds the closed timestamp
+    /// back.
     pub(crate) fn closable_ms(&self, peers: &Peers, now: Millis) -> Option<u64> {
         (has_away_members(peers) && !has_majority(peers, now)).then(|| self.presumed_ms(now))
     }
 
-    /// Brings the checked time and the presumed time up to date.
+    /// Updates the confirmed time and the estimated (presumed) time from the reachable peers'
+    /// clocks.
     pub(crate) fn advance(&mut self, peers: &Peers, now: Millis, wall_ms: u64) {
-        // A peer counts as reachable for some time after its last report. The report's age is added
-        // to its clock, or both times would lag by that age for a whole outage.
+        // Add each report's age to the wall time in it. A peer counts as reachable for a while
+        // after its last report, so the results would otherwise lag by that age for a whole outage.
         let slowest = |own_ms, clock_of: fn(&PeerReports) -> u64| {
             let aged = |peer: &PeerReports| clock_of(peer).saturating_add(now - peer.received_at);
             peers.reachable(now).map(aged).fold(own_ms, u64::min)
@@ -73,7 +80,8 @@ impl CheckedTime {
         } else {
             let checked_ms = self.checked.map_or(0, |it| it.at(now));
             self.set(checked_ms.max(passed_by_all_ms(peers, wall_ms)), now);
-            // The keys of a peer whose clock is slower may be younger than they seem.
+            // Use the slowest reachable clock. A peer with a slow clock gives its keys early
+            // timestamps, so those keys may be younger than they seem.
             let own_ms = self.presumed.map_or(wall_ms, |it| it.at(now));
             slowest(own_ms, |it| it.latest.raw_wall_ms)
         };

@@ -9,11 +9,13 @@ use std::sync::{Arc, Weak};
 use crate::core::Millis;
 use crate::core::id::timestamp::Timestamp;
 
-/// A pin holds the time back for at most this long. Keys may expire within a longer transaction.
+/// A transaction can delay the expiry of keys for at most this long. Keys may expire during a
+/// longer transaction.
 const HOLD_MAX_MS: Millis = 30_000;
 
-/// A time that stays usable for [`Metadata::as_of`](crate::core::metadata::Metadata::as_of) until
-/// this value is dropped.
+/// A guard that keeps the cluster from removing the values which are still live at the pinned time.
+/// Until it is dropped, a transaction can use that time as its
+/// [`Metadata::as_of`](crate::core::metadata::Metadata::as_of).
 #[derive(Debug)]
 pub struct TimePin(Arc<Timestamp>);
 
@@ -24,7 +26,8 @@ impl TimePin {
     }
 }
 
-/// The pins that existed at the last tick or were made since, each with the time of its creation.
+/// Weak references to the times that running transactions have pinned, each with the time of the
+/// pin's creation. Every tick removes the dropped pins.
 #[derive(Debug, Default)]
 pub(crate) struct TimePins(Vec<(Weak<Timestamp>, Millis)>);
 

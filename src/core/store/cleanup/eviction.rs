@@ -20,17 +20,19 @@ use crate::core::store::layout::activity::recent_use::SHARED_READS_MAX;
 use crate::core::store::layout::contents::Contents;
 use crate::core::store::layout::table::KeyHash;
 
-/// A replica above the threshold waits this many ticks for the evictions of its peers.
+/// A store that is above its eviction threshold through peers' writes waits this many ticks before
+/// it evicts. The peer that made the writes normally evicts first.
 const PATIENT_TICKS: u32 = 4;
-/// The most keys that one call names. Each costs a write ID and a push.
+/// The most keys that one call chooses for eviction. Each eviction costs a write ID and a push.
 const VICTIMS_MAX: usize = 256;
-/// The read counts of the hot keys are halved once in this many ticks.
+/// The read counts that protect recently read keys from eviction are halved once in this many
+/// ticks.
 const COOLING_TICKS: u32 = 20;
-/// After this many revolutions without a victim, the hand rests until the next tick. Only hot keys
-/// are left then, and the collection of tombstones will make room.
+/// After this many passes over all evictable keys without a victim, eviction pauses until the next
+/// tick. Only recently read keys are left then, and the collection of tombstones will make room.
 const IDLE_REVOLUTIONS_MAX: u32 = 8;
-/// The hand takes cache locks only after this many coolings without a victim. That is one more than
-/// the hottest key survives.
+/// Cache entries that may be locks are evicted only after the read counts were halved this many
+/// times without a victim. By then even the most-read key has lost its protection.
 const CACHE_LOCK_COOLINGS: u32 = 5;
 
 /// The event after which a store checks whether it must evict.
@@ -48,32 +50,37 @@ pub enum EvictionTrigger {
 /// round.
 #[derive(Debug, Default)]
 pub(crate) struct Eviction {
-    /// The key that the hand has visited last; `None` at the start of a revolution.
+    /// The position of the CLOCK hand: the key that was examined last. `None` at the start of a
+    /// pass.
     hand: Option<Key>,
     is_in_round: bool,
-    /// True from three quarters of the threshold on, until the store has fallen to half of it.
+    /// True from when the store reaches three quarters of its eviction threshold, until it has
+    /// fallen to half of the threshold.
     is_near_threshold: bool,
-    /// The time at which a member was found down. Keys that are filled later are unknown to it.
+    /// When the current outage of a member was noticed, if there is one. That member does not know
+    /// the keys that were written later.
     outage_began: Option<Timestamp>,
-    /// The number of ticks since the store was last at or below the threshold.
+    /// The number of ticks since the store was last at or below its eviction threshold.
     ticks_above: u32,
     ticks_since_cooling: u32,
-    /// The size of the hot keys that the hand has spared in this revolution.
+    /// The bytes of the keys that the current pass has spared, mostly because they were read
+    /// recently.
     hot_bytes: u64,
-    /// The part of `hot_bytes` that was spared as sessions, which another site may be using.
+    /// The part of `hot_bytes` in session keys that were spared because an unreachable site may be
+    /// using them.
     session_bytes: u64,
-    /// The revolutions that have ended since the last victim or tick.
+    /// The passes over all evictable keys that have ended since the last victim or tick.
     idle_revolutions: u32,
-    /// The revolutions since the last victim that have cooled the hot keys.
+    /// How many passes since the last victim have halved the read counts.
     idle_coolings: u32,
-    /// The bytes of the store's limit that evictions keep free for a reshard to fewer shards.
-    /// Tombstones may use them meanwhile.
+    /// The bytes below the store's limit that evictions keep free for a coming reshard to fewer
+    /// shards. Tombstones may use these bytes meanwhile.
     pub(crate) spare_bytes: u64,
 }
 
 impl Eviction {
-    /// Ages the hot keys by one tick. Returns the key hashes that the other owners should spare:
-    /// some cache locks, and the reads since the last tick.
+    /// Updates the read counts for one tick. Returns the hashes of the keys that the other owners
+    /// should not evict: some entries that may be locks, and the keys read since the last tick.
     pub(crate) fn tick(&mut self, store: &Store) -> Vec<u32> {
         let Some(recent_use) = &store.contents().recent_use else {
             return Vec::new();
@@ -115,8 +122,9 @@ impl Eviction {
             .usage()
             .bytes_after_collection(limits, self.spare_bytes);
         let threshold = limits.eviction_threshold();
-        // While a store fills, each write sets its key's bit. Unless the bits are cleared once, the
-        // first victims would be arbitrary.
+        // While a store fills, each write sets its key's CLOCK reference bit. Clear the bits once
+        // before evictions begin, or all keys would look recently used and the first victims would
+        // be arbitrary.
         if !self.is_near_threshold && bytes > threshold / 4 * 3 {
             recent_use.clear_bits();
             self.is_near_threshold = true;
@@ -135,8 +143,9 @@ impl Eviction {
         self.is_in_round && contents.ledger.owned_summary().evictable_keys > 0
     }
 
-    /// Returns the keys whose deletion ends the round, as far as the step's budget allows. The
-    /// caller must have them deleted, or give them up, before it calls again.
+    /// Returns keys to evict, up to the number that brings the store down to its target size. Stops
+    /// when the work budget is spent. The caller must delete these keys, or give up on them, before
+    /// it calls again.
     pub(crate) fn choose_victims(&mut self, store: &Store, limits: StoreLimits) -> Vec<Key> {
         let mut victims = Vec::new();
         let contents = store.contents();
@@ -146,7 +155,7 @@ impl Eviction {
             .saturating_sub(limits.eviction_target());
         let has_work =
             excess > 0 && contents.listing().is_some() && usage.owned_summary().evictable_keys > 0;
-        // The first revolution may only clear the bits.
+        // Several passes may be needed, because the first may only clear the reference bits.
         while has_work && self.idle_revolutions < IDLE_REVOLUTIONS_MAX && !contents.meter.is_spent()
         {
             self.hand = self.sweep(store, excess, &mut victims);
@@ -162,7 +171,8 @@ impl Eviction {
         victims
     }
 
-    /// Cools the hot keys if they leave too little of the cache to new ones.
+    /// Ends a pass over the evictable keys. Halves the read counts if the spared keys take over
+    /// half of the cache, which leaves too little room for new keys.
     fn end_revolution(&mut self, store: &Store) {
         self.idle_revolutions += 1;
         self.session_bytes = 0;
@@ -174,8 +184,8 @@ impl Eviction {
         }
     }
 
-    /// Moves the hand until the victims have `excess` bytes, or its revolution ends. Returns the
-    /// new position of the hand.
+    /// Advances the CLOCK hand and adds keys to `victims`, until they have `excess` bytes or the
+    /// pass ends. Returns the new position of the hand.
     fn sweep(&mut self, store: &Store, mut excess: u64, victims: &mut Vec<Key>) -> Option<Key> {
         let contents = store.contents();
         let session_bytes_max = store.usage().reclaimable_bytes() / 2;
@@ -212,8 +222,9 @@ impl Eviction {
     }
 }
 
-/// True for a session that an unreachable member may be using: it dates from before the outage, and
-/// has a TTL override. That member cannot report its reads, so the key does not become hot.
+/// True for a session key that an unreachable member may be using: the key dates from before the
+/// outage, and its TTL has been changed. That member cannot report its reads, so read counts do not
+/// protect the key.
 fn is_saved_session(contents: &Contents, key: &Key, outage_began: Timestamp) -> bool {
     contents.sessions.contains(key)
         && contents

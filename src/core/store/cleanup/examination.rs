@@ -18,15 +18,16 @@ use crate::core::store::Store;
 use crate::core::store::layout::contents::Contents;
 use crate::core::store::layout::table::KeyHash;
 
-/// A question to the store of one shard.
+/// A diagnostic query about how one shard's keys are stored.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Examination {
-    /// Asks for the memory use of the keys with this prefix, in as many of these slots as one step
-    /// can scan.
+    /// Asks for the memory use of the keys with this prefix, in as many of these slots as the work
+    /// budget allows.
     Usage(Arc<str>, Range<Slot>),
-    /// Asks how the values of these keys depend on patches.
+    /// Asks which of these keys have been patched, and in which form their values are stored.
     Forms(Vec<Key>),
-    /// Asks for the sizes of the Redis databases, from this slot on, as far as one step gets.
+    /// Asks for the sizes of the Redis databases, starting at this slot, in as many slots as the
+    /// work budget allows.
     Databases(Slot),
 }
 
@@ -42,7 +43,8 @@ pub enum Examined {
 }
 
 impl Examination {
-    /// Answers for the keys of `range`. A tally ends with the slot that spends the step's budget.
+    /// Answers the query for the keys of `range`. A scan stops after the slot in which the work
+    /// budget runs out.
     pub fn answer(&self, store: &Store, range: ShardRange, now: Timestamp) -> Examined {
         let contents = store.contents();
         match self {
@@ -71,8 +73,8 @@ impl Examination {
     }
 }
 
-/// Returns the sizes of the Redis databases from the ledger's counts. Scans only the slots with
-/// keys that have expired and are not removed yet, to subtract those keys.
+/// Returns the sizes of the Redis databases from the store's running counts. Scans only the slots
+/// with keys that have expired and are not removed yet, to subtract those keys.
 fn count_databases(
     contents: &Contents,
     range: ShardRange,

@@ -16,7 +16,7 @@ use crate::core::store::keyspace::Keyspace;
 use crate::core::store::layout::contents::Contents;
 use crate::core::store::layout::table::Row;
 
-/// Removes the values whose deadline is at most `upto`, as far as the step's budget allows.
+/// Removes the values whose deadline is at most `upto`, as far as the work budget allows.
 pub(crate) fn expire(keyspace: &mut Keyspace, upto: Timestamp) {
     while !keyspace.contents().meter.is_spent()
         && let Some(slot) = keyspace.contents().first_due(Cleanup::Expire, upto)
@@ -59,14 +59,14 @@ fn keys_expiring_in(
     keys.cloned().collect()
 }
 
-/// A count of keys that runs over several steps. Expired values that are not removed yet count as
-/// tombstones.
+/// An incremental count of keys, which yields to other work between slots. Expired values that are
+/// not removed yet count as tombstones.
 ///
 /// The hashes are those of the moment at which the count began. Each slot's keys are counted at one
 /// moment, so concurrent changes leave the result between the counts before and after them.
 #[derive(Debug)]
 pub struct KeyCensus {
-    /// Lacks the keys and tombstones of the `remaining` slots.
+    /// The result so far. It does not include the keys and tombstones of the `remaining` slots yet.
     summary: StoreSummary,
     remaining: Vec<Slot>,
     now: Timestamp,
@@ -91,7 +91,7 @@ impl KeyCensus {
         }
     }
 
-    /// Counts further slots, as far as the step's budget allows. Returns the summary once it is
+    /// Counts further slots, as far as the work budget allows. Returns the summary once it is
     /// complete.
     pub fn advance(&mut self, store: &Store) -> Option<StoreSummary> {
         while !store.meter().is_spent()
@@ -99,7 +99,8 @@ impl KeyCensus {
         {
             let data = store.contents().scan(slot);
             let hidden = data.hidden_keys(self.now).count();
-            // Only in a slot with cells does the count read each hidden key.
+            // Charge extra work in a slot with patched keys, because only there does counting read
+            // each expired key.
             if !data.cells.is_empty() {
                 store.meter().count_keys(hidden);
             }
@@ -135,7 +136,8 @@ impl ExpiryScan {
         self.found_upto
     }
 
-    /// Returns the expired keys of the next slot, or `None` if all up to `now` were found.
+    /// Returns the newly expired keys of the next slot, or `None` once all keys that expired by
+    /// `now` have been found.
     pub(crate) fn next_keys(&mut self, now: Timestamp, store: &Store) -> Option<Vec<Key>> {
         let contents = store.contents();
         if self.remaining.is_empty() {

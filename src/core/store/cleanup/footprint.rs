@@ -12,17 +12,19 @@ use crate::core::store::keyspace::Keyspace;
 /// defragments the values.
 #[derive(Debug, Default)]
 pub(crate) struct Footprint {
-    /// The store's bytes, with the copies of a reshard, above which it evicts for lack of memory.
+    /// The size above which the store evicts because the process is short of memory; `None` without
+    /// that pressure. It includes the slots that the store holds only for a reshard.
     bytes_max: Option<u64>,
     is_short: bool,
-    /// The next slot to copy; `None` between passes.
+    /// The next slot to defragment; `None` between passes.
     next_slot: Option<Slot>,
     /// The smallest excess of resident memory over the store's own byte count since the last pass.
     least_overhead: u64,
 }
 
 impl Footprint {
-    /// Takes a measurement. Returns true if the store must [defragment](Self::defragment).
+    /// Records a measurement of the process's memory. Returns true if the store must
+    /// [defragment](Self::defragment).
     pub(crate) fn measure(&mut self, memory: MemoryUse, store_bytes: u64) -> bool {
         let is_evicting = memory.pressure >= MemoryPressure::Evict;
         self.bytes_max = is_evicting.then(|| self.bytes_max.unwrap_or(store_bytes));
@@ -49,7 +51,8 @@ impl Footprint {
         self.bytes_max
     }
 
-    /// Continues the pass, as far as the step's budget allows.
+    /// Continues to copy the values to new allocations, slot by slot, until the work budget is
+    /// spent.
     pub(crate) fn defragment(&mut self, keyspace: &mut Keyspace) {
         while !keyspace.contents().meter.is_spent()
             && let Some(slot) = self.next_slot

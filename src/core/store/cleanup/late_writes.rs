@@ -14,18 +14,20 @@ use crate::core::store::keyspace::Keyspace;
 use crate::core::store::layout::contents::Contents;
 use crate::core::store::layout::table::Row;
 
-/// A report that a late write has made the store drop a key's version and cells up to `horizon`.
+/// A report that the store has dropped an evictable key's data up to `horizon`. The reason is a
+/// write from below the GC horizon, which could have undone a delete.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LateEviction {
     /// The evictable key.
     pub key: Key,
-    /// The late write.
+    /// The write that arrived after the GC horizon had passed it.
     pub cause: WriteId,
     /// The GC horizon that had passed `cause`.
     pub horizon: Timestamp,
 }
 
-/// Evicts `key` if any of its parts is late for a replica in this state.
+/// Evicts `key` if its version or any cell is at or below the GC horizon of `replica`, but not
+/// covered by that replica's vector clock. Such a write could undo a collected delete.
 pub(crate) fn evict_if_late(
     keyspace: &mut Keyspace,
     key: Key,

@@ -16,15 +16,16 @@ use super::retained_tombstones::TombstoneSizes;
 use crate::core::accounting::summary::StoreSummary;
 use crate::core::store::layout::ledger::Ledger;
 
-/// A round of evictions ends a 256th of the limit below the threshold, so that not every write
-/// starts one. This cap on that margin keeps the writes of one round from filling a peer's outbox.
+/// The most bytes by which a round of evictions goes below the eviction threshold. The margin is
+/// normally 1/256 of the store's limit, so that not every write starts a round. This cap keeps one
+/// round's deletes from filling the outbox to a peer.
 const SLACK_MAX_BYTES: u64 = 256 << 10;
 
-/// An entry is *tiny* if it takes less room than this number of its tombstones.
+/// A cache entry counts as *tiny* if it is smaller than this many tombstones of average size.
 const TINY_TOMBSTONES: u64 = 3;
 
 /// The fraction of its limit down to which a store evicts before a reshard to fewer shards, so that
-/// the united caches will fit.
+/// the cache entries of the merged shards will fit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct CacheShare {
     thousandths: u32,
@@ -38,7 +39,7 @@ impl CacheShare {
         })
     }
 
-    /// Returns this share of `bytes`.
+    /// Returns this fraction of `bytes`.
     pub fn of(self, bytes: u64) -> u64 {
         bytes / 1_000 * u64::from(self.thousandths.min(1_000))
     }
@@ -49,31 +50,32 @@ impl CacheShare {
 pub struct StoreLimits {
     /// The store is full when its owned slots hold this many bytes.
     pub bytes: u64,
-    /// The most tombstones that the budget for tombstones allows, however small they are.
+    /// The tombstone budget as a count. It applies in addition to the budget in bytes.
     pub tombstones: u64,
 }
 
 /// The room that a store has left.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FreeBytes {
-    /// The room for the keys that are not evictable.
+    /// The free bytes for keys that are not evictable.
     pub lasting: u64,
-    /// The room for evictable keys; unlimited if the store has no such prefixes.
+    /// The free bytes for evictable keys; unlimited if no key prefix is evictable.
     pub evictable: u64,
-    /// The bytes that touches (changes of a deadline) may add once the store is full. If they were
-    /// refused, a key that should expire would keep the store full.
+    /// The bytes beyond the limit that TTL changes may add once the store is full. If TTL changes
+    /// were refused, a key that should expire would keep the store full.
     pub reserve: u64,
-    /// The room for the writes of a Redis transaction or script that has begun: `lasting`, and the
-    /// rest of the reserve.
+    /// The free bytes for a running Redis transaction or script: `lasting`, plus the unused
+    /// reserve.
     pub lasting_in_group: u64,
-    /// The room for evictable keys in such a transaction or script, including the reserve.
+    /// The free bytes for evictable keys in a running transaction or script, including the reserve.
     pub evictable_in_group: u64,
     /// True if evictions will restore the room for evictable keys whenever it is used up.
     pub can_evict: bool,
 }
 
 impl FreeBytes {
-    /// Returns `lasting` bytes of room, for a store without evictable prefixes or a reserve.
+    /// Returns the free bytes of a store that has `lasting` bytes left, no evictable keys and no
+    /// reserve.
     pub const fn of(lasting: u64) -> Self {
         Self {
             lasting,
@@ -103,19 +105,19 @@ impl StoreLimits {
         self.eviction_threshold() - (self.bytes / 256).min(SLACK_MAX_BYTES)
     }
 
-    /// While the values that are not evictable exceed this size, the store drops the oldest of the
-    /// expired keys that it keeps for a member that is away.
+    /// Returns the size of the non-evictable values above which the store starts to drop the
+    /// expired keys that it keeps for an absent member, oldest first.
     pub(super) fn keeping_threshold(self) -> u64 {
         self.bytes - self.bytes / 4
     }
 
-    /// Redis transactions and scripts, new deadlines and the tombstones of tiny entries may exceed
-    /// the limit by this much.
+    /// Returns by how many bytes the store may exceed its limit. Only Redis transactions and
+    /// scripts, TTL changes and the tombstones of very small cache entries may use this reserve.
     fn reserve(self) -> u64 {
         self.bytes / 10
     }
 
-    /// The writes of evictable keys take a store up to this size.
+    /// Returns the store size at which writes to evictable keys are refused.
     pub fn evictable_ceiling(self) -> u64 {
         self.bytes - self.bytes / 20
     }
@@ -125,7 +127,8 @@ impl StoreLimits {
 #[derive(Debug)]
 pub struct StoreUsage<'a> {
     pub(crate) ledger: &'a Ledger,
-    /// The expired keys that are kept for a member that is away. They count as values.
+    /// The expired keys that are kept because an absent member may have extended their TTL. They
+    /// count as values, not as tombstones.
     pub(crate) kept: TombstoneSizes,
     pub(crate) is_collection_held_back: bool,
     /// True while the process is too near its memory limit for the store to grow.
@@ -157,10 +160,12 @@ impl StoreUsage<'_> {
         self.ledger.summary.evictable_bytes - self.ledger.exempt_summary.evictable_bytes
     }
 
-    /// Returns the owned bytes without the evictable tombstones that are about to be collected.
+    /// Returns the bytes that count against the limit, minus the tombstones of evictable keys that
+    /// are about to be collected.
     ///
-    /// Tombstones that take over half of the room above the threshold count all the same, so that
-    /// further evictions keep that room free. `spare` bytes of the store lie beyond `limits`.
+    /// The deduction is normally capped at half of the room above the eviction threshold, plus
+    /// `spare`, so that further evictions keep that room free. `spare` is the store's capacity
+    /// beyond `limits`.
     pub(super) fn bytes_after_collection(&self, limits: StoreLimits, spare: u64) -> u64 {
         let headroom = limits.evictable_ceiling() - limits.eviction_threshold();
         let uncounted = self.collectable_bytes().min(spare + headroom / 2);
@@ -171,8 +176,9 @@ impl StoreUsage<'_> {
         self.reclaimable_bytes() - self.evictable_value_bytes()
     }
 
-    /// Returns the collectable bytes if the average entry is tiny, and otherwise zero. Evicting
-    /// such entries to make room for their tombstones would empty the cache.
+    /// Returns the bytes of the evictable keys' collectable tombstones if the average cache entry
+    /// is hardly larger than a tombstone, and otherwise zero. Evicting such small entries to make
+    /// room for their tombstones would empty the cache.
     fn tiny_tombstone_bytes(&self) -> u64 {
         let all = &self.ledger.summary;
         let tombstone = all.tombstone_bytes / all.tombstones.max(1);
@@ -210,10 +216,10 @@ impl StoreUsage<'_> {
         }
         if self.is_memory_short {
             free.evictable = 0;
-            // Transactions and scripts that have begun can finish with this much. It is too little
-            // for a new one to count on the reserve.
+            // A quarter of the reserve lets running transactions and scripts finish. It is too
+            // little for a new one to rely on the reserve.
             free.evictable_in_group = free.evictable_in_group.min(free.reserve / 4);
-            // The cache gives way before any other key is refused.
+            // Writes to other keys are refused only once the evictable keys are nearly gone.
             if reclaimable < limits.bytes / 16 {
                 free.lasting = 0;
                 free.lasting_in_group = free.lasting_in_group.min(free.reserve / 4);
@@ -224,9 +230,10 @@ impl StoreUsage<'_> {
     }
 
     fn evictable_ceiling(&self, limits: StoreLimits) -> u64 {
-        // While a member that is down holds back collection, each further evictable key would
-        // become a tombstone that takes the room of other keys. The margin above the budget covers
-        // the seconds until the cluster stops waiting for that member.
+        // Refuse writes to evictable keys while a member that is down blocks collection and the
+        // tombstones are well over their budget. Each new key would become another tombstone, and
+        // take room from other keys. The factor of 1.5 covers the seconds until the cluster stops
+        // waiting for that member.
         let is_clogged = self.is_collection_held_back
             && self.budgeted().bytes >= self.tombstone_bytes_max(limits) / 2 * 3;
         if is_clogged {
@@ -249,12 +256,14 @@ impl StoreUsage<'_> {
         fitting.min(limits.tombstones)
     }
 
-    /// Returns the bytes of the expired keys that are kept for a member that is away.
+    /// Returns the bytes of the expired keys that are kept because an absent member may have
+    /// extended their TTL.
     pub fn kept_bytes(&self) -> u64 {
         self.kept.bytes
     }
 
-    /// Returns the bytes of the values that are not evictable, and of the kept expired keys.
+    /// Returns the bytes of the values that are not evictable, plus the expired keys that are kept
+    /// for an absent member.
     pub(super) fn lasting_bytes(&self) -> u64 {
         let others = self.budgeted().bytes + self.evictable_value_bytes();
         self.owned_bytes().saturating_sub(others)
@@ -273,8 +282,8 @@ impl StoreUsage<'_> {
     }
 
     /// Returns the budget for tombstones in bytes: a third of the room that the values which are
-    /// not evictable leave free, but at least a sixteenth of the limit. A healed partition unites
-    /// the tombstones of two sides, and must still leave room for writes.
+    /// not evictable leave free, but at least a sixteenth of the limit. A third still leaves room
+    /// for writes when a partition heals and the store gets the tombstones of both sides.
     fn tombstone_bytes_max(&self, limits: StoreLimits) -> u64 {
         let values = self.lasting_bytes();
         (limits.bytes.saturating_sub(values) / 3).max(limits.bytes.div_ceil(16))
@@ -290,7 +299,8 @@ pub struct LimitReporter {
 }
 
 impl LimitReporter {
-    /// Returns whether the store or its disk is full, if that or the state of the disk has changed.
+    /// Returns `Some(is_full)` if the state has changed since the last call. `is_full` is true if
+    /// the store or its disk is full. A change of the disk's state alone is reported too.
     pub fn report_full(&mut self, free: FreeBytes, is_disk_full: bool) -> Option<bool> {
         let is_full = is_disk_full || free.lasting == 0;
         let has_changed = (self.is_full, self.is_disk_full) != (is_full, is_disk_full);
@@ -299,7 +309,8 @@ impl LimitReporter {
         has_changed.then_some(is_full)
     }
 
-    /// Returns whether the store [is crowded](StoreUsage::is_crowded), if that has changed.
+    /// Returns `Some(is_crowded)` if the value has changed since the last call. It is true while
+    /// the tombstones have [used up their budget](StoreUsage::is_crowded).
     pub fn report_crowded(&mut self, is_crowded: bool) -> Option<bool> {
         (std::mem::replace(&mut self.is_crowded, is_crowded) != is_crowded).then_some(is_crowded)
     }

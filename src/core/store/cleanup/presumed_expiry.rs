@@ -16,12 +16,13 @@ use crate::core::store::layout::table::Row;
 /// The average work for each tick that the search for expired values may take, counted in keys.
 const SEARCH_PER_TICK: u64 = 10_000;
 
-/// Selects the values that are safe to remove although no majority has confirmed their deadline.
+/// The rule for removing expired values while no majority has confirmed this node's clock. A value
+/// must meet both limits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PresumedExpiry {
-    /// The deadline of such a value is at most this time.
+    /// The latest deadline of a value that may be removed.
     pub upto: Timestamp,
-    /// Its whole time to live is at most this many milliseconds.
+    /// The longest total TTL of a value that may be removed, in milliseconds.
     pub ttl_max_ms: u64,
 }
 
@@ -29,7 +30,8 @@ pub struct PresumedExpiry {
 #[derive(Debug, Default)]
 pub(crate) struct PresumedPass {
     remaining: Vec<Slot>,
-    /// The work of past searches, which each tick reduces. The next pass waits until it is zero.
+    /// The work that past searches have done, minus an allowance for each tick since. The next pass
+    /// waits until this is zero, which limits the rate of searching.
     searched: u64,
 }
 
@@ -41,7 +43,7 @@ impl PresumedPass {
         }
     }
 
-    /// Continues the pass, as far as the step's budget allows.
+    /// Continues the pass, as far as the work budget allows.
     pub(crate) fn run(&mut self, keyspace: &mut Keyspace, rule: PresumedExpiry) {
         while !keyspace.contents().meter.is_spent()
             && let Some(&slot) = self.remaining.last()

@@ -20,14 +20,14 @@ use crate::core::store::keyspace::Keyspace;
 use crate::core::store::layout::contents::Contents;
 use crate::core::store::layout::table::VersionTable;
 
-/// The number of slots whose dependencies are loaded into the CPU's cache together. It divides the
-/// number of slots.
+/// Pruning prefetches the dependencies of this many slots into the CPU's cache at once. The total
+/// number of slots is a multiple of it.
 const GROUP_SLOTS: Slot = 32;
 /// A pass starts once the GC horizon has advanced this far since the previous pass started. More
 /// frequent passes would mostly examine versions that are not stable yet.
 const PASS_INTERVAL_MS: Millis = 1_000;
 
-/// The progress of the current pass over the slots.
+/// The position of the incremental pass that drops stable dependencies from the stored versions.
 #[derive(Debug, Default)]
 pub(crate) struct PruningPass {
     /// The next slot to examine; zero between passes.
@@ -37,7 +37,8 @@ pub(crate) struct PruningPass {
 }
 
 impl PruningPass {
-    /// Prunes further slots within the step's budget, if a pass is in progress or due.
+    /// Drops the stable dependencies in further slots until the work budget is spent, if a pass is
+    /// in progress or due.
     pub(crate) fn advance(
         &mut self,
         keyspace: &mut Keyspace,

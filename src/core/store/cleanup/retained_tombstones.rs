@@ -14,14 +14,15 @@ use crate::core::sharding::slots::SlotSet;
 use crate::core::store::layout::contents::Contents;
 use crate::core::store::layout::table::KeyHash;
 
-/// Selects the tombstones to keep. Those of evictable keys are never among them.
+/// Selects the tombstones to keep beyond the GC horizon for an absent member. The tombstones of
+/// evictable keys are never kept.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum KeepRule {
     Nothing,
     All,
-    /// Keeps all but those of the keys that are assigned to a site.
+    /// Keeps all tombstones, except in keys that belong to one site, such as its job queues.
     Unassigned,
-    /// Keeps the expired versions and incarnations that began at or before this time.
+    /// Keeps the tombstones of expired values that were created at or before this time.
     BegunBy(Timestamp),
 }
 
@@ -36,8 +37,8 @@ impl KeepRule {
         }
     }
 
-    /// True if the rule keeps a tombstone. `began` is the time at which its version or incarnation
-    /// began, and `None` for other tombstones.
+    /// True if the rule keeps a tombstone. For an expired value, `began` is the time of its
+    /// creation. For any other tombstone it is `None`.
     pub(super) fn keeps(self, began: Option<Timestamp>) -> bool {
         match self {
             Self::Nothing => false,
@@ -54,12 +55,14 @@ pub(crate) struct TombstoneSizes {
     pub(crate) bytes: u64,
 }
 
-/// An index of the slots whose tombstones are kept for a member that is away.
+/// An index of the slots with tombstones that are kept beyond the GC horizon, because an absent
+/// member may return with older writes.
 #[derive(Debug, Default)]
 pub(crate) struct RetainedTombstones {
-    /// The slots, each by its oldest kept tombstone.
+    /// For each kind of tombstone, the slots in the order of their oldest kept tombstone.
     queues: ByCleanup<SlotQueue>,
-    /// The slots, each by its oldest kept DELETE or removal in a key that is assigned to a site.
+    /// The slots with kept tombstones in keys that belong to one site, in the order of the oldest
+    /// such DELETE or removal.
     assigned: SlotQueue,
     expired_by_slot: BTreeMap<Slot, TombstoneSizes>,
     /// The sum of `expired_by_slot`.
@@ -80,8 +83,8 @@ impl RetainedTombstones {
         }
     }
 
-    /// Records the tombstones of one kind that `rule` keeps in a slot. Returns the time at which
-    /// the first of the others is due.
+    /// Scans a slot, and records its tombstones of the kind `cleanup` that `rule` keeps. Returns
+    /// the earliest time at which a tombstone that is not kept can be collected.
     pub(crate) fn review(
         &mut self,
         contents: &Contents,

@@ -32,11 +32,11 @@ pub enum DeleteRetention {
     /// No member is away, and all owners have the writes of those that were.
     #[default]
     Unneeded,
-    /// A member is away.
+    /// The cluster has stopped waiting for a member, which may return with older writes.
     MemberAway,
-    /// A member may have just returned, and its writes may still be spreading. All DELETEs stay
-    /// regardless of the budget. Otherwise the member's own tombstones would displace those that
-    /// must suppress its old writes.
+    /// A member may have just returned, and its writes may still be spreading. All tombstones of
+    /// DELETEs stay, regardless of their budget. Otherwise the tombstones that the member brings
+    /// would displace the ones that must suppress its old writes.
     AwaitingWatermark,
 }
 
@@ -52,7 +52,7 @@ pub struct CollectionResult {
     pub has_dropped_expired: bool,
 }
 
-/// One step of the collection up to the GC horizon `upto`.
+/// Collects tombstones up to the GC horizon `upto`, until the work budget is spent.
 pub(crate) struct Collector<'a> {
     pub(crate) keyspace: &'a mut Keyspace,
     pub(crate) kept: &'a mut RetainedTombstones,
@@ -77,7 +77,8 @@ impl Collector<'_> {
         collected
     }
 
-    /// Like [`Self::collect_unneeded`], but also drops the kept tombstones that have no room.
+    /// Like [`Self::collect_unneeded`], but also drops tombstones that are kept for an absent
+    /// member, if they exceed `limits`.
     pub(crate) fn collect(&mut self, limits: StoreLimits) -> CollectionResult {
         let unneeded = self.collect_unneeded();
         let expired = self.drop_oldest(Cleanup::CollectExpired, KeepRule::Nothing, |usage| {
@@ -184,15 +185,16 @@ fn collect_in(
     let mut count = 0;
     let oldest = oldest_garbage(keyspace.contents(), slot, cleanup, rule, upto, count_max);
 
-    // The search alone can use up the budget in a crowded slot.
+    // Give the removals a fresh work budget, because the search alone can spend the whole budget in
+    // a slot with many tombstones.
     let work_max = keyspace
         .contents()
         .meter
         .total()
         .saturating_add(allowance as u64);
     for (due_at, key, garbage) in oldest {
-        // A large key is swept in steps, and remembers only one position. Its other garbage must
-        // therefore wait until this sweep ends.
+        // Finish this garbage before starting on the next. A large key is swept incrementally, and
+        // remembers the position of only one sweep.
         while let Some(swept) = keyspace.sweep(&key, &garbage, due_at) {
             count += swept;
             if count >= count_max || keyspace.contents().meter.total() >= work_max {
@@ -250,7 +252,8 @@ fn oldest_garbage(
     let mut due: Vec<_> = (plain.map(|row| (row.due_at(), row.key(), Garbage::Value))).collect();
     let listed_max = due.len() + PARTS_PER_STEP;
     for (key, patched) in due_patched_keys(contents, slot, cleanup, rule, upto) {
-        // Many keys with much garbage would use up the step before it collects any.
+        // Cap the list. Otherwise listing the garbage of many keys could spend the whole work
+        // budget before anything is collected.
         if due.len() >= listed_max {
             break;
         }

@@ -36,8 +36,8 @@ use crate::core::write::{Content, Value, Version, Write, fingerprint};
 
 /// The number of writes whose keys are loaded into the CPU's cache together.
 pub(crate) const PRELOAD_COUNT: usize = 32;
-/// A key whose version and cells have fewer bytes is merged for each reader, which costs no more
-/// than the cache would.
+/// The merged value of a key is cached only if its version and cells have at least this many bytes.
+/// Merging a smaller key for each reader costs no more than the cache would.
 const CACHED_BYTES_MIN: usize = 512;
 
 /// The slots with their keys, and the totals, index and caches that readers consult.
@@ -53,12 +53,14 @@ pub(crate) struct Contents {
     /// one of these deletes needs a full repair.
     pub(crate) collected: Clock,
     pub(crate) recent_deletes: RecentDeletes,
-    /// `None` if no key is evictable.
+    /// The recent reads and writes of evictable keys, which guide eviction. `None` if no key is
+    /// evictable.
     pub(crate) recent_use: Option<RecentUse>,
-    /// The prefixes of `--redis-sessions`: evictable keys for which a SET continues the live value,
-    /// so that a concurrent DEL wins.
+    /// The prefixes of `--redis-sessions`. For these evictable keys, a SET updates the live value
+    /// instead of replacing the key, so a concurrent DEL wins over the SET.
     pub(crate) sessions: KeyPrefixes,
-    /// The keys that are assigned to a site. Their tombstones are the first to go in an outage.
+    /// The prefixes of the keys that belong to one site, such as its job queues. If the tombstones
+    /// kept for an absent member exceed their budget, those of these keys are dropped first.
     pub(crate) assigned: KeyPrefixes,
     pub(crate) merge_cache: RefCell<MergeCache>,
     /// The number of times that an object or a set was merged for a reader.
@@ -100,7 +102,8 @@ impl Contents {
         Some(self.merged(key, &cells, cells.newest()?, now, detail))
     }
 
-    /// Like [`Contents::read`], without unpacking. Returns `None` unless the key is a live string.
+    /// Like [`Contents::read`], but reads a packed Redis string without unpacking it. Returns
+    /// `None` for any other key, and for a string that has expired.
     pub(crate) fn read_lone_string(&self, patched: &PatchedKey, now: Timestamp) -> Option<Version> {
         let state = patched.as_lone_string()?.read(patched.key(), now)?;
         self.meter.count_keys(1);
@@ -122,9 +125,10 @@ impl Contents {
         self.slot(slot_of(key)).cells.get(key)
     }
 
-    /// Returns the working form of a key, and counts the work of unpacking it.
+    /// Returns a key's cells in unpacked form, and counts the work of unpacking them.
     pub(crate) fn cells_of<'a>(&self, patched: &'a PatchedKey) -> Cow<'a, KeyCells> {
-        // A long list of TTL overrides is shared, and not copied.
+        // Cap the counted work, because unpacking shares a long list of TTL overrides instead of
+        // copying it.
         self.meter
             .count_scan(16 * patched.packed_len().min(2 * SMALL_CELLS_MAX));
         patched.cells()
@@ -146,8 +150,8 @@ impl Contents {
         }
     }
 
-    /// Merges the key's version with `cells`, and returns its state at `now`. The state includes
-    /// the write `id`.
+    /// Merges the key's version with `cells`, and returns its state at `now`. The result has the
+    /// write ID `id`.
     pub(crate) fn merged(
         &self,
         key: &Key,
@@ -162,8 +166,8 @@ impl Contents {
         self.after_collections(cells.read(key, version.as_ref(), id, now, detail, merge))
     }
 
-    /// Raises the `base` of a state's dependencies to the latest collected tombstone. The reader
-    /// thus depends on the removals of cells whose tombstones are gone.
+    /// Makes `state` depend on all writes up to the latest collected tombstone. The reader thus
+    /// also depends on removals of cells whose tombstones are gone.
     fn after_collections(&self, mut state: Version) -> Version {
         let deps = Arc::make_mut(&mut state.deps);
         deps.base = deps.base.max(self.recent_deletes.collected_upto());
@@ -188,8 +192,8 @@ impl Contents {
         self.merge_cache.borrow_mut().get(key, fingerprint, merge)
     }
 
-    /// True if `state`, which was just read, lacks its real value because the key is a Redis
-    /// collection that is too large to return whole.
+    /// True if `state`, which was just read, holds only a placeholder for its value, because the
+    /// key is a Redis collection that is too large to return whole.
     pub(crate) fn is_summary(&self, key: &Key, state: &Version, now: Timestamp) -> bool {
         matches!(&state.content, Content::Merged(it) if it.value.as_ref().is_some_and(|it| !it.is_raw()))
             && is_redis_key(key)
@@ -198,7 +202,8 @@ impl Contents {
                 .is_some_and(|it| it.packed_len() == 0 && it.cells().is_oversized(now))
     }
 
-    /// Returns a key with these cells as the Redis port sees it, unless it is absent.
+    /// Returns the Redis view of the key with these `cells`, or `None` if the key is absent at
+    /// `now`.
     pub(crate) fn view_of<'a>(
         &self,
         key: &Key,
@@ -241,7 +246,8 @@ impl Contents {
         cells
     }
 
-    /// Returns the version of one of this store's rows, as it was before any touch.
+    /// Returns the version in one of this store's rows, with its content as originally written.
+    /// Later TTL changes are not reflected.
     pub(crate) fn version_of(&self, row: Row<'_>) -> Version {
         self.meter.count_keys(1);
         let hash = KeyHash::of(row.key());
@@ -317,7 +323,8 @@ impl Contents {
         &self.slots[usize::from(slot)]
     }
 
-    /// Returns a slot whose times the caller is about to scan, and counts that work.
+    /// Returns a slot's data, and counts the work of scanning its deadlines and tombstone times,
+    /// which the caller is about to do.
     pub(crate) fn scan(&self, slot: Slot) -> &SlotData {
         let data = self.slot(slot);
         self.meter
@@ -347,7 +354,8 @@ impl Contents {
         }
         let mut summary = self.ledger.summary;
         let exempt = &self.ledger.exempt;
-        // Most callers ask for the owned slots, which leaves nothing for the loops.
+        // Start from the total of the owned slots, and correct it for the difference to `slots`.
+        // Most callers ask for exactly the owned slots, so both loops are then empty.
         summary.subtract(self.ledger.exempt_summary);
         for slot in slots.intersection(exempt).iter() {
             summary.add(self.slot(slot).summary);
@@ -367,7 +375,7 @@ impl Contents {
         })
     }
 
-    /// Returns `None` until the key index is installed and up to date.
+    /// Returns the sorted key index, or `None` until it is installed and up to date.
     pub(crate) fn listing(&self) -> Option<IndexView<'_>> {
         self.index.as_ref()?.listing(KeySource {
             slots: &self.slots,

@@ -13,8 +13,8 @@ use crate::core::sharding::placement::Slot;
 use crate::core::sharding::slots::SlotSet;
 use crate::core::write::fingerprint;
 
-/// Returns the digest of `slots` for `cutoff`. Scans the slots whose hash is maintained for another
-/// cutoff.
+/// Returns a hash of the values in `slots`, without those that expire before `cutoff`. Must scan
+/// each slot whose running hash is for another cutoff.
 pub(crate) fn of(contents: &Contents, slots: &SlotSet, cutoff: Timestamp) -> u64 {
     let summary = contents.summary_of(slots);
     let maintained = summary.hash.wrapping_add(summary.expiring_hash);

@@ -8,8 +8,9 @@ use crate::core::accounting::weights::{
 use crate::core::crdt::{SMALL_BYTES_MAX, SMALL_CELLS_MAX};
 use crate::core::request::RedisType;
 
-/// Estimates the weight of a key of the Redis port. `bytes` are those of its stored string, or of
-/// the names and contents of its `parts`.
+/// Estimates the bytes that a Redis key will count against the store's limit. `parts` is its number
+/// of fields, members or elements. `bytes` is the size of its string, or of those parts' names and
+/// contents.
 pub(crate) fn estimated_weight(
     kind: RedisType,
     key_bytes: usize,
@@ -22,7 +23,8 @@ pub(crate) fn estimated_weight(
         0
     };
     let structures = match kind {
-        // The first save of an imported string adds a cell beside its version.
+        // Include one cell, because the first SET of an imported string adds a cell beside its
+        // version.
         RedisType::String => RECORD + MARK + LONE_STRING + SEPARATE_TOUCH,
         _ if parts <= SMALL_CELLS_MAX && bytes <= SMALL_BYTES_MAX => {
             PACKED_KEY + PACKED_INCARNATIONS + parts * PACKED_CELL

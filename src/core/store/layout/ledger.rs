@@ -15,8 +15,9 @@ use crate::core::sharding::placement::{SLOTS, Slot};
 use crate::core::sharding::slots::SlotSet;
 use crate::core::write::fingerprint;
 
-/// The deadline from which a value counts in its slot's
-/// [`expiring_hash`](StoreSummary::expiring_hash).
+/// The expiry cutoff of the store's digest: a value counts in its slot's
+/// [`expiring_hash`](StoreSummary::expiring_hash) only if its deadline is at least the cutoff. A
+/// new cutoff takes effect slot by slot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct DigestCutoff {
     /// The cutoff of the slots below `next_slot`.
@@ -49,8 +50,8 @@ impl DigestCutoff {
         self.next_slot == SLOTS && self.new == cutoff
     }
 
-    /// Returns the next slot whose hash must be updated, and its new cutoff. A pass towards an
-    /// earlier target ends before the pass towards `target` begins.
+    /// Returns the next slot whose hash must be updated, and the cutoff to use for it. If a pass
+    /// for an earlier cutoff is unfinished, it is completed before the pass for `target` begins.
     pub(crate) fn next_move(&mut self, target: Timestamp) -> (Slot, Timestamp) {
         if self.next_slot == SLOTS {
             *self = Self {
@@ -81,8 +82,9 @@ pub(crate) struct Ledger {
 }
 
 impl Ledger {
-    /// Runs `change` on the record of one key, and accounts for the difference. `old` is the
-    /// record's position before, and `change` returns the one after. `None` stands for no record.
+    /// Runs `change` on the record of one key, and updates the totals and queues by the difference.
+    /// `old` is the record's position before the change, and `change` returns its position
+    /// afterwards. `None` means that the key has no record.
     pub(crate) fn change_record(
         &mut self,
         hash: KeyHash,
@@ -98,7 +100,8 @@ impl Ledger {
         }
     }
 
-    /// Runs `change` on a patched key, and accounts for it. `summary` is that of `slot`.
+    /// Runs `change` on a patched key, and updates the store's totals and `summary`, the totals of
+    /// `slot`, by the difference.
     pub(crate) fn change_cells<T>(
         &mut self,
         slot: Slot,
@@ -106,7 +109,7 @@ impl Ledger {
         patched: &mut PatchedKey,
         change: impl FnOnce(&mut PatchedKey) -> T,
     ) -> T {
-        // The summary would otherwise unpack a copy.
+        // Unpack the key first. Otherwise computing its totals would unpack a temporary copy.
         if patched.as_lone_string().is_none() {
             patched.unpack();
         }
@@ -202,7 +205,7 @@ impl Ledger {
         self.classified(patched.key(), patched.summary(self.cutoff.of(slot)))
     }
 
-    /// Returns `sizes`, which also count as evictable if `key` has an evictable prefix.
+    /// Returns `sizes`, with the evictable counts filled in if `key` has an evictable prefix.
     pub(crate) fn classified(&self, key: &Key, mut sizes: StoreSummary) -> StoreSummary {
         if self.evictable.contains(key) {
             sizes = sizes.as_evictable();
@@ -222,7 +225,8 @@ impl Ledger {
         sizes
     }
 
-    /// Sets the evictable prefixes, and counts their keys in `slots`. No prefixes may be set yet.
+    /// Sets the evictable prefixes, and counts the matching keys in `slots`. Must not be called
+    /// once prefixes are set.
     pub(crate) fn count_evictable(&mut self, prefixes: KeyPrefixes, slots: &mut [Arc<SlotData>]) {
         for (slot, data) in (0..).zip(slots).filter(|(_, data)| !data.is_empty()) {
             let mut sizes = StoreSummary::default();
@@ -274,7 +278,8 @@ impl Ledger {
         }
     }
 
-    /// Adds the ledger of a store with other keys. Neither may have exempt slots or a digest.
+    /// Adds the totals and queues of `other`, which must be for different keys. Neither ledger may
+    /// have exempt slots or a digest cutoff yet.
     pub(crate) fn absorb(&mut self, other: &Self) {
         debug_assert!(self.exempt.is_empty() && other.exempt.is_empty());
         debug_assert_eq!(self.cutoff, other.cutoff);

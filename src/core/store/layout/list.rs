@@ -40,8 +40,8 @@ pub enum KeyOrder {
     Ascending,
     /// From the greatest key to the least.
     Descending,
-    /// Ascending within each slot. Such a list examines all keys of the store, whatever its prefix,
-    /// but in the order of their memory. Only a node at level 4 may ask for it.
+    /// Slot by slot, and ascending within each slot. This follows the keys' layout in memory, but
+    /// examines all keys of the store, whatever the prefix. Only a node at level 4 may ask for it.
     BySlot,
 }
 
@@ -61,11 +61,12 @@ impl KeyOrder {
 /// A sorted index of the store's keys, including keys with a tombstone.
 #[derive(Debug, Default)]
 pub(crate) struct KeyIndex {
-    /// `None` while the caller builds it.
+    /// The index; `None` while the caller builds it on another thread.
     keys: Option<SortedKeys>,
     /// The keys that were added or removed during the build, and that `keys` does not reflect yet.
     changed: Vec<Key>,
-    /// After slots were released, the key at which the removal of their entries continues.
+    /// The key at which the pass continues that removes the index entries of released slots; `None`
+    /// if no pass is needed.
     sweep_from: Option<Key>,
 }
 
@@ -74,7 +75,7 @@ impl KeyIndex {
         self.keys = Some(keys);
     }
 
-    /// Returns `None` until the index is installed and up to date.
+    /// Returns a view for listing keys, or `None` until the index is installed and up to date.
     pub(crate) fn listing<'a>(&'a self, source: KeySource<'a>) -> Option<IndexView<'a>> {
         let keys = self.keys.as_ref().filter(|_| self.changed.is_empty())?;
         Some(IndexView { keys, source })
@@ -90,8 +91,8 @@ impl KeyIndex {
         }
     }
 
-    /// Applies the changes from the time of the build, and then removes the entries of released
-    /// slots, as far as the step's budget allows.
+    /// Applies the changes that were made while the index was being built. Then removes the entries
+    /// of released slots. Stops when the work budget is spent.
     pub(crate) fn maintain(&mut self, source: KeySource<'_>) {
         while !source.meter.is_spent()
             && let Some(keys) = &mut self.keys
@@ -122,7 +123,8 @@ fn first_text_beyond(prefix: &str) -> Option<String> {
     Some(text)
 }
 
-/// A key index that is up to date, with the slots in which it finds the keys.
+/// A read-only view of an up-to-date key index. The index stores only hashes, so the view also
+/// holds the slots in which it looks the keys up.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct IndexView<'a> {
     keys: &'a SortedKeys,

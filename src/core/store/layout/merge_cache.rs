@@ -14,7 +14,7 @@ use crate::core::write::Value;
 
 /// The memory of an entry, apart from its key and its value.
 const ENTRY_BYTES: usize = 192;
-/// The cache holds the largest value, even in a small store.
+/// The cache's minimum capacity. It fits the largest possible value, even in a small store.
 const BYTES_MIN: usize = 9 << 20;
 const BYTES_MAX: usize = 64 << 20;
 
@@ -35,7 +35,7 @@ struct CachedValue {
     used_at: u64,
 }
 
-/// Merged values within a limit on bytes. The least recently used go first.
+/// An LRU cache of merged values, with a limit on its bytes.
 #[derive(Debug)]
 pub(crate) struct MergeCache {
     values: BTreeMap<Key, CachedValue>,
@@ -119,7 +119,8 @@ impl MergeCache {
     }
 }
 
-/// Returns the result in `place` if it has this fingerprint, and otherwise a new one.
+/// Returns the cached result in `place` if it has this fingerprint. Otherwise calls `make`, and
+/// caches the new result.
 fn refresh<T: Clone>(
     place: &mut Option<(u64, T)>,
     fingerprint: u64,

@@ -20,8 +20,8 @@ use crate::core::write::{Content, Dependencies, Write};
 /// The representation of a key's cells: editable, packed to save memory, or a single Redis string.
 #[derive(Debug, Clone)]
 enum Form {
-    /// The editable form, for a key that is large, was changed recently, or has only had its
-    /// deadline moved.
+    /// The editable form. It is used for a key that is large, was changed recently, or has had no
+    /// change except to its TTL.
     Working(Box<KeyCells>),
     Packed(Box<PackedCells>),
     String(LoneString),
@@ -46,7 +46,8 @@ impl PatchedKey {
         }
     }
 
-    /// Runs `change` on the working form. The key stays in that form until it is packed.
+    /// Unpacks the key, and runs `change` on its cells. The key stays unpacked until
+    /// [`Self::pack`].
     pub(crate) fn edit<T>(&mut self, change: impl FnOnce(&mut KeyCells) -> T) -> T {
         self.unpack();
         let Form::Working(cells) = &mut self.form else {
@@ -111,8 +112,8 @@ impl PatchedKey {
         0
     }
 
-    /// Replaces the stable dependencies up to `gc_horizon` with a `base`. Returns the bytes that
-    /// this frees, as a summary.
+    /// Drops the stable dependencies of the cells up to `gc_horizon`; one `base` timestamp replaces
+    /// them. Returns a summary with the freed bytes.
     pub(crate) fn prune(&mut self, gc_horizon: Timestamp, stable: &Watermark) -> StoreSummary {
         let bytes = match &mut self.form {
             Form::Working(cells) => cells.prune(gc_horizon, stable),
@@ -130,7 +131,7 @@ impl PatchedKey {
 
 /// Queries.
 impl PatchedKey {
-    /// Returns the working form for a read.
+    /// Returns the key's cells for a read. A packed key is unpacked into a temporary copy.
     pub(crate) fn cells(&self) -> Cow<'_, KeyCells> {
         match &self.form {
             Form::Working(cells) => Cow::Borrowed(cells),
@@ -163,7 +164,8 @@ impl PatchedKey {
         }
     }
 
-    /// Returns the memory of the working form if the key is small and has that form, or else zero.
+    /// Returns the memory that the key counts in the cache of unpacked keys. It is zero for a key
+    /// that is packed or large.
     pub(crate) fn busy_weight(&self) -> usize {
         let busy = self.as_working().filter(|it| it.is_small());
         busy.map_or(0, KeyCells::working_weight)
@@ -205,8 +207,8 @@ impl PatchedKey {
         }
     }
 
-    /// Returns the version's content as its PUT wrote it, if a TTL override or a string cell
-    /// overrides that content.
+    /// Returns the version's content as its PUT wrote it, if a later TTL change or Redis SET has
+    /// overridden that content.
     pub(crate) fn original_content(&self) -> Option<Content> {
         match &self.form {
             Form::Working(cells) => cells.original_content(),
@@ -215,7 +217,7 @@ impl PatchedKey {
         }
     }
 
-    /// True while the clocks have entries that [`KeyCells::prune`] may drop later.
+    /// True while the cells have dependencies that [`KeyCells::prune`] may drop later.
     pub(crate) fn has_unpruned(&self) -> bool {
         match &self.form {
             Form::Working(cells) => cells.has_unpruned(),
@@ -224,7 +226,8 @@ impl PatchedKey {
         }
     }
 
-    /// Returns the cells' part of their slot's summary, whose digest has this `cutoff`.
+    /// Returns the counts, bytes and hashes that the cells add to their slot's summary. The hashes
+    /// omit the cells that expire before `cutoff`.
     pub(crate) fn summary(&self, cutoff: Timestamp) -> StoreSummary {
         let of_string = self
             .as_lone_string()
@@ -232,8 +235,8 @@ impl PatchedKey {
         of_string.unwrap_or_else(|| self.cells().summary(&self.key, cutoff))
     }
 
-    /// Returns the writes that recreate all cells. Each is small, because a member takes far more
-    /// memory in a write than in the store.
+    /// Returns the writes that recreate all cells. The cells are split over many small writes,
+    /// because a set member takes far more memory in a write than in the store.
     pub(crate) fn to_writes(&self) -> Box<dyn Iterator<Item = Write> + '_> {
         match self.cells() {
             Cow::Borrowed(cells) => Box::new(cells.to_writes(&self.key)),

@@ -11,14 +11,14 @@ use crate::core::accounting::schedule::Cleanup;
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 
-/// The number of tags that are compared without a branch.
+/// A lookup compares this many 16-bit key hashes without a branch.
 const TAGS_AT_ONCE: usize = 16;
 
 /// A slot's keys with cells, sorted by key.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct PatchedKeys {
     entries: Vec<PatchedKey>,
-    /// The [tag](KeyHash::tag) of each entry.
+    /// The low 16 bits of each entry's key hash ([`KeyHash::tag`]).
     tags: Vec<u16>,
 }
 

@@ -16,7 +16,7 @@ use crate::core::write::Write;
 pub(crate) struct SlotData {
     pub(crate) versions: VersionTable,
     pub(crate) cells: PatchedKeys,
-    /// False if pruning has nothing left to drop from the clocks of `cells`.
+    /// False if the keys in `cells` have no dependencies left that could be dropped once stable.
     pub(crate) has_unpruned_cells: bool,
     /// An upper bound of the timestamps of the slot's versions and cells.
     pub(crate) newest: Timestamp,
@@ -28,7 +28,7 @@ impl SlotData {
         self.versions.is_empty() && self.cells.is_empty()
     }
 
-    /// False if pruning has nothing left to drop in this slot.
+    /// False if the slot has no dependencies left that could be dropped once stable.
     pub(crate) fn has_unpruned(&self) -> bool {
         self.versions.unpruned_count() > 0 || self.has_unpruned_cells
     }

@@ -16,15 +16,16 @@ use super::table::{KeyHash, Row};
 use crate::core::accounting::meter::WorkMeter;
 use crate::core::id::Key;
 
-/// A run is split once it has this many hashes.
+/// A run (the hashes of one range of keys) is split in two once it has this many hashes.
 const RUN_LENGTH_MAX: usize = 64;
-/// A run with fewer hashes joins the previous run, because the key that bounds it takes more memory
-/// than those hashes.
+/// A run with fewer hashes than this is merged into the previous run. Its boundary key would
+/// otherwise take more memory than its hashes.
 const RUN_LENGTH_MIN: usize = 8;
-/// A full run grows by room for this many hashes.
+/// When a run's vector is full, its capacity grows by this many hashes.
 const RUN_GROWTH: usize = 8;
 
-/// The slots in which the hashes are looked up, and the meter that counts that work.
+/// Resolves the index's key hashes to keys, by looking them up in the store's slots. The meter
+/// counts that work.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct KeySource<'a> {
     pub(crate) slots: &'a [Arc<SlotData>],
@@ -58,11 +59,12 @@ impl<'a> KeySource<'a> {
     }
 }
 
-/// An index of a store's keys.
+/// An index of a store's keys in byte order. It divides the keys into short ranges (*runs*), and
+/// stores only the key hashes of each range.
 #[derive(Debug)]
 pub struct SortedKeys {
-    /// Each run has the sorted, distinct hashes of the keys from its bound up to the next bound.
-    /// The first bound is [`Key::least`].
+    /// Maps the lower bound of each key range to the sorted, distinct hashes of its keys. A range
+    /// ends at the next bound. The first bound is [`Key::least`].
     runs: BTreeMap<Key, Vec<KeyHash>>,
 }
 
@@ -78,7 +80,7 @@ impl SortedKeys {
         }
     }
 
-    /// Adds a key that `source` has.
+    /// Adds `key` to the index. The key must already be in the slots of `source`.
     pub(crate) fn insert(&mut self, key: &Key, source: KeySource<'_>) {
         let hash = KeyHash::of(key);
         let (bound, run) = self.run_mut(key);
@@ -106,7 +108,7 @@ impl SortedKeys {
         self.runs.insert(bound, run_of(keys));
     }
 
-    /// Removes a key that `source` lacks.
+    /// Removes `key` from the index. The key must already be gone from the slots of `source`.
     pub(crate) fn remove(&mut self, key: &Key, source: KeySource<'_>) {
         let hash = KeyHash::of(key);
         let SlotData {
@@ -128,7 +130,8 @@ impl SortedKeys {
         }
     }
 
-    /// Frees the spare room of a run, or moves a short one into the previous run.
+    /// Frees the unused capacity of the run that starts at `bound`, or merges the run into the
+    /// previous one if it is short.
     fn shrink(&mut self, bound: &Key, source: KeySource<'_>) {
         let mut runs = self.runs.range_mut::<Key, _>(..=bound).rev();
         let Some((_, run)) = runs.next() else {
@@ -136,7 +139,8 @@ impl SortedKeys {
         };
         let Some((previous_bound, previous)) = runs.next().filter(|_| run.len() < RUN_LENGTH_MIN)
         else {
-            // Shrinking in place would not make the allocator take back the rest.
+            // Copy the run, because shrinking it in place would not return the spare memory to the
+            // allocator.
             *run = run.clone();
             return;
         };
@@ -151,7 +155,8 @@ impl SortedKeys {
         }
     }
 
-    /// Drops the hashes of empty slots from the run that has `key`. Returns the next run's bound.
+    /// Drops the hashes that belong to empty slots from the key range (run) that contains `key`.
+    /// Returns the first key of the next range.
     pub(crate) fn sweep(&mut self, key: &Key, source: KeySource<'_>) -> Option<Key> {
         let next = self.bound_after(key).cloned();
         let (bound, run) = self.run_mut(key);
@@ -211,7 +216,7 @@ impl SortedKeys {
 
 fn run_of<'a>(keys: impl IntoIterator<Item = &'a Key>) -> Vec<KeyHash> {
     let keys = keys.into_iter();
-    // `collect` might reuse the larger allocation of its input.
+    // Allocate the exact size, because `collect` might reuse the larger allocation of its input.
     let mut run = Vec::with_capacity(keys.size_hint().0);
     run.extend(keys.map(KeyHash::of));
     run.sort_unstable();

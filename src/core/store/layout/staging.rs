@@ -18,17 +18,19 @@ use crate::core::id::timestamp::Timestamp;
 use crate::core::write::cell::{CellChange, CellName};
 use crate::core::write::{Content, Write};
 
-/// The cells of a large key within one range of names.
+/// One piece of a key that is too large for a repair page: its cells within one range of cell
+/// names.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fragment {
-    /// The cells as a page would hold them; `None` if the requester needs none.
+    /// The cells, as one patch; `None` if the requester needs none of this range.
     pub write: Option<Write>,
     /// The last name of the range; `None` in the key's last fragment.
     pub upto: Option<CellName>,
 }
 
-/// A step in staging the large keys of the repair request `number`. The caller must first adapt all
-/// writes to the replica's clock, as for a repair page.
+/// A step in building hidden copies of the large keys that the repair request `number` fetches in
+/// fragments. The caller must first reduce all writes to those that are new to this replica, as for
+/// a repair page.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum StagingStep {
     /// Makes a hidden copy of each large key.
@@ -39,7 +41,7 @@ pub enum StagingStep {
         keys: Vec<Key>,
         /// The page's writes, which include the versions and TTL overrides of those keys.
         writes: Vec<Write>,
-        /// The sender's state.
+        /// The sender's vector clock and watermarks for the page's slot.
         peer: Box<RangeState>,
         /// True in a full repair.
         full: bool,
@@ -48,19 +50,20 @@ pub enum StagingStep {
     Continue(u64, Fragment),
 }
 
-/// Identifies the staged copies of a page whose fragments have all arrived.
+/// Identifies the hidden copies of a repair page's large keys, once all their fragments have
+/// arrived.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct StagedPage {
     /// The number of the request.
     pub number: u64,
-    /// The earliest first ID of any new cell; [`Timestamp::MAX`] if there is none.
+    /// The earliest creation timestamp of any new cell; [`Timestamp::MAX`] if there is none.
     pub oldest: Timestamp,
 }
 
 /// How far the fragments of one key have arrived.
 #[derive(Debug, PartialEq, Eq)]
 enum StagingProgress {
-    /// The end of the latest fragment, if there was one.
+    /// The cell name at which the latest fragment ended; `None` before the first fragment.
     Upto(Option<CellName>),
     Complete,
 }
@@ -75,8 +78,8 @@ pub(crate) struct StagedKey {
     pub(crate) peer: RangeState,
     full: bool,
     progress: StagingProgress,
-    /// True once a fragment has contained a TTL override or a string cell. The fragments then list
-    /// all cells of these two kinds.
+    /// True once a fragment has contained a TTL override or a Redis string's cell. The fragments,
+    /// and not the page, then list all cells of these two kinds.
     has_incarnations: bool,
     /// True if a fragment has brought a cell.
     pub(crate) has_additions: bool,
@@ -146,9 +149,9 @@ impl StagedKey {
         }
     }
 
-    /// True if a full repair must skip this delayed change, because the peer had applied it and a
-    /// fragment has already covered its cell. The peer may have removed that cell since, and
-    /// collected the tombstone.
+    /// True if a full repair must not apply `change`, a delayed write, to the hidden copy. The peer
+    /// had already applied the change, and a fragment has covered its cell. The peer may have
+    /// removed that cell since, and collected the tombstone.
     fn is_settled(&self, change: &CellChange) -> bool {
         self.full
             && change.cell().is_some_and(|cell| {
@@ -159,7 +162,8 @@ impl StagedKey {
     }
 }
 
-/// The staged copies of all repairs in progress. Those of one page are in the order of its keys.
+/// The hidden copies of the large keys that repairs are fetching in fragments. The copies for one
+/// page are in the order of that page's keys.
 #[derive(Debug, Default)]
 pub(crate) struct Staging(Vec<StagedKey>);
 
@@ -185,8 +189,8 @@ impl Staging {
                         has_additions: false,
                         has_removals: false,
                     };
-                    // The page's writes go first. Applied after the fragments, a new version would
-                    // make the copy count all its cells again.
+                    // Apply the page's writes before the fragments. A new version that came after
+                    // them would make the copy recount all its cells.
                     for write in writes.iter().filter(|it| it.key == key) {
                         staged.follow(write);
                     }
@@ -204,14 +208,15 @@ impl Staging {
         }
     }
 
-    /// Applies a write of the store to the copy of its key.
+    /// Applies `write` to the hidden copies of its key too, so that they stay up to date.
     pub(crate) fn follow(&mut self, write: &Write) {
         for staged in self.0.iter_mut().filter(|it| it.key == write.key) {
             staged.follow(write);
         }
     }
 
-    /// Removes a cell that the store is about to remove, unless a fragment has replaced it.
+    /// Removes a cell from the key's hidden copies, because the store is about to remove it from
+    /// the key. A copy keeps the cell if a fragment has replaced it.
     pub(crate) fn follow_removal(&mut self, key: &Key, name: &CellName, contents: &Contents) {
         for staged in self.0.iter_mut().filter(|it| it.key == *key) {
             let first_id = |cells: &KeyCells| cells.get(name).map(|it| it.first_id());
@@ -221,7 +226,8 @@ impl Staging {
         }
     }
 
-    /// True if the fragments of `page` have listed the TTL overrides and strings of `key`.
+    /// True if the TTL overrides and Redis string cells of `key` came in the fragments of `page`,
+    /// instead of in the page itself.
     pub(crate) fn has_incarnations_of(&self, page: Option<StagedPage>, key: &Key) -> bool {
         let number = page.map(|it| it.number);
         self.0
@@ -234,7 +240,8 @@ impl Staging {
         staged.map(|it| it.key.clone()).collect()
     }
 
-    /// Removes and returns the copies of a complete page.
+    /// Removes and returns the hidden copies of the repair request `number`. All its fragments must
+    /// have arrived.
     pub(crate) fn take(&mut self, number: u64) -> Vec<StagedKey> {
         let staged: Vec<_> = self.0.extract_if(.., |it| it.number == number).collect();
         debug_assert!(
@@ -246,7 +253,7 @@ impl Staging {
         staged
     }
 
-    /// Drops the copies of all requests but these.
+    /// Drops the hidden copies of all repair requests that are not in `numbers`.
     pub(crate) fn retain(&mut self, numbers: &[u64]) {
         self.0.retain(|it| numbers.contains(&it.number));
     }

@@ -66,7 +66,8 @@ impl KeyHash {
     }
 }
 
-/// Returns the hash for a slot's tables, which use both its highest and its lowest bits.
+/// Repeats a 32-bit hash in both halves of a `u64`, because a slot's hash tables use both the
+/// highest and the lowest bits.
 fn widen(short: u32) -> u64 {
     u64::from(short) << 32 | u64::from(short)
 }
@@ -79,19 +80,20 @@ struct SharedFields {
     has_deps: bool,
 }
 
-/// The allocations that the records of all slots share.
+/// Interned values, such as writer identities, that the records of all slots share to save memory.
 #[derive(Debug, Default)]
 pub(crate) struct SharedParts {
     origins: BTreeSet<Arc<SharedFields>>,
     /// The writers that [`StoredDeps`] and packed strings name.
     writers: BTreeSet<Arc<Writer>>,
     no_deps: Arc<Dependencies>,
-    /// Stands for all dependencies that were pruned. It has a `base` and an empty clock.
+    /// The dependencies that every version reports once its own were pruned: a `base` timestamp and
+    /// an empty clock.
     pruned_deps: Arc<Dependencies>,
 }
 
 impl SharedParts {
-    /// Returns the `base` that stands for pruned dependencies.
+    /// Returns the timestamp that versions report as their dependencies once their own were pruned.
     pub(crate) fn base(&self) -> Timestamp {
         self.pruned_deps.base
     }
@@ -112,7 +114,7 @@ impl SharedParts {
     }
 }
 
-/// Returns the allocation for `item` in `known`, and adds one if there is none.
+/// Interns `item`: returns its `Arc` in `known`, and adds one if there is none.
 fn share<T: Ord>(known: &mut BTreeSet<Arc<T>>, item: T) -> Arc<T> {
     known.get(&item).cloned().unwrap_or_else(|| {
         let item = Arc::new(item);
@@ -164,12 +166,13 @@ impl<'a> Row<'a> {
         has_deadline.then(|| self.mark.time())
     }
 
-    /// Returns `None` for a tombstone.
+    /// Returns the value, or `None` for a tombstone.
     pub(crate) fn value(self) -> Option<&'a Value> {
         self.record.value.get()
     }
 
-    /// Returns the cleanup that the version needs, unless it is a value without a deadline.
+    /// Returns the cleanup that the version will need: expiry, or the collection of its tombstone.
+    /// Returns `None` for a value without a deadline.
     pub(crate) fn cleanup(self) -> Option<Cleanup> {
         Cleanup::ALL.into_iter().find(|it| self.mark.is_for(*it))
     }
@@ -183,7 +186,8 @@ impl<'a> Row<'a> {
         }
     }
 
-    /// Returns the weight of the version without its dependencies.
+    /// Returns the bytes that the version counts against the store's limit, without its
+    /// dependencies.
     pub(crate) fn weight(self) -> usize {
         weights::record(self.key(), self.value()) + usize::from(self.mark.is_set()) * weights::MARK
     }
@@ -216,8 +220,8 @@ pub(crate) type RecordIndex = u32;
 #[derive(Debug, Clone, Default)]
 pub(crate) struct VersionTable {
     records: ChunkedVec<Record>,
-    /// The cleanup marks, by the index of their record. Records beyond the end of this vector are
-    /// values without a deadline.
+    /// Each record's deadline or tombstone time, by the record's index. Records beyond the end of
+    /// this vector are values without a deadline.
     marks: Vec<CleanupMark>,
     positions: HashTable<RecordIndex>,
     unpruned: HashTable<UnprunedDeps>,
@@ -327,7 +331,7 @@ impl VersionTable {
         }
     }
 
-    /// Returns the weight of one of this table's rows, with its dependencies.
+    /// Returns the bytes that a row counts against the store's limit, including its dependencies.
     pub(crate) fn weight(&self, hash: KeyHash, row: Row<'_>) -> usize {
         let deps = self.unpruned_deps(hash, row);
         row.weight() + deps.map_or(0, |deps| weights::dependencies(deps.len()))
@@ -414,7 +418,8 @@ impl VersionTable {
             self.trim_marks();
         } else if mark.is_set() {
             if index >= self.marks.capacity() {
-                // Doubling would leave a quarter of the memory unused.
+                // Grow by a quarter. Doubling would leave a quarter of the memory unused on
+                // average.
                 let capacity = (index + 1 + index / 4).next_multiple_of(4);
                 self.marks.reserve_exact(capacity - self.marks.len());
             }

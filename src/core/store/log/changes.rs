@@ -26,7 +26,7 @@ use crate::core::write::{BorrowedVersion, Version, Write};
 /// length. This encoding is part of the data directory's format.
 #[derive(Debug, Deserialize)]
 pub(crate) enum StoredChange<'a> {
-    /// Applies a version to a key, or from format 3 on a patch.
+    /// Applies a version to a key. From disk format 3 on, the version can also be a patch.
     Put(Key, #[serde(borrow)] BorrowedVersion<'a>),
     /// Removes a key's version without leaving a tombstone.
     Remove(Key),
@@ -55,7 +55,8 @@ pub(super) const LENGTH_BYTES: usize = 4;
 /// it from a snapshot.
 const ENCODED_CELLS_MAX: usize = 1_000;
 
-/// The snapshot of a key whose cells belong at `offset` in the encoded changes.
+/// A snapshot of a large key's cells, which the disk thread encodes later and inserts at `offset`
+/// in the encoded changes.
 #[derive(Debug, Clone)]
 struct DeferredCells {
     offset: usize,
@@ -75,8 +76,8 @@ pub struct StoreChanges {
     /// For each writer, the timestamp of its latest garbage-collected tombstone at the end of this
     /// batch.
     pub collected: Clock,
-    /// The size beyond which the log holds far more than the store, and should report its
-    /// [`LogUsage`].
+    /// If the log grows beyond this size, it is far larger than the store's data, and must report
+    /// its [`LogUsage`] so that compaction catches up.
     pub log_bytes_max: u64,
 }
 
@@ -192,8 +193,8 @@ impl ChangeLog {
         changes
     }
 
-    /// Adds full copies of slots to the next batch while compaction is further behind the writes
-    /// than [`ChangeLog::take`] would make up. Stops at the step's budget.
+    /// Adds full copies of slots to the next batch, while compaction is further behind than one
+    /// call of [`ChangeLog::take`] can make up. Stops when the work budget is spent.
     pub(crate) fn compact(&mut self, contents: &Contents) {
         while !contents.meter.is_spent()
             && let Some(slots) = self

@@ -51,8 +51,9 @@ pub(super) fn plan_edit(
             .map_err(|it| fail(KeyOutcome::Rejected(it)))?,
         _ => plan_collection_edit(contents, key, edit, query)?,
     };
-    // With several incarnations, the edit may end one of them, which a separate touch after the
-    // edit would not extend. The two are therefore not combined into one write.
+    // Refuse to combine an edit with a TTL change if the key has several incarnations (concurrent
+    // creations). The edit may end one of them. The combined write would then extend that
+    // incarnation's TTL, whereas a separate TTL change after the edit would not.
     if plan.patch.ttl_overrides.len() > 1 && query.options.expire.is_some() {
         return Err(fail(KeyOutcome::Conflict));
     }
@@ -78,8 +79,9 @@ fn plan_collection_edit(
     let plan = check_write(contents, &chosen, query.context, now)?;
     Ok(WritePlan {
         outcome: Some(KeyOutcome::Edited(resolved.count)),
-        // Moving an element frees as much as it adds. Removing a stream's last entry leaves a mark
-        // of its ID, which is smaller than the entry.
+        // Two more edits fit into a full store. Moving an element frees as much as it adds.
+        // Removing a stream's last entry leaves only a record of its ID, which is smaller than the
+        // entry.
         fits_in_place: plan.fits_in_place
             || edit.needs_no_room() && chosen.change.patches_elements(),
         chosen: Some(chosen.change),
@@ -96,8 +98,8 @@ fn plan_addition(
     let cells = contents.cells_or_none(key);
     let view = contents.view_of(key, Cow::Borrowed(&cells), query.now);
     let checked = CheckedAddition::of(addition, view.as_ref(), &cells, query.now)?;
-    // A hash may be a session. With `if_exists`, the increment cannot outlast a concurrent DEL,
-    // such as a logout.
+    // An existing hash may be a session. `if_exists` makes a concurrent DEL, such as a logout, win
+    // over the increment.
     query.options.if_exists = view.is_some() && addition.kind == RedisType::Hash;
     contents.meter.count_keys(1);
     let planner = Planner::new(key, &cells, query);
@@ -107,7 +109,7 @@ fn plan_addition(
     })
 }
 
-/// Plans a SET, which becomes a touch, a string cell or a PUT.
+/// Plans a Redis SET. It becomes a TTL change, an update of the key's string cell, or a PUT.
 pub(super) fn plan_save(
     contents: &Contents,
     key: &Key,
@@ -123,8 +125,9 @@ pub(super) fn plan_save(
             && contents.sessions.contains(key)
             && query.now < cells.live_until()
     };
-    // A SET of unchanged bytes normally only moves the deadline, and so loses against a concurrent
-    // change. In a cache it must not, so it becomes a PUT.
+    // A SET of an evictable key always becomes a PUT, unless the key is a live session. For other
+    // keys, a SET of unchanged bytes only changes the TTL, and so loses to a concurrent change of
+    // the value.
     let kind = if contents.ledger.evictable.contains(key) && !is_live_session() {
         SaveKind::Put
     } else {
@@ -159,8 +162,8 @@ pub(super) fn plan_copy(
             plan.patch.deadline = Planner::new(key, &KeyCells::default(), query).deadline();
             plan.chosen = Some(Change::Put(value.clone()));
             plan.fits_in_place = false;
-            // Evictable bytes count as free room, so the source's bytes are requested too: the
-            // cache must hold the source beside its copy.
+            // Request twice the size for an evictable key, because the cache must hold the source
+            // and its copy at once. The source's bytes are evictable, so they are counted as free.
             plan.room_afterwards = Some(if contents.ledger.evictable.contains(key) {
                 total_bytes.saturating_mul(2)
             } else {

@@ -12,11 +12,12 @@ use crate::core::store::layout::slot::SlotData;
 use crate::core::write::Value;
 use crate::core::write::element::ElementKind;
 
-/// The line of a Redis collection whose cells have more bytes is printed part by part, like that of
-/// any list or stream.
+/// A Redis collection whose cells exceed this size is printed member by member, without merging its
+/// whole value first. Lists and streams are always printed that way.
 const MERGED_BYTES_MAX: usize = 1 << 20;
 
-/// See [`StoreSnapshot::lines`](crate::core::store::StoreSnapshot::lines).
+/// Returns the export lines of `slots`, in chunks of at least `bytes` bytes. See
+/// [`StoreSnapshot::lines`](crate::core::store::StoreSnapshot::lines).
 pub(crate) fn chunks(
     slots: Vec<Arc<SlotData>>,
     now: Timestamp,
@@ -39,16 +40,18 @@ pub(crate) fn chunks(
     })
 }
 
-/// The unprinted rest of a large collection's line.
+/// The export line of a large collection, which is printed piece by piece.
 struct LongLine {
     key: Key,
     view: KeyView<'static>,
-    /// The last label that was printed; `None` before the line has begun.
+    /// The name of the last field, member or element that was printed; `None` before the line has
+    /// begun.
     after: Option<String>,
 }
 
 impl LongLine {
-    /// Prints parts until `lines` has `bytes` bytes. Returns true once the line is complete.
+    /// Appends further fields, members or elements until `lines` has `bytes` bytes. Returns true
+    /// once this key's line is complete.
     fn advance(&mut self, lines: &mut String, bytes: usize) -> bool {
         if let Some(kind) = self.view.kind().element_kind() {
             return self.advance_elements(kind, lines, bytes);
@@ -106,7 +109,8 @@ impl LongLine {
     }
 }
 
-/// Prints the keys of a slot, except the large collections, which it returns.
+/// Appends the export lines of a slot's keys to `lines`. Skips the large collections and returns
+/// them, so that the caller can print them piece by piece.
 fn push_lines(lines: &mut String, data: &SlotData, now: Timestamp) -> Vec<LongLine> {
     for row in data.versions.sorted_rows() {
         let until = row.deadline().unwrap_or(Timestamp::MAX);
@@ -136,10 +140,11 @@ fn push_lines(lines: &mut String, data: &SlotData, now: Timestamp) -> Vec<LongLi
     long_lines
 }
 
-/// Prints the line of one key. `ids` are the increments with a client's `id` that the value
-/// includes.
+/// Prints the line of one key. `ids` lists the increments in the value that carry a client's `id`,
+/// each with its amount.
 fn push_line(lines: &mut String, key: &Key, value: &Value, until: Timestamp, ids: &[(&str, i128)]) {
-    /// Room for the deadline, so that it does not double the buffer of a large value.
+    /// Reserve space for the deadline too. Otherwise appending it could double the buffer after a
+    /// large value.
     const END_BYTES: usize = 32;
     begin_line(lines, key);
     let value = value.to_json();
@@ -159,7 +164,8 @@ fn push_string(lines: &mut String, text: &str) {
     let _ = write!(lines, "{}", serde_json::Value::from(text));
 }
 
-/// In valid JSON a raw line break is whitespace between tokens, so a space can replace it.
+/// Appends `json` on one line. Line breaks become spaces, which is safe because in valid JSON they
+/// occur only between tokens.
 fn push_json(lines: &mut String, json: &str) {
     for (index, part) in json.split(['\n', '\r']).enumerate() {
         if index > 0 {

@@ -31,27 +31,28 @@ use crate::core::store::layout::contents::Contents;
 use crate::core::write::cell::{Cell, CellName};
 use crate::core::write::{Dependencies, SpanBounds, Version, Write};
 
-/// Beyond this weight the oldest writes go, and a read from before them gets current versions.
+/// Beyond this size, the journal drops its oldest writes. A snapshot read that would need those
+/// writes gets the current versions instead.
 const JOURNAL_MAX_BYTES: usize = 16 << 20;
-/// The journal ends this long after its last use.
+/// The journal stops recording and drops its writes this long after its last use.
 const IDLE_MAX_MS: Millis = 5_000;
 
-/// A moment in the journal of one run of a replica.
+/// A position in a replica's journal of recent writes. It is valid for only one run of the replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JournalPosition {
-    /// The writer that the replica had at that moment. The position is invalid for any other
-    /// writer.
+    /// The replica's writer identity when the position was taken. The position is invalid once that
+    /// identity changes.
     pub writer: Writer,
     index: u64,
 }
 
-/// The point from which a later round of a snapshot read updates the part that this replica has
-/// returned earlier.
+/// Identifies an earlier result of a snapshot read at this replica, so that a later round of the
+/// read can return only the changes since.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Resume {
-    /// The moment at which the part was read.
+    /// The journal's position when the earlier result was read.
     pub position: JournalPosition,
-    /// The [end](Versions::end) of the part.
+    /// The [last key](Versions::end) that the earlier result covers.
     pub end: Option<Key>,
 }
 
@@ -59,8 +60,8 @@ pub struct Resume {
 #[derive(Debug)]
 struct Applied {
     write: Write,
-    /// For each change of a patch, the cell that had its name before. Empty for a version of a key
-    /// with cells, and `None` for a version of a plain key.
+    /// For a patch, the previous cell under each changed name, so that the patch can be undone. For
+    /// a version, the list is empty if the key has cells, and `None` if it has none.
     replaced: Option<Box<[Option<Arc<Cell>>]>>,
 }
 
@@ -74,17 +75,18 @@ impl Applied {
     }
 }
 
-/// A bounded queue of applied writes.
+/// A bounded log of recently applied writes, including overwritten ones. Snapshot reads use it in
+/// place of old versions.
 #[derive(Debug, Default)]
 pub struct Journal {
     writes: VecDeque<Applied>,
-    /// The recent spans, each with the journal's end when it was recorded. A position from before a
-    /// span's writes is at most that index.
+    /// The recent atomic batches of writes (spans), each with the journal's end index at the time
+    /// of its recording. Any position from before the batch's writes is at most that index.
     spans: VecDeque<(u64, SpanBounds)>,
     /// The index of the first write. A position before it is invalid.
     start: u64,
     bytes: usize,
-    /// The time of the last use, while the journal runs.
+    /// When a snapshot read last used the journal; `None` while the journal is not recording.
     used_at: Option<Millis>,
     now: Millis,
 }
@@ -103,7 +105,8 @@ impl Journal {
         }
     }
 
-    /// Records spans whose writes have just been applied, or are applied next.
+    /// Records the bounds of atomic write batches (spans) that have just been applied, or are
+    /// applied next.
     pub fn record_spans(&mut self, spans: Vec<SpanBounds>) {
         if self.is_running() {
             let end = self.end();
@@ -115,7 +118,8 @@ impl Journal {
         self.used_at.is_some()
     }
 
-    /// Appends a version if the journal runs. `has_cells` tells whether its key has any.
+    /// Appends a PUT or DELETE if the journal is recording. `has_cells` is true if the key has
+    /// cells.
     pub(crate) fn record(&mut self, write: &Write, has_cells: bool) {
         if self.is_running() {
             let write = write.clone();
@@ -146,7 +150,8 @@ impl Journal {
         }
     }
 
-    /// Invalidates all positions. A repair needs this, because it skips superseded writes.
+    /// Empties the journal and invalidates all positions. This is needed after a repair, which
+    /// skips overwritten writes and so leaves gaps in the journal.
     pub(crate) fn invalidate(&mut self) {
         self.start = self.end() + 1;
         self.writes = VecDeque::new();
@@ -154,7 +159,7 @@ impl Journal {
         self.bytes = 0;
     }
 
-    /// Returns the present position, if the journal runs.
+    /// Returns the current position, or `None` if the journal is not recording.
     pub fn position(&self, writer: Writer) -> Option<JournalPosition> {
         let index = self.end();
         self.used_at.map(|_| JournalPosition { writer, index })
@@ -169,8 +174,9 @@ impl Journal {
         self.start + self.writes.len() as u64
     }
 
-    /// Extends `cut`, the snapshot's dependencies, so that it splits no span since `position`: if
-    /// it covers a span's first write, the result covers the whole span.
+    /// Extends `cut`, the writes that a snapshot must include, so that it splits no transaction
+    /// since `position`. If `cut` covers the first write of an atomic batch, the result covers the
+    /// whole batch.
     fn with_whole_spans(&self, cut: &Dependencies, position: JournalPosition) -> Dependencies {
         let mut whole = cut.clone();
         for (_, SpanBounds { first, last }) in self
@@ -194,9 +200,9 @@ impl Journal {
 }
 
 impl Resume {
-    /// Returns the selected keys that have changed since the earlier part, counting only the writes
-    /// that the snapshot's `cut` covers. Returns `None` if the position is invalid, if the changes
-    /// exceed a page, or if a key has had both a new version and cells.
+    /// Returns the selected keys that have changed since the earlier result, counting only the
+    /// writes that the snapshot must include (`cut`). Returns `None` if the position is invalid, if
+    /// the changes exceed a page, or if a key has had both a new version and cells.
     pub fn changes(
         &self,
         store: &Store,
@@ -218,7 +224,8 @@ impl Resume {
         for applied in later.filter(|it| is_selected(&it.write.key)) {
             by_key.entry(&applied.write.key).or_default().push(applied);
         }
-        // A change must keep its ID even if it is stable, to replace the entry of the earlier part.
+        // Use an empty watermark, so that every entry keeps its write ID even if it is stable. The
+        // ID is needed to replace the key's entry in the earlier result.
         let stable = &Watermark::default();
         let reader = PartReader { stable, ..reader };
         let mut changes = Versions::default();
@@ -248,10 +255,12 @@ impl Resume {
     }
 }
 
-/// Undoes `patches`, which are all writes to one key since a position, and repeats those that the
-/// snapshot's cut covers. `newest` is the last covered one. The result depends only on the covered
-/// patches, because the reader has already observed the key's earlier writes. Returns `None` if one
-/// of the writes is a version, or the first rewrite of a version's string.
+/// Returns a key's state with only those of `patches` that the snapshot includes. `patches` are all
+/// writes to the key since the earlier read, and `newest` is the last included one.
+///
+/// The function undoes all the patches, and reapplies the included ones. The result depends only on
+/// these, because the reader has already observed the key's earlier writes. Returns `None` if one
+/// of the writes is a PUT or DELETE, or the first SET over a PUT's string.
 fn replay_patches(
     contents: &Contents,
     newest: &Write,
@@ -266,7 +275,8 @@ fn replay_patches(
         for (change, replaced) in changes.zip(patch.replaced.iter().flatten()) {
             match replaced {
                 Some(cell) => drop(cells.insert(cell.clone())),
-                // The rewrite has freed the version's value.
+                // This patch cannot be undone: it overwrote the version's value, which is now
+                // freed.
                 None if matches!(change.identity().0, CellName::Rewrite(_)) => return None,
                 None => cells.remove(change.identity().0),
             }

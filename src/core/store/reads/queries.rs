@@ -15,10 +15,12 @@ use crate::core::store::layout::contents::Contents;
 use crate::core::write::patch::WHOLE_BYTES_MAX;
 use crate::core::write::{Value, Version};
 
-/// The work for one part of an answer, in scanned entries.
+/// The work of adding one field, member or element to an answer. The unit is the work of scanning
+/// one entry.
 const SCANS_PER_PART: usize = 8;
 
-/// A query that the store has begun, and that any thread can finish.
+/// A Redis query whose answer is too large to compute on the store's thread. It holds a snapshot of
+/// the key, so any thread can finish it.
 #[derive(Debug)]
 pub struct LongQuery {
     state: Version,
@@ -32,8 +34,8 @@ impl LongQuery {
         self.finish_up_to(WHOLE_BYTES_MAX)
     }
 
-    /// Like [`LongQuery::finish`], for an answer that is cut after `bytes_max` bytes. A page keeps
-    /// the usual limit, because its reader can ask for the next one.
+    /// Like [`LongQuery::finish`], but cuts the answer after `bytes_max` bytes. A paged query keeps
+    /// the usual limit instead, because its client can ask for the next page.
     pub fn finish_up_to(self, bytes_max: usize) -> KeyResult {
         let answer = match *self.query {
             KeyQuery::Page { .. } => self.view.answer(&self.query),
@@ -55,12 +57,13 @@ fn found(mut state: Version, answer: Value) -> KeyResult {
 #[derive(Debug)]
 pub(crate) struct Outline<'a> {
     pub(crate) state: Version,
-    /// `None` if the state has the whole value.
+    /// The key's cells; `None` if `state` already has the whole value.
     pub(crate) cells: Option<Cow<'a, KeyCells>>,
 }
 
 impl<'a> Outline<'a> {
-    /// Returns `None` if the store has nothing under the key. A hit protects it from eviction.
+    /// Reads `key`, or returns `None` if the store has nothing under it. A hit protects the key
+    /// from eviction.
     pub(crate) fn read(contents: &'a Contents, key: &Key, now: Timestamp) -> Option<Self> {
         let patched = contents
             .patched(key)
@@ -74,7 +77,8 @@ impl<'a> Outline<'a> {
         Some(Self { state, cells })
     }
 
-    /// Returns the state with the answers as its value, unless they exceed `budget`.
+    /// Returns the key's state, with the answers to `queries` in place of its value. Returns `None`
+    /// if the answers exceed `budget`.
     pub(crate) fn answer(
         mut self,
         contents: &Contents,
@@ -122,14 +126,16 @@ fn metered_answers(
     contents
         .meter
         .count_scan(SCANS_PER_PART * std::mem::take(&mut budget.spent));
-    // The meter's rate for bytes is that of parsing, and copying is far quicker.
+    // Count only an eighth of the bytes: the meter prices a byte as if it were parsed, and copying
+    // is far quicker.
     contents
         .meter
         .count_bytes(answers.as_ref().map_or(0, Value::size) / 8);
     answers
 }
 
-/// See [`Store::query_key`](crate::core::store::Store::query_key).
+/// Answers a Redis query about one key. See
+/// [`Store::query_key`](crate::core::store::Store::query_key).
 pub(crate) fn query_key(
     contents: &Contents,
     key: &Key,

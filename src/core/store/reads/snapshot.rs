@@ -30,7 +30,7 @@ pub struct SnapshotSurvey {
 }
 
 impl SnapshotSurvey {
-    /// Adds the survey of other slots.
+    /// Adds the key count and the dependencies of `other`, which covers different slots.
     pub fn merge(&mut self, other: &Self) {
         self.keys += other.keys;
         self.dependencies.merge(&other.dependencies);
@@ -59,8 +59,9 @@ impl StoreSnapshot {
         SortedKeys::of(keys.cloned().collect())
     }
 
-    /// Surveys the snapshot in parts. Each part ends with the slot in which it has examined
-    /// `entries_max` keys and cells.
+    /// Counts the snapshot's keys and gathers their dependencies, in bounded pieces that the caller
+    /// merges. Each piece covers whole slots, and ends once it has examined `entries_max` keys and
+    /// cells.
     pub fn survey(&self, entries_max: u64) -> impl Iterator<Item = SnapshotSurvey> {
         let mut slot_data = self.slots.iter().peekable();
         std::iter::from_fn(move || {

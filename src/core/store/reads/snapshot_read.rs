@@ -67,16 +67,16 @@ impl PageBudget {
 pub enum Selection {
     /// These keys, with their values.
     Keys {
-        /// In ascending order, without repeats.
+        /// The keys in ascending order, without repeats.
         keys: Arc<[Key]>,
-        /// The read fails if the values have more bytes.
+        /// The read fails if the values together have more bytes than this.
         bytes_max: usize,
     },
-    /// One page of a list.
+    /// One page of a key listing.
     Page(ListQuery, KeyOrder),
     /// These keys in ascending order, each with the answers to its queries in place of its value.
-    /// The read fails if the answers exceed the budget of one step. Only a node at level 4 may send
-    /// this selection.
+    /// The read fails if the answers take too much work for the store's thread. Only a node at
+    /// level 4 may send this selection.
     Queries(Arc<[(Key, Vec<KeyQuery>)]>),
 }
 
@@ -129,12 +129,13 @@ impl Selection {
     }
 }
 
-/// The state of one key.
+/// One key's entry in a shard's result of a snapshot read.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartEntry {
     /// The key.
     pub key: Key,
-    /// The write that made this state. A page omits it if all owners have that write.
+    /// The ID of the write that produced this state. A key listing omits the ID if all owners have
+    /// that write.
     pub id: Option<WriteId>,
     /// False for a tombstone, and for a value that had expired when it was read.
     pub exists: bool,
@@ -150,14 +151,15 @@ pub struct PartEntry {
 /// The fields of a [`PartEntry`] that only a key with cells has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MergedEntry {
-    /// The hash for `if-unchanged`, which the write ID alone does not determine.
+    /// The key's token for `if-unchanged` conditions. For a patched key, the write ID alone does
+    /// not determine the token.
     pub token: u64,
     /// The time at which some fields or members expire while others remain, if there is one.
     pub changes_at: Option<Timestamp>,
 }
 
 impl PartEntry {
-    /// Returns the entry of a key that exists, without its version.
+    /// Returns an entry for a key that exists, without a write ID or a deadline.
     pub fn existing(key: Key, value: Option<Value>) -> Self {
         Self {
             key,
@@ -169,7 +171,8 @@ impl PartEntry {
         }
     }
 
-    /// Returns the hash for `if-unchanged` of an entry that exists and has its write ID.
+    /// Returns the key's token for `if-unchanged` conditions. The key must exist, and the entry
+    /// must have its write ID.
     pub fn read_token(&self) -> u64 {
         (self.merged).map_or_else(|| read_token(&self.key, self.id), |merged| merged.token)
     }
@@ -180,12 +183,12 @@ impl PartEntry {
     }
 }
 
-/// The result of reading a selection in one shard.
+/// One shard's result of a snapshot read.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Versions {
-    /// In the order of the selection. A key without an entry is absent.
+    /// The entries, in the order of the selected keys. A key without an entry is absent.
     pub entries: Vec<PartEntry>,
-    /// The last key that the page covers. `None` if it covers all that follow.
+    /// The last key that this page covers; `None` if the page reaches the end of the listing.
     pub end: Option<Key>,
     /// The versions that were read, and their dependencies.
     pub observed: Metadata,
@@ -196,7 +199,7 @@ pub struct Versions {
 pub enum ReadError {
     /// The store has not built its first key index.
     NoIndex,
-    /// The values have more bytes than this limit of the selection.
+    /// The selected values together exceed this limit in bytes.
     TooLarge(usize),
 }
 
@@ -209,7 +212,7 @@ impl From<ReadError> for ClientRefusal {
     }
 }
 
-/// A read of a selection in one shard range.
+/// The parameters of a snapshot read in one shard range.
 #[derive(Debug, Clone, Copy)]
 pub struct PartReader<'a> {
     /// The keys to read.
@@ -218,7 +221,8 @@ pub struct PartReader<'a> {
     pub range: ShardRange,
     /// A value whose deadline is at or before this time counts as absent.
     pub now: Timestamp,
-    /// All owners have the writes up to this watermark, so `base` stands for them.
+    /// The stable watermark. All owners have the writes up to it, so the result's metadata replaces
+    /// them with one `base` timestamp.
     pub stable: &'a Watermark,
 }
 
@@ -226,7 +230,8 @@ impl PartReader<'_> {
     /// Returns the current versions of the selected keys.
     ///
     /// # Errors
-    /// [`ReadError`] if a page lacks its index, or if the values of single keys are too large.
+    /// [`ReadError`] if a listing needs the key index before it is built, or if the values of the
+    /// named keys are too large.
     pub fn read(self, store: &Store) -> Result<Versions, ReadError> {
         let contents = store.contents();
         match self.selection {
@@ -302,7 +307,8 @@ impl PartReader<'_> {
         Ok(page)
     }
 
-    /// Returns a key's state with the answers to any queries, unless they exceed `budget`.
+    /// Returns a key's state. If the selection has queries for the key, their answers replace its
+    /// value. Returns `None` if those answers exceed `budget`.
     pub(crate) fn complete(
         &self,
         contents: &Contents,
@@ -316,7 +322,8 @@ impl PartReader<'_> {
         }
     }
 
-    /// Records that `version` was read, and adds its entry unless no later round can need it.
+    /// Adds `version` to the observed metadata, and adds an entry for `key`. A stable tombstone or
+    /// a stable expired value gets no entry, because no later round of the read can need it.
     pub(crate) fn add(&self, versions: &mut Versions, key: &Key, version: &Version) {
         let observed = &mut versions.observed;
         let merged = match &version.content {

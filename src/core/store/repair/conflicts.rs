@@ -16,7 +16,8 @@ use crate::core::sharding::placement::slot_of;
 use crate::core::store::layout::contents::Contents;
 use crate::core::write::{Content, Version, Write};
 
-/// Allows for queues and for clocks that differ, beyond the round trip between two racing SETs.
+/// Two SETs count as simultaneous if their timestamps differ by at most a round trip plus this
+/// margin. The margin allows for queueing delays and clock differences.
 const RACE_MARGIN_MS: Millis = 50;
 
 /// The most keys that are evicted at a time. Each costs a write ID and a push.
@@ -30,9 +31,11 @@ pub fn is_cache_entry(key: &Key, evictable: &KeyPrefixes) -> bool {
 /// Detects concurrent versions of Redis cache entries, and queues their keys for eviction.
 #[derive(Debug, Default)]
 pub(crate) struct Conflicts {
-    /// See [`GarbageBounds::race_ms`](crate::core::store::GarbageBounds::race_ms).
+    /// The longest round trip to another owner; `None` disables the detection of conflicts. See
+    /// [`GarbageBounds::race_ms`](crate::core::store::GarbageBounds::race_ms).
     pub(crate) race_ms: Option<Millis>,
-    /// The stored keys that await their eviction. The gate may refuse that for a while.
+    /// The keys that await their eviction. They may stay for a while, because the gate refuses
+    /// evictions while the node cannot write.
     keys: BTreeSet<Key>,
 }
 
@@ -63,7 +66,7 @@ impl Conflicts {
     }
 
     /// Queues the keys whose versions in `page` conflict with the stored ones. Call this after the
-    /// page is adapted to the replica's clock, and before it is applied.
+    /// page has been reduced to the writes that are new to this replica, and before it is applied.
     pub(crate) fn inspect_page(&mut self, contents: &Contents, page: &RepairPage) {
         for write in &page.writes {
             self.inspect(contents, write, |winner, loser| {
@@ -109,7 +112,8 @@ impl Conflicts {
         self.keys.len()
     }
 
-    /// Returns the next keys to evict. They stay due until [`Conflicts::record_evictions`].
+    /// Returns the next keys to evict. They stay in the queue until
+    /// [`Conflicts::record_evictions`].
     pub(crate) fn victims(&mut self, contents: &Contents) -> Vec<Key> {
         let mut victims = Vec::new();
         while victims.len() < EVICTIONS_MAX

@@ -18,17 +18,19 @@ use crate::core::store::Store;
 use crate::core::store::layout::staging::Fragment;
 use crate::core::write::cell::CellName;
 
-/// Beyond this number of open pages, the least recently read one ends, and its repair starts again.
+/// The most repair pages whose large keys peers can be fetching in fragments at once. Beyond this,
+/// the least recently read page is dropped, and its repair starts again.
 const OPEN_PAGES_MAX: usize = 64;
-/// An open page ends after this time without a request.
+/// The snapshots of a repair page's large keys are dropped after this long without a request.
 const IDLE_MAX_MS: Millis = 30_000;
 
-/// The keys whose cells an open page leaves out.
+/// The large keys whose cells a repair page leaves out. The requester fetches them in fragments.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PageRest {
-    /// Identifies the snapshot at its sender, across restarts.
+    /// Identifies the sender's snapshot of these keys. The ID is unique across the sender's
+    /// restarts.
     pub id: u64,
-    /// In the order in which they are fetched.
+    /// The keys, in the order in which they are fetched.
     pub keys: Vec<Key>,
 }
 
@@ -39,13 +41,14 @@ pub struct FragmentQuery {
     pub id: u64,
     /// One of the page's large keys.
     pub key: Key,
-    /// The end of the previous fragment; `None` asks for the key's first.
+    /// The cell name at which the previous fragment ended; `None` asks for the key's first
+    /// fragment.
     pub after: Option<CellName>,
 }
 
 impl Fragment {
-    /// Keeps only the cells that are new to the requester, and lists the others, as
-    /// [`RepairPage::adapt`] does for a page.
+    /// Keeps the contents of only those cells that are new to the requester. The other cells are
+    /// just listed as present, as [`RepairPage::adapt`] does for a page.
     pub fn adapt(&mut self, has_had: impl Fn(&WriteId) -> bool) {
         if let Some(write) = &mut self.write {
             adapt_patch(write, has_had);
@@ -53,7 +56,8 @@ impl Fragment {
     }
 }
 
-/// The snapshots of an open page's large keys, and the time of the last request for them.
+/// The snapshots of the large keys that one repair page has left out, and the time of the last
+/// request for them.
 #[derive(Debug)]
 struct ServedPage {
     id: u64,
@@ -61,7 +65,8 @@ struct ServedPage {
     read_at: Millis,
 }
 
-/// The open pages that a store has sent.
+/// The repair pages that this store has sent, and whose large keys the peers are still fetching in
+/// fragments.
 #[derive(Debug)]
 pub struct ServedPages {
     last_id: u64,
@@ -81,19 +86,21 @@ impl ServedPages {
         }
     }
 
-    /// Sets the current time, and ends the pages that their requesters have abandoned.
+    /// Sets the current time, and drops the pages for which no fragment has been requested for too
+    /// long.
     pub fn advance(&mut self, now: Millis) {
         self.now = now;
         self.pages.retain(|page| now < page.read_at + IDLE_MAX_MS);
     }
 
-    /// Returns the number of open pages.
+    /// Returns the number of pages whose large keys are still being fetched.
     pub fn count(&self) -> usize {
         self.pages.len()
     }
 
     /// Like [`Store::read_page`], but leaves out the cells of each key that alone exceeds both
-    /// `limits` and `key_limits`. If there are such keys, the page is open.
+    /// `limits` and `key_limits`. Returns those keys too, and keeps snapshots of them, which the
+    /// peer fetches in fragments.
     pub fn read_page(
         &mut self,
         store: &Store,
@@ -102,7 +109,8 @@ impl ServedPages {
         key_limits: PageLimits,
         paging: Paging,
     ) -> (RepairPage, Option<PageRest>) {
-        // An open page costs a distant peer two more round trips.
+        // Split a key only if it exceeds both limits, because fragments cost a distant peer two
+        // more round trips.
         let key_bytes_max = match paging {
             Paging::WholeKeys => usize::MAX,
             Paging::Parts | Paging::AllCells => key_limits.bytes.max(limits.bytes),
@@ -127,8 +135,8 @@ impl ServedPages {
         (page, Some(rest))
     }
 
-    /// Returns the requested fragment, or `None` if its page has ended. A page ends with the last
-    /// fragment of its last key.
+    /// Returns the requested fragment, or `None` if the snapshots of its page have been dropped.
+    /// They are dropped after the last fragment of the page's last key.
     pub fn read_fragment(
         &mut self,
         store: &Store,

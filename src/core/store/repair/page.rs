@@ -50,13 +50,14 @@ pub struct RepairPage {
     /// merge mark is the time at which a replica found that it had missed old writes or deletes. It
     /// triggers full repairs.
     pub merge_mark: Timestamp,
-    /// The recently collected tombstones of the slots in which the requester has missed some.
+    /// The tombstones that the sender has recently collected, for the slots in which the requester
+    /// has missed deletes.
     pub deletes: CopiedDeletes,
-    /// The requester's clocks and GC horizons before this page, by which its store detects late
-    /// writes. The requester fills them in.
+    /// The requester's clocks and GC horizons before this page. The requester fills them in, so
+    /// that its store can detect writes from below the GC horizon.
     #[serde(skip)]
     pub previous_states: Vec<RangeState>,
-    /// Names the cells that the requester's store has staged for this page, if there are any.
+    /// Identifies the large keys that the requester has fetched in fragments for this page, if any.
     #[serde(skip)]
     pub staged: Option<StagedPage>,
 }
@@ -95,7 +96,8 @@ impl PageLimits {
     /// A peer may ask for a page of up to this many times the default size.
     pub const ENLARGEMENT_MAX: usize = 4;
 
-    /// Returns the limits of a page for which a peer wants `bytes`. `self` is the default.
+    /// Returns the limits for a peer that asks for a page of `bytes`. `self` is the default limit,
+    /// and the result is at most `ENLARGEMENT_MAX` times as large.
     #[must_use]
     pub fn granting(self, bytes: Option<usize>) -> Self {
         let largest = self.bytes.saturating_mul(Self::ENLARGEMENT_MAX);
@@ -129,7 +131,8 @@ pub struct PageQuery {
     pub range_state: RangeState,
     /// The requesting peer has at least the writes that this clock covers.
     pub peer_clock: VectorClock,
-    /// True if the peer requests a full repair, even if it has missed no tombstone.
+    /// True if the peer asks for a full repair, which compares all data, even if it has missed no
+    /// tombstone.
     pub full: bool,
 }
 
@@ -241,7 +244,8 @@ fn read_slot(
     bytes
 }
 
-/// A snapshot of a key's cells, with the state of the peer that needs them.
+/// A snapshot of the cells of a key that is too large for a repair page, with the vector clock of
+/// the peer that will fetch them in fragments.
 #[derive(Debug)]
 pub(crate) struct LargeKey {
     pub(crate) key: Key,
@@ -266,7 +270,7 @@ impl LargeKey {
 /// The cells of one slot that a peer needs.
 #[derive(Default)]
 struct SlotCells {
-    /// One write for each key. That of a large key omits the cells that follow in fragments.
+    /// One write for each key. The write for a large key omits the cells that follow in fragments.
     writes: Vec<Write>,
     large_keys: Vec<LargeKey>,
     examined: usize,
@@ -299,8 +303,9 @@ fn read_cells(contents: &Contents, slot: Slot, peer: CellQuery, key_bytes_max: u
     read
 }
 
-/// Removes the parts that a full page omits, applies the page's writes and staged cells, and evicts
-/// the keys with late writes.
+/// Applies a repair page. In a full repair, first removes the versions and cells that the peer has
+/// deleted. Then applies the page's writes and fetched large keys. Finally evicts each evictable
+/// key that has a write from below the GC horizon which one side had missed.
 pub(crate) fn apply(keyspace: &mut Keyspace, mut page: RepairPage) -> Vec<LateEviction> {
     page.retained.sort_unstable();
     let staged_keys = page
@@ -358,13 +363,14 @@ struct PeerListing<'a> {
     /// The write IDs of the listed versions, sorted.
     versions: &'a [WriteId],
     patches: BTreeMap<&'a Key, &'a Write>,
-    /// The large keys whose cells came in fragments. The page itself lists at most their TTL
-    /// overrides and strings.
+    /// The large keys whose cells came in fragments. For these keys, the page itself lists at most
+    /// the TTL overrides and the cells of Redis strings.
     staged_keys: &'a [Key],
     staged: Option<StagedPage>,
 }
 
-/// Removes the versions and cells of a slot that the peer's clock covers and its page omits.
+/// Removes the versions and cells of a slot that the peer has deleted: its vector clock covers
+/// them, but its page does not list them.
 fn remove_unlisted(keyspace: &mut Keyspace, slot: Slot, peer: &RangeState, listing: &PeerListing) {
     let contents = keyspace.contents();
     let data = contents.slot(slot);
@@ -392,12 +398,14 @@ fn remove_unlisted(keyspace: &mut Keyspace, slot: Slot, peer: &RangeState, listi
     }
     deleted.sort_unstable();
     for (key, cells) in deleted {
-        // The peer may have collected a tombstone that this store has not collected yet.
+        // The exact time of the delete is unknown, so use the peer's GC horizon. The peer may have
+        // collected a tombstone that this store has not collected yet.
         keyspace.remove_deleted(key, cells.as_deref(), peer.gc_horizon.highest());
     }
 }
 
-/// Makes a repair's patch store only the cells that are new to the requester, and list the others.
+/// Rewrites a patch from a repair, so that it stores only the cells that are new to the requester.
+/// The other cells are just listed as present.
 pub(super) fn adapt_patch(write: &mut Write, has_had: impl Fn(&WriteId) -> bool) {
     if let Some(changes) = write.version.content.cell_changes() {
         let adapted = changes.iter().map(|change| match change.cell() {
@@ -409,11 +417,11 @@ pub(super) fn adapt_patch(write: &mut Write, has_had: impl Fn(&WriteId) -> bool)
 }
 
 impl RepairPage {
-    /// Drops the page's last slots, if a full repair of all might remove more than `removals_max`
-    /// of the requester's entries in one step. The requester has about `entries` in `slots` slots,
-    /// and asks for the dropped slots again.
+    /// Drops the page's last slots if applying a full repair to all of them might remove more than
+    /// `removals_max` entries at once. The requester asks for the dropped slots again. The estimate
+    /// assumes that it has `entries` keys, tombstones and cells, spread over `slots` slots.
     ///
-    /// After a mass delete, one small page can cover all slots.
+    /// This matters after a mass delete, when one small page can cover all slots.
     pub fn shorten(&mut self, entries: u64, slots: usize, removals_max: u64) {
         let cells = |write: &Write| {
             write
@@ -443,9 +451,9 @@ impl RepairPage {
         self.deletes.keys.retain(|(key, _)| slot_of(key) <= last);
     }
 
-    /// Leaves in the page only the writes that are new to the requester, and lists the others.
-    /// `has_had` tells whether the requester's clock covers a write to a key. It may cover more
-    /// than when it sent its request.
+    /// Leaves in the page only the writes that are new to the requester, and moves the IDs of the
+    /// others to `retained`. `has_had` tells whether the requester's vector clock covers a write to
+    /// a key. That clock may have advanced since the request was sent.
     pub fn adapt(&mut self, has_had: impl Fn(&Key, &WriteId) -> bool) {
         let is_covered = |write: &mut Write| {
             if !write.is_patch() {

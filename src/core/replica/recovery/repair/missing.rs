@@ -27,7 +27,8 @@ use crate::core::replica::progress::stable_clocks::StableClocks;
 use crate::core::sharding::slots::SlotSet;
 use crate::core::write::PushedWrite;
 
-/// The parts of a replica that show which writes are on their way.
+/// A view of the replica that decides which missing writes a push will still bring, and which need
+/// a repair.
 pub(crate) struct InFlightWrites<'a> {
     pub(crate) peers: &'a Peers,
     pub(crate) slots: &'a HeldSlots,
@@ -58,7 +59,8 @@ impl InFlightWrites<'_> {
         missing
     }
 
-    /// True if pushes will bring everything that `own` lacks of the state that `peer` reported.
+    /// True if pushes will bring all writes that `peer` has reported in `theirs` and that `own`
+    /// lacks.
     fn will_catch_up(
         &self,
         own: &RangeState,
@@ -72,7 +74,8 @@ impl InFlightWrites<'_> {
         let delayed = self.delayed_writers(own, now);
         let is_coming = |writer: Writer| {
             let timestamp = reported.get(&writer);
-            // A writer's own report travels behind its pushes, so it cannot overtake them.
+            // The peer's own writes never count as in flight. Its report was sent after its pushes
+            // on the same link, so those pushes should have arrived.
             delayed.contains(&writer)
                 || writer.member != peer
                     && self.is_in_flight(own, WriteId { timestamp, writer }, now)
@@ -93,15 +96,16 @@ impl InFlightWrites<'_> {
         let mut heads: Vec<_> = buffered
             .filter_map(|it| self.next_buffered(own, it))
             .collect();
-        // A cause has a smaller timestamp than its effect, so one pass follows every chain.
+        // A write's dependencies have smaller timestamps than the write, so one pass in timestamp
+        // order follows every chain of dependencies.
         heads.sort_unstable_by_key(|head| head.write.id().timestamp);
         for head in heads.into_iter().filter(|head| follows(own, head)) {
             let is_coming = |cause: WriteId| {
                 delayed.contains(&cause.writer) || self.is_in_flight(own, cause, now)
             };
-            // If a buffered write awaits no cause here, it is queued behind a write that other
-            // slots lack, or the watermark has passed its cause. No push may ever release it, so it
-            // does not count as delayed.
+            // A buffered write that awaits no dependency in these slots does not count as delayed,
+            // because no push may ever release it. It is queued behind a write that other slots
+            // lack, or the watermark has passed its dependency.
             let span = self.span_from(head);
             let mut causes = span
                 .flat_map(|it| awaited_causes(own, &it.write))
@@ -113,8 +117,9 @@ impl InFlightWrites<'_> {
         delayed
     }
 
-    /// True if the writer made `write` after its previous heartbeat, and its steady link has lost
-    /// no earlier write. Should the push be lost, the writer's later heartbeats will show that.
+    /// True if the push of `write` is probably still in flight: the write is newer than its
+    /// writer's second-latest heartbeat, and their link is steady and has lost no earlier write. If
+    /// the push is lost after all, later heartbeats will show that.
     fn is_in_flight(&self, own: &RangeState, write: WriteId, now: Millis) -> bool {
         let member = write.writer.member;
         let reports = self.peers.reachable_peer(member, now);
@@ -125,7 +130,8 @@ impl InFlightWrites<'_> {
             && self.next_buffered(own, write.writer).is_none()
     }
 
-    /// Returns the buffered write `head`, and the rest of its span as far as that has arrived.
+    /// Returns the buffered write `head`, and the following writes of the same atomic batch that
+    /// have arrived.
     fn span_from<'s>(&'s self, head: &'s PushedWrite) -> impl Iterator<Item = &'s PushedWrite> {
         let id = head.write.id();
         let mut later = self

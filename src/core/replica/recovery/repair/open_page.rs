@@ -16,7 +16,8 @@ use crate::core::sharding::placement::slot_of;
 use crate::core::store::{Fragment, FragmentQuery, PageRest, RepairPage, StagedPage};
 use crate::core::write::cell::{CellChange, CellName};
 
-/// A failed fragment is retried for this many times as long as the earlier fragments took.
+/// A failed request for a fragment is retried for this multiple of the time that the earlier
+/// fragments took.
 const PATIENCE_PER_MS_OF_WORK: u64 = 4;
 /// The longest time for which a fragment is retried. The sender keeps its snapshot of the key for
 /// longer than this.
@@ -34,14 +35,16 @@ pub(crate) struct OpenPage {
     is_requested: bool,
     opened_at: Millis,
     progressed_at: Millis,
-    /// See [`StagedPage::oldest`].
+    /// The earliest creation timestamp of any cell in the fragments so far. See
+    /// [`StagedPage::oldest`].
     oldest: Timestamp,
     /// The size of the new cells that are not tombstones.
     value_bytes: usize,
 }
 
 impl OpenPage {
-    /// Returns `None` unless the page has one slot, and `rest` names keys of that slot.
+    /// Starts to collect the large keys that `page` has left out, which `rest` names. Returns
+    /// `None` unless the page has exactly one slot and all those keys belong to it.
     pub(crate) fn new(page: RepairPage, rest: PageRest, now: Millis) -> Option<Self> {
         let [part] = &page.parts[..] else {
             return None;
@@ -85,8 +88,8 @@ impl OpenPage {
         })
     }
 
-    /// Records a fragment. The caller must first adapt it to the replica's clock
-    /// (`Fragment::adapt`).
+    /// Records that `fragment` has arrived. The caller must first call `Fragment::adapt`, which
+    /// keeps only the cells that are new to this replica.
     pub(crate) fn record(&mut self, fragment: &Fragment, now: Millis) {
         let changes = fragment
             .write
@@ -117,7 +120,8 @@ impl OpenPage {
         self.keys.is_empty()
     }
 
-    /// Returns the complete page of the request `number`, and the size of its staged values.
+    /// Returns the completed page of the repair request `number`, and the bytes of the values that
+    /// its fragments have brought.
     pub(crate) fn finish(mut self, number: u64) -> (RepairPage, usize) {
         let oldest = self.oldest;
         self.page.staged = Some(StagedPage { number, oldest });

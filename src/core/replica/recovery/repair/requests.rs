@@ -20,8 +20,8 @@ use crate::core::membership::cluster::NodeIdentity;
 use crate::core::sharding::slots::SlotSet;
 use crate::core::store::FragmentQuery;
 
-/// While other peers deliver pages, a peer that has completed a round or failed is ranked last for
-/// this long. A long repair thus returns to a near peer that has failed once.
+/// After a peer has completed a round of repair requests or has failed, the other peers are
+/// preferred for this long. A long repair therefore returns to a near peer that has failed once.
 const TURN_MS: Millis = 5_000;
 
 /// The reason for a repair.
@@ -30,11 +30,12 @@ pub(crate) enum RepairReason {
     Bootstrap,
     /// The peer has writes or clock entries that this replica lacks.
     CatchUp,
-    /// A merge or a digest mismatch requires a full repair.
+    /// The replica must compare all its data with the peer, because old data has returned or their
+    /// digests differ.
     Compare,
 }
 
-/// A repair that is due.
+/// A repair that is due: the peer to ask, the reason, and the slots.
 #[derive(Debug, Clone)]
 pub(crate) struct DueRepair {
     pub(crate) peer: Member,
@@ -49,11 +50,12 @@ pub(crate) struct RepairInFlight {
     pub(crate) peer: NodeIdentity,
     pub(crate) purpose: RepairReason,
     pub(crate) number: u64,
-    /// Empty in a request for clock entries.
+    /// The requested slots; empty in a request for vector clock entries.
     slots: SlotSet,
     sent_at: Millis,
     window: Option<Window>,
-    /// The response, while its fragments are being fetched.
+    /// The page that the peer has answered with, while its large keys are being fetched in
+    /// fragments.
     pub(crate) open_page: Option<Box<OpenPage>>,
 }
 
@@ -72,7 +74,8 @@ impl RepairInFlight {
 struct RepairRound {
     /// The round's peer and reason, and the slots that are neither repaired nor requested yet.
     rest: DueRepair,
-    /// `None` if the peer is near.
+    /// The limits on parallel requests and their size; `None` for a near peer, which gets one
+    /// request at a time.
     window: Option<Window>,
 }
 
@@ -82,15 +85,17 @@ impl RepairRound {
     }
 }
 
-/// The repair requests of one replica.
+/// Tracks a replica's repair requests in flight, and chooses the peer for the next one.
 #[derive(Debug)]
 pub(crate) struct RepairRequests {
     in_flight: Vec<RepairInFlight>,
-    /// `None` between rounds. No new request is sent then until those in flight have ended.
+    /// The current series of requests to one peer. While this is `None`, no new request is sent
+    /// until those in flight have ended.
     round: Option<RepairRound>,
     /// The number of the latest request. It also rotates the choice among equally near peers.
     number: u64,
-    /// When each peer last completed a round or failed.
+    /// When each peer last completed a round of requests, or failed. Peers that are not listed are
+    /// asked first.
     had_turn: BTreeMap<Member, Millis>,
 }
 
@@ -125,7 +130,8 @@ impl RepairRequests {
         limit.saturating_sub(self.in_flight.len())
     }
 
-    /// Chooses among the peers that have something to send. Each comes with its link's round trip.
+    /// Chooses the peer to repair from. Prefers the peers that have not been asked lately, and then
+    /// the nearest. Each source comes with the round trip of its link.
     pub(super) fn choose(&self, mut sources: Vec<(DueRepair, u64)>) -> Option<DueRepair> {
         let rank = |(source, round_trip_ms): &(DueRepair, u64)| {
             let has_had_turn = self.had_turn.contains_key(&source.peer);
@@ -137,8 +143,9 @@ impl RepairRequests {
         Some(sources.swap_remove(at).0)
     }
 
-    /// Returns the distance by which `source` is ranked. All near peers count as equally near. A
-    /// distant peer keeps its round, and its warm connections, unless another is twice as near.
+    /// Returns the distance by which `source` is ranked; lower is better. All near peers get zero.
+    /// The distant peer that is being asked counts at half its round trip, so that the repair keeps
+    /// its warm connections unless another peer is twice as near.
     fn distance(&self, source: &DueRepair, round_trip_ms: u64) -> u64 {
         let round = self.round.as_ref().filter(|round| round.serves(source));
         match round.and_then(|round| round.window) {
@@ -154,9 +161,9 @@ impl RepairRequests {
         self.had_turn.clear();
     }
 
-    /// Takes the slots for the next request to `source`. Returns `None` if the requests in flight
-    /// must end first. A new round with a distant peer begins with several requests if it
-    /// `is_wide`.
+    /// Returns the slots for the next request to `source`, and marks them as requested. Returns
+    /// `None` if the requests in flight must end first. If `is_wide`, a new round with a distant
+    /// peer begins with several parallel requests.
     pub(crate) fn claim(
         &mut self,
         source: &DueRepair,
@@ -178,8 +185,8 @@ impl RepairRequests {
         (!share.is_empty()).then_some(share)
     }
 
-    /// Records a request as sent. `slots` must have been claimed, or be empty in a request for
-    /// clock entries.
+    /// Records a request as sent. `slots` must come from [`Self::claim`], or be empty in a request
+    /// for vector clock entries.
     pub(super) fn send(
         &mut self,
         peer: NodeIdentity,
@@ -192,7 +199,8 @@ impl RepairRequests {
             self.round = None;
         }
         if self.had_turn.contains_key(&peer.member) {
-            // Every suitable peer has had its turn, or this one would not have been chosen.
+            // Peers that were asked lately rank last, so all suitable peers have been asked. Start
+            // the rotation again.
             self.had_turn.clear();
         }
         self.number += 1;
@@ -212,7 +220,8 @@ impl RepairRequests {
         self.in_flight.iter().map(|it| it.number).collect()
     }
 
-    /// Returns a request whose open page needs its next fragment, and the query for that.
+    /// Returns a request that must fetch the next fragment of a large key, and the query for that
+    /// fragment.
     pub(super) fn next_fragment(&mut self) -> Option<(&RepairInFlight, FragmentQuery)> {
         self.in_flight.iter_mut().find_map(|request| {
             let query = request.open_page.as_mut()?.next_query()?;
@@ -220,7 +229,8 @@ impl RepairRequests {
         })
     }
 
-    /// Removes and returns the open page of this request, if it has all its fragments.
+    /// Removes and returns the page of the request `number`, once all fragments of its large keys
+    /// have arrived.
     pub(crate) fn take_complete_page(&mut self, number: u64) -> Option<(Member, Box<OpenPage>)> {
         let request = self.in_flight.iter_mut().find(|it| it.number == number)?;
         Some((
@@ -229,7 +239,8 @@ impl RepairRequests {
         ))
     }
 
-    /// Reverses [`Self::take`], for a request whose page is open.
+    /// Puts back a request that [`Self::take`] has removed, because fragments of its page are still
+    /// missing.
     pub(super) fn keep(&mut self, request: RepairInFlight) {
         let at = self
             .in_flight
@@ -243,8 +254,8 @@ impl RepairRequests {
         Some(self.in_flight.remove(at))
     }
 
-    /// Records the page that answers `request`. The requested slots that are not `repaired` return
-    /// to the round.
+    /// Records the page that answers `request`. The requested slots that are not in `repaired` will
+    /// be requested again in the same round.
     pub(crate) fn record_page(
         &mut self,
         request: &RepairInFlight,
@@ -271,7 +282,7 @@ impl RepairRequests {
         }
     }
 
-    /// Ends the round, and lets the other peers come before `peer`.
+    /// Ends the round of requests to `peer`, and prefers the other peers for the next round.
     pub(super) fn end_turn(&mut self, peer: Member, now: Millis) {
         self.round = None;
         self.had_turn.insert(peer, now);

@@ -7,7 +7,8 @@
 
 use crate::core::Millis;
 
-/// From this round trip on, a peer is distant. A nearer peer gets one request at a time.
+/// A peer with at least this round trip counts as distant, and may get parallel repair requests. A
+/// nearer peer gets one request at a time.
 pub(super) const DISTANT_MS: u64 = 10;
 
 /// The maximum number of requests in flight. Each takes a connection and the memory of one page.
@@ -17,17 +18,19 @@ const BYTES_MIN: usize = 64 << 10;
 const BYTES_INITIAL: usize = 256 << 10;
 const BYTES_MAX: usize = 8 << 20;
 
-/// TCP's slow start doubles its rate with each round trip, and a page takes about two of them.
+/// The factor by which the window grows after a quick page. It matches TCP's slow start, which
+/// doubles the rate with each round trip, because a page takes about two round trips.
 const GROWTH: usize = 4;
 
 /// The window shrinks once the link's queue adds this much to the round trip, because pushes and
 /// heartbeats wait in the same queue.
 const QUEUE_MAX_MS: u64 = 500;
 
-/// How much data a repair requests at a time.
+/// A flow-control window: how many requests and bytes a repair may have in flight.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Window {
-    /// The least round trip of the link during this repair, which excludes the repair's own queue.
+    /// The least round trip of the link during this repair. It excludes the queueing delay that the
+    /// repair itself causes.
     pub(crate) round_trip_ms: u64,
     /// The number of requests that may be in flight; at least 1.
     pub(crate) requests: usize,
@@ -56,9 +59,9 @@ impl Window {
         })
     }
 
-    /// Returns the size to request for a fragment. Only one is in flight at a time, so it may fill
-    /// the window. Its cells are measured by their size in memory, which is several times their
-    /// size on the link.
+    /// Returns the size to request for a fragment of a large key. Only one fragment is in flight at
+    /// a time, so it may fill the whole window. The factor corrects for the sender's measure of
+    /// size: cells take several times more bytes in memory than on the link.
     pub(super) fn fragment_bytes(self) -> usize {
         4 * self.bytes
     }
@@ -67,8 +70,9 @@ impl Window {
         self.bytes / self.requests
     }
 
-    /// Adapts the window to a page. The new size derives from the window in which the page was
-    /// requested, so the pages of one window change it only once.
+    /// Grows or shrinks the window, depending on how quickly a page has arrived. The new size
+    /// derives from the window at the time of the request, so parallel requests change it only
+    /// once.
     pub(super) fn adapt(&mut self, sample: PageSample) {
         self.round_trip_ms = self.round_trip_ms.min(sample.round_trip_ms).max(DISTANT_MS);
         let quick_ms = self.round_trip_ms.saturating_mul(5).min(3_000);

@@ -14,14 +14,16 @@ use crate::core::sharding::placement::Slot;
 
 /// The largest budget of the cache. It holds about 20,000 small hashes.
 const BYTES_MAX: u64 = 32 << 20;
-/// The cache takes at most one byte in this many of the store's free room.
+/// The cache takes at most the store's free bytes divided by this number.
 const FREE_ROOM_SHARE: u64 = 4;
 /// A key is packed after this many ticks, which is half a minute by default.
 pub(crate) const TICKS_MAX: u32 = 120;
-/// Until the next tick, this many entries stay even without a budget.
+/// This many of the newest keys stay unpacked until the next tick, even if the cache is over its
+/// budget.
 pub(crate) const ENTRIES_MIN: usize = 256;
 
-/// The bytes that a key has added to the cache when it was unpacked, or when it grew afterwards.
+/// An entry in the cache of unpacked keys: the memory that one key added when it was unpacked, or
+/// when it grew afterwards.
 #[derive(Debug)]
 struct BusyEntry {
     key: Key,
@@ -30,22 +32,24 @@ struct BusyEntry {
     added_at_tick: u32,
 }
 
-/// The memory of one entry. It counts twice, because up to half of the queue may be unused.
+/// The memory of one queue entry. It is doubled, because up to half of the queue's capacity may be
+/// unused.
 const ENTRY_BYTES: usize = 2 * size_of::<BusyEntry>();
 
 /// A queue of the small keys that are unpacked, with a budget on their memory.
 #[derive(Debug, Default)]
 pub(crate) struct BusyKeys {
-    /// Oldest first. An entry may outlast the working form of its key.
+    /// The entries, oldest first. An entry may remain after its key has been packed or removed.
     entries: VecDeque<BusyEntry>,
     bytes: usize,
-    /// Zero until the first tick, so a store that is loading keeps no cache.
+    /// The cache's limit in bytes. It is zero until the first tick, so a store that is loading
+    /// keeps no cache.
     budget: usize,
     ticks: u32,
 }
 
 impl BusyKeys {
-    /// Records that the working form of `key` has appeared or grown, by `bytes`.
+    /// Records that `key` takes `bytes` more memory, because it was unpacked or has grown since.
     pub(crate) fn charge(&mut self, slot: Slot, key: &Key, bytes: usize) {
         let bytes = bytes + ENTRY_BYTES;
         self.bytes += bytes;
@@ -65,7 +69,8 @@ impl BusyKeys {
         self.entries.shrink_to(2 * self.entries.len());
     }
 
-    /// True if the oldest key must be packed, unless it is among the `spared` latest ones.
+    /// True if the oldest key must be packed, because the cache is over its budget or the key is
+    /// too old. The `spared` newest keys are exempt.
     pub(crate) fn has_due(&self, spared: usize) -> bool {
         let is_old = |it: &BusyEntry| self.ticks.wrapping_sub(it.added_at_tick) >= TICKS_MAX;
         self.entries.len() > spared
@@ -82,7 +87,7 @@ impl BusyKeys {
         Some((entry.slot, entry.key))
     }
 
-    /// Adds the entries of a store with other keys.
+    /// Takes over the entries of `other`, which must be for different keys.
     pub(crate) fn absorb(&mut self, other: Self) {
         self.bytes += other.bytes;
         self.entries.extend(other.entries);

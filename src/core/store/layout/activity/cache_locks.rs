@@ -14,12 +14,15 @@ use crate::core::store::layout::table::KeyHash;
 
 /// An entry with more bytes than this is assumed not to be a lock.
 pub(crate) const CACHE_LOCK_BYTES_MAX: u64 = 1_024;
-/// A tick checks and shares this many cache locks.
+/// Each tick checks this many of the cache entries that may be locks, and reports them to the other
+/// owners.
 const CACHE_LOCKS_PER_TICK: usize = 256;
-/// With this limit, each cache lock is reported to the other owners at least twice between two
-/// periodic halvings of their read counts.
+/// The most cache entries that are tracked as possible locks. With this limit, each is reported to
+/// the other owners at least twice between two halvings of their read counts, so they do not evict
+/// it.
 const CACHE_LOCKS_MAX: usize = 8 * CACHE_LOCKS_PER_TICK;
-/// The cache locks fill at most one in this many bytes of the store.
+/// The entries that are protected as possible locks take at most the store's limit divided by this
+/// number.
 const STORE_BYTES_PER_LOCKED: u64 = 8;
 
 /// A key that may be in use as a lock. `number` gives the order of creation.
@@ -32,19 +35,20 @@ struct CacheLock {
     is_new: bool,
 }
 
-/// A bounded set of the latest cache locks, by the hashes of their keys.
+/// A bounded set of the newest cache entries that may be locks, indexed by key hash. Eviction takes
+/// these entries last.
 #[derive(Debug)]
 pub(crate) struct CacheLocks {
     capacity: usize,
     by_hash: BTreeMap<u32, CacheLock>,
-    /// The hashes by the numbers of their cache locks, oldest first.
+    /// The key hashes by `CacheLock::number`, oldest first.
     by_age: BTreeMap<u64, u32>,
     /// The hash at which the next tick continues.
     cursor: u32,
 }
 
 impl CacheLocks {
-    /// Returns an empty record for a store with this limit.
+    /// Returns an empty set, sized for a store whose limit is `store_bytes`.
     pub(crate) fn new(store_bytes: u64) -> Self {
         let fitting = store_bytes / STORE_BYTES_PER_LOCKED / CACHE_LOCK_BYTES_MAX;
         Self {
@@ -55,7 +59,7 @@ impl CacheLocks {
         }
     }
 
-    /// Adds a cache lock, which may displace the oldest.
+    /// Records that `key` may be a lock. If the set is full, drops its oldest entry.
     pub(crate) fn insert(&mut self, key: &Key) {
         let hash = KeyHash::of(key).short();
         self.remove(hash);
@@ -84,13 +88,13 @@ impl CacheLocks {
         self.by_hash.contains_key(&hash)
     }
 
-    /// Returns the most hashes that the next tick shares.
+    /// Returns the most key hashes that the next tick reports to the other owners.
     pub(super) fn per_tick(&self) -> usize {
         self.by_hash.len().min(CACHE_LOCKS_PER_TICK)
     }
 
-    /// Checks the next cache locks in rotation. Returns those that are held, and forgets the
-    /// others.
+    /// Checks the next entries in round-robin order. Returns the hashes of the keys for which
+    /// `is_held` is true, and drops the other entries.
     pub(crate) fn tick(&mut self, is_held: impl Fn(&Key) -> bool) -> Vec<u32> {
         let later = self.by_hash.range(self.cursor..);
         let rotation = later.chain(self.by_hash.range(..self.cursor));

@@ -11,8 +11,8 @@ use crate::core::id::timestamp::Timestamp;
 pub struct ChangedKey {
     /// The key.
     pub key: Key,
-    /// A reader at an earlier time sees the same value as before. After a touch this is the earlier
-    /// of the two deadlines, and otherwise zero.
+    /// The time from which readers see the change. For a TTL change, this is the earlier of the old
+    /// and the new deadline. For any other change it is zero.
     pub visible_from: Timestamp,
 }
 
@@ -25,7 +25,7 @@ pub struct ChangedKeys {
     awaited: BTreeSet<Key>,
     /// The awaited keys that have changed, until the caller takes them.
     arrived: Vec<Key>,
-    /// The keys that Redis clients watch.
+    /// Detects changes of the keys that Redis clients have passed to WATCH.
     pub stamps: WatchStamps,
 }
 
@@ -45,7 +45,7 @@ impl ChangedKeys {
     pub fn pop(&mut self) -> Option<ChangedKey> {
         let keys = self.all.as_mut()?;
         if keys.is_empty() {
-            // A burst must not leave a large queue behind.
+            // Free the memory that a burst of changes has left in the queue.
             keys.shrink_to(16);
         }
         keys.pop_front()

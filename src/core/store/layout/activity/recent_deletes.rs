@@ -38,7 +38,7 @@ impl RecentDelete {
 /// The keys whose tombstones were collected recently.
 #[derive(Debug, Default)]
 pub struct RecentDeletes {
-    /// In the order in which they were recorded.
+    /// The collected tombstones, in the order in which they were recorded.
     entries: VecDeque<RecentDelete>,
     complete_after: Timestamp,
     /// The latest `absent_from` of any entry so far.
@@ -96,7 +96,8 @@ impl RecentDeletes {
         self.complete_after = self.complete_after.max(horizon);
     }
 
-    /// Drops the entries that are a minute old at `now`. Later entries count from `now`.
+    /// Drops the entries that are a minute old at `now`. Entries that are added afterwards get
+    /// `now` as their time.
     pub fn advance(&mut self, now: Millis) {
         self.now = now;
         self.drop_while(|entry, _| entry.recorded_at + RETENTION_MS <= now);
@@ -123,7 +124,7 @@ impl RecentDeletes {
         copy.complete_after = self.complete_after;
         let entries = self.entries.iter().filter(|it| slots.contains(it.slot));
         (copy.keys).extend(entries.map(|entry| (entry.key.clone(), entry.absent_from)));
-        // A set has an entry for each collected member.
+        // Merge adjacent entries of one key. A set has one entry for each collected member.
         copy.keys.dedup_by(|(key, time), (kept_key, kept_time)| {
             if key == kept_key {
                 *kept_time = (*time).max(*kept_time);

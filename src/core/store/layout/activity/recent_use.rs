@@ -13,16 +13,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::cache_locks::CacheLocks;
 use crate::core::store::layout::table::KeyHash;
 
-/// A key takes at least 104 bytes of the store, so fewer than a third of the bits are in use.
+/// The table has one CLOCK reference bit for this many bytes of the store's limit. A key takes at
+/// least 104 bytes, so fewer than a third of the bits are in use.
 const STORE_BYTES_PER_BIT: u64 = 32;
 /// Limits the table of bits to 128 MiB.
 const WORDS_MAX: u64 = 1 << 24;
 
-/// The most reads that a replica shares at one tick. Frequent keys are the likeliest among them.
+/// The most hashes of read keys that a replica sends to the other owners at one tick. Frequently
+/// read keys are the likeliest to be included.
 pub const SHARED_READS_MAX: usize = 1_000;
-/// With more hot keys than this, the heat of all keys is halved ahead of schedule.
+/// If more keys than this have a read count, all counts are halved ahead of schedule.
 const HOT_KEYS_MAX: usize = 8_192;
-/// The cap on a key's heat. A key that is not read again thus reaches zero after four halvings.
+/// The cap on a key's read count. A key that is not read again thus reaches zero after four
+/// halvings.
 const HEAT_MAX: u8 = 15;
 
 /// The reference bits of the CLOCK eviction, and a decaying read count (*heat*) for each hot key.
@@ -31,13 +34,13 @@ pub(crate) struct RecentUse {
     bits: RefCell<Vec<u64>>,
     /// The keys that clients have read here since the last tick.
     reads: RefCell<BTreeSet<u32>>,
-    /// The hot keys, each with the number of ticks in which an owner has read it.
+    /// The read counts by key hash. A key gains one for each tick in which an owner has read it.
     heat: RefCell<BTreeMap<u32, u8>>,
     pub(crate) cache_locks: RefCell<CacheLocks>,
 }
 
 impl RecentUse {
-    /// Returns an empty record for a store with this limit.
+    /// Returns an empty record, sized for a store whose limit is `store_bytes`.
     pub(crate) fn new(store_bytes: u64) -> Self {
         let words = (store_bytes / STORE_BYTES_PER_BIT / 64).clamp(64, WORDS_MAX);
         Self {
@@ -60,12 +63,13 @@ impl RecentUse {
         }
     }
 
-    /// Returns the reads since the last call, for the other owners.
+    /// Removes and returns the hashes of the keys that were read since the last call. The caller
+    /// sends them to the other owners.
     pub(crate) fn take_reads(&self) -> Vec<u32> {
         Vec::from_iter(self.reads.take())
     }
 
-    /// Records the reads that one owner has had in one tick.
+    /// Raises the read counts of the keys that one owner has read during one tick.
     pub(crate) fn add_reads(&self, hashes: &[u32]) {
         for hash in hashes {
             self.set(*hash);
@@ -78,7 +82,7 @@ impl RecentUse {
         }
     }
 
-    /// Halves the heat of all keys.
+    /// Halves the read counts of all keys, and drops the counts that reach zero.
     pub(crate) fn cool(&self) {
         self.reads.borrow_mut().clear();
         self.heat.borrow_mut().retain(|_, heat| {

@@ -11,10 +11,12 @@ use std::collections::BTreeMap;
 use crate::core::id::Key;
 use crate::core::sharding::placement::key_hash;
 
-/// A stamp outlasts the watches of at least this many other keys. The table then takes under 3 MB.
+/// The capacity of each of the two maps. A key's WATCH is remembered until at least this many other
+/// keys have been watched. Both maps together take under 3 MB.
 const GENERATION_KEYS: usize = 40_000;
 
-/// The stamps of the watched keys that have not changed.
+/// Implements the change detection of Redis WATCH. Each watched key has a unique number, its
+/// *stamp*, which any change of the key removes.
 #[derive(Debug, Default)]
 pub struct WatchStamps {
     /// Stamps by key hash. New ones go into the first map. Once that is full, it replaces the
@@ -24,8 +26,8 @@ pub struct WatchStamps {
 }
 
 impl WatchStamps {
-    /// Returns the stamp of `key`, and gives it one if it has none. The `seed` must differ from
-    /// those of other tables.
+    /// Starts to watch `key`, and returns its stamp, a number that stays the same until the key
+    /// changes. `seed` must be unique to this table.
     pub fn watch(&mut self, key: &Key, seed: u64) -> u64 {
         let hash = key_hash(key.as_bytes());
         let stamp = self.stamp(key).unwrap_or_else(|| {
@@ -39,7 +41,8 @@ impl WatchStamps {
         stamp
     }
 
-    /// Returns `None` if `key` may have changed since its latest watch.
+    /// Returns the stamp that [`Self::watch`] gave to `key`, or `None` if the key may have changed
+    /// since.
     pub fn stamp(&self, key: &Key) -> Option<u64> {
         let hash = key_hash(key.as_bytes());
         self.generations
@@ -53,7 +56,7 @@ impl WatchStamps {
         self.generations.iter().all(BTreeMap::is_empty)
     }
 
-    /// Removes the stamp of `key`.
+    /// Removes the stamp of `key`, so that transactions which WATCH the key fail.
     pub fn note_change(&mut self, key: &Key) {
         if !self.is_empty() {
             let hash = key_hash(key.as_bytes());

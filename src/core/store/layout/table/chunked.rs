@@ -5,7 +5,8 @@
 
 use std::hint::black_box;
 
-/// This many records take just under 512 bytes, a size class of the allocator.
+/// The number of items in a chunk. Nine version records take just under 512 bytes, which is a size
+/// class of the allocator.
 const CHUNK_LENGTH: usize = 9;
 
 /// A vector whose growth moves no items, except within the first chunk.

@@ -3,10 +3,12 @@
 use crate::core::accounting::schedule::Cleanup;
 use crate::core::id::timestamp::Timestamp;
 
-/// The number of low bits that hold the kind. A timestamp has only 53.
+/// The number of low bits that hold the kind of cleanup. The timestamp fits above them, because it
+/// needs only 53 bits.
 const KIND_BITS: u32 = 2;
 
-/// A record's deadline, or the timestamp of a DELETE. The default marks a permanent value.
+/// A record's kind of cleanup and its time, packed into one word. The time is the value's deadline,
+/// or the timestamp of a DELETE. The default marks a value that never expires.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) struct CleanupMark(u64);
 

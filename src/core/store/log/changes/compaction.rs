@@ -18,28 +18,31 @@ use crate::core::sharding::slots::SlotSet;
 use crate::core::store::layout::contents::Contents;
 use crate::core::write::Write;
 
-/// The assumed size of a log record that holds no changes. Each record earns a budget for this many
-/// bytes, so compaction also progresses on an idle node.
+/// The assumed size of a log record that holds no changes. Each record adds this many bytes to the
+/// compaction budget, so compaction also progresses on an idle node.
 const RECORD_OVERHEAD_BYTES: u64 = 512;
-/// During a stream, the log grows by at least this much in one round over all slots.
+/// Under sustained writes, compaction slows down so that the log grows by at least this much while
+/// all slots are rewritten once.
 const STREAM_ROUND_BYTES: u64 = 64 << 20;
-/// The number of batches with writes that begin a stream.
+/// Writes count as sustained once this many batches have had writes, without an idle period.
 const STREAM_BATCHES_MIN: u32 = 32;
-/// The number of consecutive batches without a write that end a stream. An idle node takes a batch
-/// each second.
+/// This many consecutive batches without a write are an idle period, which ends the state of
+/// sustained writes. An idle node takes one batch each second.
 const IDLE_BATCHES_MAX: u32 = 4;
-/// Taking a batch rewrites about this many bytes at most. Clients' writes wait for that.
+/// Compaction rewrites about this many bytes at most when a batch is taken, because clients' writes
+/// wait meanwhile.
 const STEP_BYTES: u64 = 1 << 20;
-/// If compaction has earned more than [`STEP_BYTES`], a background job rewrites the excess in
-/// pieces of this size.
+/// If the compaction budget exceeds [`STEP_BYTES`], a background job rewrites the excess in pieces
+/// of this size.
 const PIECE_BYTES: u64 = 64 << 10;
-/// The most by which a member of a set is larger in the log than in the store.
+/// A member of a set takes at most this many more bytes in the log than in the store.
 const CELL_EXCESS_BYTES: u64 = 40;
-/// A plan must free at least one byte for this many rewritten bytes.
+/// Compacting old segments is worthwhile only if it frees at least one byte for this many rewritten
+/// bytes.
 const COST_PER_GAIN_MAX: u64 = 16;
-/// A plan must free at least this many bytes.
+/// Compacting old segments is worthwhile only if it frees at least this many bytes.
 const GAIN_BYTES_MIN: u64 = 256 << 10;
-/// The number of versions from which a plan estimates the encoded size of all others.
+/// The number of versions that are sampled to estimate the encoded size of all others.
 const SAMPLE_SIZE: usize = 64;
 
 /// The finished segments of the log, and the room that its disk has for compacting them.
@@ -60,7 +63,7 @@ pub struct SegmentUsage {
     pub slots: Vec<Slot>,
 }
 
-/// Detects a stream of writes.
+/// Detects sustained writes, during which log compaction slows down.
 #[derive(Debug, Default)]
 struct WriteActivity {
     /// The batches with writes since the last idle period.
@@ -93,14 +96,16 @@ impl WriteActivity {
 pub(super) struct Compaction {
     /// The next slot to rewrite in full.
     next_slot: Slot,
-    /// The number of bytes that compaction has earned and not spent.
+    /// The bytes that compaction may still rewrite. Each logged write adds to this budget.
     budget: u64,
-    /// The slots that a plan has chosen for the next batch; `None` at the normal pace.
+    /// The slots that [`Compaction::plan`] has chosen for the next batch, to free old segments.
+    /// `None` while compaction only keeps pace with the writes.
     planned: Option<Vec<Slot>>,
-    /// True if the previous batch followed a plan. The next one probably will, too.
+    /// True if [`Compaction::plan`] chose the slots of the previous batch. It will then probably
+    /// choose those of the next batch too.
     was_planned: bool,
     activity: WriteActivity,
-    /// The [cost of a round](round_cost) as of the previous batch.
+    /// The budget that [rewriting all slots](round_cost) takes, as of the previous batch.
     round_cost: u64,
 }
 
@@ -116,7 +121,7 @@ impl Compaction {
         }
     }
 
-    /// Earns one rewritten byte for each byte of `write`. The log is then about twice as large as
+    /// Adds the size of `write` to the compaction budget. The log is then about twice as large as
     /// the live data, and the node writes about two bytes to disk for each changed byte.
     pub(super) fn earn(&mut self, write: &Write, logged_bytes: usize) {
         let bytes = match write.version.content.cell_changes() {
@@ -127,8 +132,9 @@ impl Compaction {
         self.add_budget(bytes as u64, logged_bytes as u64);
     }
 
-    /// Adds `bytes` to the budget. During a stream of writes, adds only so much that one round over
-    /// all slots takes at least [`STREAM_ROUND_BYTES`] of `logged_bytes`.
+    /// Adds `bytes` to the compaction budget, for a change that took `logged_bytes` in the log.
+    /// Under sustained writes it may add less, so that the log grows by at least
+    /// [`STREAM_ROUND_BYTES`] while all slots are rewritten once.
     fn add_budget(&mut self, bytes: u64, logged_bytes: u64) {
         self.budget += if self.activity.is_stream() {
             let scaled = logged_bytes.saturating_mul(self.round_cost);
@@ -138,14 +144,15 @@ impl Compaction {
         };
     }
 
-    /// Returns the size beyond which the log is compacted without waiting for writes. The normal
-    /// pace keeps the log well below it.
+    /// Returns the log size beyond which compaction runs without waiting for writes. Compaction
+    /// that keeps pace with the writes holds the log well below this size.
     pub(super) fn log_bytes_max(&self, contents: &Contents) -> u64 {
         let for_stream = u64::from(self.activity.is_stream()) * STREAM_ROUND_BYTES * 3 / 2;
         4 * contents.ledger.summary.bytes + (4 << 20) + for_stream
     }
 
-    /// Chooses the slots of the next batch by `usage`. Returns true if there are any.
+    /// Chooses the slots that the next batch rewrites, so that the oldest segments in `usage` can
+    /// be deleted. Returns true if there are any such slots.
     pub(super) fn plan(&mut self, contents: &Contents, usage: &LogUsage) -> bool {
         let planned = next_step(contents, usage, self.next_slot);
         !self.planned.insert(planned).is_empty()
@@ -165,13 +172,13 @@ impl Compaction {
         self.spend(contents, STEP_BYTES)
     }
 
-    /// True if the normal pace has earned more than the next batch would rewrite.
+    /// True if the compaction budget exceeds what one batch rewrites, and no plan is in effect.
     pub(super) fn has_backlog(&self) -> bool {
         self.planned.is_none() && !self.was_planned && self.budget > STEP_BYTES
     }
 
-    /// Returns slots to rewrite ahead of the next batch, while there is a backlog.
-    /// `complete` are the slots that the batch has already.
+    /// Returns further slots to rewrite before the next batch is taken, while compaction is behind.
+    /// `complete` are the slots that the batch already holds in full.
     pub(super) fn take_backlog(
         &mut self,
         contents: &Contents,
@@ -181,9 +188,11 @@ impl Compaction {
         Some(is_due.then(|| self.spend(contents, PIECE_BYTES))?).filter(|slots| !slots.is_empty())
     }
 
-    /// Returns the next slots that the budget pays for, up to the one that reaches `bytes_max`.
+    /// Returns the next slots to rewrite, and deducts their size from the budget. Stops when the
+    /// budget runs out, or after the slot with which they reach `bytes_max`.
     fn spend(&mut self, contents: &Contents, bytes_max: u64) -> SlotSet {
-        // One round over all slots makes all earlier records obsolete, so more would gain nothing.
+        // Cap the budget at the cost of rewriting all slots once, which makes all earlier records
+        // obsolete.
         self.budget = self.budget.min(round_cost(contents));
         let first = self.next_slot;
         let mut count = 0;
@@ -207,7 +216,8 @@ fn round_cost(contents: &Contents) -> u64 {
     contents.ledger.summary.bytes + u64::from(SLOTS)
 }
 
-/// Returns the first slots of the plan for `usage`, in round-robin order from `next_slot`.
+/// Returns the slots that the next batch should rewrite to free the oldest segments in `usage`.
+/// Within each segment, the slots are in round-robin order from `next_slot`.
 fn next_step(contents: &Contents, usage: &LogUsage, next_slot: Slot) -> Vec<Slot> {
     let encoded_bytes = size_estimator(contents);
     let segments = &usage.segments[..worthwhile_segments(usage, &encoded_bytes)];
@@ -216,7 +226,8 @@ fn next_step(contents: &Contents, usage: &LogUsage, next_slot: Slot) -> Vec<Slot
         let (wrapped, ahead) = segment.slots.split_at(wrapped);
         ahead.iter().chain(wrapped).copied()
     });
-    // A step ends early rather than take room that only the deletion of a segment provides.
+    // One batch must fit into the disk space that is free now. It cannot count on the space that
+    // deleting a segment will free.
     let step = STEP_BYTES.min(usage.room);
     let mut spent = 0;
     let fits = |slot: &Slot| {
@@ -227,8 +238,8 @@ fn next_step(contents: &Contents, usage: &LogUsage, next_slot: Slot) -> Vec<Slot
     slots.take_while(fits).collect()
 }
 
-/// Returns a function that estimates the size of a slot in the log. A version's weight counts
-/// its memory, which for a small value is several times its encoded size.
+/// Returns a function that estimates the size of a slot in the log. The slot's byte count in memory
+/// needs a correction, because for small values it is several times the encoded size.
 fn size_estimator(contents: &Contents) -> impl Fn(Slot) -> u64 + '_ {
     let rows = contents.slots.iter().flat_map(|data| data.versions.rows());
     let sample = rows.take(SAMPLE_SIZE);
@@ -245,11 +256,11 @@ fn size_estimator(contents: &Contents) -> impl Fn(Slot) -> u64 + '_ {
     }
 }
 
-/// Returns the smallest number of oldest segments that are worth compacting, or 0 if the room does
-/// not suffice for them.
+/// Returns the smallest number of oldest segments that are worth compacting, or 0 if the disk has
+/// too little room to compact them.
 ///
-/// A longer plan would never end. Its steps leave a segment half rewritten, and that segment's
-/// garbage would then justify rewriting the following ones too.
+/// With a larger number, compaction would never end. Each batch leaves some segment half rewritten,
+/// and the garbage in that segment would then justify rewriting the following segments too.
 fn worthwhile_segments(usage: &LogUsage, encoded_bytes: impl Fn(Slot) -> u64) -> usize {
     let mut cost = 0;
     let mut freed = 0;
