@@ -114,8 +114,9 @@ impl Caller {
         }
     }
 
-    /// True if the caller's request should fail with [`ClientRefusal::LongSpan`] instead of waiting
-    /// for a long span. That requires a command that can still start again.
+    /// True if a request that a long-running transaction or script holds up should fail with
+    /// [`ClientRefusal::LongSpan`] instead of waiting. The command then starts again later, so it
+    /// must have had no effect yet.
     fn yields_to_spans(&self) -> bool {
         self.may_start_again && self.group.as_ref().is_none_or(|it| !it.has_had_effect())
     }
