@@ -10,7 +10,7 @@ use super::state::command_totals::CommandTotals;
 use super::state::slow_log::{SlowCommand, SlowLog};
 use crate::metrics::Metrics;
 
-/// The most connections in a report. It keeps the most recently active ones.
+/// The most connections that a report lists. The most recently active ones are chosen.
 const CLIENTS_MAX: usize = 200;
 
 #[derive(Debug, Serialize)]
@@ -25,7 +25,8 @@ pub(crate) struct ActivityReport {
     connected: u64,
     blocked: u64,
     clients: Vec<ClientEntry>,
-    /// The prefixes whose keys have one home, and can therefore be queues.
+    /// The key prefixes that can hold job queues, because one node in the whole cluster runs their
+    /// commands.
     queue_prefixes: Vec<String>,
 }
 

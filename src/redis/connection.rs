@@ -39,8 +39,8 @@ use crate::core::id::timestamp::Timestamp;
 /// of one request.
 const READER_PAUSE: Duration = Duration::from_millis(50);
 
-/// If the budgets are used up and the client reads nothing for this long, it is stuck in sending
-/// its pipeline, whose rest is then refused.
+/// A client that reads nothing for this long while the memory budgets are used up counts as
+/// deadlocked in sending its pipeline. The rest of that pipeline is then refused.
 const DEADLOCK_TIME: Duration = Duration::from_secs(1);
 
 /// The facts about a connection that the server has accepted.
@@ -50,8 +50,8 @@ pub(crate) struct Arrival {
     /// A client that needs a token must send it within this time.
     pub(crate) login_time: Duration,
     pub(crate) is_at_sentinel: bool,
-    /// Delays the node's shutdown. It is held since before the handshake, so that the node still
-    /// serves the first command.
+    /// A guard that delays the node's shutdown. It is taken before the handshake, so that a
+    /// stopping node still serves the connection's first command.
     pub(crate) delay: StopDelay,
 }
 
@@ -87,7 +87,7 @@ pub(super) async fn serve(
     open.dec();
 }
 
-/// A connection's part in the node's shutdown.
+/// Whether the node's shutdown has told this connection to close.
 enum Stop {
     Awaited(oneshot::Receiver<()>),
     /// The connection closes once it is idle, and begins no command after this time.
@@ -124,8 +124,8 @@ struct Connection<'a, S> {
     request_deadline: Option<Instant>,
 
     stop: Stop,
-    /// During the shutdown, the timestamp up to which the connection's writes have been flushed to
-    /// the near owners.
+    /// During a shutdown, the timestamp up to which this connection's writes have been sent to the
+    /// nearby replicas.
     flushed_upto: Timestamp,
 }
 
@@ -168,9 +168,10 @@ impl<S: ClientStream> Connection<'_, S> {
             && (self.session.pipeline != Pipeline::Overflowed || self.unsent() == 0)
     }
 
-    /// Checks whether more of the pipeline is arriving, if its end would close the connection or
-    /// clear a failure. This must precede the last replies, or it could find the client's next
-    /// pipeline. During a shutdown, it also flushes the pipeline's writes to the near owners.
+    /// Checks the socket once more before a pipeline is taken to have ended, in the cases where its
+    /// end would close the connection or clear a failure. This must happen before the last replies
+    /// are sent, because later input could be the client's next pipeline. During a shutdown, it
+    /// also flushes the pipeline's writes to the nearby replicas.
     async fn verify_end(&mut self) -> io::Result<()> {
         let is_closing = self.stop.deadline().is_some() && !self.session.is_queueing();
         if self.seems_at_end() && (is_closing || self.session.pipeline.has_failed()) {
@@ -194,7 +195,8 @@ impl<S: ClientStream> Connection<'_, S> {
         Ok(())
     }
 
-    /// Notes the end of a pipeline, and sends what the socket takes.
+    /// Ends the current pipeline if all its requests are answered, and sends as many replies as the
+    /// socket accepts.
     fn finish_round(&mut self, task: &mut task::Context<'_>) -> io::Result<()> {
         let is_at_end = self.seems_at_end();
         if is_at_end {
@@ -252,7 +254,8 @@ impl<S: ClientStream> Connection<'_, S> {
         Ok(result.ok().transpose()?.is_some())
     }
 
-    /// Answers requests until the unsent replies have `limit` bytes, and confirms their writes.
+    /// Answers requests until the unsent replies have `limit` bytes, and waits until the writes of
+    /// those requests are durable enough to acknowledge.
     async fn answer_up_to(&mut self, limit: usize) -> io::Result<()> {
         while self.session.pipeline == Pipeline::Overflowed && self.session.has_request() {
             self.request_deadline = None;
@@ -282,16 +285,17 @@ impl<S: ClientStream> Connection<'_, S> {
         self.confirm().await
     }
 
-    /// Answers the next command, but drops it if its client has gone during a pause of the process
-    /// or a long span. That client may since have written through another node, and the command
-    /// would undo that. A group that has written finishes all the same.
+    /// Answers the next command. The command is dropped if its client has hung up while it was
+    /// delayed by a pause of the process or by a long transaction or script. That client may since
+    /// have written through another node, and the late command would undo that write. A
+    /// transaction, script or multi-key write that has begun to write always finishes.
     async fn answer_unless_abandoned(&mut self) -> io::Result<Outcome> {
         let store = self.session.context.store;
         let refusals = store.pause_refusals();
         let must_finish = self.session.context.caller.must_finish.clone();
         let was_delayed = self.session.context.was_delayed.clone();
         let socket = RefCell::new(&mut self.socket);
-        // An EXEC goes on even if its replies cannot be sent.
+        // Errors in sending are ignored, because an EXEC must finish even if its client has gone.
         let send = |out: &mut Output, task: &mut task::Context<'_>| {
             drop(socket.borrow_mut().send(out, task));
         };
@@ -445,8 +449,8 @@ impl<S: ClientStream> Connection<'_, S> {
         Poll::Pending
     }
 
-    /// Returns the deadline for the next wait on the socket. A client that holds no memory may be
-    /// idle indefinitely.
+    /// Returns the deadline for the next wait on the socket, or `None` if there is none. A client
+    /// that uses none of the shared memory budget may be idle indefinitely.
     fn deadline(&mut self) -> Option<Instant> {
         let port = self.session.context.port;
         let from_now = || Instant::now() + port.client_timeout();

@@ -57,7 +57,7 @@ impl EmbeddedPort {
         let bodies = BodyBudget::with_limit(limit);
         let responses = ResponseBudget::with_limit(limit);
         let state = PortState::new(run, settings, Security::default(), bodies, responses, site);
-        // Without workers, all relayed commands run on this thread.
+        // The simulator has no worker threads, so all commands from peers run on this thread.
         let port = Arc::new(Port::new(state, Arc::new(Semaphore::new(0))));
         Self {
             new_router: Box::new(new_router.clone()),
@@ -68,7 +68,8 @@ impl EmbeddedPort {
         }
     }
 
-    /// Lets commands take the time that `timer` gives them. Only the first call has an effect.
+    /// Makes each command take the simulated time that `timer` returns. Only the first call has an
+    /// effect.
     pub fn time_commands(&self, timer: Box<dyn CommandTimer>) {
         self.port.state.command_timer.get_or_init(|| timer);
     }
@@ -101,15 +102,16 @@ impl EmbeddedPort {
         Some(client)
     }
 
-    /// Returns a client address that depends on this process. A home tells clients apart by their
-    /// address and ID, and each process counts its own IDs.
+    /// Returns a client address that is derived from this process's ID. The node that runs relayed
+    /// commands identifies a client by its address and client ID, and client IDs alone repeat
+    /// across processes.
     fn client_address(&self) -> SocketAddr {
         let [low, high, ..] = self.port.state.run.to_le_bytes();
         ([127, 0, 0, 1], u16::from_le_bytes([low, high])).into()
     }
 
-    /// Stops as in a planned shutdown. The node must stop only afterwards, and first
-    /// pass its writes on if there is a succession.
+    /// Stops the port as in a planned shutdown. The node itself must stop only afterwards. If a
+    /// `Succession` is returned, the node must first use it to hand its writes to another replica.
     pub async fn stop(&self) -> Option<Succession> {
         let router = (self.new_router)();
         let succession = self.port.prepare_stop(router.handle()).await;
@@ -123,10 +125,11 @@ impl EmbeddedPort {
         self.port.state.shutdown.is_finishing_groups()
     }
 
-    /// Lets the node's site stand in for the queues of `lost`, as `causet take-over` does.
+    /// Makes this node's site serve the job queues of the site `lost`, as `causet take-over` does.
     ///
     /// # Errors
-    /// If the node refuses that.
+    ///
+    /// Fails if the node refuses the takeover.
     pub async fn take_over(&self, lost: &Zone) -> Result<(), ServiceError> {
         let site = self.port.state.site.as_ref().map(|it| &it.handle);
         site::take_over(site, lost).await.map(drop)
@@ -144,7 +147,8 @@ impl EmbeddedPort {
         site.any(|it| it.handle.read(|view, now| view.homes.is_cut_off(now)))
     }
 
-    /// Returns the node that this node regards as the home of `scope`.
+    /// Returns the node that this node regards as the home of `scope`: the one that runs the Redis
+    /// commands for that scope's keys.
     pub fn home(&self, scope: Scope) -> Option<Address> {
         self.port
             .state

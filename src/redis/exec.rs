@@ -94,7 +94,8 @@ fn command_counters(metrics: &Metrics, has_site: bool) -> Vec<Option<IntCounter>
     table::rows().map(counter).collect()
 }
 
-/// The result of answering the first commands of a queue. Their replies are in the output.
+/// The result of running the first commands of a queue. Their replies have been written to the
+/// output buffer.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Answered {
     /// The number of the queue's commands that are done. A transaction counts as its EXEC.
@@ -114,9 +115,10 @@ impl Answered {
 /// The reason to delegate commands to an owner of their keys, instead of running them here.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum DiversionCause {
-    /// The commands have to wait for their key locks.
+    /// The commands would have to queue for their key locks on this node.
     Queued,
-    /// The commands are a group, and all its keys are in this shard, which this node does not own.
+    /// The commands must be applied atomically, and all their keys are in this shard, which this
+    /// node does not own.
     Group(ShardId),
 }
 
@@ -136,7 +138,8 @@ pub(crate) enum Execution {
 /// The commands that run under one acquisition of key locks.
 #[derive(Debug, Clone, Copy)]
 enum Unit<'u> {
-    /// One command, and the next command of its pipeline, which may share its write.
+    /// A single command. The second field is the next command of its pipeline, which may be an
+    /// EXPIRE that can be merged into the same write.
     Command(&'u Command, Option<&'u Command>),
     Run(Run<'u>),
     /// A transaction, and its EXEC command.
@@ -189,14 +192,15 @@ enum Within<'r> {
 pub(crate) struct Executor {
     pub(crate) port: Arc<PortState>,
     pub(crate) store: NodeSession,
-    /// Like `store`, but with the causal history of the global keys,
-    /// [`PortState::global_metadata`].
+    /// Like `store`, but for the global keys, which all sites share. It tracks their causal
+    /// dependencies separately, in [`PortState::global_metadata`].
     pub(crate) global_store: NodeSession,
 
     pub(crate) key_locks: Arc<KeyLocks>,
     /// The signatures of the commands that this node serves.
     signatures: Vec<Signature>,
-    /// This thread's connections queue here between the steps of long work (see [`Pace`]).
+    /// The mutex at which this thread's connections queue between the steps of long work (see
+    /// [`Pace`]).
     long_work: Mutex<()>,
     /// The call counter for each row of the command table; `None` for a refused command.
     counters: Vec<Option<IntCounter>>,
@@ -253,8 +257,8 @@ impl Executor {
     }
 
     /// Runs the first commands of `queue`, but does not remove them. With a `transaction`, the
-    /// first command is its EXEC. An error concerns the first command, which has then written no
-    /// reply.
+    /// first command is its EXEC. An error belongs to the first command, and no reply has been
+    /// written for it.
     pub(crate) async fn execute(
         &self,
         context: &mut Context<'_>,
@@ -276,7 +280,7 @@ impl Executor {
             context.caller.may_start_again = false;
             context.caller.pin = None;
             match (unit, result) {
-                // The commands of a failed run are retried one by one, so that each gets its own
+                // The commands of a failed batch are retried one by one, so that each gets its own
                 // error.
                 (Unit::Run(run), Err(_) | Ok(Execution::Done(Answered { count: 0, .. }))) => {
                     queue.separate(run.commands.len());
@@ -307,8 +311,8 @@ impl Executor {
             return Box::pin(group::execute(self, context, unit, origin, diversion)).await;
         }
         let key_lock = self.join_key_lock(context, unit);
-        // A transaction that is not a group has only one command, so the count of 1 stands for its
-        // EXEC.
+        // A transaction gets here only if it has one command. The count below is then 1, and stands
+        // for its EXEC.
         let divert = |key_lock: &KeyLockGuard| {
             let node = key_lock
                 .start()
@@ -323,7 +327,8 @@ impl Executor {
             return Ok(elsewhere);
         }
         self.await_key_lock(&key_lock).await?;
-        // The earlier holders of the lock may have found a distant owner meanwhile.
+        // The check is repeated after the wait. The commands that held the lock may have found out
+        // that the key's owner is far away, which makes delegating worthwhile.
         if let Some(elsewhere) = divert(&key_lock) {
             return Ok(elsewhere);
         }
@@ -367,7 +372,7 @@ impl Executor {
         key_locks.join(keys, kind)
     }
 
-    /// Takes the key locks for commands that this node delegates to another.
+    /// Takes this node's key locks for commands that it delegates to another node.
     pub(crate) async fn take_key_lock(
         &self,
         keys: impl Iterator<Item = &Key>,
@@ -378,7 +383,8 @@ impl Executor {
         Ok(key_lock)
     }
 
-    /// Waits until the key locks are granted, and no script has claimed any of the keys.
+    /// Waits until the key locks are granted, and until no script holds any of the keys as an
+    /// undeclared key (one outside its `KEYS`).
     async fn await_key_lock(&self, key_lock: &KeyLockGuard<'_>) -> CommandResult {
         if let Some(start) = key_lock.start() {
             let wait = Box::pin(timeout(self.port.client_timeout(), start));
@@ -450,7 +456,8 @@ impl Executor {
                 };
                 Box::pin(script::evaluate(self, context, command, usage, run)).await
             }
-            // Only UNWATCH gets here, in a transaction, whose watches end anyway.
+            // Only an UNWATCH inside a transaction gets here. It has nothing to do, because EXEC
+            // ends all watches anyway.
             Handler::Session(_) => {
                 context.out.ok();
                 Ok(Outcome::Replied)
@@ -497,7 +504,7 @@ impl Executor {
 /// The retry state of one command: its deadline and its exponential backoff.
 #[derive(Debug, Default)]
 struct Repeats {
-    /// `None` until the first failure.
+    /// The time at which retries stop; `None` until the first failure.
     deadline: Option<Instant>,
     pauses: u32,
 }

@@ -25,19 +25,20 @@ use crate::metrics::Metrics;
 use crate::service::site::SitePort;
 use crate::service::{NodeHandle, NodeSession, Router, Succession};
 
-/// The longest time for the handover and the closing of connections. It leaves the node time to
-/// pass on its writes and sync its disk before its stop is overdue.
+/// The most time that a stopping node spends on handing its Redis role to a successor and on
+/// closing connections. The limit leaves it time to send its writes to other replicas and to sync
+/// its disk.
 const SITE_STOP_TIME: Duration = Duration::from_secs(6);
 
-/// The longest wait for the handover. After it, the connections begin to close even without a
-/// successor.
+/// The longest wait for another node to take over this node's Redis role. After this time, the
+/// connections begin to close even without a successor.
 const HANDOVER_TIME: Duration = Duration::from_secs(5);
 
 /// A connection waits this long for a node that is loading its data directory.
 const LOADING_WAIT: Duration = Duration::from_secs(3);
 
-/// A stopping node that forwards for two peers without a link (a *detour*) goes on for this long
-/// plus a few round trips, up to [`DETOUR_TIME_MAX`].
+/// A stopping node may be forwarding traffic between two peers that have no direct link (a
+/// *detour*). It keeps doing so for this long plus a few round trips, up to [`DETOUR_TIME_MAX`].
 const DETOUR_RETRY_TIME: Duration = Duration::from_millis(300);
 const DETOUR_TIME_MAX: Duration = Duration::from_secs(2);
 const LOADING_POLL: Duration = Duration::from_millis(20);
@@ -53,7 +54,8 @@ pub(crate) struct Port {
 }
 
 impl Port {
-    /// Relayed commands run on the actors' thread while one of the `inline_places` is free.
+    /// Creates the port. Commands from peers run on the actors' thread while `inline_places` has a
+    /// free permit, and otherwise on a worker thread.
     pub(crate) fn new(state: PortState, inline_places: Arc<Semaphore>) -> Self {
         Self {
             state: Arc::new(state),
@@ -81,7 +83,8 @@ impl Port {
         self.state.shutdown.delay()
     }
 
-    /// Ends when a connection that opens now must get the signal to close.
+    /// Completes when a connection that is opened now must be told to close, because the node is
+    /// stopping.
     pub(crate) async fn closing(&self) {
         self.state.shutdown.closing().await;
     }
@@ -105,8 +108,9 @@ impl Port {
         })
     }
 
-    /// Lets another owner catch up, and long scripts and transactions finish, before a stop. All
-    /// other commands go on. Returns `None` without a site.
+    /// Prepares a planned stop: waits for another replica to catch up, and for long scripts and
+    /// transactions to finish. All other commands are still served. Returns `None` if this node
+    /// belongs to no site.
     pub(crate) async fn prepare_stop(&self, node: &NodeHandle) -> Option<Succession> {
         let shutdown = &self.state.shutdown;
         let site = self.state.site.as_ref().map(|it| it.handle.clone());
@@ -118,8 +122,9 @@ impl Port {
         succession
     }
 
-    /// Hands the homes over, lets the running commands finish, and closes all connections. Returns
-    /// the time that this has taken, without the wait for long commands.
+    /// Stops the port: hands its role as a home (the node that runs a site's commands) to a
+    /// successor, lets the running commands finish, and closes all connections. Returns the time
+    /// taken, not counting the wait for long commands.
     pub(crate) async fn stop(&self, router: Router, refuse_connections: impl FnOnce()) -> Duration {
         let began_at = Instant::now();
         let state = &self.state;
@@ -136,11 +141,12 @@ impl Port {
             let topology = store.handle().topology();
             let round_trip = Duration::from_millis(topology.longest_distance().round_trip_ms());
             if site.handle.read(|view, _| view.carries_detours) {
-                // Meanwhile the two ends of each detour learn of the stop, open another detour, and
-                // get their last responses.
+                // This node forwards traffic for peers without a direct link. The wait lets them
+                // learn of the stop, find another route, and get their last responses.
                 sleep((DETOUR_RETRY_TIME + 6 * round_trip).min(DETOUR_TIME_MAX)).await;
             } else if topology.map.is_sharded() {
-                // A distant home delegates commands until it learns of the stop.
+                // A distant node may keep delegating commands to this one until it learns of the
+                // stop.
                 sleep(2 * round_trip).await;
             }
         };
@@ -177,8 +183,8 @@ pub(crate) struct Worker {
 }
 
 impl Worker {
-    /// Returns a worker. It calls `new_router` for each connection until that returns a router,
-    /// which it then keeps.
+    /// Creates a worker. `new_router` is called for each new connection until it returns a router,
+    /// which the worker then keeps.
     pub(crate) fn new(port: Arc<Port>, new_router: impl Fn() -> Option<Router> + 'static) -> Self {
         Self {
             port,
@@ -187,7 +193,8 @@ impl Worker {
         }
     }
 
-    /// Ends when a connection that opens now must get the signal to close.
+    /// Completes when a connection that is opened now must be told to close, because the node is
+    /// stopping.
     pub(crate) async fn closing(&self) {
         self.port.closing().await;
     }

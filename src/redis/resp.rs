@@ -1,4 +1,5 @@
-//! RESP: requests in, replies out, both within the node's budgets.
+//! The Redis protocol (RESP): parses requests and encodes replies, within the node's memory
+//! budgets.
 
 pub(crate) mod doubles;
 pub(crate) mod error;

@@ -65,8 +65,9 @@ impl Scripting {
         }
     }
 
-    /// Returns the moment at which `channel` was connected. The peer gets all scripts that were
-    /// cached by then. Of later scripts, it gets only those of this node's own clients.
+    /// Returns the script cache's logical time at which `channel` was connected, and records it on
+    /// the first call. The peer gets all scripts that were cached by then. Of later scripts, it
+    /// gets only those from this node's own clients.
     pub(crate) fn begin_sharing(&self, channel: &RelayChannel) -> Moment {
         *channel.scripts_at_start.get_or_init(|| self.cache().now())
     }
@@ -74,7 +75,8 @@ impl Scripting {
     /// Sends the changes of the script cache that the peer lacks. The peer applies them before any
     /// later frame on `channel`.
     pub(crate) async fn share(&self, channel: &RelayChannel) {
-        // A stream of new scripts must not hold the caller for ever.
+        // Only the changes up to now are sent, so that a steady stream of new scripts cannot keep
+        // the caller waiting forever.
         let goal = self.cache().now();
         let connected_at = self.begin_sharing(channel);
         let mut sent = channel.scripts_sent.lock().await;

@@ -48,8 +48,8 @@ use crate::service::site::SiteHandle;
 use crate::service::{LogLimiter, SharedMetadata};
 use crate::time::Uptime;
 
-/// The bounds of the limit on a command's arguments, and on a transaction's commands or keys.
-/// Between them, the limit follows the budget for bodies.
+/// The lowest and highest value of the limit on a command's arguments, and on a transaction's
+/// commands or keys. Within this range, the limit grows with the memory budget for requests.
 const ITEMS_MIN: usize = 100_000;
 const ITEMS_MAX: usize = 1 << 20;
 
@@ -64,11 +64,12 @@ pub(crate) struct PortState {
     pub(crate) bodies: BodyBudget,
     pub(crate) responses: ResponseBudget,
     pub(crate) metadata: SharedMetadata,
-    /// The causal history of the commands that name global keys. It has other sites' writes, for
-    /// which the site's own commands must not wait.
+    /// The causal history of the commands on global keys, which all sites share. It is kept
+    /// separate because it includes other sites' writes, for which this site's own commands must
+    /// not wait.
     pub(crate) global_metadata: SharedMetadata,
-    /// The causal history of the commands that this node has relayed to other sites, for keys
-    /// assigned to those. The site's own commands must not wait for these writes either.
+    /// The causal history of the commands on keys that are assigned to other sites. It is kept
+    /// separate so that this site's own commands do not wait for those sites' writes.
     assigned_metadata: SharedMetadata,
     pub(crate) delegated: DelegatedHistories,
     pub(crate) long_groups: LongGroups,
@@ -83,14 +84,15 @@ pub(crate) struct PortState {
     /// Identifies this process. It differs from the number of each earlier process at this address.
     pub(crate) run: u64,
     pub(crate) shutdown: Shutdown,
-    /// Empty outside the simulator.
+    /// Gives commands a simulated duration. It is set only in the simulator.
     pub(crate) command_timer: OnceLock<Box<dyn CommandTimer>>,
     cursors: Mutex<Cursors>,
     latest_client_id: AtomicU64,
 }
 
 impl PortState {
-    /// The number `run` must differ from those of the earlier processes at this address.
+    /// Creates the state. `run` identifies this process, and must differ from the numbers of
+    /// earlier processes at this address.
     pub(crate) fn new(
         run: u64,
         settings: &Settings,
@@ -137,7 +139,8 @@ impl PortState {
         }
     }
 
-    /// Adopts the causal history of a peer that regards this node as the home of `scope`.
+    /// Merges the causal history that a peer has sent with its commands for `scope` into this
+    /// node's history.
     pub(crate) fn import(&self, scope: Scope, mut history: RelayedHistory) {
         let adopts = |site: &SiteState| {
             site.handle

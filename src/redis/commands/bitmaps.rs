@@ -56,7 +56,8 @@ pub(crate) async fn setbit(context: &mut Context<'_>, call: Call<'_>) -> Command
     let mut string = StringEdit::read(context, call.key()).await?;
     let was_set = bit_at(&string.bytes, offset);
     context.out.flag(was_set);
-    // An unchanged string is not written, because that could undo another site's bits.
+    // An unchanged string is not written back, because that write could overwrite bits that another
+    // site has set concurrently.
     if offset / 8 < string.bytes.len() && was_set == (bit == 1) {
         return Ok(());
     }
@@ -75,7 +76,8 @@ fn parse_unit(call: Call, index: usize) -> CommandResult<usize> {
     }
 }
 
-/// Returns the bits from the unit `first` to the unit `last`. Negative ones count from the end.
+/// Returns the range of bits from position `first` to position `last`, inclusive. Positions are in
+/// units of `unit` bits, and negative ones count from the end.
 fn bits_between(bytes: &[u8], first: i64, last: i64, unit: usize) -> Range<usize> {
     let units = string_edit::range_of(8 * bytes.len() / unit, first, last);
     units.start * unit..units.end * unit
@@ -141,7 +143,7 @@ fn find_bit(bytes: &[u8], is_set: bool, call: Call) -> CommandResult<Option<usiz
     let unit = parse_unit(call, 5)?;
     let last = optional(4)?;
     let bits = bits_between(bytes, first.unwrap_or(0), last.unwrap_or(-1), unit);
-    // A range without an end goes on beyond the string.
+    // Without an explicit end, the search includes the first bit after the string, which is zero.
     let beyond = (last.is_none() && !bits.is_empty()).then_some(bits.end);
     let [head, mut whole, tail] = split_at_bytes(bits);
     let skipped = if is_set { 0 } else { u8::MAX };
@@ -164,7 +166,7 @@ enum Operator {
 }
 
 impl Operator {
-    /// Combines `result` with a further source. The shorter of the two goes on with zeros.
+    /// Combines `result` with a further source. The shorter of the two is padded with zeros.
     fn apply(self, result: &mut Vec<u8>, source: &[u8]) {
         result.resize(result.len().max(source.len()), 0);
         let (common, rest) = result.split_at_mut(source.len());

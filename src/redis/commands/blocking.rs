@@ -15,9 +15,9 @@ use crate::redis::resp::request::Request;
 /// The kind of a blocking command: where its timeout is, and what it waits for.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Blocking {
-    /// The timeout follows the keys.
+    /// A pop such as BLPOP, whose timeout follows its keys.
     Pop(AwaitedParts),
-    /// The timeout precedes the keys.
+    /// A pop such as BLMPOP, whose timeout precedes its keys.
     MultiPop(AwaitedParts),
     /// Like `Pop`, but it waits only for its first key.
     Move,
@@ -55,8 +55,8 @@ impl Blocking {
         }
     }
 
-    /// True if an attempt with this reply has found nothing. XREAD then replies with the IDs after
-    /// which it waits, and they replace the IDs in `request`.
+    /// True if `reply` shows that the command has found nothing, and must keep waiting. In that
+    /// case XREAD's reply holds the IDs to wait after, and they replace the IDs in `request`.
     pub(crate) fn goes_on_after(self, reply: &[u8], request: &mut Request) -> bool {
         match (self, reply) {
             (Self::Read, [b'+', ids @ .., b'\r', b'\n']) => {

@@ -13,12 +13,14 @@ use crate::redis::resp::request::{Request, is_word};
 pub(crate) struct Call<'a> {
     pub(crate) name: &'static str,
     pub(crate) request: &'a Request,
-    /// The stored keys, in the order of the arguments.
+    /// The command's keys in their stored form (with the database prefix), in the order of the
+    /// arguments.
     pub(crate) keys: &'a [Key],
-    /// For a DEL, the ascending indexes of the keys whose members its client has just listed
-    /// (ADR 59).
+    /// For a DEL, the ascending indexes of the keys whose members its client has just read, as by
+    /// SMEMBERS. The DEL removes only the known members of those keys (ADR 59).
     pub(crate) listed: &'a [usize],
-    /// The time at which the command's transaction or script is pinned, if any.
+    /// The fixed time that all commands of the enclosing transaction or script see, if there is
+    /// one.
     pub(crate) as_of: Option<Timestamp>,
     /// False in a transaction or a script, where a wait would hold up the other clients of its
     /// keys.
@@ -71,14 +73,15 @@ impl<'a> Call<'a> {
 pub(crate) enum Outcome {
     Replied,
 
-    /// The command has replied, and has added to the node's causal metadata, which the site's home
-    /// must get.
+    /// The command has replied, and has added dependencies to this node's causal metadata. They
+    /// must be forwarded to the node that runs the site's commands.
     AdoptedMetadata,
     /// WAIT leaves its reply to the connection, which can tell whether the client is still there.
     AwaitsReplicas(ReplicaWait),
-    /// A blocking command has found nothing, and has no reply yet. Only a session has this outcome.
+    /// A blocking command has found nothing, and has no reply yet. Only a client's own connection
+    /// produces this outcome.
     Blocked,
-    /// EXEC has replied, but has skipped the commands behind a failure.
+    /// EXEC has replied, but has skipped the commands that followed a failed one.
     Stopped,
     /// The disk has failed during an EXEC. No further reply may be sent.
     Unconfirmed,

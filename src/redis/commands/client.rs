@@ -18,8 +18,8 @@ use crate::time::{SystemClock, WallClock};
 
 const NAME_MAX_BYTES: usize = 1_024;
 
-/// The size limit of the token in CAUSET.AWAIT. Real metadata is far shorter, and all of the node's
-/// later commands would carry the token's entries.
+/// The size limit of the causal token in CAUSET.AWAIT. Genuine tokens are far shorter. The limit is
+/// needed because all later commands of this node carry the token's dependencies.
 const TOKEN_MAX_BYTES: usize = 32 << 10;
 
 pub(crate) fn hello(context: &mut Context, call: Call) -> CommandResult {
@@ -114,7 +114,8 @@ pub(crate) async fn client(context: &mut Context<'_>, call: Call<'_>) -> Command
         ("INFO", _) => connections::info(context).await?,
         ("LIST", _) => connections::list(context, call).await?,
         ("KILL", _) => connections::kill(context, call).await?,
-        // Clients probe for this as they connect. Redis 7 lacks it too, so no operator is warned.
+        // Clients probe for this subcommand when they connect. Redis 7 lacks it too, so it gets an
+        // ordinary error, which raises no warning.
         ("MAINT_NOTIFICATIONS", _) => {
             return Err(CommandError::invalid(
                 "unknown subcommand 'MAINT_NOTIFICATIONS'. Try CLIENT HELP.",

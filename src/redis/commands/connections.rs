@@ -10,7 +10,7 @@ use crate::redis::resp::error::{CommandError, CommandResult, SYNTAX, shown};
 use crate::redis::resp::request::is_word;
 use crate::redis::state::clients::{ClientFacts, ListedClient};
 
-/// The work that one connection counts as, in the unit of `Pace`.
+/// The work of listing one connection, in the unit of `Pace` (bytes processed).
 const CLIENT_WORK: usize = 512;
 
 /// The conditions that a connection must all meet.
@@ -29,7 +29,7 @@ struct ClientFilter<'a> {
 enum ClientKind {
     Normal,
     Subscriber,
-    /// A master or a replica in Redis' sense, which no connection is.
+    /// A master or a replica in Redis' sense. No connection to this port has that kind.
     Replication,
 }
 
@@ -64,7 +64,8 @@ impl ClientFilter<'_> {
                 .is_none_or(|it| it == client.address.to_string().as_bytes())
     }
 
-    /// Returns the matching connections at the client's own port, as far as it may see them.
+    /// Returns the matching connections on the same port as the client's. A client without the
+    /// right to monitor sees only its own connection.
     async fn select(&self, context: &mut Context<'_>) -> Vec<Arc<ListedClient>> {
         let clients = &context.port.clients;
         let visible = if context.client.may_monitor() {

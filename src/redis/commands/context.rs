@@ -46,7 +46,8 @@ pub(crate) struct ScriptState {
     absent: VecDeque<Key>,
     /// The hashes of the keys whose values or scores the script has read.
     read: BTreeSet<u64>,
-    /// The sets that the script has just listed; `None` while there are none.
+    /// The sets whose members the script has just read, as by SMEMBERS; `None` while there are
+    /// none.
     pub(crate) listings: Option<Box<Listings>>,
     /// The reply of TIME, which is constant within a script; `None` before the first call.
     pub(crate) time_us: Option<u64>,
@@ -54,7 +55,8 @@ pub(crate) struct ScriptState {
 
 impl ScriptState {
     const ABSENT_MAX: usize = 64;
-    /// A script that has read more keys counts as having read all.
+    /// The most keys in `read`. A script that reaches this number is assumed to have read every
+    /// key.
     const READ_MAX: usize = 10_000;
 
     pub(crate) fn has_read(&self, key: &Key) -> bool {
@@ -77,17 +79,19 @@ impl ScriptState {
     }
 }
 
-/// The state of an EXPIRE that the running command's write may carry (ADR 64).
+/// Tracks an EXPIRE that follows the running command, and may be merged into that command's write
+/// (ADR 64).
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum NextExpiry {
     #[default]
     None,
-    /// The command's first write may carry this expiry. No later write may.
+    /// The expiry may be merged into the command's first write, but not into a later one.
     Offered(Expire),
     Applied,
 }
 
-/// The part of a connection that its commands use.
+/// The state that a running command can use: its client's settings, the output buffer, and access
+/// to the store.
 #[derive(Debug)]
 pub(crate) struct Context<'a> {
     pub(crate) port: &'a PortState,
@@ -97,7 +101,8 @@ pub(crate) struct Context<'a> {
     pub(crate) out: Output,
     pub(crate) pace: Pace<'a>,
     pub(crate) caller: Caller,
-    /// The home at which the running command or transaction runs.
+    /// The home (the executing node) that the running command's keys require: the site's, the
+    /// global one, or that of an assigned site.
     pub(crate) key_home: KeyHome,
 
     /// True if the running command's reads count as hits and misses.
@@ -105,22 +110,25 @@ pub(crate) struct Context<'a> {
 
     pub(crate) watches: Watches<'a>,
 
-    /// The sets that the connection has just listed; `None` while there are none.
+    /// The sets whose members the client has just read, as by SMEMBERS; `None` while there are
+    /// none.
     pub(crate) listings: Option<Box<Listings>>,
     /// The state of the running script; `None` outside a script.
     pub(crate) script: Option<ScriptState>,
     /// The connection's subscriptions; `None` without any.
     pub(crate) subscriber: Option<Subscriber<'a>>,
-    /// The messages that the running group publishes at its end; `None` unless it publishes.
+    /// The messages that the running transaction or script will publish when it ends; `None` if it
+    /// has none.
     pub(crate) messages: Option<Box<DeferredMessages<'a>>>,
-    /// The connection to the home that has delegated the commands; `None` unless one has.
+    /// The connection to the node that has delegated the running commands to this one; `None` if
+    /// they were not delegated.
     pub(crate) home: Option<HomeLink>,
     pub(crate) next_expiry: NextExpiry,
-    /// True if a peer has relayed the commands, and will send them again if this node returns them
-    /// after a wait for a long span.
+    /// True if a peer has relayed the commands, and will resend them if this node returns them
+    /// unanswered after waiting for a long script or transaction.
     pub(crate) has_patient_sender: bool,
-    /// True if an outage may close the client's connection. False if the commands come from a peer
-    /// that has no queues.
+    /// True if an outage may be reported by closing the client's connection. False for commands
+    /// from a peer that does not support job queues.
     pub(crate) may_close: bool,
     /// Set when a command has waited, so that the connection checks whether its client has gone.
     pub(crate) was_delayed: Rc<Cell<bool>>,
@@ -132,26 +140,29 @@ impl<'a> Context<'a> {
         site.ok_or(CommandError::unsupported("the command needs --redis-site"))
     }
 
-    /// True if an outage closes the client's connection, in place of an error.
+    /// True if an outage closes the client's connection instead of giving an error reply. This
+    /// applies to databases that hold job queues.
     pub(crate) fn closes_in_outages(&self) -> bool {
         let site = self.port.site.as_ref();
         self.may_close && site.is_some_and(|it| it.is_queue(self.client.database))
     }
 
-    /// Returns the WATCH stamps that the caller's writes must invalidate. Returns `None` without a
-    /// site, and in a trial, which writes nothing.
+    /// Returns the table that tracks WATCH for keys which other nodes store. The caller must record
+    /// its writes there. Returns `None` without a site, and in a dry run, which writes nothing.
     pub(crate) fn foreign_watches(&self) -> Option<&'a ForeignWatches> {
         let site = self.port.site.as_ref()?;
         (!self.caller.is_on_trial()).then_some(&site.foreign_watches)
     }
 
-    /// True for a subscriber in RESP 2, which could not tell a reply from a message.
+    /// True for a subscriber that uses RESP 2. It may send only a few commands, because it could
+    /// not tell their replies from published messages.
     pub(crate) fn only_listens(&self) -> bool {
         self.subscriber.is_some() && !self.out.is_resp3
     }
 
-    /// True if concurrent writes of `keys` could reach different owners, which a site must prevent:
-    /// two increments would get the same number.
+    /// True if this node is in a site, and some of `keys` are in another shard. Concurrent writes
+    /// of such a key could reach different replicas, where two increments would return the same
+    /// number, so they must be serialized.
     pub(crate) fn has_remote_owners_in_site(&self, keys: &[Key]) -> bool {
         self.port.site.is_some() && {
             let topology = self.store.handle().topology();
@@ -160,8 +171,9 @@ impl<'a> Context<'a> {
         }
     }
 
-    /// Freezes the time until the command or its transaction ends. A time to live that it reads
-    /// then stands for the same deadline when it is written. In a group, this opens the group.
+    /// Freezes the time that the command sees, until it or its transaction ends. A TTL that it
+    /// reads and writes back then gives the same deadline. In a transaction or a script, this also
+    /// opens the atomic batch for its writes.
     pub(crate) async fn pin_time(&mut self) -> CommandResult {
         match (&self.caller.pin, &self.caller.group) {
             (Some(_), _) => {}
@@ -171,8 +183,8 @@ impl<'a> Context<'a> {
         Ok(())
     }
 
-    /// True if the running group has written, or has sent a reply or a message, so that it cannot
-    /// restart.
+    /// True if the running transaction or script has written, or has sent a reply or a message. It
+    /// then cannot restart.
     pub(crate) fn has_had_effect(&self) -> bool {
         self.caller
             .group
@@ -180,8 +192,9 @@ impl<'a> Context<'a> {
             .is_some_and(|it| it.has_had_effect())
     }
 
-    /// True if the running group has all writes of `keys`: they are assigned to a site, whose home
-    /// makes them, and no node that has stood in for it is out of reach.
+    /// True if the running transaction or script is sure to see all writes of `keys`. The keys must
+    /// be assigned to one site, so that one node makes their writes, and every node that has
+    /// substituted for that one must be reachable.
     pub(crate) fn has_all_writes_of(&self, keys: &[Key]) -> bool {
         let group = self.caller.group.as_ref();
         group.is_some_and(|it| it.has_all_writes && it.span().is_some())
@@ -191,14 +204,16 @@ impl<'a> Context<'a> {
             })
     }
 
-    /// Records that the running group has sent a reply or a message, so that it cannot restart.
+    /// Records that the running transaction or script has sent a reply or a message, so that it
+    /// cannot restart.
     pub(crate) fn note_effect(&mut self) {
         if let Some(group) = &mut self.caller.group {
             group.has_sent = true;
         }
     }
 
-    /// Pins the time if `call` has a deadline in Unix milliseconds, which is then stored exactly.
+    /// Freezes the command's time if `call` has the option PXAT, so that its deadline is stored to
+    /// the exact millisecond.
     pub(crate) async fn with_exact_time<'c>(&mut self, call: Call<'c>) -> CommandResult<Call<'c>> {
         if call.has_exact_deadline() {
             self.pin_time().await?;
@@ -220,8 +235,8 @@ impl<'a> Context<'a> {
         }
     }
 
-    /// Reads a key. After a write, the caller must not pass on [`CommandError::NoRoom`], or the
-    /// command would run again.
+    /// Reads a key. A command that has already written must not return this function's
+    /// [`CommandError::NoRoom`], because the executor would retry the command and repeat the write.
     pub(crate) async fn read(&mut self, key: &Key) -> CommandResult<KeyState> {
         let operation = KvsOperation::Get { key: key.clone() };
         self.read_by(&operation).await
@@ -230,7 +245,7 @@ impl<'a> Context<'a> {
     /// Like [`Context::read`], with an `operation` that is a GET or a query.
     pub(crate) async fn read_by(&mut self, operation: &KvsOperation) -> CommandResult<KeyState> {
         let response = match self.store.kvs(operation, &mut self.caller).await {
-            // Only a collection can be too large.
+            // Only a collection can be too large to read whole, so the key is not a string.
             Err(ServiceError::Refused(ClientRefusal::ValuesTooLarge(_))) => {
                 return Err(CommandError::WrongType);
             }
@@ -253,7 +268,8 @@ impl<'a> Context<'a> {
         self.take_snapshot(result, keys).await
     }
 
-    /// Accounts for a snapshot of `keys`. Returns `None` if it was refused for its size.
+    /// Counts the memory and the hits and misses of a snapshot of `keys`, and returns it. Returns
+    /// `None` if the snapshot was refused for its size.
     pub(crate) async fn take_snapshot(
         &mut self,
         result: Result<Snapshot, ServiceError>,
@@ -344,8 +360,9 @@ impl<'a> Context<'a> {
         if let (Some(_), KvsOperation::Write(write)) = (offered, &mut operation) {
             match result.as_ref().map(|it| it.outcome) {
                 Ok(outcome) if outcome.is_write() => self.next_expiry = NextExpiry::Applied,
-                // The write may succeed without the expiry. If the store is full, the separate
-                // EXPIRE can use the store's reserve.
+                // The write is retried without the merged EXPIRE, which may have caused the
+                // failure. The EXPIRE then runs separately, and can use the store's reserve if the
+                // store is full.
                 Ok(KeyOutcome::Conflict) | Err(ServiceError::Refused(ClientRefusal::StoreFull)) => {
                     write.options.expire = None;
                     result = Box::pin(self.store.kvs(&operation, &mut self.caller)).await;
@@ -387,8 +404,8 @@ impl<'a> Context<'a> {
     ) -> CommandResult {
         let mut writes = writes.peekable();
         while writes.peek().is_some() {
-            // A peer accepts no call that is larger than a client's body, and these writes together
-            // may exceed that.
+            // The writes are sent in batches, because a peer accepts no request that is larger than
+            // a client's body limit.
             let mut room = self.port.limits.body_max_bytes;
             let mut batch = Vec::new();
             while batch.len() < BATCH_MAX
@@ -417,7 +434,7 @@ impl<'a> Context<'a> {
 #[derive(Debug, Default)]
 pub(crate) struct WriteProgress {
     written: usize,
-    /// The sum of their [counts](KeyOutcome::count).
+    /// The sum of the writes' [counts](KeyOutcome::count).
     pub(crate) count: u64,
 }
 
@@ -431,7 +448,8 @@ impl WriteProgress {
         self.written > 0
     }
 
-    /// Returns the command's error, after one of its steps has failed with `error`.
+    /// Converts the `error` of one step into the command's error. If earlier steps have written, it
+    /// says that the command was applied in part.
     pub(crate) fn explain(&self, error: CommandError) -> CommandError {
         if self.has_written() {
             error.after_some_writes()
@@ -441,7 +459,8 @@ impl WriteProgress {
     }
 }
 
-/// Returns a forced delete, which also ends the earlier writes that this replica has not received.
+/// Returns a forced delete of `key`, which also overrides earlier writes that this replica has not
+/// received yet.
 pub(crate) fn deletion(key: &Key) -> ClientWrite {
     let mut write = ClientWrite::delete(key.clone());
     write.options.force = true;

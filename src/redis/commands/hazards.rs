@@ -9,16 +9,19 @@ use crate::core::id::Key;
 use crate::core::roles::KeyHome;
 use crate::time::{SystemClock, WallClock};
 
-/// Examines an LTRIM with these `bounds`, before it changes a list of `len` elements.
+/// Warns if an LTRIM appears to consume a batch that LRANGE has read, which can lose another site's
+/// elements. It must be called before the LTRIM changes the list of `len` elements.
 pub(super) async fn inspect_trim(context: &Context<'_>, key: &Key, bounds: [i64; 2], len: usize) {
-    // Any other form keeps a fixed number of elements, as a capped feed does.
+    // Only these two forms remove a fixed number of elements. Any other keeps a fixed number, as
+    // for a capped feed, and needs no warning.
     let count = match bounds {
         [first, -1] if first > 0 => first.unsigned_abs(),
         [0, last] if last < -1 => last.unsigned_abs() - 1,
         _ => return,
     };
     let site = context.port.site.as_ref();
-    // The owner to which a home delegates the LTRIM may not have seen the LRANGE.
+    // A delegated LTRIM is always examined, because the preceding LRANGE may have run on another
+    // node.
     let is_delegated = context.home.is_some();
     if site.is_some_and(|it| it.hazards.is_batch(key, count, len as u64) || is_delegated) {
         inspect(context, "LTRIM", key).await;

@@ -24,18 +24,19 @@ use crate::redis::keyspace::stored;
 use crate::redis::resp::doubles;
 use crate::redis::resp::error::{CommandError, CommandResult, NOT_A_FLOAT, NOT_AN_INTEGER};
 
-/// The most bytes in the text of a sum of shares.
+/// The length limit of an increment's result as text.
 const REPLY_BYTES_MAX: usize = 64;
 
 #[derive(Debug, Clone, Copy)]
 enum Amount {
     Integer(i64),
-    /// `None` if the argument is no number that fits into a share.
+    /// A decimal amount; `None` if it cannot be represented in the counter's decimal format.
     Fraction(Option<Decimal>),
 }
 
-/// Adds `amount` to a share, and returns the new sum. Returns `None` if nothing was written, and
-/// the caller must rewrite the value instead.
+/// Adds `amount` to this writer's share of a counter (its running total, as in a PN-counter), and
+/// returns the counter's new value. Returns `None` if nothing was written, and the caller must read
+/// and rewrite the value instead.
 async fn add_share(
     context: &mut Context<'_>,
     key: &Key,
@@ -48,8 +49,9 @@ async fn add_share(
         Amount::Fraction(Some(amount)) => (amount, false),
         Amount::Fraction(None) => return Ok(None),
     };
-    // An amount that a script derives from the key's values, such as a refund, would count twice if
-    // both sites added it.
+    // If a script has read the key's values, the amount may be derived from them, as for a refund.
+    // Such an amount is not added as an increment, because it would count twice if two sites ran
+    // the script concurrently.
     let is_derived = label.is_some() && context.script.as_ref().is_some_and(|it| it.has_read(key));
     let is_too_long = label.is_some_and(|it| it.len() > context.port.limits.body_max_bytes);
     if is_derived || is_too_long || !context.store.has_level(Level::Shares).await? {
@@ -69,7 +71,7 @@ async fn add_share(
         KeyOutcome::Added(sum) => Ok(Some(sum)),
         KeyOutcome::Rejected(PatchError::Overflow) => Ok(None),
         KeyOutcome::Rejected(error) => Err(error.into()),
-        // Only a trial gets here, and nobody reads its reply.
+        // Only a dry run gets here, and its reply is discarded.
         _ => Ok(Some(amount)),
     }
 }
@@ -223,7 +225,7 @@ pub(crate) async fn zadd_incr(context: &mut Context<'_>, call: Call<'_>) -> Comm
     zincrby(context, call, edits::score_options(call)?.0).await
 }
 
-/// ZINCRBY, and ZADD with INCR. Both end with the amount and the member.
+/// Runs ZINCRBY, or ZADD with INCR. In both, the last two arguments are the amount and the member.
 pub(crate) async fn zincrby(
     context: &mut Context<'_>,
     call: Call<'_>,
@@ -260,7 +262,8 @@ pub(crate) async fn zincrby(
     }
     let old = Box::pin(member.read(context, true, stored::score)).await?;
     let sum = sum_with(old)?;
-    // For a new member, Redis repeats the amount, even with the sign of a zero.
+    // For a new member, Redis replies with the amount as it was given, so a negative zero keeps its
+    // sign.
     let echo = doubles::parse_bound(text).filter(|_| old.is_none());
     // The reply precedes the write, because a command that finds no memory for its reply is
     // retried.

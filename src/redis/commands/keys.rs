@@ -33,15 +33,17 @@ pub(crate) async fn del(context: &mut Context<'_>, call: Call<'_>) -> CommandRes
     Ok(())
 }
 
-/// Makes a delete unforced if `is_complete`, which means that this node has all writes of the key.
-/// A forced delete also ends the writes that have not arrived. Without any, the DEL of an absent
-/// key need write nothing. Job libraries send millions of such commands.
+/// Turns a forced delete into an ordinary one if `is_complete`, which means that this node has all
+/// writes of the key. Forcing is needed only to override writes that have not arrived. An ordinary
+/// delete of an absent key writes nothing, which matters because job libraries send millions of
+/// them.
 fn plain_if_complete(mut write: ClientWrite, is_complete: bool) -> ClientWrite {
     write.options.force &= !is_complete;
     write
 }
 
-/// Returns the write of a DEL for one of its keys.
+/// Returns the write that deletes the key at `index` of a DEL. If the client has just read that
+/// key's members, the write removes only the known members.
 pub(super) fn removal(call: Call, index: usize) -> ClientWrite {
     let key = &call.keys[index];
     match call.listed.binary_search(&index) {

@@ -90,8 +90,8 @@ pub(crate) async fn push(
         if piece.len() < values.len() {
             context.pin_time().await?;
         }
-        // The later pieces require the key, so that an eviction in between leaves no fragment that
-        // looks like the whole list.
+        // In an evictable key, each write after the first requires that the key exists. If the key
+        // is evicted in between, the remaining writes thus do not create a partial list.
         let must_exist =
             must_exist || piece.start > 0 && context.port.roles.is_evictable(call.key());
         let push = Push {
@@ -209,8 +209,8 @@ pub(crate) fn lrange(call: Call) -> CommandResult<Query> {
     })
 }
 
-/// Asks for the element at the index in argument 2. As in Redis, a bad index matters only for a
-/// list that exists.
+/// Reads the list element at the index in argument 2. As in Redis, an invalid index is an error
+/// only if the list exists.
 async fn indexed(context: &mut Context<'_>, call: Call<'_>) -> CommandResult<Option<Answer>> {
     let index = call.integer(2);
     let query = index
@@ -235,7 +235,8 @@ pub(crate) async fn lset(context: &mut Context<'_>, call: Call<'_>) -> CommandRe
     Ok(())
 }
 
-/// Writes the command's last argument into a list that was just found.
+/// Stores the command's last argument as the list element at the position `label`. The command is
+/// retried if the list has gone since it was read.
 async fn set_element(context: &mut Context<'_>, call: Call<'_>, label: Arc<str>) -> CommandResult {
     let value = stored_value(context, call, call.request.count() - 1)?;
     let edit = Edit::SetElements(ElementKind::List, vec![(label, value)]);
@@ -291,7 +292,8 @@ pub(crate) async fn linsert(context: &mut Context<'_>, call: Call<'_>) -> Comman
     } else {
         (other, Some(pivot.label))
     };
-    // Another site's element may have arrived between the two queries.
+    // The neighbours are out of order if another site's element has arrived between the two
+    // queries. The command is then retried.
     if lower
         .zip(upper)
         .is_some_and(|(lower, upper)| lower >= upper)

@@ -18,7 +18,8 @@ use crate::redis::state::usage::Usage;
 
 const GRANT_ROOT: &str = "redis/channels/";
 
-/// Clients of Sentinel subscribe to these. They need no grant, because no client can publish there.
+/// The channels to which Sentinel clients subscribe. Subscribing needs no grant, because no client
+/// can publish on them.
 const SENTINEL_CHANNELS: [&[u8]; 4] = [
     SWITCH_MASTER,
     b"+sentinel",
@@ -135,7 +136,8 @@ fn leave(subscriber: &mut Subscriber, out: &mut Output, call: Call, topic: Topic
     };
     for name in &names {
         subscriber.remove(topic, name);
-        // No message of the subscription may follow the confirmation of its end.
+        // The queued messages are written first, because none may follow the confirmation that the
+        // subscription has ended.
         let mut backlog = subscriber.mailbox.bytes();
         out.reserve(backlog)?;
         while backlog > 0 && !subscriber.mailbox.is_closed() {

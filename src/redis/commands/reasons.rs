@@ -42,8 +42,8 @@ pub(crate) const ADMINISTRATION: &str = "use the causet command to administer th
 pub(crate) const NOT_SERVED: &str =
     "causet serves only the commands for sessions, caches and counters";
 
-/// Returns advice on the database in which the jobs under `key` belong. Each flag in the advice is
-/// one with which a node can start.
+/// Returns the advice for an error message: which database the job queue `key` should use, or how
+/// to configure one. Any flag that it suggests is valid together with the node's current settings.
 pub(crate) fn home_for_jobs(key: &Key, roles: &KeyRoles, site: Option<&Zone>) -> String {
     let database_of = |prefix: &str| {
         let number = prefix.strip_prefix(REDIS_KEY_ROOT)?.strip_suffix('/')?;

@@ -80,7 +80,8 @@ async fn load(scripting: &Scripting, source: &[u8]) -> CommandResult<ScriptHash>
     Ok(script.hash())
 }
 
-/// Parses EVALSHA if the script is [called](ScriptUse::Called), and otherwise EVAL.
+/// Parses the arguments of EVALSHA if `usage` is [`ScriptUse::Called`], and otherwise those of
+/// EVAL.
 pub(crate) fn invocation(
     context: &Context,
     call: Call,

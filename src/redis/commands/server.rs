@@ -16,14 +16,15 @@ use crate::redis::state::slow_log::SlowLog;
 use crate::redis::state::usage::Usage;
 use crate::time::SystemClock;
 
-/// Libraries choose their commands by this version.
+/// The Redis version that the port reports. Client libraries choose their commands by it.
 pub(crate) const REDIS_VERSION: &str = "7.0.0";
 
 pub(crate) fn time(context: &mut Context, _: Call) -> CommandResult {
     let times = &context.port.times;
     let clock_us = SystemClock::now_us();
     let now_us = match context.script.as_mut().zip(context.caller.as_of()) {
-        // The deadlines that a script sets count from its pinned millisecond.
+        // In a script, TIME returns the script's frozen millisecond, because the TTLs that the
+        // script sets count from that time.
         Some((script, pinned)) => *script
             .time_us
             .get_or_insert_with(|| times.next(pinned.ms() * 1_000 + clock_us % 1_000)),
@@ -34,7 +35,7 @@ pub(crate) fn time(context: &mut Context, _: Call) -> CommandResult {
     context.out.bulk((now_us % 1_000_000).to_string())
 }
 
-/// Returns Redis' name for the eviction in the selected database.
+/// Returns the `maxmemory-policy` that describes how keys of the selected database are evicted.
 pub(crate) fn eviction_policy(context: &Context) -> &'static str {
     let database = context.client.database.prefix(b"");
     let overlaps = |prefix: &str| database.starts_with(prefix) || prefix.starts_with(&database);
@@ -160,7 +161,7 @@ fn describe(out: &mut Output, signature: &Signature) -> CommandResult {
     for number in first_last_and_step {
         out.integer(number);
     }
-    // The categories, tips, key specifications and subcommands.
+    // Four empty sets stand for the command's categories, tips, key specifications and subcommands.
     for _ in 0..4 {
         out.begin(Aggregate::Set, 0);
     }

@@ -104,7 +104,7 @@ pub(crate) async fn store(
     .await
 }
 
-/// Accounts for a member that a command holds in memory.
+/// Reserves `weight` bytes of the request budget for a member that a command holds in memory.
 pub(super) fn reserve_member(room: &Reservation, weight: usize) -> CommandResult {
     if weight > room.growth_max() {
         return Err(CommandError::unsupported(
@@ -114,14 +114,16 @@ pub(super) fn reserve_member(room: &Reservation, weight: usize) -> CommandResult
     room.grow(weight).map_err(|_| CommandError::NoRoom)
 }
 
-/// Passes the label of each member of a combination to `visit`, and returns their number.
+/// Computes a union, an intersection or a difference. Passes the stored name of each resulting
+/// member to `visit`, and returns their number.
 async fn each_member(
     context: &mut Context<'_>,
     keys: &[Key],
     combination: Combination,
     visit: impl FnMut(&mut Output, &str) -> CommandResult,
 ) -> CommandResult<usize> {
-    // At level 3, each query reads its whole key, so probing for members would save nothing.
+    // At feature level 3, each query reads its whole key, so looking up single members would save
+    // nothing.
     let may_probe = combination != Combination::Union && context.store.has_strings().await?;
     let limit = if may_probe {
         PARTS_PER_STEP
@@ -129,7 +131,8 @@ async fn each_member(
         usize::MAX
     };
     if may_probe {
-        // A set that expired between two steps would count for only a part of the result.
+        // The time is frozen, because a set that expired between two reads would contribute to only
+        // a part of the result.
         context.pin_time().await?;
     }
     let mut answers = answers::each(context, keys, &page_of_members(None, limit)).await?;
@@ -149,7 +152,8 @@ async fn each_member(
     merge(context, &answers, combination, visit).await
 }
 
-/// Completes the sets that exceed one page. They share the limit of a whole read.
+/// Reads the rest of each set whose first page is incomplete. All sets together must stay within
+/// the size limit for reading a whole key.
 async fn read_remaining_pages(
     context: &mut Context<'_>,
     keys: &[Key],
@@ -183,8 +187,8 @@ fn page_of_members(after: Option<Arc<str>>, limit: usize) -> KeyQuery {
     }
 }
 
-/// Computes an intersection or a difference. It reads only the set that bounds the result, and asks
-/// the other sets whether they have its members.
+/// Computes an intersection or a difference without reading all sets. It reads the smallest set of
+/// an intersection, or the first set of a difference, and looks its members up in the others.
 async fn probe(
     context: &mut Context<'_>,
     keys: &[Key],
@@ -222,7 +226,7 @@ async fn probe(
     Ok(count)
 }
 
-/// Tells for each label whether the set `key` has it.
+/// Returns for each of `labels` (stored member names) whether the set `key` contains it.
 async fn memberships(
     context: &mut Context<'_>,
     key: &Key,
@@ -243,7 +247,7 @@ async fn memberships(
     Ok(found)
 }
 
-/// Merges whole sets, whose members come in order.
+/// Combines complete sets by a k-way merge of their sorted members.
 async fn merge(
     context: &mut Context<'_>,
     answers: &[Option<Answer>],

@@ -1,4 +1,5 @@
-//! The forms in which consecutive commands of a pipeline can travel together.
+//! The ways in which consecutive commands of a pipeline can be batched into one request to the
+//! store or to other nodes.
 
 use super::call::Call;
 use super::keys;
@@ -22,7 +23,8 @@ pub(crate) enum Sharing {
     Message,
 }
 
-/// A command that is one write at level 4, unless it has a condition.
+/// A command that needs only one write from feature level 4 on, unless it has a condition such as
+/// NX.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum SingleWrite {
     Set,

@@ -6,7 +6,7 @@ use crate::redis::resp::error::{CommandError, CommandResult};
 use crate::redis::resp::request::{Request, is_word};
 use crate::redis::state::usage::Usage;
 
-/// The places of a command's keys among its arguments.
+/// The positions of a command's keys among its arguments.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum KeyPlaces {
     Keyless,
@@ -35,7 +35,8 @@ pub(crate) enum KeyPlaces {
     Streams,
 }
 
-/// The subcommands with an arity of their own. As in Redis, a violation aborts a transaction.
+/// The subcommands that have their own arity, as (command, subcommand, arity). As in Redis, a wrong
+/// number of arguments aborts an open transaction.
 const SUBCOMMANDS: [(&str, &str, i8); 13] = [
     ("CLIENT", "GETNAME", 2),
     ("CLIENT", "ID", 2),
@@ -62,10 +63,10 @@ pub(super) fn has_arity(count: usize, arity: i8) -> bool {
 pub(crate) struct Signature {
     /// The name, in capitals.
     pub(crate) name: &'static str,
-    /// The number of arguments with the name. A negative number -N means at least N.
+    /// The number of arguments, including the name. A negative number -N means at least N.
     pub(crate) arity: i8,
     pub(crate) keys: KeyPlaces,
-    /// The usage without options.
+    /// How the command uses its keys if it has no options.
     pub(crate) usage: Usage,
 }
 
@@ -91,8 +92,9 @@ impl Signature {
         Ok(())
     }
 
-    /// Iterates over the keys that a client of `database` names. An invalid number of keys gives
-    /// none, and the command's function reports it.
+    /// Iterates over the keys in `request`, each with its database. `database` is the selected one.
+    /// If the request states an invalid number of keys, this yields none, and the command's handler
+    /// reports the error.
     pub(crate) fn key_names<'a>(
         &self,
         request: &'a Request,

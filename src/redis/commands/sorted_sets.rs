@@ -22,7 +22,7 @@ use crate::redis::resp::error::{CommandError, CommandResult, NOT_AN_INTEGER, SYN
 use crate::redis::resp::output::Aggregate;
 use crate::redis::resp::request::{ARGUMENT_WEIGHT, is_word};
 
-/// The meaning of a range's two arguments.
+/// How the two bounds of a sorted-set range are interpreted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum RangeBy {
     Rank,

@@ -1,4 +1,4 @@
-//! The facts that a row of the table states about its command.
+//! The description of a command in the command table: its signature, its handler and its flags.
 
 use futures::future::LocalBoxFuture;
 
@@ -49,8 +49,8 @@ pub(crate) struct Flags(u32);
 impl Flags {
     /// The command's read counts as a hit or a miss, although the command also writes.
     pub(crate) const LOOKUP: Self = Self(1);
-    /// The command is a scan. After an error to a scan, phpredis 5 matches each later reply to the
-    /// wrong command.
+    /// The command is a scan. Its errors need special care: after one, phpredis 5 matches each
+    /// later reply to the wrong command.
     pub(crate) const SCAN: Self = Self(1 << 1);
     /// The command changes the connection's settings, and the client relies on that without reading
     /// the reply.
@@ -67,53 +67,59 @@ impl Flags {
     pub(crate) const TIMES_OUT: Self = Self(1 << 7);
     /// After this command, the client expects no replies.
     pub(crate) const SILENCES: Self = Self(1 << 8);
-    /// Libraries and monitors probe a server with the command, and cope with a refusal. That
-    /// includes the channels and the key by which Sentinel and StackExchange.Redis name a master.
+    /// Libraries and monitors use the command to probe a server, and cope with a refusal. The flag
+    /// also covers requests for the channels and the key through which Sentinel and
+    /// StackExchange.Redis identify a master.
     pub(crate) const PROBE: Self = Self(1 << 9);
-    /// Operators, monitors and replicas send the command, so its refusal does not prevent a move
-    /// from Redis.
+    /// Only operators, monitors and replicas normally send the command. That it is refused is
+    /// therefore no obstacle to migrating an application from Redis.
     pub(crate) const OPERATIONAL: Self = Self(1 << 10);
-    /// Applications rely on this form of an operational command.
+    /// Applications rely on this subcommand, although its command has the flag `OPERATIONAL`.
     pub(crate) const ESSENTIAL: Self = Self(1 << 11);
-    /// This subcommand is served, unlike those without the flag.
+    /// The port serves this subcommand. It refuses the same command's subcommands that lack this
+    /// flag.
     pub(crate) const SERVED: Self = Self(1 << 12);
     /// The command's name is not in the table.
     pub(crate) const UNKNOWN: Self = Self(1 << 13);
-    /// The port that is only a Sentinel serves the command too.
+    /// The command is also served on the dedicated Sentinel port.
     pub(crate) const AT_SENTINEL: Self = Self(1 << 14);
     /// The command may make several writes, although it names at most one key.
     pub(crate) const SWEEPS: Self = Self(1 << 15);
-    /// The command may add as many bytes as its keys have.
+    /// The command copies data, so it may add as many bytes to the store as its keys already hold.
     pub(crate) const COPIES: Self = Self(1 << 16);
-    /// The command only removes data, and so waits for no eviction.
+    /// The command only removes data, so it never has to wait for evictions to free space.
     pub(crate) const REMOVES: Self = Self(1 << 17);
 
-    /// The command is refused below level 5.
+    /// The command is refused while the cluster is below feature level 5.
     pub(crate) const LEVEL_5: Self = Self(1 << 18);
     /// The command lists the members of sets or sorted sets. If it stores them, its first key is
     /// the target.
     pub(crate) const LISTS: Self = Self(1 << 19);
-    /// The command deletes its keys, or empties those that its client has just listed.
+    /// The command deletes its keys. If its client has just read a key's members, it removes only
+    /// the known members (ADR 59).
     pub(crate) const DELETES: Self = Self(1 << 20);
-    /// An offset in the command decides how many bytes it adds.
+    /// The command pads a string up to an offset, so the offset decides how many bytes it adds.
     pub(crate) const PADS: Self = Self(1 << 21);
-    /// The reply shows the values of fields, or scores, without an option that asks for them.
+    /// The reply contains field values or scores, even without an option such as WITHSCORES.
     pub(crate) const VALUES: Self = Self(1 << 22);
     /// The command changes only its key's deadline.
     pub(crate) const TOUCHES: Self = Self(1 << 23);
-    /// The command hands out elements or IDs, so its keys need one home for all sites.
+    /// The command hands out elements or IDs that no other client may get too. One node must
+    /// therefore run it for all sites.
     pub(crate) const HANDS_OUT: Self = Self(1 << 24);
-    /// The command's second key only receives an element, and may have any home.
+    /// The command moves an element to its second key. That key only receives, so it is exempt from
+    /// the requirement of `HANDS_OUT`.
     pub(crate) const MOVES: Self = Self(1 << 25);
-    /// The command concerns the clients of the node that runs it, so no transaction may take it to
-    /// a home.
+    /// The command concerns the clients of the node that runs it, so it must not be relayed to
+    /// another node as part of a transaction.
     pub(crate) const OF_NODE: Self = Self(1 << 26);
     /// The command takes nothing out of a queue, so any site may run it while the queue's own site
     /// is out of reach.
     pub(crate) const ADDS: Self = Self(1 << 27);
     /// The command empties the selected database.
     pub(crate) const FLUSHES: Self = Self(1 << 28);
-    /// The command adds to one key, and its write may carry an EXPIRE that follows it.
+    /// The command adds to one key, and an EXPIRE that follows it may be merged into the same
+    /// write.
     pub(crate) const CARRIES_EXPIRY: Self = Self(1 << 29);
 
     pub(crate) fn has(self, flag: Self) -> bool {
@@ -125,30 +131,33 @@ impl Flags {
     }
 }
 
-/// Flags for the requests whose arguments begin with one of the listed phrases.
+/// Flags that apply only to some forms of a command. Each entry has the flags, and the leading
+/// arguments (such as subcommands) for which they hold.
 type Forms = &'static [(Flags, &'static [&'static str])];
 
-/// One row of the command table.
+/// The description of one Redis command in the command table.
 #[derive(Debug)]
 pub(crate) struct CommandSpec {
     pub(crate) signature: Signature,
     pub(crate) handler: Handler,
     /// How the command is batched with its neighbours in a pipeline; `None` if it runs alone.
     pub(crate) sharing: Option<Sharing>,
-    /// The reason for which a node without a site refuses the command, if it does.
+    /// The error text with which a node without `--redis-site` refuses the command; `None` if the
+    /// command needs no site.
     pub(crate) needs_site: Option<&'static str>,
-    /// `None` if the command never waits for an element.
+    /// How the command blocks when it finds nothing; `None` if it never blocks.
     pub(crate) blocking: Option<Blocking>,
-    /// Tells whether a request may make several writes, given the size limit of one write. `None`
-    /// if the command's keys and flags tell that.
+    /// A function that tells whether a request may make several writes, given the size limit of one
+    /// write. If it is `None`, the command's keys and flags decide that.
     pub(crate) is_group: Option<fn(&Request, usize) -> bool>,
-    /// `None` if no option changes the usage.
+    /// A function that derives from a request's options how it uses its keys; `None` if the options
+    /// make no difference.
     usage_with_options: Option<fn(&Request) -> Usage>,
     flags: Flags,
     forms: Forms,
 }
 
-/// Returns the row of a command that the port serves.
+/// Builds the command table's entry for a command that the Redis port serves.
 pub(super) const fn command(
     name: &'static str,
     arity: i8,
@@ -178,7 +187,7 @@ pub(super) const fn command(
     }
 }
 
-/// Like [`command`], for a command that the port serves from level 5 on.
+/// Like [`command`], for a command that is served only from feature level 5 on.
 pub(super) const fn level_5(
     name: &'static str,
     arity: i8,
@@ -189,7 +198,7 @@ pub(super) const fn level_5(
     command(name, arity, keys, usage, handler).with(Flags::LEVEL_5)
 }
 
-/// Returns the row of a command that the port refuses, whatever its arguments are.
+/// Builds the command table's entry for a command that is always refused with `reason`.
 pub(super) const fn refused(name: &'static str, reason: &'static str) -> CommandSpec {
     command(
         name,
@@ -200,7 +209,7 @@ pub(super) const fn refused(name: &'static str, reason: &'static str) -> Command
     )
 }
 
-/// The optional columns of a row.
+/// Builder methods for the optional properties of a command.
 impl CommandSpec {
     /// Makes a node without a site refuse the command for `reason`.
     pub(super) const fn only_in_site(mut self, reason: &'static str) -> Self {
@@ -208,8 +217,8 @@ impl CommandSpec {
         self
     }
 
-    /// Lets the command be batched with its neighbours in a pipeline. Queries and edits are batched
-    /// without this column.
+    /// Lets the command be batched with its neighbours in a pipeline. Commands with the handler
+    /// `Ask` or `Edit` are batched without this call.
     pub(super) const fn sharing(mut self, sharing: Sharing) -> Self {
         self.sharing = Some(sharing);
         self
@@ -221,13 +230,14 @@ impl CommandSpec {
         self
     }
 
-    /// Runs only some forms of the command as a group.
+    /// Sets the function that tells whether a request may make several writes, and so must run as
+    /// an atomic group.
     pub(super) const fn grouped_if(mut self, is_group: fn(&Request, usize) -> bool) -> Self {
         self.is_group = Some(is_group);
         self
     }
 
-    /// Derives the usage from the request's options.
+    /// Sets the function that derives from a request's options how it uses its keys.
     pub(super) const fn with_options(mut self, usage: fn(&Request) -> Usage) -> Self {
         self.usage_with_options = Some(usage);
         self
@@ -246,9 +256,9 @@ impl CommandSpec {
     }
 }
 
-/// Queries.
+/// Methods that inspect a command's description.
 impl CommandSpec {
-    /// Returns the reason why a node refuses the command, unless it serves it.
+    /// Returns the reason why a node refuses the command, or `None` if the node serves it.
     pub(crate) fn refusal(&self, has_site: bool) -> Option<&'static str> {
         match self.handler {
             Handler::Refused(reason) => Some(reason),
@@ -294,7 +304,8 @@ impl CommandSpec {
             || self.has(Flags::LOOKUP)
     }
 
-    /// True if the command itself may give one of its keys a value or further parts.
+    /// True if the command itself may add data to one of its keys. False for scripts, whose calls
+    /// are judged separately.
     pub(crate) fn may_add(&self) -> bool {
         let usage = self.signature.usage;
         usage.writes()

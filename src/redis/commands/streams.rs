@@ -1,4 +1,5 @@
-//! The commands that change a stream (ADR 60). Each is a decision at the stream's one home.
+//! The commands that change a stream (ADR 60). All of them run on the one node that is responsible
+//! for the stream, so that its IDs stay unique and ordered.
 
 pub(super) mod reading;
 
@@ -61,16 +62,16 @@ enum Threshold {
 #[derive(Debug, Default)]
 struct Trimming {
     threshold: Option<Threshold>,
-    /// True with `~`. Such a trim is exact too, which Redis permits, but it removes a limited
-    /// number of entries.
+    /// True with the option `~`. The trim still uses the exact threshold, which Redis permits, but
+    /// removes a limited number of entries.
     is_approximate: bool,
     /// The option LIMIT, in which zero means no limit.
     limit: Option<usize>,
 }
 
 impl Trimming {
-    /// Takes the option at `index`, and returns the index after it. Returns `None` for another
-    /// word.
+    /// Parses the trimming option at argument `index`, and returns the index after it. Returns
+    /// `None` if that argument is no trimming option.
     fn take(&mut self, call: Call, index: usize) -> CommandResult<Option<usize>> {
         let option = call.argument(index);
         let rest = call.request.count() - index - 1;

@@ -49,7 +49,8 @@ pub(crate) async fn getrange(context: &mut Context<'_>, call: Call<'_>) -> Comma
     let value = string_edit::expanded(context, value).await?;
     let bytes = stored::string(&value)?;
     let range = string_edit::range_of(bytes.len(), first, last);
-    // Two offsets before the start both stand for the first byte, unless they are out of order.
+    // As in Redis, negative offsets that are out of order give an empty string, even if both are
+    // clamped to the first byte.
     let selected = bytes.get(range).filter(|_| first >= 0 || first <= last);
     context.out.bulk(selected.unwrap_or_default())
 }
@@ -147,7 +148,8 @@ pub(crate) async fn incr(context: &mut Context<'_>, call: Call<'_>, amount: i64)
         }
         result => result?,
     };
-    // The sum may have a fraction, if another site's INCRBYFLOAT has arrived since the check.
+    // Any fraction of the sum is dropped. There can be one if another site's INCRBYFLOAT has
+    // arrived since the value was checked.
     let sum = response
         .value
         .and_then(|it| it.value.json().split('.').next()?.parse().ok());
@@ -160,8 +162,9 @@ pub(crate) async fn incr(context: &mut Context<'_>, call: Call<'_>, amount: i64)
 
 /// Returns the reply to an increment after which the counter is `sum`.
 ///
-/// The sum of a new counter may already include another replica's increment. Its creator gets its
-/// own amount all the same, because clients send EXPIRE only after that reply.
+/// The increment that creates a counter gets its own `amount` as the reply, even if `sum` already
+/// includes another replica's increment. Clients recognize a new counter by that reply, and send
+/// EXPIRE only then.
 fn reported_count(outcome: KeyOutcome, amount: i64, sum: Option<i128>) -> Option<i128> {
     match outcome {
         KeyOutcome::Patched { is_created: true } => Some(amount.into()),

@@ -11,9 +11,9 @@ pub(crate) enum CommandSupport {
     Served,
     /// Served, with the grant `script` on a secured node.
     Script,
-    /// Served for keys with one home.
+    /// Served only for keys whose commands all run on one node in the cluster, such as job queues.
     Queue,
-    /// Refused, but applications do without it.
+    /// Refused, but only operators and monitors send it, so applications work without it.
     Operational,
     /// Refused for this reason.
     Refused(&'static str),

@@ -72,8 +72,8 @@ static GROUPS: &[(&str, &[CommandSpec])] = &[
     ("Server", SERVER),
 ];
 
-/// Stands for any other name. Metrics and the log use only the table's names, because a client may
-/// send any text as a name, even its token.
+/// The table's entry for all unknown commands. Metrics and the log show its name instead of the
+/// client's text, which could be anything, even an access token.
 static UNKNOWN: CommandSpec = refused("unknown", reasons::NOT_SERVED).with(Flags::UNKNOWN);
 
 #[rustfmt::skip]

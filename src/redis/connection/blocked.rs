@@ -1,10 +1,10 @@
-//! The state of a blocking command between its attempts (protocol §30).
+//! The state of a blocking command, such as BLPOP, between its attempts (protocol §30).
 //!
 //! Each attempt is an ordinary command that does not wait. In between, the command holds only a
-//! ticket, and its share of the budget for requests.
+//! ticket (its registration as a waiter), and its share of the memory budget for requests.
 //!
-//! Invariant: a waiting command is listed at an owner of each key, which wakes it whenever that key
-//! can serve it. Even after a failed attempt, it therefore needs no timer for the next.
+//! Invariant: a waiting command is registered with an owner of each of its keys, which wakes it
+//! whenever that key can serve it. It therefore needs no retry timer, even after a failed attempt.
 
 use std::time::Duration;
 
@@ -28,16 +28,18 @@ use crate::redis::state::tickets::Ticket;
 /// The memory that the wait for one key takes at this node, beyond its argument and its text.
 const KEY_WEIGHT: usize = 64;
 
-/// A command of up to this weight is part of its connection's memory, and is never refused.
+/// A blocked command with at most this much estimated memory needs no reservation in the budget,
+/// and so is never refused.
 const CONNECTION_WEIGHT: usize = 4 << 10;
 
-/// The least interval between attempts after the first few; it doubles up to the maximum. Attempts
-/// can keep failing while the home changes, or lacks an element that an owner has.
+/// The minimum interval between the retries of a blocking command, after the first few. It doubles
+/// up to `ATTEMPT_INTERVAL_MAX`. Retries can keep failing while the home (the node that runs the
+/// command) changes, or lacks an element that another replica has.
 const ATTEMPT_INTERVAL: Duration = Duration::from_millis(2);
 const ATTEMPT_INTERVAL_MAX: Duration = Duration::from_millis(100);
 
-/// Waits for a permit to send a further attempt to `home`. The permits are limited, because all
-/// blocked commands retry at once after a failover.
+/// Waits for a permit to retry a blocking command at `home`, the node that runs it. The permits are
+/// limited, because all blocked commands retry at once after a failover.
 pub(super) async fn admit<'a>(
     context: &Context<'a>,
     home: Option<KeyHome>,
@@ -47,7 +49,8 @@ pub(super) async fn admit<'a>(
         return Some(permit);
     }
     let permit = attempts.acquire().await.ok();
-    // The connection drops the command if its client has gone meanwhile.
+    // The flag and the yield let the connection drop the command if its client has hung up during
+    // the wait.
     context.was_delayed.set(true);
     yield_now().await;
     permit
@@ -75,8 +78,8 @@ impl BlockingCommand {
         })
     }
 
-    /// True if an attempt with this reply has found nothing. For XREAD, the request then gets the
-    /// IDs after which the next attempt must read.
+    /// True if `reply` shows that the command has found nothing, and must keep waiting. For XREAD,
+    /// this also updates the request with the IDs after which the next attempt must read.
     pub(super) fn goes_on_after(&mut self, reply: &[u8]) -> bool {
         self.blocking.goes_on_after(reply, &mut self.request)
     }
@@ -85,8 +88,8 @@ impl BlockingCommand {
         !matches!(self.blocking, Blocking::Read)
     }
 
-    /// True if the command knows what to wait for without a successful attempt. XREAD with the ID
-    /// `$` does not.
+    /// True if the request alone tells what the command waits for. False for XREAD with the ID `$`,
+    /// which only a successful attempt can resolve.
     pub(super) fn can_wait(&self) -> bool {
         self.blocking.wanted(&self.request).is_some()
     }
@@ -99,11 +102,12 @@ pub(super) struct BlockedCommand<'a> {
     /// The end of the timeout; `None` if the command waits indefinitely.
     deadline: Option<Instant>,
     ticket: Ticket<'a>,
-    /// The earliest time of the next attempt, and the pause after that one.
+    /// The earliest time of the next attempt. `pause` is the interval from that attempt to the one
+    /// after it.
     next_attempt: Instant,
     pause: Duration,
-    /// The command's reservations in the waiters' budget, and in the budget for bodies that
-    /// contains it.
+    /// The command's memory, reserved both in the budget for blocked commands and in the enclosing
+    /// budget for request bodies.
     _memory: [Reservation<'a>; 2],
     _counted: Counted<'a>,
 }

@@ -1,8 +1,10 @@
-//! Times and counts a client's commands at its own node, wherever they run (ADR 62).
+//! Times and counts commands at the node to which their client is connected, wherever they run (ADR
+//! 62).
 //!
-//! An *answer* is one command, or several that a run, a relay or an EXEC has answered together.
-//! Each of its commands gets the time of the whole answer, because the client has waited for that.
-//! The time ends when the next answer begins, or when the disk has confirmed the writes.
+//! Commands are timed in batches. A batch is one command, or several that were answered together
+//! because they were pipelined, relayed in one message or run by EXEC. Each command gets the time
+//! of its whole batch, because the client has waited that long. The time ends when the next batch
+//! begins, or when the disk has confirmed the writes.
 
 use crate::redis::commands::context::Context;
 use crate::redis::commands::scripts;
@@ -16,39 +18,41 @@ use crate::redis::resp::replies;
 use crate::redis::state::slow_log::{CommandOutline, SlowCommand};
 use crate::time::{SystemClock, WallClock};
 
-/// An idle connection keeps capacity for the rows of this many commands.
+/// An idle connection keeps capacity for this many entries in `CommandMeter::rows`.
 const KEPT_ROWS: usize = 64;
 
 /// The most scripts that an entry of the slow log names.
 const SUSPECTS_MAX: usize = 8;
 
-/// The label of a request that could not be parsed.
+/// The command name that the metrics show for a request that could not be parsed.
 const UNPARSED: &str = "oversized";
 
 /// Times one connection's commands, for the metrics and the slow log.
 #[derive(Debug, Default)]
 pub(super) struct CommandMeter {
-    /// The start of the answer that is being timed; `None` while there is none.
+    /// The time at which the commands that are being timed began; `None` if none is being timed.
     began_us: Option<u64>,
-    /// The commands of the answer that is being timed, without the rejected ones.
+    /// The command table's entry for each command that is being timed. Rejected commands are left
+    /// out.
     rows: Vec<Row>,
-    /// The commands that the slow log would name: the first scripts, or else the first command.
+    /// The commands that the slow log will name if this batch turns out slow: its first scripts, or
+    /// else its first command.
     suspects: Vec<Suspect>,
     has_script: bool,
 }
 
-/// A command that the slow log names if its answer turns out slow.
+/// A command that is kept so that the slow log can name it if it turns out slow.
 #[derive(Debug)]
 enum Suspect {
     Whole(Command),
-    /// A large command is kept only as an outline, because its request must not outlive its
+    /// A summary of a large command. The full request is not kept, because it must not outlive its
     /// reservation in the memory budget.
     Outlined(CommandOutline),
 }
 
 impl CommandMeter {
-    /// Records the previous answer, and begins to time the next. Returns the uptime in
-    /// microseconds.
+    /// Records the duration of the previous batch of commands, and begins to time the next batch.
+    /// Returns the uptime in microseconds.
     pub(super) fn begin(&mut self, executor: &Executor, context: &Context) -> u64 {
         let now_us = context.port.uptime.now_us();
         if let Some(began_us) = self.began_us.replace(now_us) {
@@ -58,15 +62,15 @@ impl CommandMeter {
         now_us
     }
 
-    /// Records the answer that is being timed, if there is one.
+    /// Stops timing the current batch of commands, if there is one, and records its duration.
     pub(super) fn end(&mut self, executor: &Executor, context: &Context) {
         if let Some(began_us) = self.began_us.take() {
             self.record(executor, context, context.port.uptime.now_us() - began_us);
         }
     }
 
-    /// Adds `commands` to the answer that is being timed, and counts the errors among their
-    /// `replies`, which may be missing.
+    /// Adds `commands` to the batch that is being timed, and counts the errors in `replies`.
+    /// `replies` may be empty if they have already been sent.
     pub(super) fn add(
         &mut self,
         context: &Context,
@@ -101,7 +105,7 @@ impl CommandMeter {
         if !is_suspect {
             return;
         }
-        // Most connections never have a second suspect.
+        // The vector grows by only one entry, because most connections never need a second.
         self.suspects.reserve_exact(1);
         self.suspects
             .push(if command.request.weight() <= FREE_WEIGHT {
@@ -115,8 +119,8 @@ impl CommandMeter {
         let port = context.port;
         let share_us = duration_us / self.rows.len().max(1) as u64;
         for row in &self.rows {
-            // Like a blocking command, CAUSET.AWAIT waits at its client's request, so its time does
-            // not count.
+            // CAUSET.AWAIT is recorded with a duration of zero. Like a blocking command, it waits
+            // because its client has asked it to.
             if row.spec.has(Flags::TIMES_OUT) {
                 executor.observe(*row, 0, 0);
             } else {

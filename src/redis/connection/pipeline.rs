@@ -6,12 +6,12 @@
 /// The state of a connection's present pipeline.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) enum Pipeline {
-    /// The next command is the first.
+    /// No command of the pipeline has been answered yet.
     #[default]
     New,
     Running,
-    /// The first command got `TRYAGAIN`. go-redis then sends the whole pipeline again, so its
-    /// writes are refused too.
+    /// The pipeline's first command got `TRYAGAIN`. go-redis then sends the whole pipeline again,
+    /// so the later writes are refused too, or they would run twice.
     Repeatable,
     /// The client reads no reply before it has sent everything, and the budget is used up. All
     /// further commands are refused.
@@ -26,8 +26,8 @@ impl Pipeline {
         }
     }
 
-    /// True if the rest of the pipeline must be refused, so that a wrong guess about its end would
-    /// run commands that must not run.
+    /// True if the rest of the pipeline must be refused. The connection must then be sure that the
+    /// pipeline has ended before it runs any further command.
     pub(crate) fn has_failed(self) -> bool {
         matches!(self, Self::Repeatable | Self::Overflowed)
     }

@@ -47,8 +47,9 @@ pub(super) struct Session<'a> {
     pub(super) blocked: Option<Box<BlockedCommand<'a>>>,
     executor: &'a Executor,
     transaction: Option<Transaction<'a>>,
-    /// True if the pipeline has skipped a change of the connection's settings. The client may rely
-    /// on that change, so the connection ends with the pipeline.
+    /// True if a failed pipeline has skipped a command that changes the connection's settings. The
+    /// connection then closes when the pipeline ends, because the client may assume that the change
+    /// was made.
     has_stale_settings: bool,
     meter: CommandMeter,
     registration: Registration<'a>,
@@ -111,8 +112,9 @@ impl<'a> Session<'a> {
             .is_some_and(SubscriberMailbox::is_within_message)
     }
 
-    /// Refills an empty output with messages, and returns their bytes. Returns `None` if the
-    /// subscriber has lost a message or its grant.
+    /// Moves published messages into the output buffer if that is empty, and returns the number of
+    /// bytes moved. Returns `None` if the subscriber must be closed, because it has missed a
+    /// message or lost its permission.
     pub(super) fn take_messages(&mut self) -> Option<usize> {
         publishing::review_grants(&mut self.context).ok()?;
         let mailbox = &self.context.subscriber.as_ref()?.mailbox;
@@ -134,8 +136,8 @@ impl<'a> Session<'a> {
 
     /// True if the session can answer a complete request.
     pub(super) fn has_request(&mut self) -> bool {
-        // Late in a shutdown, the node may still be passing its writes on, but can reach no home,
-        // so the connection closes.
+        // The connection closes in the last phase of a shutdown. The node may still be handing its
+        // writes to other replicas then, but it can no longer relay commands.
         let shutdown = &self.context.port.shutdown;
         self.is_closing |=
             shutdown.has_begun() && shutdown.is_overdue() && !self.queue.has_doubts();
@@ -143,7 +145,8 @@ impl<'a> Session<'a> {
             return false;
         }
         if self.needs_login() {
-            // The next request may be the AUTH that raises the limits.
+            // Only one request is parsed at a time, because it may be the AUTH that raises the size
+            // limits for the following ones.
             return self.queue.fill(LOGIN_LIMITS, 1);
         }
         self.queue
@@ -151,7 +154,7 @@ impl<'a> Session<'a> {
     }
 }
 
-/// Answering.
+/// Methods that answer requests.
 impl Session<'_> {
     /// Answers at least one of the [ready requests](Self::has_request).
     pub(super) async fn answer(&mut self, origin: Origin<'_>) -> Outcome {
@@ -239,7 +242,8 @@ impl Session<'_> {
                 let command = queue.pop();
                 match self.control(control) {
                     Ok(()) => self.executor.count(&command),
-                    // Unlike any other error, these leave a transaction valid.
+                    // These errors do not abort an open transaction, unlike any other error after
+                    // MULTI.
                     Err(text) => report::reply(
                         &mut self.context,
                         Some(&command),
@@ -285,13 +289,13 @@ impl Session<'_> {
     }
 }
 
-/// Reporting.
+/// Methods that report the session's activity to the metrics and to CLIENT LIST.
 impl Session<'_> {
     pub(super) fn listed(&self) -> &ListedClient {
         &self.registration.client
     }
 
-    /// Stops timing the latest answer, once the disk has confirmed its writes.
+    /// Stops timing the latest commands. The connection calls this once their writes are on disk.
     pub(super) fn end_answer(&mut self) {
         self.meter.end(self.executor, &self.context);
     }
@@ -300,10 +304,12 @@ impl Session<'_> {
         self.listed().facts().is_blocked = is_blocked;
     }
 
-    /// Counts the transaction's commands, unless the reply from `start` on shows that none has run.
+    /// Adds the transaction's commands to the metrics, unless the reply to EXEC shows that none has
+    /// run. That reply begins at the output offset `start`.
     fn meter_transaction(&mut self, start: u64) {
         let reply = self.context.out.after(start);
-        // The first results of a long transaction have been sent already.
+        // An empty `reply` means that a long transaction has already sent its first results, so its
+        // commands have run.
         let results = replies::elements(reply).or(reply.is_empty().then_some(reply));
         if let Some((transaction, results)) = self.transaction.take().zip(results) {
             let commands = transaction.into_commands().into_iter();
@@ -379,8 +385,8 @@ impl Session<'_> {
             Ok(_) if is_unanswered || command.goes_on_after(self.context.out.since(start)) => {
                 self.context.out.rewind(start);
             }
-            // The command keeps waiting while pops are suspended, and when its home changes or is
-            // lost.
+            // The command keeps waiting despite these errors. They occur while pops are suspended,
+            // and when the node that runs the command changes or is lost.
             Err(error) if is_unanswered || error.is_transient() && command.can_wait() => {
                 self.queue.advance(1);
             }
@@ -422,9 +428,10 @@ impl Session<'_> {
     }
 }
 
-/// Failures.
+/// Methods that handle failed commands.
 impl Session<'_> {
-    /// Fails the next request, which belongs to an overflowed pipeline.
+    /// Fails the next request without running it, because its pipeline has exceeded the memory
+    /// budget.
     pub(super) async fn skip(&mut self) {
         if self.queue.has_doubts() {
             self.fail_next(CommandError::Unanswered);
@@ -454,8 +461,9 @@ impl Session<'_> {
         }
     }
 
-    /// Replies with `error`, and closes the connection if its client would lose track of the
-    /// replies. A lone command gets no reply if clients cope better with a closed connection.
+    /// Fails the next command with `error`. The connection is closed if its client would then match
+    /// later replies to the wrong commands. A command outside a pipeline gets no reply at all in
+    /// the cases where clients cope better with a closed connection.
     fn fail_next(&mut self, error: CommandError) {
         let command = self.queue.pop();
         let is_alone = self.pipeline == Pipeline::New && self.queue.is_drained();

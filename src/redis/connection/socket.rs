@@ -18,7 +18,8 @@ pub(super) const LINGER: Duration = Duration::from_secs(1);
 
 /// The stream of a client.
 pub(crate) trait ClientStream: AsyncRead + AsyncWrite + Unpin {
-    /// Makes the last bytes leave together with the end of the stream, where the system can.
+    /// Holds back the next bytes so that they leave together with the end of the stream, on systems
+    /// that support this.
     fn cork(&self);
 
     /// True if the client has closed its side of the connection, even if some of its bytes are
@@ -30,9 +31,10 @@ pub(super) struct Socket<'a, S> {
     pub(super) stream: &'a mut S,
     statistics: &'a Statistics,
     pub(super) has_input_ended: bool,
-    /// True while TLS may hold bytes that it has accepted.
+    /// True while the TLS layer may still buffer bytes that were written to it.
     pub(super) is_unflushed: bool,
-    /// True if the connection has waited in vain for the client to read, since the last sent byte.
+    /// True if the client has stopped reading: a wait for it has timed out, and no byte has been
+    /// sent since.
     pub(super) is_reader_stalled: bool,
 }
 

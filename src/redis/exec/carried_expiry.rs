@@ -1,4 +1,4 @@
-//! Lets the write of a command carry the EXPIRE that follows it (ADR 64).
+//! Merges an EXPIRE into the write of the command before it (ADR 64).
 //!
 //! Session stores and rate limiters send HSET or INCR, and then EXPIRE for the same key. One write
 //! for both costs each replica little more than the first alone. If the first command writes
@@ -16,8 +16,9 @@ use crate::redis::commands::spec::Flags;
 use crate::redis::resp::error::CommandResult;
 use crate::redis::resp::input::FREE_WEIGHT;
 
-/// Calls `command` like [`Executor::call`]. Also returns true if its write has carried `next`,
-/// whose reply then follows its own.
+/// Calls `command` like [`Executor::call`]. If `next` is an EXPIRE of the same key, it tries to
+/// apply both in one write. The returned flag is true if it did, and both replies are then in the
+/// output.
 pub(super) async fn call(
     executor: &Executor,
     context: &mut Context<'_>,
@@ -55,9 +56,10 @@ fn expiry_of(command: &Command, context: &Context) -> Option<Expire> {
         .expire
 }
 
-/// True if `command` is small, this node owns its keys, and all nodes accept an edit with an
-/// expiry. While this node is behind, the write goes to another owner, and an owner of an earlier
-/// release would ignore the expiry.
+/// True if an EXPIRE can be merged into the write of `command`: the command is small, this node
+/// owns its keys, and all nodes accept an edit with an expiry. The last condition is needed because
+/// a node that lags forwards the write to another owner, and an earlier release would ignore the
+/// expiry.
 fn is_one_local_write(command: &Command, context: &Context) -> bool {
     let topology = context.store.handle().topology();
     let is_owned = |key| topology.owns(topology.map.shard_of(key));

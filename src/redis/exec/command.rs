@@ -28,11 +28,14 @@ pub(crate) struct Command {
     pub(crate) row: Row,
     /// How the command uses its keys, given the request's options.
     pub(crate) usage: Usage,
-    /// The stored keys, in the order of the arguments.
+    /// The command's keys in their stored form (with the database prefix), in the order of the
+    /// arguments.
     pub(crate) keys: Vec<Key>,
-    /// See [`Call::listed`].
+    /// For a DEL, the indexes of the keys whose members its client has just read (see
+    /// [`Call::listed`]).
     pub(super) listed: Box<[usize]>,
-    /// `None` if the client's own node answers the command.
+    /// Tells which node must run the command; `None` if the node to which the client is connected
+    /// runs it.
     pub(crate) route: Option<Route>,
     /// The error that any client would get for this request, such as a wrong arity. It is reported
     /// only after the client has logged in.
@@ -140,11 +143,12 @@ impl Command {
         self.check_decision(context)
     }
 
-    /// Refuses a pop, or a command that changes or awaits a stream, unless its keys have one home
-    /// for all sites, and are never evicted.
+    /// Refuses a pop, or a command that changes or awaits a stream, unless its keys suit a job
+    /// queue. One node must run their commands for all sites, and they must never be evicted.
     fn check_single_home(&self, context: &Context) -> CommandResult {
         let port = context.port;
-        // A move from a list to itself hands no element out. Caches use it to wait for a signal.
+        // A move from a list to itself is allowed in a cache, because it gives no element away.
+        // Caches use such a move to wait for a signal.
         if let [source, target] = &self.keys[..]
             && self.spec().has(Flags::MOVES)
             && source == target
@@ -210,7 +214,8 @@ impl Command {
             context.pace.spend(0).await;
             let check = |usage| context.client.check_grants(usage, key.as_str());
             if is_script {
-                // A script locks its declared keys, even if it never uses them.
+                // Each declared key needs a read or write grant even if the script never uses it,
+                // because the script still locks that key.
                 check(Usage::Write).or_else(|_| check(Usage::Read))?;
             } else {
                 check(self.usage)?;
@@ -219,7 +224,8 @@ impl Command {
         Ok(())
     }
 
-    /// Refuses a decision (a command that can grant a lock) if several nodes could make it at once.
+    /// Refuses a command that can acquire an application's lock, such as SET NX, if several nodes
+    /// could run it at once and so each grant the same lock.
     fn check_decision(&self, context: &Context) -> CommandResult {
         let port = context.port;
         if self.usage.is_decision()
@@ -247,7 +253,8 @@ impl Command {
         }
     }
 
-    /// Returns the command's home, if it needs one.
+    /// Returns the command's home (the node that must run it), or `None` if the client's own node
+    /// runs it.
     pub(crate) fn home(&self) -> Option<KeyHome> {
         self.route.map(|it| it.home)
     }
@@ -259,7 +266,8 @@ impl Command {
             .filter(|it| self.defect.is_none() && it.applies_to(&self.request))
     }
 
-    /// True for a script, and for a command that may make several writes.
+    /// True if the command must run as a group, whose writes are applied atomically. That holds for
+    /// a script, and for a command that may make several writes.
     pub(super) fn is_group(&self, context: &Context) -> bool {
         let limit = context.port.limits.body_max_bytes;
         match (self.spec().handler, self.spec().is_group) {
@@ -279,13 +287,14 @@ impl Command {
 
     /// True if the command needs exclusive locks on its keys.
     pub(super) fn is_exclusive(&self, context: &Context) -> bool {
-        // From level 4 on, the key's owner makes a small edit in one step.
+        // From feature level 4 on, the key's owner applies a small edit atomically, so it needs no
+        // exclusive lock.
         let is_one_edit = matches!(self.spec().handler, Handler::Edit(_))
             && self.usage != Usage::Add
             && context.store.is_known_to_have_strings()
             && self.request.weight() <= FREE_WEIGHT;
-        // At any moment, another owner may serve in place of the home. Two concurrent increments
-        // could then return the same number.
+        // In a site, an increment needs an exclusive lock. Two concurrent increments could
+        // otherwise be served by different replicas, and return the same number.
         let draws_number = self.usage == Usage::Count && context.port.site.is_some();
         draws_number
             || !is_one_edit && self.usage.is_exclusive(self.keys.len())
@@ -310,8 +319,9 @@ pub(crate) fn written_keys(commands: &[Command]) -> impl Iterator<Item = &Key> {
     writers.flat_map(|it| &it.keys)
 }
 
-/// Returns the home of a command's keys. A script without keys runs at the home of its database, if
-/// the whole database is global or assigned to a site. So does the flush of a queue's database.
+/// Returns the home of a command: the node that must run it. Normally its keys decide that. The
+/// selected database decides for a script without keys, and for the flush of a database that holds
+/// job queues.
 fn home_of(site: &SiteState, spec: &CommandSpec, keys: &[Key], database: Database) -> KeyHome {
     let is_keyless_script = keys.is_empty() && matches!(spec.handler, Handler::Evaluate(_));
     if is_keyless_script || spec.has(Flags::FLUSHES) && site.is_queue(database) {

@@ -25,11 +25,11 @@ use crate::redis::resp::output::Mark;
 use crate::redis::scripts::habits::Habit;
 use crate::service::{Group, GroupPlan, ServiceError, StepCause};
 
-/// The most attempts to run a group. It may have to restart once to get the right to claim, and
-/// once to join the queue of slow scripts.
+/// The most attempts to run a transaction or a script. It may have to restart once to get the right
+/// to lock undeclared keys, and once to join the queue of slow scripts.
 const STARTS_MAX: usize = 3;
 
-/// Where the keys that a group names are stored, as seen from this node.
+/// Where the keys of a transaction, script or multi-key write are stored, as seen from this node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Spread {
     /// This node owns all the keys.
@@ -55,19 +55,20 @@ impl Spread {
     }
 }
 
-/// The state of a running group that its commands share.
+/// The state that the commands of a running group (a transaction, script or multi-key write) share.
 pub(super) struct GroupRun<'r> {
     pub(super) key_lock: &'r KeyLockGuard<'r>,
-    /// The Lua seat of the group's scripts; `None` without a script.
+    /// The permit to use a Lua state, for the group's scripts; `None` if it has no script.
     pub(super) seat: Option<Seat>,
     pub(super) habit: Habit,
-    /// Set for a group that names no key. The first key that its script uses then decides whether
-    /// the group is delegated to an owner.
+    /// The function that may delegate the group to another node. It is set only if the group
+    /// declares no key, and is applied to the first key that its script uses.
     pub(super) diversion: Cell<Option<Diversion>>,
     pub(super) diverted: Cell<Option<Execution>>,
 }
 
-/// Runs a checked group, unless `diversion` names an owner for it.
+/// Runs a group (a transaction, script or multi-key write) that has passed its checks, unless
+/// `diversion` names another node that should run it.
 pub(super) async fn execute(
     executor: &Executor,
     context: &mut Context<'_>,
@@ -82,8 +83,9 @@ pub(super) async fn execute(
     let scripts = GroupScripts::of(unit.commands(), context);
     let was_long =
         scripts.habit(context).was_long || context.port.long_groups.was_long(&context.client);
-    // This node's cooldown also applies to a group that it delegates, because the writes that have
-    // waited here may be for the shard of that group's owner.
+    // After a long transaction or script, the node has a cooldown in which delayed writes catch up,
+    // and no other long one may start. This also applies before delegating, because the delayed
+    // writes may be for the shard that would get the delegated commands.
     if spread != Spread::Scattered && was_long && is_cooling(context) {
         return Err(CommandError::Cooldown);
     }
@@ -150,8 +152,9 @@ fn is_cooling(context: &Context) -> bool {
     !context.store.handle().cooldown().is_zero()
 }
 
-/// True if the group has written across a pause in which another node may have become the home.
-/// That node may have decided otherwise, as by granting the same lock.
+/// True if the running transaction or script has written across a pause of this process, during
+/// which another node may have taken over its keys. That node may have made a conflicting write,
+/// such as granting the same lock.
 fn may_have_lost_home(context: &Context) -> bool {
     let group = context.caller.group.as_ref();
     let group = group.filter(|it| it.has_written() && !it.has_sent);
@@ -166,8 +169,9 @@ fn may_have_lost_home(context: &Context) -> bool {
         })
 }
 
-/// Returns the result for a group whose keys belong to another shard, or `None` to run it here. A
-/// group that was itself delegated to this node goes back to its home unanswered.
+/// Decides whether a transaction or script whose keys are in another shard is delegated. Returns
+/// `None` to run it here. If it was already delegated to this node, it goes back to its sender
+/// unanswered.
 pub(super) fn divert(
     context: &Context,
     commands: &[Command],
@@ -228,7 +232,8 @@ async fn perform(
         executor.count(exec);
         return Box::pin(transaction.execute(executor, context, origin, Some(run))).await;
     }
-    // A script opens its group at its first call, and has its space checked at its first write.
+    // The check for free space is skipped here for a script. A script begins its atomic batch of
+    // writes at its first call, and is checked at its first write.
     if run.seat.is_none() {
         room::judge(executor, context, unit.commands(), false).await?;
     }
@@ -250,7 +255,8 @@ pub(super) fn check_reply(context: &mut Context, start: Mark) -> CommandResult {
     Ok(())
 }
 
-/// Ends the group, and publishes its messages once its span has ended and its writes are sent.
+/// Ends the running transaction or script. The messages that it has published are sent only after
+/// its writes.
 async fn finish(context: &mut Context<'_>, has_replied: bool) {
     let must_publish = context.messages.is_some() && (has_replied || context.has_had_effect());
     let span = context.caller.span().filter(|_| must_publish).cloned();

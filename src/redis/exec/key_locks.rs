@@ -24,7 +24,8 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use self::claims::{Claims, Tenure};
 use crate::core::id::{Address, Key};
 
-/// An oversized lock table shrinks to this capacity, or to its number of entries if that is larger.
+/// When the lock table has far more capacity than it needs, it shrinks to this capacity, or to its
+/// number of entries if that is larger.
 const KEPT_PLACES: usize = 4_096;
 
 /// The hash by which a key is locked. Two keys with the same hash merely share one lock.
@@ -36,17 +37,19 @@ type Queues = HashMap<KeyHash, KeyQueue, BuildHasherDefault<Prehashed>>;
 #[derive(Debug)]
 pub(crate) struct KeyLocks {
     table: Mutex<Table>,
-    /// Its one permit is the right to claim undeclared keys, which one script has at a time.
+    /// A semaphore with one permit: the right to claim (lock) keys outside `KEYS`, which only one
+    /// script has at a time.
     right: Arc<Semaphore>,
-    /// Keeps clients from choosing keys that collide.
+    /// The random seed of the key hashes. It keeps clients from choosing keys that collide.
     seed: u64,
 }
 
 #[derive(Debug, Default)]
 struct Table {
-    /// Has an entry exactly for the keys that a command holds.
+    /// The lock of each key that a command holds. Other keys have no entry.
     queues: Queues,
-    /// `None` while no script has the right to claim.
+    /// The undeclared keys that a script has claimed (locked); `None` while no script has the right
+    /// to claim.
     claims: Option<Claims>,
 }
 
@@ -68,9 +71,10 @@ pub(crate) enum KeyLockKind {
     Shared,
     Exclusive,
     DelegatedTo(Address),
-    /// For delegated scripts, which share a lock only if they declare the same keys; the hash
-    /// stands for those. Any other command could deadlock with a script: it would wait for the
-    /// script at the owner, while it holds a key that the script claims.
+    /// The mode for scripts that are delegated to the node at this address. They share a lock only
+    /// if they declare the same keys, which the hash identifies. Sharing with any other command
+    /// could deadlock: that command would wait for the script at the remote node, while it holds a
+    /// key here that the script needs.
     ScriptDelegatedTo(Address, KeyHash),
 }
 
@@ -100,22 +104,25 @@ struct Waiter {
 pub(crate) struct KeyLockGuard<'a> {
     key_locks: &'a KeyLocks,
     keys: Vec<KeyHash>,
-    /// `None` if the locks were granted at once.
+    /// The command's entry in the queues of its keys; `None` if the locks were granted at once.
     waiter: Option<Arc<Waiter>>,
     activity: RefCell<Activity>,
-    /// `None` until the command gets the right to claim.
+    /// The period in which this command's script may claim (lock) undeclared keys; `None` until it
+    /// gets that right.
     tenure: OnceCell<Arc<Tenure>>,
 }
 
-/// Whether a command is using its keys, as a script that claims one of them must know.
+/// Whether a command is using the keys that it has locked. A script that claims one of them as an
+/// undeclared key waits only for running commands.
 #[derive(Debug, Clone, Default)]
 enum Activity {
-    /// The command waits for its locks, a Lua seat or the right to claim. The claiming script may
-    /// use its keys meanwhile.
+    /// The command is waiting for its locks, for a Lua state, or for the right to claim undeclared
+    /// keys. A script that has that right may use the command's keys meanwhile.
     #[default]
     Idle,
     Running,
-    /// The command waits for the end of this tenure's claims, and counts as running from then on.
+    /// A script has claimed one of the command's keys. The command waits until that script's
+    /// `Tenure` ends, and counts as running from then on.
     Blocked(Arc<Tenure>),
 }
 

@@ -12,7 +12,8 @@ use crate::redis::commands::context::Context;
 use crate::redis::commands::spec::{CommandSpec, Flags};
 use crate::redis::state::listings::Listings;
 
-/// Separates the name of a relayed command from the indexes of its listed keys.
+/// Parses a relayed command name such as `DEL@0,2` into the plain name and the indexes after the
+/// `@`. They identify the keys whose members the client has just read.
 pub(super) fn split_name(text: &[u8]) -> (&[u8], Box<[usize]>) {
     let Some(end) = text.iter().position(|it| *it == b'@') else {
         return (text, Box::default());
@@ -32,8 +33,8 @@ pub(super) fn join_name(name: &str, indexes: &[usize]) -> String {
     format!("{name}@{}", indexes.join(","))
 }
 
-/// Updates the listings of a client or a script with its next command. For a DEL, returns the
-/// indexes of the listed keys.
+/// Tracks which sets a client or a script has just listed, as by SMEMBERS. It must see each of
+/// their commands. For a DEL, it returns the indexes of the keys that were listed.
 pub(super) fn follow(spec: &CommandSpec, keys: &[Key], context: &mut Context) -> Box<[usize]> {
     let slot = match &mut context.script {
         Some(script) => &mut script.listings,

@@ -12,17 +12,21 @@ use crate::redis::resp::output::Output;
 /// Replies are sent once they have this size, even if further requests are ready.
 pub(crate) const SEND_BYTES: usize = 64 << 10;
 
-/// Replies are also sent after this time. Clients repeat a pipeline that is silent for too long.
+/// Buffered replies are sent after this time at the latest, because clients resend a pipeline that
+/// gets no reply for too long.
 const SEND_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The sender of a command.
 #[derive(Clone, Copy)]
 pub(crate) enum Origin<'a> {
-    /// This node's own client. The function sends as many replies as its socket takes at once.
+    /// A client of this node. The function sends as many buffered replies as the client's socket
+    /// accepts without blocking.
     Client(&'a dyn Fn(&mut Output, &mut task::Context<'_>)),
-    /// A peer that has relayed the command, because it regards this node as the home of this scope.
+    /// A peer that has relayed the command, because it regards this node as the home (the executing
+    /// node) for the keys of this scope.
     Peer(Scope),
-    /// The command's home, which has delegated it to this node as an owner of its keys.
+    /// The node that would normally run the command (its home). It has delegated the command to
+    /// this node, which stores its keys.
     Home,
 }
 
@@ -34,10 +38,11 @@ impl Origin<'_> {
         }
     }
 
-    /// True if a command that has failed with `error` is returned to the node that sent it, which
-    /// may know a remedy. The command then gets no reply here.
+    /// True if a command that has failed with `error` is returned unanswered to the node that sent
+    /// it, which may be able to retry it or run it elsewhere.
     pub(crate) fn takes_back(self, error: &CommandError, is_decision: bool) -> bool {
-        // No other node may run a decision, so only a later retry can help it.
+        // A decision (a command that can grant a lock) may run only on this node. Returning it to
+        // its sender therefore helps only if the error is transient.
         let has_remedy =
             error.is_transient() || !is_decision && !matches!(error, CommandError::NotGranted(_));
         !matches!(self, Self::Client(_)) && error.is_refusal() && has_remedy

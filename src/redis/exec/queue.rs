@@ -17,7 +17,8 @@ use crate::redis::state::PortState;
 /// An idle connection keeps capacity for this many commands.
 const KEPT_COMMANDS: usize = 4;
 
-/// The most requests that are parsed ahead, unless they go to another node.
+/// The most requests that are parsed ahead of execution. More may be parsed if they are relayed to
+/// another node.
 pub(crate) const LOOKAHEAD: usize = 64;
 
 /// The unanswered commands of one connection or relayed message, in order.
@@ -30,10 +31,11 @@ pub(crate) struct CommandQueue<'a> {
     commands: VecDeque<Command>,
     /// This many of the next commands must run one by one.
     separated: usize,
-    /// This many of the next commands may have run at a home that did not answer.
+    /// This many of the next commands were relayed to a node that did not answer, so they may have
+    /// run.
     in_doubt: usize,
-    /// The commands that have been answered and not yet taken; `None` if the queue does not keep
-    /// them.
+    /// The answered commands, which are kept until `take_answered` collects them; `None` if this
+    /// queue drops them.
     answered: Option<Vec<Command>>,
 }
 
@@ -48,7 +50,8 @@ impl<'a> CommandQueue<'a> {
         }
     }
 
-    /// Returns a queue whose owner must [take the answered commands](Self::take_answered).
+    /// Creates a queue that keeps its answered commands. The caller must [collect
+    /// them](Self::take_answered) regularly.
     pub(crate) fn keeping_answered(port: &'a PortState) -> Self {
         Self {
             answered: Some(Vec::new()),
@@ -85,7 +88,7 @@ impl<'a> CommandQueue<'a> {
         Ok(())
     }
 
-    /// Parses as many commands as may go to a home in one message.
+    /// Parses further ahead than usual, to fill one relayed message to another node.
     pub(crate) async fn look_further(&mut self, context: &mut Context<'_>) {
         let weight = self.commands.iter().map(|it| it.request.weight()).sum();
         self.input
@@ -110,7 +113,7 @@ impl<'a> CommandQueue<'a> {
         &self.commands[0]
     }
 
-    /// Returns the next commands that may be executed as one run, or relayed in one message.
+    /// Returns the next commands that may be executed as one batch, or relayed in one message.
     pub(crate) fn together(&self) -> &[Command] {
         let (all, _) = self.commands.as_slices();
         match all {
@@ -142,7 +145,8 @@ impl<'a> CommandQueue<'a> {
         }
     }
 
-    /// Records that a command has been answered after its [removal](Self::pop).
+    /// Keeps an answered command for `take_answered`, after it was [removed](Self::pop) from the
+    /// queue.
     pub(crate) fn keep_answered(&mut self, command: Command) {
         if let Some(answered) = &mut self.answered {
             answered.push(command);
@@ -158,13 +162,14 @@ impl<'a> CommandQueue<'a> {
         self.separated = self.separated.max(count);
     }
 
-    /// Records that a home may have run the next `count` commands.
+    /// Records that the next `count` commands may have run, because the node to which they were
+    /// relayed did not answer.
     pub(crate) fn doubt(&mut self, count: usize) {
         self.in_doubt = count;
         self.separate(count);
     }
 
-    /// True if a home may have run the next command.
+    /// True if the next command may already have run at a node that did not answer.
     pub(crate) fn has_doubts(&self) -> bool {
         self.in_doubt > 0
     }

@@ -9,8 +9,8 @@ use crate::redis::resp::error::{CommandError, shown};
 use crate::redis::resp::outage::Outage;
 use crate::time::{SystemClock, WallClock};
 
-/// Replies with `error`. If it is an outage that must close the client's connection, the output
-/// ends before that reply.
+/// Replies with `error`. If the error is an outage for which the client's connection must close
+/// instead, the output is cut off so that the reply is never sent.
 pub(crate) fn reply(context: &mut Context, command: Option<&Command>, mut error: CommandError) {
     record(context, command, &error);
     if let Some(outage) = Outage::of(&error).filter(|_| context.closes_in_outages()) {
@@ -60,16 +60,17 @@ pub(crate) fn record(context: &Context, command: Option<&Command>, error: &Comma
     }
 }
 
-/// Shows a refusal that needs attention in the status and the log, even if the command only probes
-/// for a feature. Within a transaction or a script, a refusal also ends the other commands.
+/// Shows a refusal that needs an operator's attention in the status and the log, even for a command
+/// that only probes for a feature. This is for transactions and scripts, where one refusal also
+/// stops the remaining commands.
 pub(crate) fn warn(context: &Context, command: Option<&Command>, error: &CommandError) {
     if show_in_status(context, command, error) {
         log(context, command, error);
     }
 }
 
-/// Records a refusal that needs attention in the metrics. Returns true if it is the command's first
-/// in this minute, which the caller must log.
+/// Records a refusal in the metrics if it needs an operator's attention. Returns true if it is this
+/// command's first such refusal in the current minute, which the caller must log.
 fn show_in_status(context: &Context, command: Option<&Command>, error: &CommandError) -> bool {
     // A client that has never had a token must not be able to cause a warning.
     let has_lost_token = *error == CommandError::NoAuth && context.client.is_restricted();
@@ -89,7 +90,8 @@ fn show_in_status(context: &Context, command: Option<&Command>, error: &CommandE
 fn log(context: &Context, command: Option<&Command>, error: &CommandError) {
     let label = label_of(command);
     let sender = context.client.address.ip();
-    // The text of a denial contains a key, which may be a session's secret.
+    // A denied access is logged only by its code. The error's text contains a key name, which may
+    // be a secret session ID.
     let reason = if is_denial(error) {
         error.code().to_owned()
     } else {

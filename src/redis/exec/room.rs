@@ -18,11 +18,13 @@ use crate::service::{ServiceError, StepCause, Trial};
 
 const FULL: CommandError = CommandError::Service(ServiceError::Refused(ClientRefusal::StoreFull));
 
-/// The most bytes that a command's writes reserve for each byte of its weight.
+/// The most store space that a command's writes reserve, as a multiple of the request's estimated
+/// memory.
 const EXPANSION: usize = 4;
 
-/// Opens the group, and checks that it fits. Fails if a full store would refuse one of `commands`,
-/// or if the store's reserve is low and a script is known to add data.
+/// Checks before the first write of a transaction or script that its writes will fit into the
+/// store, and pins its time. Fails if a full store would refuse one of `commands`. Also fails if
+/// the store's reserve is low and `script_adds` says that a script is known to add data.
 pub(super) async fn judge(
     executor: &Executor,
     context: &mut Context<'_>,
@@ -72,8 +74,8 @@ async fn stored_bytes(context: &mut Context<'_>, command: &Command) -> CommandRe
         .sum())
 }
 
-/// Runs the trial. Errors other than a full store are left to the real run, whose commands see each
-/// other's writes.
+/// Makes a dry run of `commands`, to find out whether their writes fit into the store. Errors other
+/// than a full store are ignored, because the commands of a dry run do not see each other's writes.
 async fn try_all(
     executor: &Executor,
     context: &mut Context<'_>,
@@ -81,8 +83,8 @@ async fn try_all(
 ) -> CommandResult {
     context.counts_lookups = false;
     let start = context.out.mark();
-    // The keys that the earlier commands write, each with its share of the bytes of their
-    // arguments.
+    // For each key that an earlier command writes, an estimate of the bytes written: the size of
+    // the command's arguments, divided among its keys.
     let mut changed: BTreeMap<&Key, usize> = BTreeMap::new();
     for command in commands {
         context.pace.spend(command.request.size()).await;
@@ -91,7 +93,8 @@ async fn try_all(
         context.out.rewind(start);
         match result.map_err(CommandError::into_cause) {
             Err(error) if error.is_full_store() || error.is_restart() => return Err(error),
-            // An owner that is out of reach would make each further command wait.
+            // The dry run stops if a key's owner is unreachable, because each further command would
+            // wait for it too.
             Err(CommandError::Service(error)) if error != ServiceError::ActorStopped => break,
             _ => {}
         }
@@ -103,8 +106,9 @@ async fn try_all(
         }
     }
     let trial = context.caller.group.as_mut().and_then(|it| it.trial.take());
-    // A script may have read keys already, so a trial stays in its span. The group needs a new span
-    // only if a refusal has made the trial wait.
+    // The dry run normally keeps its span (the open atomic batch of writes), because a script may
+    // already have read keys in it. A new span is needed only if a refusal has made the dry run
+    // leave its span to wait.
     if context.caller.span().is_none() {
         context.store.open_group(&mut context.caller).await?;
     }
@@ -116,8 +120,8 @@ fn additions_in(context: &Context) -> Option<usize> {
     Some(context.caller.group.as_ref()?.trial.as_ref()?.additions)
 }
 
-/// Estimates the bytes of a command that has added nothing in its trial. The real run may still add
-/// data if the group changes one of the command's keys first, as with COPY after a DEL of its
+/// Estimates the bytes that a command will add although it has added nothing in the dry run. This
+/// can happen if an earlier command changes one of its keys, as with COPY after a DEL of its
 /// target.
 async fn assume_addition(
     context: &mut Context<'_>,

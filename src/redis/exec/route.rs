@@ -1,4 +1,4 @@
-//! Tells which home a command needs.
+//! Tells which node must run a command: the *home* of its keys.
 
 use crate::core::id::Scope;
 use crate::core::roles::KeyHome;
@@ -13,7 +13,7 @@ pub(crate) struct Route {
 }
 
 impl Route {
-    /// The route of a read, or of an empty transaction.
+    /// The least demanding route, which a read or an empty transaction has.
     pub(crate) const LEAST: Self = Self {
         home: KeyHome::Site,
         is_decision: false,
@@ -28,8 +28,9 @@ impl Route {
         }
     }
 
-    /// Returns the route of a command whose keys have the role `queue`. There, each write is a
-    /// decision, unless it `only_adds` and is not an increment.
+    /// Returns the route of a command on the keys of a job queue. Each write to such keys is a
+    /// decision, which only one node may run. The exception is a write that `only_adds` and is not
+    /// an increment.
     pub(crate) fn in_queue(home: KeyHome, usage: Usage, only_adds: bool) -> Self {
         Self {
             home,
@@ -47,8 +48,8 @@ impl Route {
         }
     }
 
-    /// Returns the scope whose causal history the command uses. Assigned keys use the history of
-    /// their site.
+    /// Returns the scope whose causal history the command uses. Global keys have their own history.
+    /// All other keys use the site's, including keys that are assigned to one site.
     pub(crate) fn history(self) -> Scope {
         match self.home.scope() {
             Scope::Global => Scope::Global,
@@ -56,14 +57,15 @@ impl Route {
         }
     }
 
-    /// Returns the scope of the command's history if the command is a decision, and otherwise
-    /// `None`.
+    /// Like `history`, but returns `None` unless the command is a decision (one that can grant a
+    /// lock).
     pub(crate) fn decides(self) -> Option<Scope> {
         self.is_decision.then(|| self.history())
     }
 
-    /// True if the home of `scope` treats the command as a decision. A decision on global keys
-    /// passes its site's home like a plain command.
+    /// True if the home (the executing node) of `scope` must treat the command as a decision, which
+    /// no other node may run in its place. A decision on global keys is an ordinary command for its
+    /// site's home, which only forwards it.
     pub(crate) fn is_decision_in(self, scope: Scope) -> bool {
         self.is_decision && (scope != Scope::Site || self.home != KeyHome::Global)
     }

@@ -17,13 +17,13 @@ use crate::redis::commands::sharing::Sharing;
 use crate::redis::resp::error::{CommandError, CommandResult};
 use crate::redis::resp::input::FREE_WEIGHT;
 
-/// The fewest reads that form a run. Fewer cost less one by one.
+/// The fewest consecutive reads that are executed as a batch. Fewer reads are cheaper one by one.
 const READS_MIN: usize = 3;
 const LENGTH_MIN: usize = 2;
 const LENGTH_MAX: usize = 64;
 
-/// Consecutive commands of a pipeline that are executed as a batch. They are of one kind, and have
-/// one home.
+/// Consecutive commands of a pipeline that are executed as a batch. They are all reads, all writes
+/// or all PUBLISH commands, and the same node is responsible for them.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Run<'a> {
     pub(super) commands: &'a [Command],
@@ -38,7 +38,7 @@ enum RunKind {
 }
 
 impl RunKind {
-    /// Returns the kind of run that `command` can join, or `None` if it runs alone.
+    /// Returns the kind of batch that `command` can join, or `None` if it must run alone.
     fn of(command: &Command, context: &Context) -> Option<Self> {
         let sharing = command
             .spec()
@@ -64,8 +64,8 @@ impl<'a> Run<'a> {
     pub(super) fn at_start_of(commands: &'a [Command], context: &Context) -> Option<Self> {
         let first = commands.first().filter(|_| commands.len() >= LENGTH_MIN)?;
         let kind = RunKind::of(first, context)?;
-        // Only the first command is admitted at its home, so all others must need the same
-        // admission.
+        // Only the first command of a batch is checked for permission to run on this node. The
+        // others can join only if the same check would apply to them.
         let admission = |it: &Command| {
             let site = context.port.site.as_ref();
             let is_in_queue =
@@ -98,14 +98,14 @@ impl<'a> Run<'a> {
         self.commands.iter().flat_map(|it| &it.keys)
     }
 
-    /// True if the run needs exclusive key locks. [`Context::has_remote_owners_in_site`] has the
-    /// reason.
+    /// True if the batch needs exclusive key locks. In a site, concurrent writes of one key must
+    /// not reach different replicas (see [`Context::has_remote_owners_in_site`]).
     pub(super) fn is_exclusive(self, context: &Context) -> bool {
         matches!(self.kind, RunKind::Writes(_)) && context.port.site.is_some()
     }
 
-    /// Answers the run's first commands, and returns their number, which may be zero. The remaining
-    /// commands have had no effect. After an error, no command has had any.
+    /// Answers the first commands of the batch, and returns their number, which may be zero. The
+    /// remaining commands have had no effect. After an error, no command has had an effect.
     pub(super) async fn execute(
         self,
         executor: &Executor,
@@ -130,7 +130,8 @@ impl<'a> Run<'a> {
     async fn read(self, context: &mut Context<'_>) -> CommandResult<usize> {
         context.counts_lookups = true;
         let keys: Vec<_> = self.keys().cloned().collect();
-        // A run of GETs reads the values directly. The answer to a query would copy each.
+        // A batch of only GETs reads the values directly, because the general query path would copy
+        // each value.
         if self
             .commands
             .iter()

@@ -30,17 +30,19 @@ use crate::redis::scripts::habits::Habit;
 use crate::redis::scripts::kills::RunningScript;
 use crate::redis::state::home_link::HomeLink;
 
-/// A script that keeps calling ends after this time.
+/// The overall time limit of a script that keeps calling commands.
 const RUN_TIME_MAX: Duration = Duration::from_secs(600);
 
-/// Once a delegated script is old enough to be killed, it asks its home at this interval whether a
-/// SCRIPT KILL has arrived.
+/// A script that another node has delegated here asks that node at this interval whether a SCRIPT
+/// KILL has arrived. It starts asking once it has run long enough to be killed.
 const KILL_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// While a script waits to claim a key, it reports to its span at this interval that it is blocked.
+/// While a script waits to lock an undeclared key, it reports at this interval that it is blocked.
+/// The writes that the script holds back may then run, since it may be waiting for one of them.
 const BLOCKED_INTERVAL: Duration = Duration::from_millis(1);
 
-/// The most claims that a delegated script remembers. It asks its home again for any other.
+/// A delegated script remembers at most this many of the undeclared keys that it has claimed
+/// (locked). For any other key, it asks the delegating node again.
 const KNOWN_CLAIMS_MAX: usize = 1_000;
 
 pub(super) async fn evaluate(
@@ -101,8 +103,8 @@ pub(super) async fn evaluate(
     });
     replied.map_err(|error| match error {
         _ if context.has_had_effect() && error.is_refusal() => error.after_some_writes(),
-        // A retry of the script alone would publish its deferred messages twice. Only a restart of
-        // the whole group drops them.
+        // The whole transaction or script restarts, which discards the messages that it has queued
+        // for publication. A plain retry would keep them, and so publish them twice.
         CommandError::NoRoom if context.messages.is_some() => CommandError::Restart,
         error => error,
     })
@@ -136,8 +138,9 @@ struct Evaluation<'a> {
     group: &'a GroupRun<'a>,
     seat: &'a Seat,
     script: &'a Script,
-    /// True if a nearly full store refuses this new script because its source names a command that
-    /// can add data. Such a run shows nothing about the script's behaviour.
+    /// True if a nearly full store has refused this script on its first run, because its source
+    /// names a command that can add data. Such a run tells nothing about what the script really
+    /// does.
     is_refused_by_source: bool,
     may_write: bool,
     known_claims: BTreeSet<KeyHash>,
@@ -145,7 +148,8 @@ struct Evaluation<'a> {
     opened_at: Option<Instant>,
     is_long: bool,
     running: RunningScript,
-    /// The age at which a delegated script next asks its home whether it was killed.
+    /// For a delegated script, the running time at which it next asks the delegating node whether
+    /// it was killed.
     kill_check_age: Duration,
     /// The total number of arguments in the script's calls so far.
     parts: usize,
@@ -183,8 +187,8 @@ impl Evaluation<'_> {
         }
     }
 
-    /// Fails if the script has run for too long, or was killed. A script within its span is never
-    /// ended, because that would leave half of its writes.
+    /// Fails if the script has run for too long, or was killed. Neither applies while its span (its
+    /// atomic batch of writes) is open, because ending it then would leave half of its writes.
     async fn check_time(&mut self, context: &Context<'_>) -> CommandResult {
         if context.caller.span().is_some() || !self.running.is_killable() {
             return Ok(());
@@ -211,8 +215,8 @@ impl Evaluation<'_> {
         home.call(&Callback::CheckKill).await == Some(true)
     }
 
-    /// Marks the script as long as soon as this run is, and not only at its end, because the run
-    /// may be endless.
+    /// Records the script as long-running as soon as this run has become long. Waiting for the end
+    /// of the run would miss an endless script.
     fn follow_duration(&mut self, context: &Context) -> CommandResult {
         let group = context.caller.group.as_ref();
         if !self.is_long && group.is_some_and(|it| it.is_long()) {
@@ -249,8 +253,8 @@ impl Evaluation<'_> {
                 group.depend_on(&written);
             }
         }
-        // A script that reads keys without naming any, as by SCAN, is likely to use all shards, so
-        // it is not delegated to the owner of one.
+        // A script that reads without naming keys, as by SCAN, is likely to use all shards. It is
+        // therefore not delegated to the owner of one shard.
         if command.usage.reads() {
             self.group.diversion.set(None);
         }
@@ -265,8 +269,8 @@ impl Evaluation<'_> {
                 self.is_refused_by_source = group.room.is_reserve_low
                     && self.group.habit.is_new
                     && shows_addition(self.script);
-                // Only a command of several writes needs a check in advance. The gate checks a
-                // single write when it arrives.
+                // Only a command that makes several writes needs its space checked in advance. A
+                // single write is checked when it reaches the store.
                 let several = if command.is_group(context) {
                     std::slice::from_ref(command)
                 } else {
@@ -296,10 +300,10 @@ impl Evaluation<'_> {
     }
 }
 
-/// Claiming undeclared keys.
+/// Methods that claim (lock) the keys which a script uses without declaring them in `KEYS`.
 impl Evaluation<'_> {
-    /// Claims the undeclared keys of `command`. Returns the site's writes so far, which the script
-    /// must see at those keys.
+    /// Claims (locks) the keys of `command` that the script has not declared. Returns the causal
+    /// metadata of the site's writes so far, which the script must see when it uses those keys.
     async fn claim_keys(
         &mut self,
         context: &Context<'_>,
@@ -353,8 +357,8 @@ impl Evaluation<'_> {
         claiming.await
     }
 
-    /// Asks the home to claim keys for this delegated script. If the home does not grant them, a
-    /// group that has already had an effect goes on without the claims.
+    /// Claims (locks) undeclared keys at `home`, the node that has delegated this script. If the
+    /// claim fails after the script has had an effect, the script continues without the claims.
     async fn claim_at(
         &mut self,
         home: &HomeLink,
@@ -383,9 +387,9 @@ impl Evaluation<'_> {
     }
 }
 
-/// Claims keys for a script at its home. If another script has the right to claim, the script's
-/// group must start again if it may, and otherwise waits in place. Returns the site's writes so
-/// far.
+/// Claims (locks) undeclared keys for a script, and returns the causal metadata of the site's
+/// writes so far. Only one script at a time may claim keys. If another one is doing so, this fails
+/// with `Restart` if `may_restart`, and otherwise waits.
 pub(crate) async fn claim(
     context: &Context<'_>,
     key_lock: &KeyLockGuard<'_>,

@@ -1,5 +1,5 @@
-//! Before a group begins, gets its scripts the right to claim undeclared keys, and a seat (a Lua
-//! state).
+//! Gets the resources that scripts need before their transaction or EVAL begins: a seat (a permit
+//! to use a Lua state), and if necessary the right to claim (lock) undeclared keys.
 
 use std::pin::pin;
 use std::task::Poll;
@@ -21,13 +21,14 @@ use crate::redis::scripts::habits::Habit;
 /// The most scripts of a transaction whose sources are examined.
 const EXAMINED_MAX: usize = 8;
 
-/// The scripts among a group's commands, and what their sources show.
+/// The scripts in a transaction or a single EVAL, with the facts that a scan of their sources has
+/// found.
 #[derive(Debug, Default)]
 pub(crate) struct GroupScripts {
     hashes: Vec<ScriptHash>,
-    /// True if the source of a new script shows that it uses an undeclared key. The script then
-    /// gets the right to claim in advance. It would otherwise wait for it mid-run, perhaps after a
-    /// write.
+    /// True if a script has not run before, and its source shows that it uses a key outside `KEYS`.
+    /// The script then gets the right to lock such keys before it starts. It would otherwise wait
+    /// for that right in mid-run, perhaps after a write.
     shows_claims: bool,
     /// True if a script is new and its source is known. An EVALSHA that gets NOSCRIPT does not
     /// count as a first run.
@@ -71,7 +72,8 @@ impl GroupScripts {
             .unwrap_or_default()
     }
 
-    /// Records that another node has run the scripts for this one.
+    /// Records that the scripts have run on the node to which this one delegated them, so that they
+    /// stop counting as new.
     pub(crate) fn record_delegation(&self, context: &Context) {
         if let Some(site) = context.port.site.as_ref().filter(|_| self.is_first_run) {
             for script in &self.hashes {
@@ -80,8 +82,8 @@ impl GroupScripts {
         }
     }
 
-    /// Waits for a Lua seat, and meanwhile holds nothing that the claiming script needs. Returns
-    /// `None` if the group has no script.
+    /// Waits for a seat (a permit to use a Lua state). During the wait, another script may claim
+    /// this command's keys, which prevents a deadlock. Returns `None` if there is no script to run.
     pub(crate) async fn take_seat(
         &self,
         context: &Context<'_>,

@@ -29,10 +29,12 @@ use crate::redis::resp::output::Aggregate;
 use crate::redis::state::PortState;
 use crate::redis::state::usage::Usage;
 
-/// The memory of a queued command beyond its own weight, including a short reply.
+/// The memory of a queued command in addition to the size of its request. It includes a short
+/// reply.
 const COMMAND_WEIGHT: usize = 128;
 
-/// The bytes of a command's stored keys that the weights of the command and its arguments cover.
+/// The bytes of a command's stored keys that its memory estimate already includes. Longer keys are
+/// counted separately.
 const COVERED_KEY_BYTES: usize = 128;
 
 /// The commands that a client has queued since MULTI.
@@ -57,7 +59,7 @@ struct TransactionSize {
     key_bytes: usize,
 }
 
-/// Queueing.
+/// Methods that queue commands after MULTI.
 impl<'a> Transaction<'a> {
     pub(crate) fn new(context: &Context<'a>) -> Self {
         Self {
@@ -146,7 +148,7 @@ impl<'a> Transaction<'a> {
     }
 }
 
-/// EXEC.
+/// Methods for EXEC.
 impl Transaction<'_> {
     pub(crate) fn commands(&self) -> &[Command] {
         &self.commands
@@ -156,7 +158,8 @@ impl Transaction<'_> {
         self.commands
     }
 
-    /// Returns the transaction's route, or `None` without a site or if EXEC will run nothing.
+    /// Returns the transaction's route, which tells the node that must run it. Returns `None` if
+    /// this node belongs to no site, or if EXEC will run nothing.
     pub(crate) fn route(&self, context: &Context) -> Option<Route> {
         self.check(context).ok()?;
         self.route_with_watches(context)
@@ -187,8 +190,8 @@ impl Transaction<'_> {
         }
     }
 
-    /// Counts the subscribers for each PUBLISH before the group opens, because counting waits for
-    /// other nodes.
+    /// Counts the subscribers for each queued PUBLISH before the transaction starts. Counting waits
+    /// for other nodes, and a running transaction holds up this node's other work.
     async fn count_subscribers(&self, context: &mut Context<'_>) -> CommandResult {
         for command in &self.commands {
             if matches!(command.spec().sharing, Some(Sharing::Message))
@@ -263,8 +266,8 @@ impl Transaction<'_> {
     }
 }
 
-/// Runs `command`. Returns true if its write has also applied `next`, an EXPIRE, whose reply is
-/// then in the output too.
+/// Runs one `command` of a transaction. Returns true if `next` is an EXPIRE that was merged into
+/// the same write. Its reply is then in the output too.
 async fn step(
     executor: &Executor,
     context: &mut Context<'_>,

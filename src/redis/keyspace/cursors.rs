@@ -21,14 +21,15 @@ const BYTES_MAX: usize = 2 << 20;
 /// The memory of a cursor, apart from its key.
 const CURSOR_BYTES: usize = 96;
 
-/// The low bits of a cursor count its restarts, up to this number.
+/// The most times that a scan may restart. A cursor holds the count in its low bits, so this is
+/// also their mask.
 const RESTARTS_MAX: u64 = 15;
 
-/// The range of the cursors that this release makes. Nearly all cursors of release 0.4.0 lie
-/// outside it, and have no count of restarts.
+/// The range of the SCAN cursors that this release issues. Nearly all cursors of release 0.4.0 lie
+/// outside this range, and do not hold a count of restarts.
 const SHORT: Range<u64> = 1 << 45..100_000_000_000_000;
 
-/// The highest bit of the cursors of releases 0.5.0 and 0.6.0.
+/// The highest set bit in the 16-digit SCAN cursors that releases 0.5.0 and 0.6.0 issue.
 const LONG: u64 = 1 << 52;
 
 /// Returns the cursor with which a scan starts again because its `cursor` is unknown, or `None` if
@@ -44,11 +45,11 @@ pub(crate) fn restarted(cursor: u64) -> Option<u64> {
     (restarts < RESTARTS_MAX).then_some(length | (restarts + 1))
 }
 
-/// The place after which a scan goes on.
+/// The last key, field or member that a scan has returned. The scan continues after it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Position {
     pub(crate) key: Key,
-    /// The label of the last field or member; `None` in a scan of keys.
+    /// The stored name of the last field or member; `None` in a scan of keys.
     pub(crate) label: Option<Arc<str>>,
 }
 
@@ -58,7 +59,8 @@ impl From<Key> for Position {
     }
 }
 
-/// The positions of one node's scans, by their cursors without the bit `LONG`.
+/// A table from the SCAN cursors that this node has issued to the positions at which their scans
+/// continue. Cursors are stored without the bit `LONG`.
 #[derive(Debug)]
 pub(crate) struct Cursors {
     unused: BTreeMap<u64, Position>,
@@ -68,8 +70,8 @@ pub(crate) struct Cursors {
 }
 
 impl Cursors {
-    /// `random` chooses the first cursor, so that the cursors of other nodes and earlier processes
-    /// are unknown here.
+    /// Creates an empty table. `random` chooses the first cursor, so that a cursor from another
+    /// node or an earlier process is unlikely to be valid here.
     pub(crate) fn new(random: u64) -> Self {
         Self {
             unused: BTreeMap::new(),
@@ -96,7 +98,8 @@ impl Cursors {
             return 0;
         };
         if !SHORT.contains(&((self.latest | RESTARTS_MAX) + 1)) {
-            // Eviction takes the lowest cursor for the oldest, so the table starts anew.
+            // The cursor numbers have run out. The table is cleared before they wrap around,
+            // because eviction assumes that the lowest cursor is the oldest.
             *self = Self::new(0);
         }
         self.bytes += weight(&position);

@@ -8,7 +8,7 @@ use crate::core::write::label::{escape, unescape};
 use crate::redis::resp::error::{CommandError, CommandResult};
 use crate::security::crypto::sha256;
 
-/// The characters of a stored key that its abbreviation keeps.
+/// The number of leading characters that are kept when an overlong key is shortened.
 const KEPT_CHARS: usize = 950;
 
 /// One of the numbered key spaces that SELECT chooses from.
@@ -47,9 +47,10 @@ impl Database {
         text + &label
     }
 
-    /// Returns the stored key for `name`, which may have `limit` characters.
+    /// Returns the stored key for `name`. Fails if that key has more than `limit` characters.
     pub(crate) fn key(self, name: &[u8], limit: usize) -> CommandResult<Key> {
-        // No character has more than four bytes, so a name that is cut here is still too long.
+        // The name is cut to bound the work. A cut name still exceeds the limit, because a
+        // character has at most four bytes.
         let mut text = self.key_text(&name[..name.len().min(4 * limit)]);
         if limit == Key::MAX_CHARS {
             abbreviate(&mut text, name);

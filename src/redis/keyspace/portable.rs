@@ -38,8 +38,8 @@ pub(crate) fn string_json(bytes: &[u8], has_deadline: bool) -> Value {
         .unwrap_or_else(|| JsonForm::of_string(bytes, has_deadline, RAW_FIELD).to_value())
 }
 
-/// Returns a field or a member as it stands in a patch, or `None` if its score is no number. The
-/// `name` of a list's element is its index.
+/// Returns the JSON for one field, member or list element, in the form that a patch uses. Returns
+/// `None` if a score is not a number. For a list element, `name` is its index.
 pub(crate) fn part_json(kind: RedisType, name: &[u8], content: &[u8]) -> Option<String> {
     let label = serde_json::Value::from(&*stored::label(kind, name));
     let content = match kind {
@@ -50,7 +50,8 @@ pub(crate) fn part_json(kind: RedisType, name: &[u8], content: &[u8]) -> Option<
     Some(format!("{label}:{}", content.json()))
 }
 
-/// Returns a stream's entry as it stands in a patch. An entry without fields only records its ID.
+/// Returns the JSON for one stream entry, in the form that a patch uses. An entry without fields
+/// only records its ID.
 pub(crate) fn entry_json(id: StreamId, fields: &[Vec<u8>]) -> String {
     let entry = stored::encode_entry(fields.iter().map(Vec::as_slice), usize::MAX);
     match entry.ok().filter(|_| !fields.is_empty()) {
@@ -89,7 +90,8 @@ impl<'a> StreamView<'a> {
         })
     }
 
-    /// Returns the stream's greatest ID if its entry was removed, so that a mark must record it.
+    /// Returns the greatest ID that the stream has had, if the entry with that ID was removed. An
+    /// import must then record the ID separately.
     pub(crate) fn mark(&self) -> Option<StreamId> {
         Some(self.greatest).filter(|it| self.entries.last().is_none_or(|last| last.0 < *it))
     }
@@ -100,7 +102,7 @@ pub(crate) fn strings(json: &str) -> impl Iterator<Item = Cow<'_, [u8]>> {
     stored::entry_fields(json)
 }
 
-/// Returns the type that the port reports for a valid JSON value that a PUT has written.
+/// Returns the Redis type of a key whose value was written over HTTP. `json` must be valid JSON.
 pub(crate) fn type_of(json: &str) -> RedisType {
     let is_member = |(label, content): (Cow<'_, str>, &str)| {
         Score::of_field(label.as_bytes(), content.as_bytes()).is_some()

@@ -32,8 +32,8 @@ pub(crate) fn string(value: &Value) -> CommandResult<Cow<'_, [u8]>> {
     })
 }
 
-/// Returns the value of a string at level 4. Its JSON form must have at most `limit` bytes, so that
-/// an export of it can be imported.
+/// Encodes a Redis string in the stored format of feature level 4. Fails if its JSON form exceeds
+/// `limit` bytes, because an export of it could then not be imported.
 pub(crate) async fn encode_string(
     bytes: &[u8],
     has_deadline: bool,
@@ -58,12 +58,13 @@ pub(crate) fn within(form: JsonForm, limit: usize) -> CommandResult<JsonForm> {
     Ok(form)
 }
 
-/// Returns the value of a field of a hash or a box, if it has at most `limit` bytes.
+/// Encodes `bytes` as the value of a JSON field. Fails if the result exceeds `limit` bytes.
 pub(crate) fn encode_field(bytes: &[u8], limit: usize) -> CommandResult<Value> {
     within(JsonForm::of_content(bytes), limit).map(JsonForm::to_value)
 }
 
-/// Returns the value of a stream's entry, if it has at most `limit` bytes.
+/// Encodes the names and values of a stream entry as a JSON array. Fails if the result exceeds
+/// `limit` bytes.
 pub(crate) fn encode_entry<'a>(
     fields: impl Iterator<Item = &'a [u8]>,
     limit: usize,
@@ -84,7 +85,8 @@ pub(crate) fn entry_fields(json: &str) -> impl Iterator<Item = Cow<'_, [u8]>> {
     part_tokens(json).map(|(item, _)| boxes::decode(item))
 }
 
-/// Returns the value of a field or an element, for a copy.
+/// Returns the stored value of a hash field or a list element that a query has read, so that it can
+/// be written to another key.
 pub(crate) fn part_value(part: AnswerPart) -> CommandResult<Value> {
     str::from_utf8(part.content)
         .ok()
@@ -92,7 +94,7 @@ pub(crate) fn part_value(part: AnswerPart) -> CommandResult<Value> {
         .ok_or(DAMAGED)
 }
 
-/// Returns the label of the field or member `name`.
+/// Returns the label (the escaped, stored name) of the field or member `name`.
 pub(crate) fn label(kind: RedisType, name: &[u8]) -> Arc<str> {
     match kind {
         RedisType::Hash => escape_field(name).into(),

@@ -14,15 +14,16 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use super::{ScriptHash, lock};
 
 pub(super) const THREADS_MAX: usize = 16;
-/// If a run becomes heavy while this many others are, it restarts in the queue of heavy scripts,
-/// unless it has written.
+/// The most runs that may be heavy (slow or CPU-intensive) at once. A further run that turns out
+/// heavy restarts in the queue for heavy scripts, unless it has already written.
 const HEAVY_RUNS_MAX: usize = THREADS_MAX / 2;
-/// Beyond this many scripts, their cost classes are forgotten, and all count as unknown again.
+/// The most scripts whose cost class is remembered. Beyond this, all classes are forgotten, and
+/// every script counts as unknown again.
 const CLASSES_MAX: usize = 3000;
 
 const WAIT_MAX: Duration = Duration::from_secs(10);
 
-/// The longest wait for a seat, for a script whose last run has reached a limit.
+/// The longest wait for admission, for a script whose last run was aborted at a resource limit.
 const RUNAWAY_WAIT_MAX: Duration = Duration::from_secs(3);
 
 /// Why a script got no thread. Nothing has run.
@@ -44,34 +45,38 @@ pub(super) enum CostClass {
     Light,
     Unknown,
     Heavy,
-    /// The script was heavy, and then reached a limit.
+    /// The script's previous run was heavy, and was then aborted at a resource limit.
     Runaway,
 }
 
-/// A queue in which the scripts have already waited. While few runs are heavy, they can then skip
-/// the queue of their cost class.
+/// Says whether scripts have already waited in another queue before their admission. Such scripts
+/// may skip the queue of their cost class while few runs are heavy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Precedence {
     None,
-    /// The scripts have passed the queue of unknown scripts at the home that has delegated them.
+    /// Another node has delegated the scripts to this one, and they have already waited in that
+    /// node's queue for unknown scripts.
     Delegated,
-    /// The scripts have the right to claim undeclared keys, which is granted to one at a time.
+    /// The scripts have waited for the right to lock keys outside `KEYS`, which only one script has
+    /// at a time.
     Claimant,
 }
 
-/// The seats, and the queues in which scripts wait for them.
+/// Admission control for scripts: the seats (permits to use a Lua state), and the queues in which
+/// scripts wait for a seat.
 #[derive(Debug)]
 pub(super) struct Admission {
     threads: Arc<Semaphore>,
-    /// The number of seats that no script may use, because their memory is lent to other runs.
+    /// The number of seats (permits to run a script) that are out of use, because their memory is
+    /// lent to running scripts.
     blocked: AtomicUsize,
     heavy_runs: Arc<Semaphore>,
     unknown_queue: Arc<Semaphore>,
     heavy_queue: Arc<Semaphore>,
     runaway_queue: Arc<Semaphore>,
     classes: Mutex<HashMap<ScriptHash, CostClass>>,
-    /// The scripts whose threads have stopped responding. An entry lapses when its run's ticket is
-    /// dropped.
+    /// The scripts whose threads have stopped responding. An entry expires when the `Ticket` of its
+    /// run is dropped.
     overdue: Mutex<Vec<Weak<ScriptHash>>>,
 }
 
@@ -95,7 +100,8 @@ impl Admission {
         taken.saturating_sub(self.blocked.load(Ordering::Relaxed))
     }
 
-    /// Takes `count` free seats out of use, if `kept_free` others remain free.
+    /// Takes `count` free seats (permits to run a script) out of use. Returns `None` if fewer than
+    /// `kept_free` seats would remain free.
     pub(super) fn block_seats(
         self: &Arc<Self>,
         count: usize,
@@ -114,7 +120,8 @@ impl Admission {
         })
     }
 
-    /// Waits for a seat for scripts that run one after the other.
+    /// Waits for one seat (a permit to use a Lua state), on which `scripts` then run one after the
+    /// other.
     pub(super) async fn admit(
         self: &Arc<Self>,
         scripts: &[ScriptHash],
@@ -141,7 +148,8 @@ impl Admission {
                 None => None,
             };
             let thread = acquire(&self.threads, limit).await?;
-            // Another run may have changed the class during the wait.
+            // Another run may have raised the scripts' cost class during the wait. They must then
+            // queue again.
             if self.highest_class(scripts)? <= class {
                 return Ok(Seat(Arc::new(SeatState {
                     admission: Arc::clone(self),
@@ -186,7 +194,7 @@ async fn acquire(
     permit.ok().and_then(Result::ok).ok_or(PoolRefusal::Busy)
 }
 
-/// Seats that stay empty until this is dropped.
+/// A guard that keeps some seats (permits to run a script) out of use until it is dropped.
 #[derive(Debug)]
 pub(super) struct BlockedSeats {
     admission: Arc<Admission>,
@@ -210,14 +218,15 @@ pub(crate) struct Seat(Arc<SeatState>);
 struct SeatState {
     admission: Arc<Admission>,
     class: CostClass,
-    /// The permit from the queue of the scripts' cost class, if they have passed one.
+    /// The permit from the queue of the scripts' cost class; `None` if they hold no such permit.
     place: Mutex<Option<OwnedSemaphorePermit>>,
     must_finish: AtomicBool,
     _thread: OwnedSemaphorePermit,
 }
 
 impl Seat {
-    /// Records that the scripts have had an effect, so that only their own limits end them.
+    /// Records that the scripts have had an effect, such as a write. They are then never restarted
+    /// to make way for other scripts.
     pub(crate) fn protect(&self) {
         self.0.must_finish.store(true, Ordering::Relaxed);
     }
@@ -231,7 +240,8 @@ impl Seat {
     }
 }
 
-/// One run's use of a seat.
+/// The handle through which one run of a script uses its seat (its permit to use a Lua state), and
+/// reports its cost.
 #[derive(Debug)]
 pub(super) struct Ticket {
     seat: Arc<SeatState>,
@@ -248,7 +258,8 @@ impl Ticket {
         self.seat.must_finish.load(Ordering::Relaxed)
     }
 
-    /// Counts the run as heavy. Returns false if it must restart, because too many runs are heavy.
+    /// Counts the run as heavy (slow or CPU-intensive). Returns false if the run must restart,
+    /// because too many other runs are heavy.
     pub(super) fn try_become_heavy(&mut self) -> bool {
         self.heavy = Arc::clone(&self.seat.admission.heavy_runs)
             .try_acquire_owned()
@@ -261,7 +272,7 @@ impl Ticket {
         self.heavy.is_some() || self.has_written()
     }
 
-    /// Sets the class for the script's later runs.
+    /// Sets the script's cost class, which decides in which queue its later runs wait.
     pub(super) fn classify(&self, class: CostClass) {
         let mut classes = lock(&self.seat.admission.classes);
         if classes.len() >= CLASSES_MAX {
@@ -285,7 +296,8 @@ pub(super) struct OverdueReporter {
 }
 
 impl OverdueReporter {
-    /// Refuses the script until this run's thread returns.
+    /// Reports the script as unresponsive. New runs of it are refused until the thread of this run
+    /// returns.
     pub(super) fn report(&self) {
         let mut overdue = lock(&self.admission.overdue);
         overdue.retain(|hash| hash.strong_count() > 0);

@@ -32,7 +32,8 @@ impl<'a> Charge<'a> {
         Ok(())
     }
 
-    /// Returns the bytes, which stay counted until the caller releases them.
+    /// Consumes the charge without releasing its bytes, and returns their number. They count
+    /// against the script's memory until the caller releases them.
     pub(super) fn detach(mut self) -> usize {
         std::mem::take(&mut self.bytes)
     }
@@ -46,7 +47,8 @@ impl Drop for Charge<'_> {
     }
 }
 
-/// Output that a script controls. Writing fails once the script reaches a limit.
+/// An output buffer whose size depends on a script. Writing fails once the script reaches its
+/// memory or time limit.
 pub(super) struct Buffer<'a> {
     bytes: Vec<u8>,
     charge: Charge<'a>,
@@ -60,12 +62,13 @@ impl<'a> Buffer<'a> {
         }
     }
 
-    /// Counts a step of work that writes nothing.
+    /// Counts one step of work towards the script's limits, for work that produces no output.
     pub(super) fn tick(&self) -> Result<()> {
         self.charge.host.spend(self.charge.lua, 1)
     }
 
-    /// Counts the traversal of a table, which may have many empty slots.
+    /// Counts the traversal of a table towards the script's limits. It costs several steps, because
+    /// a table may have many empty slots.
     pub(super) fn tick_table(&self) -> Result<()> {
         self.charge.host.spend(self.charge.lua, STEPS_PER_TABLE)
     }
@@ -82,8 +85,8 @@ impl<'a> Buffer<'a> {
         Ok(())
     }
 
-    /// Returns the capacity to add beyond `needed` bytes. Near the limit it shrinks, so that unused
-    /// capacity ends no script.
+    /// Returns the spare capacity to add beyond `needed` bytes. The result is smaller near the
+    /// script's memory limit, so that unused capacity does not make the script exceed that limit.
     fn growth(&self, needed: usize) -> usize {
         let Charge { host, lua, .. } = self.charge;
         let usual = self.bytes.len() / 4 + 64;
@@ -98,7 +101,8 @@ impl<'a> Buffer<'a> {
         Charge::new(self.charge.host, self.charge.lua)
     }
 
-    /// Sorts the `items` at the end of the output, between which there is one `separator` each.
+    /// Sorts the last items of the output in place. `items` are their byte ranges, and adjacent
+    /// items have one `separator` between them.
     pub(super) fn sort_last(&mut self, mut items: Vec<Range<usize>>, separator: u8) -> Result<()> {
         let [Range { start, .. }, _, ..] = items[..] else {
             return Ok(());

@@ -8,8 +8,8 @@ use super::memory::Need;
 use super::reply::{CallReply, ItemKind, ReplyItem};
 use super::{ScriptEvent, number};
 
-/// Makes a call for a run that has moved to its own thread, and returns the reply. An error reply
-/// is a runtime error.
+/// Executes a `redis.call` for a script that runs on its own thread, and blocks until the reply
+/// arrives. An error reply becomes a Lua runtime error.
 pub(super) fn call(
     host: &Host,
     lua: &Lua,
@@ -27,7 +27,8 @@ pub(super) fn call(
     value_of(host, lua, &reply)
 }
 
-/// Returns a call's arguments with the charge for their memory.
+/// Converts the arguments of a `redis.call` to bytes. Also returns the charge that counts them
+/// against the script's memory.
 pub(super) fn arguments<'a>(
     host: &'a Host,
     lua: &'a Lua,
@@ -67,17 +68,18 @@ pub(super) fn arguments<'a>(
     Ok((arguments, charge))
 }
 
-/// Converts a call's reply. An error reply is a runtime error.
+/// Converts the reply to a `redis.call` into a Lua value. An error reply becomes a Lua runtime
+/// error.
 pub(super) fn value_of(host: &Host, lua: &Lua, reply: &CallReply) -> Result<Value> {
     let mut charge = Charge::new(host, lua);
-    // Memory for the reply and its copy is borrowed at once, so that no run waits for the second
-    // half while it holds the first.
+    // Memory for the reply and for its Lua copy is reserved in one step. With two steps, the script
+    // could wait for the second half while it keeps the first from other scripts.
     host.make_room(lua, 2 * reply.size())?;
     charge.add(reply.size())?;
     ReplyReader::new(host, lua, reply).value()
 }
 
-/// Builds the value of a reply by Redis' rules.
+/// Converts a command's reply into a Lua value, by Redis' conversion rules.
 struct ReplyReader<'a> {
     host: &'a Host,
     lua: &'a Lua,

@@ -17,18 +17,19 @@ const BEFORE: &[u8] = b" __text(";
 const BEFORE_CHAIN: &[u8] = b" __joined(";
 const AFTER: &[u8] = b")";
 
-/// The compiler refuses deeper brackets.
+/// The deepest nesting of brackets that is scanned. The Lua compiler refuses deeper nesting.
 const DEPTH_MAX: usize = 200;
 
 /// The operand that is being scanned within one pair of brackets.
 #[derive(Debug, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "the facts are independent")]
 struct Operand {
-    /// `None` before the first token.
+    /// The operand's position in the source; `None` before its first token.
     range: Option<Range<usize>>,
-    /// True after a value. A further word then begins another statement.
+    /// True if the tokens so far form a complete expression. A further word then begins another
+    /// statement.
     is_complete: bool,
-    /// False for a lone string.
+    /// False if the operand is a single string literal, which needs no conversion.
     may_be_float: bool,
     follows_operator: bool,
     precedes_operator: bool,
@@ -49,8 +50,9 @@ impl Operand {
     }
 }
 
-/// Returns `source` with a conversion around each operand of `..`, on the same lines. Returns
-/// `None` if none needs one, or if the brackets are invalid.
+/// Returns `source` with each operand of `..` wrapped in a call that formats numbers as Lua 5.1
+/// does. Line numbers stay the same. Returns `None` if no operand needs that call, or if the
+/// brackets are invalid.
 pub(super) fn with_converted_operands(source: &[u8]) -> Option<Vec<u8>> {
     let insertions: Insertions = operands(source)?
         .into_iter()
@@ -60,8 +62,8 @@ pub(super) fn with_converted_operands(source: &[u8]) -> Option<Vec<u8>> {
     (!insertions.is_empty()).then(|| tokens::insert(source, insertions))
 }
 
-/// Returns `source` with a call around each chain of `..`, on the same lines. Returns `None` if a
-/// result could escape that call.
+/// Returns `source` with each chain of `..` wrapped in a call that reports the length of the
+/// result. Line numbers stay the same. Returns `None` if some result might bypass that call.
 pub(super) fn with_measured_results(source: &[u8]) -> Option<Vec<u8>> {
     if Tokens::of(source).any(|it| matches!(&source[it], b"__joined" | b"_ENV")) {
         return None;

@@ -11,7 +11,8 @@ pub(crate) struct Invocation {
     pub(crate) script: Arc<Script>,
     pub(crate) keys: Vec<Vec<u8>>,
     pub(crate) arguments: Vec<Vec<u8>>,
-    /// The client's protocol, which the final reply uses.
+    /// True if the client uses RESP 3. The script's final reply is encoded in the client's
+    /// protocol.
     pub(crate) is_resp3: bool,
     pub(crate) only_compiles: bool,
 }
@@ -19,7 +20,8 @@ pub(crate) struct Invocation {
 /// An event of a running script. Every event except `Call` is the last one.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum ScriptEvent {
-    /// The script waits for [`ScriptRun::reply`]. There is at least one argument.
+    /// The script has called a command, and waits for [`ScriptRun::reply`]. `arguments` is never
+    /// empty.
     Call {
         arguments: Vec<Vec<u8>>,
         is_resp3: bool,
@@ -30,7 +32,8 @@ pub(crate) enum ScriptEvent {
     Invalid(String),
     /// The script has reached a limit, which the text names. Its earlier calls remain applied.
     Aborted(String),
-    /// Too many slow scripts run. This one has had no effect, and must be admitted again.
+    /// The script was stopped, because too many slow scripts are running. It has had no effect, and
+    /// must wait for admission again.
     Displaced,
     /// The thread does not respond. Earlier calls remain applied, and no more will follow.
     Overdue,

@@ -11,8 +11,9 @@ use super::admission::OverdueReporter;
 use super::limits::{ELAPSED_MAX, Limit};
 use super::reply::CallReply;
 
-/// The seconds of silence after which a thread is overdue, well beyond its time limit. They are
-/// counted one by one, so a pause of the process counts as only one second.
+/// The seconds without an event after which a script's thread counts as unresponsive. This is well
+/// beyond the script's time limit. The seconds are counted one by one, so a pause of the whole
+/// process counts as only one.
 const SILENT_SECONDS_MAX: u64 = ELAPSED_MAX.as_secs() + 5;
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -25,7 +26,8 @@ struct Step {
 /// The caller's end of a run that has moved to its own thread. Dropping it ends the script.
 #[derive(Debug)]
 pub(super) struct MovedRun {
-    /// `None` while a call is unanswered, and after the last event.
+    /// Receives the script's next event. `None` while the script waits for a reply, and after its
+    /// last event.
     step: Option<oneshot::Receiver<Step>>,
     resume: Option<oneshot::Sender<(CallReply, Caller)>>,
     timer: Pin<Box<Sleep>>,
@@ -85,7 +87,8 @@ impl MovedRun {
     }
 }
 
-/// The thread's end of a run.
+/// The channel through which a script's own thread sends its events to the task that started the
+/// script.
 #[derive(Debug)]
 pub(super) struct Caller(oneshot::Sender<Step>);
 

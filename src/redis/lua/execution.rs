@@ -18,22 +18,23 @@ use super::resp::ReplyEncoder;
 use super::sandbox::Sandbox;
 use super::{CallReply, Invocation, ScriptEvent, ScriptHash, command};
 
-/// The signals that the coroutine yields or returns as its first value, as `prelude.lua` defines
-/// them. A yield without a signal is a pause.
+/// The codes by which the script's coroutine says why it has yielded or returned. The code is its
+/// first value, as `prelude.lua` defines. A yield without a code only lets other tasks run.
 const CALL: u8 = 1;
 const MOVE: u8 = 2;
 const RESULT: u8 = 3;
 
-/// Why an inline run has stopped.
+/// Why a script that runs on its caller's thread has returned control to the caller.
 pub(super) enum Halt {
     Event(ScriptEvent),
-    /// The thread's other tasks must run first.
+    /// The script has used up its time slice, and must let the thread's other tasks run.
     Pause,
     /// The run can go on only on a thread of its own.
     Move,
 }
 
-/// The next step of a run. Its conversions can be interrupted and repeated.
+/// The next step of a script's run. A step that converts values between Rust and Lua can be
+/// interrupted, and is then repeated.
 enum Phase {
     Start(Invocation),
     Resume,
@@ -57,7 +58,7 @@ enum Phase {
 pub(super) struct Remains {
     /// The Lua state, if it can serve another run.
     pub(super) sandbox: Option<Sandbox>,
-    /// The run's meter, which holds its seat.
+    /// The run's time meter. Dropping it releases the run's seat (its permit to use a Lua state).
     pub(super) meter: Option<TimeMeter>,
     pub(super) caller: Option<Caller>,
 }
@@ -83,12 +84,14 @@ impl Execution {
         }
     }
 
-    /// Makes the run pause before its first step.
+    /// Marks the current time slice as used up, so that the run yields to other tasks before its
+    /// first step.
     pub(super) fn end_slice(&self) {
         self.sandbox.host.lock().guard.count_slice();
     }
 
-    /// Runs the script on the caller's thread, for at most the rest of its guard's slice of work.
+    /// Runs the script on the caller's thread until it has an event, uses up its time slice, or
+    /// needs a thread of its own.
     pub(super) fn advance(&mut self) -> Halt {
         let shared = Arc::clone(&self.sandbox.host);
         let host = shared.lock();
@@ -109,7 +112,8 @@ impl Execution {
         halt
     }
 
-    /// Runs to the last event on the present thread, which blocks in each call.
+    /// Runs the script to its end on the current thread, and returns its last event. The thread
+    /// blocks during each `redis.call`.
     pub(super) fn complete(&mut self, caller: Caller) -> ScriptEvent {
         let shared = Arc::clone(&self.sandbox.host);
         let host = shared.lock();
@@ -129,7 +133,7 @@ impl Execution {
         }
     }
 
-    /// Answers the last call, if it is unanswered.
+    /// Gives the script the reply to its pending `redis.call`. Does nothing if no call is pending.
     pub(super) fn reply(&mut self, reply: CallReply) {
         if let Phase::AwaitReply { argument_bytes } = self.phase {
             let host = self.sandbox.host.lock();
@@ -156,7 +160,8 @@ impl Execution {
         }
     }
 
-    /// Performs the present phase, unless the guard interrupts it.
+    /// Performs the current phase of the run, and returns the resulting event, if any. The phase
+    /// may be interrupted if the run must yield.
     fn step(&mut self, host: &Host) -> Option<ScriptEvent> {
         let phase = std::mem::replace(&mut self.phase, Phase::Ended);
         let outcome = self.perform(host, phase);
@@ -277,16 +282,17 @@ impl Execution {
 }
 
 enum Preparation {
-    /// The arguments of the coroutine.
+    /// The script is ready to start. These are its compiled function, `KEYS` and `ARGV`.
     Ready((mlua::Function, Table, Table)),
     Ended(ScriptEvent),
 }
 
 fn strings(host: &Host, lua: &Lua, strings: &[Vec<u8>]) -> Result<Table> {
     let table = host.array(lua, strings.len())?;
-    // A script usually passes its arguments on to a command, which copies them. Borrowing memory
-    // for both copies now makes any wait come before the first call, and not while the run holds
-    // half of that memory.
+    // Memory for two copies of the strings is reserved here, because a script usually passes its
+    // arguments on to a command, which copies them. If memory is short, the script thus waits
+    // before its first call. It would otherwise wait in mid-run, while it keeps the memory of the
+    // first copy from other scripts.
     host.make_room(lua, 2 * strings.iter().map(Vec::len).sum::<usize>())?;
     for (index, bytes) in (1..).zip(strings) {
         table.raw_seti(index, host.string(lua, bytes)?)?;

@@ -4,20 +4,21 @@ use super::script::Script;
 use super::tokens::Tokens;
 
 impl Script {
-    /// Returns the names of the commands that the source calls by a literal. The script may compute
-    /// further names.
+    /// Returns the Redis commands that the script's source names by a string literal, as in
+    /// `redis.call('GET', key)`. The script may call further commands by computed names.
     pub(crate) fn commands(&self) -> Vec<&[u8]> {
         self.commands_where(|_| true)
     }
 
-    /// Returns the names of the commands whose first argument begins with a string, `ARGV` or a
-    /// concatenation. It follows no variable, so the script may use further such keys.
+    /// Returns the commands that the script appears to call on a key outside `KEYS`: their first
+    /// argument begins with a string, `ARGV` or a concatenation. Variables are not followed, so the
+    /// list may be incomplete.
     pub(crate) fn commands_without_declared_key(&self) -> Vec<&[u8]> {
         self.commands_where(is_computed)
     }
 
-    /// Returns the names of the commands that `matches` accepts. It gets the tokens from the
-    /// command's first argument on.
+    /// Returns the names of the commands in those calls that `matches` accepts. `matches` gets the
+    /// source's tokens from the command's first argument on.
     fn commands_where(&self, matches: fn(&[&[u8]]) -> bool) -> Vec<&[u8]> {
         let source = self.source();
         let tokens: Vec<_> = Tokens::of(source).map(|it| &source[it]).collect();

@@ -9,36 +9,42 @@
 
 use std::cell::Cell;
 
-/// The work between two pauses: at worst about 4 ms, and usually 20 µs.
+/// The work units that a script may use before it yields to the thread's other tasks. They take
+/// about 4 ms at worst, and usually 20 µs.
 const SLICE: usize = 400_000;
-/// A run with a longer string moves to its own thread. With shorter ones, the instructions between
-/// two hooks fit in a slice.
+/// A script that meets a longer string moves to its own thread. With shorter strings, the
+/// instructions between two calls of the instruction hook cost at most about one `SLICE`.
 const STRING_MAX_BYTES: usize = 4096;
-/// The least work that an instruction counts as. It covers the instructions that copy or search a
-/// whole table of a small state. The prelude reports no string that is shorter than this.
+/// The fewest work units that one Lua instruction costs. This allows for instructions that copy or
+/// search a whole table of a small Lua state. `prelude.lua` does not report strings that are
+/// shorter than this.
 const INSTRUCTION_WEIGHT_MIN: usize = 256;
 const NATIVE_STEP_WEIGHT: usize = 32;
-/// A command may finish without letting other tasks run, so each call counts towards the slice.
+/// The work units that one `redis.call` costs. Calls must count, because a command may finish
+/// without letting other tasks run.
 const CALL_WEIGHT: usize = SLICE / 16;
 const START_WEIGHT: usize = SLICE / 64;
 const COLLECTION_WEIGHT: usize = SLICE / 4;
-/// The work that a run may do without a call, before it must move to its own thread.
+/// The most work units that a script may use without a `redis.call`. Beyond this, it must move to
+/// its own thread.
 const CREDIT_MAX: usize = 16 * SLICE;
 const CREDIT_PER_CALL: usize = SLICE / 2;
-/// Native code cannot pause. It gives up when the slice has grown to this.
+/// Native (Rust) functions cannot yield. Once the work since the last yield reaches this, they are
+/// interrupted, and the script moves to its own thread.
 const NATIVE_SLICE_MAX: usize = 2 * SLICE;
-/// A run is ended if its slice grows beyond this. That happens only if the script makes every hook
-/// arrive where Lua cannot yield.
+/// A script is aborted if it does more work than this without yielding. That happens only if every
+/// instruction hook fires at a point where Lua cannot yield.
 const OVERRUN_SLICE: usize = 8 * SLICE;
 
-/// Counts the work of one Lua state, and decides when its run must pause or move. The count of a
-/// slice carries over to the next run, so a series of short runs pauses too.
+/// Keeps a script from blocking a shared thread. It counts the work of one Lua state, and decides
+/// when the script must yield or move to its own thread. The count carries over to the next run, so
+/// a series of short runs yields too.
 #[derive(Debug, Default)]
 pub(super) struct Guard {
-    /// False between runs, and once the run has moved. Nothing is counted then.
+    /// True while a script runs on its caller's thread. Work is counted only then.
     is_inline: Cell<bool>,
     must_move: Cell<bool>,
-    /// The work since the last pause.
+    /// The work units used since the script last yielded to other tasks.
     slice: Cell<usize>,
     credit: Cell<usize>,
     instruction_weight: Cell<usize>,
@@ -52,7 +58,7 @@ impl Guard {
         self.count(START_WEIGHT);
     }
 
-    /// Records that the run has ended or moved.
+    /// Stops counting work, because the script has ended or has moved to its own thread.
     pub(super) fn end(&self) {
         self.is_inline.set(false);
         self.must_move.set(false);
@@ -66,7 +72,7 @@ impl Guard {
         self.must_move.get()
     }
 
-    /// True if the run must pause or move.
+    /// True if the script must yield, either to let other tasks run or to move to its own thread.
     pub(super) fn must_yield(&self) -> bool {
         self.is_inline() && (self.must_move() || self.slice.get() >= SLICE)
     }
@@ -83,7 +89,8 @@ impl Guard {
         self.slice.set(0);
     }
 
-    /// Counts work that may have taken a whole slice, such as compiling.
+    /// Counts a full time slice of work, so that the script yields next. This is for work of
+    /// unknown cost, such as compiling.
     pub(super) fn count_slice(&self) {
         self.count(SLICE);
     }
@@ -97,8 +104,9 @@ impl Guard {
     }
 
     pub(super) fn count_native_steps(&self, count: usize) {
-        // Excessive native work is not done inline: the run moves first. The count is capped, so
-        // that such work does not look like an overrun.
+        // The counted work is capped, so that a large request does not get the script aborted for
+        // overrunning its time slice. That work never runs on the shared thread, because the script
+        // first moves to its own.
         let work = count.saturating_mul(NATIVE_STEP_WEIGHT);
         self.count(work.min(NATIVE_SLICE_MAX));
         if self.slice.get() >= NATIVE_SLICE_MAX {
@@ -112,7 +120,8 @@ impl Guard {
             .set(CREDIT_MAX.min(self.credit.get() + CREDIT_PER_CALL));
     }
 
-    /// Records that the script can reach a string of this length.
+    /// Records that the script has access to a string of this length. Longer strings make each
+    /// instruction cost more, and a very long one moves the script to its own thread.
     pub(super) fn note_string(&self, bytes: usize) {
         if bytes > STRING_MAX_BYTES {
             self.demand_move();

@@ -18,16 +18,19 @@ pub(super) const INSTRUCTIONS_PER_HOOK: u32 = 100;
 const STEPS_PER_CHECK: usize = 1024;
 /// The deepest nesting of tables in a reply or in JSON. It bounds the recursion of conversions.
 pub(super) const NESTING_MAX: usize = 100;
-/// An inline run moves to its own thread before a larger allocation.
+/// A script on its caller's thread moves to its own thread before it makes a larger allocation.
 const INLINE_ROOM_MAX_BYTES: usize = 64 * 1024;
-/// An inline run stops for a collection once its state has grown by this much. One instruction can
-/// take quadratic time in the size of a table whose keys collide, so no table may become large.
+/// A script on its caller's thread yields for a garbage collection once its Lua state has grown by
+/// this much. This keeps its tables small: one instruction can take quadratic time in the size of a
+/// table whose keys collide.
 pub(super) const INLINE_GROWTH_MAX_BYTES: usize = 48 * 1024;
 
-/// Only one thread uses a host at a time. The lock lets it move with its state.
+/// A shared handle to a `Host`. Only one thread uses it at a time. The mutex only allows it to move
+/// to another thread together with its Lua state.
 pub(super) type SharedHost = Arc<ReentrantMutex<Host>>;
 
-/// Unwinds native work that an inline run must repeat on a thread of its own.
+/// The error that interrupts a native function on the caller's thread. The script then moves to its
+/// own thread, and calls the function again.
 #[derive(Debug, thiserror::Error)]
 #[error("the script must move to another thread")]
 struct Interruption;
@@ -36,7 +39,7 @@ struct Interruption;
 pub(super) struct Host {
     pub(super) memory: Allowance,
     pub(super) guard: Guard,
-    /// The size of the state without a run and without garbage.
+    /// The memory of the Lua state between runs, after a garbage collection.
     pub(super) resting_bytes: Cell<usize>,
     meter: RefCell<Option<TimeMeter>>,
     /// The channel to the caller; `None` unless the run has moved to its own thread.
@@ -68,7 +71,7 @@ impl Host {
         self.guard.begin();
     }
 
-    /// Continues the run on the present thread, which it has to itself.
+    /// Records that the script has moved to the current thread, which it shares with no other task.
     pub(super) fn settle(&self, caller: Caller) {
         self.guard.end();
         self.caller.replace(Some(caller));
@@ -81,7 +84,7 @@ impl Host {
         (self.meter.take(), self.caller.take())
     }
 
-    /// Returns `None` between runs.
+    /// Applies `action` to the time meter of the current run. Returns `None` between runs.
     pub(super) fn with_meter<T>(&self, action: impl FnOnce(&mut TimeMeter) -> T) -> Option<T> {
         self.meter.borrow_mut().as_mut().map(action)
     }
@@ -90,13 +93,13 @@ impl Host {
         self.reached.get()
     }
 
-    /// Ends the run, and returns the error that unwinds it.
+    /// Records that the script has reached `limit`, and returns the error that aborts it.
     pub(super) fn abort(&self, limit: Limit) -> Error {
         self.reached.set(self.reached().or(Some(limit)));
         Error::external(limit)
     }
 
-    /// Fails if the script must end.
+    /// Fails if the script must end, because it has reached a limit or its caller has gone.
     pub(super) fn check(&self, lua: &Lua) -> Result<()> {
         if let Some(limit) = self.reached() {
             return Err(self.abort(limit));
@@ -114,7 +117,8 @@ impl Host {
         Ok(())
     }
 
-    /// The body of the instruction hook. Lua ignores a yield where it cannot yield.
+    /// The body of the instruction hook: checks the script's limits, and asks Lua to yield if that
+    /// is due. Lua ignores the request at points where it cannot yield.
     pub(super) fn check_instructions(&self, lua: &Lua) -> Result<VmState> {
         self.check(lua)?;
         self.guard
@@ -136,7 +140,8 @@ impl Host {
         lua.used_memory().saturating_sub(self.resting_bytes.get())
     }
 
-    /// Does native work that can be repeated. Returns `None` if the run must yield and try again.
+    /// Runs `work`, which must be safe to repeat. Returns `None` if the script must first yield or
+    /// move to its own thread, and then try again.
     pub(super) fn attempt<T>(&self, work: impl FnOnce() -> Result<T>) -> Result<Option<T>> {
         if self.guard.must_yield() {
             return Ok(None);
@@ -147,7 +152,8 @@ impl Host {
         }
     }
 
-    /// Interrupts an [attempt](Self::attempt) unless the run has a thread of its own.
+    /// Fails if the script is still on its caller's thread. The enclosing [attempt](Self::attempt)
+    /// is then repeated on a thread of the script's own.
     pub(super) fn require_thread(&self) -> Result<()> {
         self.guard.demand_move();
         self.follow_guard()
@@ -160,14 +166,16 @@ impl Host {
         Ok(())
     }
 
-    /// Counts the run as heavy, before slow work that cannot be interrupted.
+    /// Counts the run as heavy (slow) in advance of work that cannot be interrupted. Fails if too
+    /// many other runs are heavy.
     pub(super) fn become_heavy(&self) -> Result<()> {
         self.with_meter(TimeMeter::become_heavy)
             .unwrap_or(Ok(()))
             .map_err(|limit| self.abort(limit))
     }
 
-    /// Counts work in native code, which the hook does not see.
+    /// Counts `steps` of work in Rust code towards the script's limits. The instruction hook sees
+    /// only Lua code.
     pub(super) fn spend(&self, lua: &Lua, steps: usize) -> Result<()> {
         self.guard.count_native_steps(steps);
         self.follow_guard()?;
@@ -185,8 +193,8 @@ impl Host {
         self.provide(lua, Need::Room(bytes))
     }
 
-    /// Gets the memory for `need`. An inline run first moves to its own thread if the need is large
-    /// or would make it wait.
+    /// Gets the memory for `need`. A script on its caller's thread first moves to its own thread if
+    /// the amount is large, or if it would have to wait for the memory.
     pub(super) fn provide(&self, lua: &Lua, need: Need) -> Result<()> {
         let is_large = matches!(need, Need::Room(bytes) if bytes > INLINE_ROOM_MAX_BYTES);
         if !is_large && self.memory.try_provide(lua, need) {
@@ -198,8 +206,8 @@ impl Host {
             .map_err(|limit| self.abort(limit))
     }
 
-    /// Tells the guard the length of a string that the script can reach. A long one makes the run
-    /// move to its own thread.
+    /// Records that the script is about to get a string of this length. A long string makes the
+    /// script move to its own thread.
     pub(super) fn admit_string(&self, bytes: usize) -> Result<()> {
         self.guard.note_string(bytes);
         self.follow_guard()
@@ -216,7 +224,8 @@ impl Host {
         lua.create_table_with_capacity(length, 0)
     }
 
-    /// Sends a call to the caller of a run that has moved, and waits for its reply.
+    /// Sends a `redis.call` from the script's own thread to the task that runs its commands, and
+    /// blocks until the reply arrives.
     pub(super) fn exchange(&self, call: ScriptEvent) -> Result<CallReply> {
         let (reply, caller) = self
             .caller
@@ -227,7 +236,8 @@ impl Host {
         Ok(reply)
     }
 
-    /// Counts a call that has been answered, and may have written.
+    /// Records that a `redis.call` has been answered. If the script has written by now, its memory
+    /// limit is raised.
     pub(super) fn count_call(&self) {
         self.guard.count_call();
         if let Some(meter) = self.meter.borrow_mut().as_mut() {

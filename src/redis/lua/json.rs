@@ -91,7 +91,7 @@ fn array_length(output: &Buffer, table: &Table) -> Result<i64> {
     let mut count = 0;
     for pair in table.pairs::<Value, bool>() {
         output.tick()?;
-        // Redis takes a table with an index beyond 31 bits for an object.
+        // Redis encodes a table as a JSON object if it has an index beyond 31 bits.
         let (Value::Integer(index @ 1..=0x7fff_ffff), _) = pair? else {
             return Ok(0);
         };

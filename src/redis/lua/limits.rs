@@ -13,20 +13,23 @@ pub(crate) const ELAPSED_MAX: Duration = Duration::from_secs(30);
 /// The CPU time limit. It is lower in the unit tests, which run several endless scripts up to it.
 const CPU_MAX: Duration = Duration::from_secs(if cfg!(test) { 1 } else { 5 });
 
-/// A longer gap between two checks counts as this much, so a pause of the process ends no script.
+/// The most elapsed time that is counted between two checks of the limits. A pause of the whole
+/// process thus does not make a script time out.
 const GAP_MAX: Duration = Duration::from_secs(1);
 
-/// A run that uses more CPU time than this is heavy.
+/// A run that uses more CPU time than this counts as heavy. Only a few heavy runs are allowed at
+/// once.
 const LIGHT_CPU_MAX: Duration = Duration::from_millis(10);
-/// A run lowers its thread's priority beyond this CPU time, plus the next constant for each call.
-/// Without that addition, a script that mostly makes calls would wait for a core after each call on
-/// a busy machine.
+/// A script's thread gets a lower priority once it has used this much CPU time, plus
+/// `FULL_PRIORITY_CPU_PER_CALL` for each `redis.call`. Without that allowance, a script that mostly
+/// makes calls would wait for a core after each call on a busy machine.
 const FULL_PRIORITY_CPU: Duration = Duration::from_millis(100);
 const FULL_PRIORITY_CPU_PER_CALL: Duration = Duration::from_micros(100);
-/// A run that has written makes others wait, so it keeps its priority for this long after a call.
+/// A script that has written keeps its thread's priority for this much CPU time after each call,
+/// because other commands are waiting for it.
 const FULL_PRIORITY_CPU_AFTER_WRITE: Duration = Duration::from_secs(1);
-/// A run that exceeds both this number of calls and the time below is heavy too: a loop of slow
-/// calls holds a thread with little CPU.
+/// A run also counts as heavy if it exceeds both this number of calls and `LIGHT_ELAPSED_MAX`. A
+/// loop of slow calls occupies a thread although it uses little CPU.
 const LIGHT_CALLS_MAX: u32 = 100;
 const LIGHT_ELAPSED_MAX: Duration = Duration::from_millis(250);
 /// Reading the CPU time takes a system call, so it is read at most this often.
@@ -65,16 +68,17 @@ enum Thread {
     Lowered,
 }
 
-/// Measures one run by the system's clocks.
+/// Measures the elapsed time and the CPU time of one run of a script, and enforces their limits.
 #[derive(Debug)]
 pub(super) struct TimeMeter {
     ticket: Ticket,
     checked_at: Duration,
-    /// The time up to `checked_at`, without pauses.
+    /// The run's elapsed time up to `checked_at`, not counting long pauses of the process.
     elapsed: Duration,
     pub(super) stopwatch: Stopwatch,
     calls: u32,
-    /// The times from which the limits count.
+    /// The elapsed time and CPU time from which the limits count: zero at first, and those of the
+    /// latest call once the script has written.
     origin: Times,
     /// True if a call has been answered since the last check, and the run has written.
     has_progressed: bool,
@@ -112,13 +116,14 @@ impl TimeMeter {
         self.thread == Thread::Lowered
     }
 
-    /// Records that the run has the present thread to itself from now on.
+    /// Records that the script has moved to the current thread, which it shares with no other task.
     pub(super) fn settle(&mut self) {
         self.thread = Thread::Own;
         self.stopwatch.start_measuring();
     }
 
-    /// True if the run has held its caller's thread for longer than its guard can explain.
+    /// True if the script has run on its caller's thread for longer than `LIGHT_CPU_MAX` without
+    /// yielding. Counting its instructions should have made it yield much sooner.
     pub(super) fn has_stalled_caller(&self) -> bool {
         self.thread == Thread::Shared && self.stopwatch.longest_stretch() > LIGHT_CPU_MAX
     }
@@ -140,7 +145,7 @@ impl TimeMeter {
         self.judge(cpu)
     }
 
-    /// Applies the limits to a run that has used `cpu` in all.
+    /// Checks the time limits of a run whose total CPU time is `cpu`.
     fn judge(&mut self, cpu: Duration) -> Result<(), Limit> {
         if cpu > LIGHT_CPU_MAX || self.calls > LIGHT_CALLS_MAX && self.elapsed > LIGHT_ELAPSED_MAX {
             self.become_heavy()?;
@@ -184,9 +189,10 @@ impl TimeMeter {
     }
 }
 
-/// Lowers the present thread's priority. Only on Linux does each thread have a nice value of its
-/// own. With 5 more, a run beside busy threads still reaches its CPU limit within its time limit.
-/// The unit tests skip this, because their forty threads would starve the run.
+/// Lowers the current thread's priority. This works only on Linux, where each thread has its own
+/// nice value. The usual step of 5 is small enough that a script on a busy machine still reaches
+/// its CPU limit before its limit of elapsed time. The unit tests skip this, because their forty
+/// threads would starve the script.
 fn lower_priority(class: CostClass) {
     let steps = if class == CostClass::Runaway { 10 } else { 5 };
     if cfg!(all(target_os = "linux", not(test)))

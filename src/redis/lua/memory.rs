@@ -1,14 +1,15 @@
-//! Divides the memory budget among the runs.
+//! Divides the memory budget among the running scripts.
 //!
-//! Half of the budget is split evenly among the seats, so that a small script never depends on
-//! others. The other half is a reserve, from which runs borrow. Lua's allocator has a limit but
-//! cannot ask for more, so a run borrows ahead of its need, and announces large allocations where
-//! it can.
+//! Half of the budget is split evenly among the *seats* (the slots in which scripts run), so that a
+//! small script never depends on others. The other half is a reserve, from which scripts borrow.
+//! Lua's allocator has a limit but cannot ask for more. A script therefore borrows ahead of its
+//! need, and requests large allocations explicitly where it can.
 //!
-//! A run that has written may use twice as much, so that it can return or write back all that it
-//! has read. Any call may be its first write, so it secures that *cover* before each call, while
-//! failing still loses nothing. Any shortfall of the reserve comes from the shares of free
-//! seats, which then stay empty. The sum of all allowances therefore never exceeds the budget.
+//! A script that has written may use twice as much memory, so that it can return or write back all
+//! that it has read. Any call may be its first write, so it reserves that extra memory (its
+//! *cover*) before each call, while a failure still loses nothing. If the reserve is too small, the
+//! rest comes from the shares of free seats, which then stay unused. The sum of all allowances
+//! therefore never exceeds the budget.
 
 use std::cell::{Cell, RefCell};
 use std::fmt::Debug;
@@ -22,29 +23,34 @@ use super::admission::{BlockedSeats, THREADS_MAX};
 use super::limits::Limit;
 use super::lock;
 
-/// A run tries to keep its allowance at this multiple of its use.
+/// A script tries to keep this multiple of its current memory use reserved, because Lua's allocator
+/// cannot ask for more when it reaches its limit.
 const HEADROOM_FACTOR: usize = 4;
-/// The most times that a run waits for others to return memory. Each wait has a timeout, because no
-/// signal tells when a seat becomes free.
+/// The most times that a script waits for other scripts to return memory. Each wait has a timeout,
+/// because nothing signals the memory that a free seat (script slot) makes available.
 const WAITS_MAX: usize = 20;
 const WAIT: Duration = Duration::from_millis(50);
-/// The number of seats that stay free for other scripts when a run outgrows its share.
+/// The number of seats (script slots) that must stay free for other scripts when a large script
+/// borrows the memory of free seats.
 const SEATS_KEPT_FREE: usize = 4;
 
-/// Lends a run the memory shares of the seats that no run uses.
+/// Lets a running script borrow the memory that is set aside for unused seats (script slots).
 pub(super) trait FreeSeats: Debug + Send + Sync {
-    /// Blocks `count` seats and frees their memory, if `kept_free` others are free too.
+    /// Takes `count` free seats out of use, and frees their memory. Returns `None` if fewer than
+    /// `kept_free` seats would remain free.
     fn vacate(&self, count: usize, kept_free: usize) -> Option<BlockedSeats>;
 }
 
-/// The memory of all runs: a fixed share for each seat, and a common reserve.
+/// The memory budget of all scripts: a fixed share for each seat (script slot), and a common
+/// reserve from which scripts borrow.
 #[derive(Debug)]
 pub(super) struct MemoryBudget {
     share: usize,
-    /// The most that a run may use before it has written.
+    /// The most memory that a script may use before its first write. Afterwards it may use twice as
+    /// much.
     reader_max: usize,
-    /// The last part of the reserve. It is lent only for allocations that a run has announced, and
-    /// never as headroom.
+    /// The bytes of the reserve that are kept for allocations which a script explicitly requests.
+    /// They are never lent in advance of a need.
     reserve_floor: usize,
     reserve: Mutex<usize>,
     repaid: Condvar,
@@ -77,18 +83,21 @@ impl MemoryBudget {
 pub(super) enum Need {
     /// The run is about to allocate this many further bytes.
     Room(usize),
-    /// The run secures twice its present use, for the time after its first write.
+    /// The script is about to call a command that may write. It reserves twice its current memory
+    /// use, so that it has enough to finish after the write.
     Cover,
 }
 
-/// The bytes that one run may use, for its state and for buffers outside it.
+/// The memory that one running script may use, for its Lua state and for buffers outside that
+/// state.
 #[derive(Debug)]
 pub(super) struct Allowance {
     budget: Arc<MemoryBudget>,
-    /// The bytes from the reserve.
+    /// The bytes that the script has borrowed from the common reserve.
     loan: Cell<usize>,
     seats: RefCell<Vec<BlockedSeats>>,
-    /// The run's own share, its loan, and the shares of `seats`.
+    /// All bytes that the script has been granted: its fixed share, `loan`, and the shares of the
+    /// unused `seats` that it has taken.
     granted: Cell<usize>,
     has_written: Cell<bool>,
     outside: Cell<usize>,
@@ -112,12 +121,14 @@ impl Allowance {
         self.budget.share
     }
 
-    /// Doubles the most that the run may use. The next adjustment applies it.
+    /// Records that the script has written, which doubles its memory limit. The next call of
+    /// `adjust` passes the new limit to Lua.
     pub(super) fn record_write(&self) {
         self.has_written.set(true);
     }
 
-    /// Borrows headroom if there is some, and sets the allocator's limit. It never waits.
+    /// Borrows memory ahead of the script's use if the reserve has some to spare, and updates the
+    /// limit of Lua's allocator. It never waits.
     pub(super) fn adjust(&self, lua: &Lua) {
         let used = self.used(lua);
         let wanted = used
@@ -138,17 +149,19 @@ impl Allowance {
         self.report(used);
     }
 
-    /// The bytes that the run can take without borrowing.
+    /// Returns the bytes that the script can still allocate without borrowing more.
     pub(super) fn spare(&self, lua: &Lua) -> usize {
         self.usable().saturating_sub(self.used(lua) + self.margin())
     }
 
-    /// Meets a need, and returns false if that would take a collection or a wait.
+    /// Tries to get the memory for `need` at once. Returns false if that is impossible without a
+    /// garbage collection or a wait.
     pub(super) fn try_provide(&self, lua: &Lua, need: Need) -> bool {
         self.borrow(lua, need) == Some(true)
     }
 
-    /// Meets a need, if necessary by collecting garbage and waiting.
+    /// Gets the memory for `need`. If necessary, it collects garbage, and waits for other scripts
+    /// to return memory.
     pub(super) fn provide(&self, lua: &Lua, need: Need) -> Result<(), Limit> {
         if self.try_provide(lua, need) {
             return Ok(());
@@ -164,7 +177,8 @@ impl Allowance {
         Err(Limit::Memory)
     }
 
-    /// Counts bytes outside the state, until they are released. There must be room for them.
+    /// Counts `bytes` outside the Lua state against the script's memory, until they are released.
+    /// The caller must have made room for them.
     pub(super) fn hold(&self, lua: &Lua, bytes: usize) {
         self.outside.set(self.outside.get() + bytes);
         self.adjust(lua);
@@ -209,7 +223,8 @@ impl Allowance {
         Some(is_met)
     }
 
-    /// Raises the allowance to `total`. Returns false if there is not enough for that.
+    /// Raises the script's granted memory to `total`. Returns false if too little memory is
+    /// available.
     fn grow_to(&self, total: usize, used: usize, may_block_seats: bool) -> bool {
         if total <= self.granted.get() {
             return true;
@@ -226,10 +241,12 @@ impl Allowance {
         is_enough
     }
 
-    /// Takes the memory shares of free seats: enough that the reserve can lend the rest of `bytes`,
-    /// if possible without going below its floor.
+    /// Borrows the memory of free seats (script slots), which stay unused meanwhile. It takes
+    /// enough that the reserve can lend the rest of `bytes`, if possible without going below
+    /// `reserve_floor`.
     fn block_seats(&self, bytes: usize, used: usize) {
-        // The lock must not be held below, because closing an idle state adjusts its allowance.
+        // The reserve's lock is released at once. Taking a seat below may close an idle Lua state,
+        // which adjusts its own allowance and may need the same lock.
         let reserve = *lock(&self.budget.reserve);
         let seats_beside = |loan| bytes.saturating_sub(loan).div_ceil(self.share());
         let fewest = seats_beside(reserve).max(1);
@@ -258,7 +275,8 @@ impl Allowance {
         (2 * used + self.margin()).min(2 * self.budget.reader_max)
     }
 
-    /// The room for the small allocations that accompany a large one.
+    /// Returns the extra bytes that are set aside for the small allocations which accompany a large
+    /// one.
     fn margin(&self) -> usize {
         self.share() / 8
     }

@@ -12,7 +12,8 @@
 //! - A hook enforces the time limits. Library functions that could run for long without reaching
 //!   the hook are replaced. A script cannot catch the error of a limit.
 //! - Each run has a share of the memory for itself, and borrows more from a common reserve.
-//! - Scripts that are new or were slow wait in queues of their own, so they never hold all seats.
+//! - Only a fixed number of scripts run at once. Scripts that are new or were slow first wait in
+//!   queues of their own, so that they cannot crowd out the fast ones.
 
 mod admission;
 mod buffer;
@@ -279,7 +280,8 @@ mod tests {
         }
     }
 
-    /// Answers each `read` with 100 kB, and takes each `write` for one. Returns any other event.
+    /// Answers the script's calls: `read` gets 100 kB, and `write` marks the script as having
+    /// written. Returns the first other event.
     async fn serve(run: &mut ScriptRun, seat: &Seat) -> ScriptEvent {
         loop {
             match run.next().await {
@@ -421,7 +423,7 @@ mod tests {
                 outcome(&pool, encode).await,
                 done(&format!("${}\r\n{text}\r\n", text.len()))
             );
-            // A limit ends the state.
+            // A Lua state is discarded once a script has reached a limit in it.
             outcome(&pool, "string.rep('x', 2^30)").await;
             until_idle(&pool).await;
         }
@@ -430,7 +432,7 @@ mod tests {
     #[tokio::test]
     async fn a_surplus_slow_script_gives_way_unless_it_has_written() {
         let pool = ScriptPool::new(4 * MEMORY_BYTES);
-        // A long source is heavy from its start.
+        // A script with a long source counts as heavy from its start.
         let source = |number| format!("redis.call('x') -- {number:40000}");
         let mut running = Vec::new();
         for number in 0..8 {

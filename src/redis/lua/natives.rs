@@ -98,8 +98,9 @@ impl Natives<'_> {
         self.table.raw_set(name, function)
     }
 
-    /// Adds a function without side effects, which can be interrupted and called again. Its first
-    /// result is a [`Status`]. The prelude calls it through `checked`.
+    /// Registers a Rust function for Lua that has no side effects, so it can be interrupted and
+    /// called again. Its first result is a [`Status`]. `prelude.lua` calls it through the wrapper
+    /// `checked`.
     fn add_repeatable<A: FromLuaMulti, R: IntoLuaMulti + Default>(
         &self,
         name: &str,
@@ -133,8 +134,9 @@ impl IntoLua for Status {
     }
 }
 
-/// Returns a runtime error's text as the first result, for the prelude to raise. An error that
-/// Rust raises itself ends the script: it holds memory that the state does not count.
+/// Turns a runtime error into a first result, which `prelude.lua` then raises as a Lua error that
+/// the script can catch. Errors raised from Rust always end the script, because they hold memory
+/// that the Lua state does not count.
 pub(super) fn catchable<T: Default>(result: Result<T>) -> Result<(Option<String>, T)> {
     match result {
         Ok(value) => Ok((None, value)),

@@ -2,7 +2,7 @@
 
 use mlua::Value;
 
-/// No formatted number is longer.
+/// An upper bound on the length of a formatted number.
 pub(super) const TEXT_MAX_BYTES: usize = 32;
 
 /// Formats as C's `%.{digits}g` does.

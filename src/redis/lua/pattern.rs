@@ -14,7 +14,8 @@ enum Capture {
     Closed(usize, usize),
 }
 
-/// One search. In its methods, `at` is an offset in the subject, and at most its length.
+/// The state of one search for a Lua pattern. In its methods, `at` is an offset in `subject`, and
+/// never exceeds the subject's length.
 pub(super) struct Matcher<'a> {
     host: &'a Host,
     lua: &'a Lua,

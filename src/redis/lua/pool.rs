@@ -10,7 +10,8 @@ use super::sandbox::Sandbox;
 use super::script::ScriptHash;
 use super::{Invocation, PoolRefusal, ScriptRun};
 
-/// A node's seats, memory budget, Lua states and threads for scripts.
+/// The resources with which a node runs Lua scripts: admission control, a memory budget, and
+/// reusable Lua states and threads.
 #[derive(Debug)]
 pub(crate) struct ScriptPool {
     admission: Arc<Admission>,
@@ -34,7 +35,8 @@ impl ScriptPool {
         }
     }
 
-    /// Waits a bounded time for a seat.
+    /// Waits a bounded time for a seat (a permit to use a Lua state), on which `scripts` can then
+    /// run.
     pub(crate) async fn admit(
         &self,
         scripts: &[ScriptHash],
@@ -43,8 +45,8 @@ impl ScriptPool {
         self.admission.admit(scripts, precedence).await
     }
 
-    /// Prepares a script, which runs while its caller waits for its events. The previous script on
-    /// `seat` must have ended.
+    /// Prepares a run of a script on `seat`. The script makes progress only while the caller awaits
+    /// its events. The previous script on `seat` must have ended.
     pub(crate) fn start(
         &self,
         invocation: Invocation,
@@ -66,12 +68,12 @@ impl ScriptPool {
         ))
     }
 
-    /// The number of seats that scripts hold.
+    /// Returns the number of seats (permits to use a Lua state) that scripts hold.
     pub(crate) fn running(&self) -> usize {
         self.admission.running()
     }
 
-    /// The bytes in all states and their buffers, as of each run's last check.
+    /// Returns the memory of all Lua states and their buffers, as each run last reported it.
     pub(crate) fn memory_used(&self) -> usize {
         self.budget.used()
     }

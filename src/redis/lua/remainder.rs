@@ -9,8 +9,8 @@ use super::tokens::Tokens;
 /// The text that goes before a divisor. The sandbox declares `__divisor`.
 const CONVERSION: &[u8] = b" __divisor ^ ";
 
-/// Returns `source` with a conversion before each divisor, on the same lines. Returns `None` if it
-/// has none.
+/// Returns `source` with `CONVERSION` inserted after each `%` operator. Line numbers stay the same.
+/// Returns `None` if the source has no such operator.
 pub(super) fn with_converted_divisors(source: &[u8]) -> Option<Vec<u8>> {
     let mut output = Vec::new();
     let mut copied = 0;

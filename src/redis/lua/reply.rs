@@ -3,7 +3,7 @@
 /// The type of a value in a reply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ItemKind {
-    /// Its text is an `i64` in the machine's byte order.
+    /// An integer. Its bytes in `CallReply::texts` are an `i64` in native byte order.
     Integer,
     /// The null of RESP 3. RESP 2 has `NullString` and `NullArray` instead.
     Null,
@@ -12,34 +12,37 @@ pub(crate) enum ItemKind {
     String,
     Status,
     Error,
-    /// Its text has the digits that a client would get.
+    /// A double. Its bytes in `CallReply::texts` are the digits that a client would get.
     Double,
     Verbatim,
     Array,
     Push,
     Set,
-    /// Its length counts pairs.
+    /// A map. The item's `length` is the number of key-value pairs.
     Map,
 }
 
-/// One value of a reply. It has no padding, because a reply counts towards its script's memory.
+/// The header of one value in a reply. The struct is packed, because a reply counts against its
+/// script's memory.
 #[derive(Debug, Clone, Copy)]
 #[repr(C, packed)]
 pub(crate) struct ReplyItem {
     pub(super) kind: ItemKind,
-    /// The bytes of a text, or the number of an aggregate's values, which follow it.
+    /// For a scalar, the number of its bytes. For an aggregate such as an array, the number of its
+    /// elements, whose items follow this one.
     pub(super) length: u32,
 }
 
 impl ReplyItem {
     pub(crate) fn new(kind: ItemKind, length: usize) -> Self {
-        // No script has the memory for a longer reply.
+        // Saturating is safe, because no script has the memory for a reply that long.
         let length = length.try_into().unwrap_or(u32::MAX);
         Self { kind, length }
     }
 }
 
-/// A flat reply, which takes two allocations whatever its size.
+/// A command's reply to a script. Nested values are flattened, so it takes two allocations whatever
+/// its size.
 #[derive(Debug, Default)]
 pub(crate) struct CallReply {
     pub(crate) items: Vec<ReplyItem>,

@@ -13,7 +13,8 @@ use super::memory::FreeSeats;
 use super::sandbox::Sandbox;
 use super::{PoolRefusal, lock};
 
-/// Room for Lua's 200 nested C calls and the deepest conversion, even without optimization.
+/// The stack size of a script's thread. It suffices for Lua's 200 nested C calls and for converting
+/// the most deeply nested value, even in a debug build.
 const STACK_BYTES: usize = 4 << 20;
 
 /// The idle states and threads. The most recently used one is last.
@@ -34,8 +35,8 @@ impl Resources {
         lock(&self.states).pop()
     }
 
-    /// Keeps a Lua state for reuse. A run must return its state before its seat, so that no surplus
-    /// state is created.
+    /// Keeps a Lua state for reuse. A run must call this before it releases its seat (its permit to
+    /// run). The next script would otherwise find no idle state, and create a surplus one.
     pub(super) fn keep_state(&self, sandbox: Option<Sandbox>) {
         lock(&self.states).extend(sandbox);
     }
@@ -70,7 +71,8 @@ impl Resources {
 struct Job {
     execution: Box<Execution>,
     caller: Caller,
-    /// The thread's own inbox. An idle thread keeps no copy, so it ends when the pool is dropped.
+    /// The sender of the thread's own job channel. The thread keeps no copy while it is idle, so
+    /// the channel closes and the thread ends when the pool is dropped.
     inbox: SyncSender<Job>,
 }
 
@@ -78,14 +80,16 @@ fn serve(jobs: &Receiver<Job>, resources: &Weak<Resources>) {
     for mut job in jobs {
         let event = job.execution.complete(job.caller);
         let remains = job.execution.end(&event);
-        // An unprivileged thread cannot regain its priority, so a new one replaces it.
+        // A thread whose priority was lowered is not reused, because it cannot raise its priority
+        // again without privileges.
         let retires = remains
             .meter
             .as_ref()
             .is_some_and(TimeMeter::has_low_priority);
         if let Some(resources) = resources.upgrade() {
             resources.keep_state(remains.sandbox);
-            // The thread is idle before its seat is free, so that no surplus thread starts.
+            // The thread is listed as idle before the script's seat (its permit to run) is
+            // released. The next script would otherwise start a surplus thread.
             if !retires {
                 lock(&resources.threads).push(job.inbox);
             }

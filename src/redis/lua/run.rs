@@ -15,7 +15,7 @@ enum Place {
     Ended,
 }
 
-/// The caller's end of a run. Dropping it ends the script.
+/// The handle through which a caller drives a running script. Dropping it ends the script.
 pub(crate) struct ScriptRun {
     place: Place,
     resources: Arc<Resources>,
@@ -89,7 +89,8 @@ impl ScriptRun {
     }
 }
 
-/// Which runs stay on their caller's thread, and that those let its other tasks run.
+/// Tests which scripts stay on their caller's thread, and that those scripts let the thread's other
+/// tasks run.
 #[cfg(test)]
 mod tests {
     use std::pin::pin;
@@ -108,7 +109,7 @@ mod tests {
     struct Trace {
         last: ScriptEvent,
         calls: usize,
-        /// The calls that the run made before it moved.
+        /// The number of calls that the script made before it moved to its own thread.
         inline_calls: usize,
         /// How often the inline run let other tasks run.
         pauses: usize,
@@ -283,8 +284,9 @@ mod tests {
         assert!(!trace(&pool, &source).await.has_moved);
     }
 
-    /// The iterator of `ipairs` is C code, and reaches a Lua function through `_G`. A loop may
-    /// have the period and the phase at which every hook arrives there.
+    /// Lua cannot yield inside the iterator of `ipairs`, which is C code and can call a Lua
+    /// function through `_G`. A loop of the right length could make every instruction hook fire
+    /// there, so the test tries many lengths.
     #[tokio::test]
     async fn no_loop_evades_every_yield() {
         let pool = ScriptPool::new(MEMORY_BYTES);

@@ -13,30 +13,34 @@ use super::memory::{Allowance, Need};
 use super::tokens::Tokens;
 use super::{Script, ScriptHash, concatenation, escapes, natives, remainder, varargs};
 
-/// An inline run moves to its own thread before it compiles a longer script.
+/// A script with a longer source moves from its caller's thread to its own before it is compiled.
 const INLINE_SOURCE_MAX_BYTES: usize = 4 * 1024;
-/// An inline run moves to its own thread if it keeps more than this after a garbage collection.
+/// A script moves from its caller's thread to its own if it keeps more memory than this after a
+/// garbage collection.
 const INLINE_LIVE_MAX_BYTES: usize = 32 * 1024;
-/// A larger state is not kept, because an inline run may have to collect or close it.
+/// A larger Lua state is not kept for reuse. The next script may have to collect or close it on a
+/// shared thread, which would take too long.
 const IDLE_MAX_BYTES: usize = 2 << 20;
-/// A state that a run has left larger by more than this is not reused. The leftover may be freed
-/// later, and the next run could then fill that space without appearing to grow.
+/// A Lua state is not reused if a run has left it larger by more than this. That memory may be
+/// freed during the next run, whose own growth would then go unnoticed.
 const LEFTOVER_MAX_BYTES: usize = 64 * 1024;
-/// A longer script is heavy from the start, because the hook does not see the compiler.
+/// A script with a longer source counts as heavy (slow) from the start, because the instruction
+/// hook cannot measure the compiler's work.
 const LIGHT_SOURCE_MAX_BYTES: usize = 32 * 1024;
 /// Beyond this many scripts, the state forgets all compiled ones.
 const COMPILED_MAX: usize = 64;
-/// The most values that Rust refers to at once.
+/// The most Lua values to which Rust code holds references at once.
 const REFERENCES_MAX: usize = 4 * NESTING_MAX + COMPILED_MAX + 64;
-/// The text that goes before each script. A local `_ENV` keeps an assignment to it from outliving
-/// the run. The to-be-closed variable prevents tail calls, after which an error would have no line.
-/// [`concatenation`] uses `__text`.
+/// The Lua code that is prepended to each script. `_ENV` is made local, so that an assignment to it
+/// does not outlive the run. The to-be-closed variable prevents tail calls, after which an error
+/// would have no line number. `__text` is for the calls that [`concatenation`] inserts.
 const PREFIX: &[u8] = b"local _ENV, __text = _ENV, __text; local _no_tail_calls <close> = nil; ";
 
 #[derive(Clone)]
 pub(super) struct Compiled {
     pub(super) function: Function,
-    /// The bytes of the longest string that the script can make without telling its guard.
+    /// The length of the longest string that the script can create without reporting it to the
+    /// `Guard`, which weighs instructions by string length.
     pub(super) unseen_string_max: usize,
 }
 
@@ -58,7 +62,8 @@ impl Sandbox {
         let host = Arc::new(ReentrantMutex::new(Host::new(memory)));
         let libraries = StdLib::COROUTINE | StdLib::MATH | StdLib::STRING | StdLib::TABLE;
         let lua = Lua::new_with(libraries, LuaOptions::default())?;
-        // mlua may panic if its stack of references cannot grow, so it grows before any limit.
+        // mlua's stack of references is grown to its full size before any memory limit applies.
+        // mlua may panic if that stack cannot grow later.
         drop(
             (0..REFERENCES_MAX)
                 .map(|_| lua.create_string(""))
@@ -91,12 +96,14 @@ impl Sandbox {
         self.support.raw_set("is_inline", is_inline)
     }
 
-    /// Prepares the coroutine. Its arguments are a script's function, `KEYS` and `ARGV`.
+    /// Resets the coroutine for a new run. Its first resume must pass the script's function, `KEYS`
+    /// and `ARGV`.
     pub(super) fn rewind(&self) -> Result<()> {
         self.coroutine.reset(self.runner.clone())
     }
 
-    /// Collects the garbage of an inline run, which must move if much remains.
+    /// Collects the garbage of a script that runs on its caller's thread. If much live data
+    /// remains, the script must move to its own thread.
     pub(super) fn collect(&self, host: &Host) -> Result<()> {
         self.lua.gc_collect()?;
         host.guard.count_collection();
@@ -106,8 +113,9 @@ impl Sandbox {
         Ok(())
     }
 
-    /// Returns the state for reuse, if it leaves the next script at least half of its memory share.
-    /// The state has then repaid all borrowed memory.
+    /// Returns the Lua state for reuse, after it has repaid all borrowed memory. Returns `None` if
+    /// the state has grown too much. A reused state leaves the next script at least half of its
+    /// memory share.
     pub(super) fn recycle(mut self) -> Option<Self> {
         let shared = Arc::clone(&self.host);
         let host = shared.lock();
@@ -184,11 +192,12 @@ impl Sandbox {
                 unseen_string_max: longest_token.unwrap_or(0),
             }));
         }
-        // This is rare, and may compile twice more.
+        // This rare path may compile the script twice more, so it must not run on a shared thread.
         host.require_thread()?;
         let outcome = match self.load(host, &converted)? {
             Ok(function) => Ok(function),
-            // An error must quote the user's own text.
+            // The original source is compiled for the error, so that the message quotes the user's
+            // own text.
             Err(_) => self.load(host, body)?,
         };
         Ok(outcome.map(|function| Compiled {
@@ -205,8 +214,8 @@ impl Sandbox {
         let mut charge = Charge::new(host, &self.lua);
         charge.add(source.len())?;
         let room = 12 * source.len();
-        // The cached scripts are dropped when memory is short, so that they do not make this script
-        // depend on a reserve that other runs have drained.
+        // If memory is short, the cache of compiled scripts is dropped first. This script might
+        // otherwise have to borrow from the common reserve, which other scripts may have used up.
         if self.compiled.len() >= COMPILED_MAX
             || !host.memory.try_provide(&self.lua, Need::Room(room))
         {

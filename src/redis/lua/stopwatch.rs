@@ -9,27 +9,29 @@ use std::time::Duration;
 use rustix::time::{ClockId, clock_gettime};
 
 const SHORT_MAX: Duration = Duration::from_millis(1);
-/// The number of stretches that are measured after a long one.
+/// After the script has run long without yielding, this many of its next stretches (periods between
+/// yields) are timed by the thread's CPU clock, which is exact but costs a system call.
 const MEASURED_STRETCHES: u32 = 100;
 
 #[derive(Debug, Clone, Copy, Default)]
 enum Stretch {
-    /// The thread does something else.
+    /// The script is not running.
     #[default]
     None,
-    /// The stretch began at this monotonic time.
+    /// The script has been running since this reading of the monotonic clock.
     Estimated(Duration),
-    /// The stretch began at this CPU time of the thread.
+    /// The script has been running since this reading of the thread's CPU clock.
     Measured(Duration),
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Stopwatch {
-    /// The time before the present stretch.
+    /// The time that the script has used before it last resumed.
     earlier: Duration,
     stretch: Stretch,
     stretches_to_measure: u32,
-    /// The CPU time of the longest stretch that was measured.
+    /// The longest CPU time that the script has used without yielding, of the periods that were
+    /// timed by the CPU clock.
     longest: Duration,
 }
 
@@ -52,7 +54,8 @@ impl Stopwatch {
         self.stretch = Stretch::None;
     }
 
-    /// Returns the CPU time so far. Only the thread that has started the stretch may ask.
+    /// Returns the script's CPU time so far. While the script runs, only its current thread may
+    /// call this.
     pub(super) fn total(&mut self) -> Duration {
         let length = match self.stretch {
             Stretch::None => Duration::ZERO,

@@ -18,8 +18,8 @@ pub(super) fn insert(source: &[u8], mut insertions: Insertions) -> Vec<u8> {
     output
 }
 
-/// Iterates over words, numerals, strings, runs of dots, `::` and single other characters, and
-/// skips comments. The sign of an exponent splits its numeral.
+/// A simple Lua tokenizer. It yields words, numerals, strings, runs of dots, `::` and single other
+/// characters, and skips comments. A numeral such as `1e-3` is split at the sign of its exponent.
 pub(super) struct Tokens<'a> {
     source: &'a [u8],
     position: usize,

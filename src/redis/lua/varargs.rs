@@ -9,10 +9,11 @@ use super::tokens::{self, Insertions, Tokens};
 const TABLE: &[u8] = b" local arg = __pack(...);";
 const NIL: &[u8] = b" local arg;";
 
-/// A function whose end has not been reached.
+/// A Lua function whose `end` the scan has not reached yet.
 #[derive(Debug, Default)]
 struct OpenFunction {
-    /// The position after its parameters. `None` within them.
+    /// The source position after the function's parameter list; `None` while that list is being
+    /// scanned.
     body: Option<usize>,
     has_varargs: bool,
     uses_varargs: bool,
@@ -22,8 +23,8 @@ struct OpenFunction {
     open_blocks: usize,
 }
 
-/// Returns `source` with the declarations of `arg`, on the same lines. Returns `None` if it needs
-/// none.
+/// Returns `source` with a declaration of Lua 5.1's implicit local `arg` in each vararg function
+/// that needs it. Line numbers stay the same. Returns `None` if no function needs it.
 pub(super) fn with_implicit_arg(source: &[u8]) -> Option<Vec<u8>> {
     let mut insertions = Insertions::new();
     let mut functions: Vec<OpenFunction> = Vec::new();

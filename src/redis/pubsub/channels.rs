@@ -16,14 +16,16 @@ use crate::config::SiteMemory;
 use crate::redis::keyspace::glob::Pattern;
 use crate::redis::resp::error::{CommandError, CommandResult};
 
-/// The channel on which a node announces a new home. No client may publish on it.
+/// The Redis Sentinel channel on which a node announces a new master, which is the node that runs
+/// the site's commands. No client may publish on it.
 pub(crate) const SWITCH_MASTER: &[u8] = b"+switch-master";
 
-/// Each message is compared with all patterns in one step. These limits keep that step short.
+/// The limits on the length of a channel or pattern, and on the steps of one match. They are needed
+/// because each message is matched against all patterns without yielding.
 pub(crate) const NAME_MAX_BYTES: usize = 1_024;
 const MATCH_STEPS_MAX: usize = 8_192;
-/// The most matching steps that all patterns together may take for one message. Beyond its share,
-/// each pattern may still pass once over the channel's name.
+/// The most matching steps for one message, divided evenly among all patterns. In addition, each
+/// pattern gets one step for each byte of the channel's name.
 const MESSAGE_STEPS_MAX: usize = 1_024 * MATCH_STEPS_MAX;
 
 /// Identifies a subscriber. Later subscribers have larger numbers.
@@ -80,8 +82,8 @@ impl Channels {
         }
     }
 
-    /// Returns the subscriptions for the Sentinel port, which get none of the messages that clients
-    /// publish.
+    /// Creates the subscription table of the Sentinel port. Its subscribers get none of the
+    /// messages that clients publish.
     pub(crate) fn of_sentinel(memory: SiteMemory) -> Self {
         Self {
             is_sentinel: true,
@@ -142,7 +144,8 @@ impl Channels {
             .sum()
     }
 
-    /// Returns the names that `query` selects and that have subscribers, with their numbers.
+    /// Returns the channels or patterns that `query` selects and that have subscribers, each with
+    /// its number of subscribers.
     pub(crate) fn survey(&self, query: &SubscriptionQuery) -> BTreeMap<Bytes, usize> {
         let Subscriptions {
             channels, patterns, ..
@@ -173,7 +176,8 @@ impl Channels {
         !subscriptions.patterns.is_empty() || subscriptions.channels.contains_key(channel)
     }
 
-    /// Estimates the work for a message to this number of `recipients`, in the unit of a `Pace`.
+    /// Estimates the work of delivering a message to this number of `recipients`. The unit is bytes
+    /// processed, as for `Pace`.
     pub(crate) fn work(&self, channel: &[u8], payload: &[u8], recipients: usize) -> usize {
         let matching = 8 * channel.len() * self.lock().patterns.len();
         matching.saturating_add(recipients.saturating_mul(64 + payload.len()))
@@ -200,8 +204,8 @@ impl Channels {
         count
     }
 
-    /// Closes the subscribers up to `latest` after a lost message. Redis clients learn of such a
-    /// loss only by a closed connection.
+    /// Closes the subscribers with IDs up to `latest`, because a message was lost. A closed
+    /// connection is the only way to tell a Redis client of such a loss.
     pub(crate) fn close_after_gap(&self, latest: SubscriberId) {
         for (_, mailbox) in self.lock().all.range(..=latest) {
             close(mailbox, &self.closed_missed);
@@ -216,8 +220,8 @@ impl Channels {
     ) -> impl Iterator<Item = (Option<&'s [u8]>, &'s Recipients)> {
         let share = MESSAGE_STEPS_MAX / subscriptions.patterns.len().max(1);
         let steps_max = (share + channel.len()).min(MATCH_STEPS_MAX);
-        // At the data port, applications that subscribe to patterns must not get the Sentinel's
-        // announcements.
+        // On the ordinary Redis port, Sentinel's announcements match no pattern. Applications that
+        // subscribe to `*` must not receive them.
         let takes_patterns = self.is_sentinel || channel != SWITCH_MASTER;
         let patterns = subscriptions
             .patterns
@@ -277,7 +281,7 @@ impl Subscriber<'_> {
         self.names.iter().map(BTreeSet::len).sum()
     }
 
-    /// Returns true if the subscription is new.
+    /// Subscribes to a channel or a pattern. Returns true if the subscription is new.
     pub(crate) fn add(&mut self, topic: Topic, name: &[u8]) -> CommandResult<bool> {
         if self.names(topic).contains(name) {
             return Ok(false);

@@ -1,4 +1,4 @@
-//! The messages of a transaction or a script, which wait for its end.
+//! The messages that a transaction or a script has published, which are held back until it ends.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::publisher::Message;
 use crate::budget::Reservation;
 
-/// The memory of a message beyond its length, here or in the queue of a peer.
+/// The memory overhead of one message, here or in the queue for a peer.
 const MESSAGE_BYTES: usize = 512;
 
 /// Deferred messages of up to this many bytes in all need no reservation in the budget.
@@ -35,7 +35,7 @@ impl<'a> DeferredMessages<'a> {
     }
 
     /// Adds a message. Returns false if all messages must be published now, because they exceed
-    /// `bytes_max` or the budget.
+    /// `bytes_max` or the memory budget.
     pub(crate) fn add(&mut self, message: Message, bytes_max: usize) -> bool {
         self.messages.push((
             Bytes::copy_from_slice(message.channel),

@@ -8,14 +8,16 @@ use std::task::{Context, Waker};
 use crate::budget::{Charge, ResponseBudget};
 use crate::redis::resp::output::Output;
 
-/// The most bytes that a connection takes at once. They do not count against the response budget.
+/// The most bytes of messages that a connection takes from its mailbox at once. They do not count
+/// against the response budget.
 const PORTION_BYTES: usize = 15 << 10;
 
 /// The memory of a [`Piece`] apart from its bytes, and the memory of one entry in a mailbox.
 const PIECE_BYTES: usize = 96;
 const PLACE_BYTES: usize = 32;
 
-/// The head or the payload of a message, in RESP.
+/// One half of an encoded message, shared by its recipients: either the head (`message`, or
+/// `pmessage` and the pattern), or the channel and the payload.
 #[derive(Debug)]
 pub(crate) struct Piece {
     bytes: Vec<u8>,
@@ -54,7 +56,8 @@ impl Piece {
     }
 }
 
-/// The head and the payload. The first byte, which depends on the version of RESP, is left out.
+/// An encoded message for a subscriber, as its head and its body. The first byte is left out,
+/// because it depends on the subscriber's version of RESP.
 pub(crate) type Delivery = [Arc<Piece>; 2];
 
 fn length(delivery: &Delivery) -> usize {
@@ -75,7 +78,7 @@ struct Backlog {
 pub(crate) struct SubscriberMailbox(Mutex<Backlog>);
 
 impl SubscriberMailbox {
-    /// Returns false if the mailbox is closed.
+    /// Queues a message for the subscriber. Returns false if the mailbox is closed.
     pub(crate) fn push(&self, delivery: &Delivery) -> bool {
         let mut backlog = self.lock();
         if !backlog.is_closed {
@@ -99,7 +102,8 @@ impl SubscriberMailbox {
         self.lock().bytes
     }
 
-    /// True while the connection has taken only a part of a message. A reply would then split it.
+    /// True while the connection has taken only a part of a message. It must then write no reply,
+    /// which would land in the middle of that message.
     pub(crate) fn is_within_message(&self) -> bool {
         self.lock().taken > 0
     }

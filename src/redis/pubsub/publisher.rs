@@ -107,7 +107,8 @@ impl Publisher {
                 let channel = Some(message.channel);
                 let bytes =
                     self.encode(queues.published, metadata.clone(), channel, message.payload);
-                // One count serves all messages to the same channel.
+                // A peer is asked to count its subscribers only with the last message to each
+                // channel. That count is used for all messages to the channel.
                 let is_last = messages[index + 1..]
                     .iter()
                     .all(|it| it.channel != message.channel);
@@ -140,8 +141,8 @@ impl Publisher {
         totals
     }
 
-    /// Returns the subscriptions to `channel` at the site's other nodes, which must have protocol
-    /// 12.
+    /// Returns the number of subscriptions to `channel` at the site's other nodes. Those nodes must
+    /// speak at least version 12 of the peer protocol.
     pub(crate) async fn count_elsewhere(&self, channel: &[u8]) -> usize {
         let counts = self.ask_site(channel, &[]).await;
         counts.into_iter().fold(0, usize::saturating_add)
@@ -183,8 +184,9 @@ impl Publisher {
             .collect()
     }
 
-    /// Tells a peer the number of the messages so far, and then sends each new one. Ends once a
-    /// later connection has taken over.
+    /// Sends this node's published messages to a peer over `channel`. It first sends the count of
+    /// the messages so far, so that the peer can detect a gap. It ends once a newer connection to
+    /// that peer has taken over.
     pub(crate) async fn feed(
         &self,
         channel: &Arc<RelayChannel>,
@@ -200,8 +202,9 @@ impl Publisher {
             bytes: 0,
             filled: filled.clone(),
         };
-        // Messages on a new link must not overtake those on the detour that it replaces. The last
-        // message on the old connection therefore asks for a reply, which the new one awaits.
+        // Messages on a new connection must not overtake those on the connection that it replaces.
+        // The last message on the old connection therefore asks for a reply, and the new connection
+        // waits for that reply.
         let former;
         let mut registration = None;
         let (reply, drained) = oneshot::channel();

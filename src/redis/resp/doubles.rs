@@ -12,7 +12,7 @@ pub(crate) fn parse(text: &[u8]) -> Option<Score> {
     if has_magnitude && (number.is_infinite() || number == 0.0) {
         return None;
     }
-    // The addition drops the sign of a zero.
+    // Adding 0.0 turns a negative zero into a positive zero.
     (number + 0.0).try_into().ok()
 }
 

@@ -7,7 +7,7 @@ use crate::core::request::ClientRefusal;
 use crate::core::write::patch::{KEY_BYTES_MAX, PatchError};
 use crate::service::ServiceError;
 
-/// The reply to a connection for which the node has no slot.
+/// The reply to a new connection when the node has reached its connection limit.
 pub(crate) const TOO_MANY_CLIENTS: &[u8] = b"-ERR max number of clients reached\r\n";
 
 /// The reply to a plain connection at a node that requires TLS.
@@ -21,8 +21,8 @@ pub(crate) enum CommandError {
     Invalid(Cow<'static, str>),
     #[error("Operation against a key holding the wrong kind of value")]
     WrongType,
-    /// Redis would have executed the command. The code is `UNSUPPORTED`, because some clients turn
-    /// `ERR` into an ordinary result.
+    /// The port refuses a command that Redis would have executed. The code is `UNSUPPORTED` and not
+    /// `ERR`, because some clients turn `ERR` into an ordinary result.
     #[error("{0}")]
     Unsupported(Cow<'static, str>),
     #[error("Authentication required.")]
@@ -46,24 +46,27 @@ pub(crate) enum CommandError {
     Skipped,
     #[error("the token names writes that no replica has any more")]
     LostWrites,
-    /// The key has changed between the command's read and its write. The executor starts again.
+    /// The key has changed between the command's read and its write. The executor retries the
+    /// command.
     #[error("the key changes too quickly")]
     Changed,
-    /// A budget is used up. The executor starts again after a pause.
+    /// A memory budget is used up. The executor retries the command after a pause.
     #[error("the node holds too many requests or unread replies")]
     NoRoom,
     #[error("earlier commands for the key take too long")]
     NoKeyLock,
     #[error("other scripts that use keys outside KEYS take too long")]
     NoUndeclaredKeyLock,
-    /// A script cannot go on, and its group has had no effect. The executor restarts the group.
+    /// A script cannot continue, and has had no effect so far. The executor restarts it, together
+    /// with its transaction if it has one.
     #[error("the script has had to give way to others too often")]
     Restart,
-    /// The home has waited out a long span, and has run nothing. The command starts again.
+    /// The node that runs the command has waited for a long script or transaction to end, and has
+    /// not run the command. The command is retried.
     #[error("a long script or transaction has delayed the command")]
     Delayed,
-    /// The last run of the group's script or client made its span long. The group is retried after
-    /// the cooldown.
+    /// The node is catching up after a long script or transaction, and this script or client was
+    /// long in its last run too. The command is retried after that cooldown.
     #[error("the node is recovering from a long script or transaction")]
     Cooldown,
     #[error(
@@ -87,7 +90,8 @@ pub(crate) enum CommandError {
     NoThread(String),
     #[error("the script does not stop; its commands so far stay applied")]
     ScriptOverdue,
-    /// The code and the text with which the home has refused a decision.
+    /// The error code and text from the node to which the command was relayed. The command is one
+    /// that no other node may run instead.
     #[error("{1}")]
     AtHome(&'static str, String),
     #[error("{}", describe(.0))]
@@ -102,7 +106,8 @@ pub(crate) enum CommandError {
 
 pub(crate) type CommandResult<T = ()> = Result<T, CommandError>;
 
-/// The command has had no effect, and starts again after a long span or a pause of the process.
+/// The error of a command that a long script or transaction, or a pause of the process, has held
+/// up. The command has had no effect, and is retried.
 pub(crate) const LONG_SPAN: CommandError =
     CommandError::Service(ServiceError::Refused(ClientRefusal::LongSpan));
 pub(crate) const SYNTAX: CommandError = CommandError::Invalid(Cow::Borrowed("syntax error"));
@@ -145,7 +150,8 @@ impl CommandError {
         known.unwrap_or("OTHER")
     }
 
-    /// True if a command with this code counts as rejected, and not as a call that has failed.
+    /// True if the statistics count a command with this error code as rejected, rather than as
+    /// executed and failed.
     pub(crate) fn is_rejection(code: &str) -> bool {
         matches!(code, "UNSUPPORTED" | "NOAUTH" | "NOPERM")
     }
@@ -257,7 +263,8 @@ impl CommandError {
         }
     }
 
-    /// True if the command's group has had no effect, and must restart from its beginning.
+    /// True if the enclosing transaction or script has had no effect, and must restart from its
+    /// beginning.
     pub(crate) fn is_restart(&self) -> bool {
         *self == Self::Restart || *self == LONG_SPAN
     }

@@ -18,7 +18,7 @@ pub(crate) const READ_BYTES: usize = 16 << 10;
 /// Requests of up to this weight (estimated memory) need no reservation in the budget.
 pub(crate) const FREE_WEIGHT: usize = 16 << 10;
 
-/// The weight of the requests that may go to a home in one message.
+/// The most estimated memory of the requests that are relayed to another node in one message.
 const RELAYED_WEIGHT: usize = 256 << 10;
 
 /// A connection keeps no larger buffer while it is idle.
@@ -27,8 +27,8 @@ const KEPT_BYTES: usize = 2 << 10;
 /// A request that finds no memory for this long is refused.
 const ROOM_WAIT: Duration = Duration::from_secs(3);
 
-/// Lets one request at a time exceed the budget. Incomplete requests that fill the budget would
-/// otherwise all wait for each other.
+/// A lock that lets one request at a time exceed the memory budget. This prevents a deadlock in
+/// which partly received requests fill the budget, and all wait for each other.
 #[derive(Debug)]
 pub(crate) struct Overdraft {
     turn: Mutex<()>,
@@ -54,13 +54,14 @@ pub(crate) struct Input<'a> {
     consumed: usize,
     received_room: Reservation<'a>,
     parser: Parser,
-    /// The requests that have not been taken, the next one last.
+    /// The parsed requests that have not been taken yet, in reverse order.
     ready: Vec<Parsed>,
 
     parsed_room: Reservation<'a>,
     overdraft: &'a Overdraft,
     overdraft_turn: Option<MutexGuard<'a, ()>>,
-    /// True if the parsed requests must [wait for room](Self::await_room).
+    /// True if the parsed requests exceed the memory budget, and must [wait for
+    /// memory](Self::await_room).
     lacks_room: bool,
     /// True if the latest [fill](Self::fill) found nothing, and no byte has arrived since.
     is_idle: bool,
@@ -131,14 +132,15 @@ impl<'a> Input<'a> {
         !self.ready.is_empty() && !self.lacks_room
     }
 
-    /// Parses more of the received bytes, if the budget allows it. `taken_weight` is the weight of
-    /// the requests that were taken and are still unanswered.
+    /// Parses more of the received bytes, if the memory budget allows it. `taken_weight` is the
+    /// estimated memory of the requests that were taken and are still unanswered.
     pub(crate) fn look_further(&mut self, limits: RequestLimits, taken_weight: usize) {
         if self.consumed == self.received.len() || self.overdraft_turn.is_some() {
             return;
         }
         let ready_weight = taken_weight + self.ready_weight();
-        // The last request can exceed the weight by all unparsed bytes.
+        // The reservation allows for all unparsed bytes, because parsing stops only after the
+        // request that crosses the limit.
         let weight_max = RELAYED_WEIGHT + self.received.len() - self.consumed;
         if ready_weight < FREE_WEIGHT && self.parsed_room.grow(weight_max).is_ok() {
             self.ready.reverse();
@@ -163,8 +165,8 @@ impl<'a> Input<'a> {
         self.ready.iter().flatten().map(Request::weight).sum()
     }
 
-    /// Parses requests until `count` are ready, or the new ones reach `weight_max`. Returns the
-    /// weight of the new ones.
+    /// Parses requests until `count` are ready, or until the estimated memory of the new ones
+    /// reaches `weight_max`. Returns that estimate.
     fn parse(&mut self, limits: RequestLimits, count: usize, weight_max: usize) -> usize {
         let mut rest = &self.received[self.consumed..];
         let mut weight = 0;
@@ -179,7 +181,8 @@ impl<'a> Input<'a> {
         weight
     }
 
-    /// Reserves the memory of the requests. Refuses the last one if it is too large to wait.
+    /// Reserves memory for the parsed requests. If the budget is used up, they must wait for
+    /// permission to exceed it. The last request is refused if they are too large even for that.
     fn reserve_parsed(&mut self, ready_weight: usize) {
         let weight = (ready_weight + self.parser.weight()).saturating_sub(FREE_WEIGHT);
         if self

@@ -7,16 +7,18 @@ use super::error::CommandError;
 use crate::core::request::ClientRefusal;
 use crate::service::ServiceError;
 
-/// The way in which a command has failed to reach its home, or an owner of its keys.
+/// The way in which a command has failed to reach its home (the node that must run it), or a
+/// replica of its keys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Outage {
-    /// The command may have run.
+    /// The command was sent but got no answer, so it may have run.
     Unanswered,
-    /// No home has taken the command.
+    /// No node was available to run the command.
     NoHome,
-    /// No owner of a key serves, or has the writes on which the command depends.
+    /// No replica of a key is serving, or none has the writes on which the command depends.
     NoOwner,
-    /// The queue's site is out of reach, and nobody has taken it over.
+    /// The site to which the job queue is assigned is unreachable, and no other site has taken the
+    /// queue over.
     OutOfReach,
 }
 
@@ -62,7 +64,8 @@ impl Outage {
         }
     }
 
-    /// Reverses [`Outage::label`]. After an unknown cause, the command may have run.
+    /// Reverses [`Outage::label`]. An unknown label gives `Unanswered`, the safe assumption that
+    /// the command may have run.
     pub(crate) fn of_label(label: &str) -> Self {
         let known = Self::ALL.into_iter().find(|it| it.label() == label);
         known.unwrap_or(Self::Unanswered)

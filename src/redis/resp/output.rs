@@ -12,18 +12,19 @@ use super::outage::Outage;
 use crate::budget::{Charge, ResponseBudget};
 use crate::redis::lua::{CallReply, ReplyItem};
 
-/// The unit in which the buffer is charged. A smaller buffer is free, so small replies work while
-/// the budget is used up.
+/// The buffer's memory is counted against the response budget in units of this size. A smaller
+/// buffer is not counted, so small replies work while the budget is used up.
 const CHARGE_BYTES: usize = 16 << 10;
 
 /// A connection keeps no larger buffer while it is idle.
 const KEPT_BYTES: usize = 4 << 10;
 
-/// The most refusals of an overflowed pipeline that are written at once. They do not count against
-/// the response budget.
+/// The most error replies that are written at once for the refused commands of an oversized
+/// pipeline. They do not count against the response budget.
 const REFUSALS_AT_ONCE: usize = 100;
 
-/// A position in the buffer. It is valid until bytes are sent.
+/// A position in the output buffer, to which it can be rewound. Sending bytes invalidates the
+/// position.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Mark {
     bytes: usize,
@@ -34,7 +35,8 @@ pub(crate) struct Mark {
 #[derive(Debug)]
 enum Encoding {
     Resp,
-    /// The items of a reply to a script. Their texts are in the buffer, after the client's replies.
+    /// Replies go to a Lua script. The vector holds the headers of the reply's values. Their bytes
+    /// are in the buffer, after the client's replies.
     Lua(Vec<ReplyItem>),
 }
 
@@ -45,7 +47,7 @@ pub(crate) struct Output {
     encoding: Encoding,
     bytes: Vec<u8>,
     sent: usize,
-    /// The number of sent bytes that the buffer no longer has.
+    /// The number of bytes that have been sent and then removed from the front of the buffer.
     dropped: u64,
     /// The bytes of the stored values that the running command keeps in memory.
     pinned: usize,
@@ -58,7 +60,8 @@ pub(crate) struct Output {
     /// The number of [`OVERFLOW`] replies that follow `bytes`. They are only counted, so they take
     /// no memory.
     owed_refusals: usize,
-    /// The offset at which an outage has ended the replies. No later byte is sent.
+    /// The offset at which the output was cut off, with the outage that caused it. No later byte is
+    /// sent, and the connection closes.
     cut: Option<(u64, Outage)>,
 }
 
@@ -117,8 +120,8 @@ impl Output {
         &self.bytes[self.sent..self.end()]
     }
 
-    /// Returns the end of the bytes that may be sent: the cut if there is one, or else the buffer's
-    /// end.
+    /// Returns the end of the bytes that may be sent. That is the end of the buffer, unless an
+    /// outage has cut off the output earlier.
     fn end(&self) -> usize {
         let cut = self
             .cut
@@ -133,7 +136,7 @@ impl Output {
         self.cut.get_or_insert((offset, outage));
     }
 
-    /// Returns the cause of the cut, if there is one.
+    /// Returns the outage that has cut off the output, if any.
     pub(crate) fn outage(&self) -> Option<Outage> {
         self.cut.map(|it| it.1)
     }
@@ -165,8 +168,8 @@ impl Output {
         self.owed_refusals > 0
     }
 
-    /// Writes some of the refusals that an overflowed pipeline is owed, once all earlier replies
-    /// are sent.
+    /// Writes the next few error replies for the refused commands of an oversized pipeline. Does
+    /// nothing until all earlier replies are sent.
     pub(crate) fn write_owed_refusals(&mut self) {
         if self.unsent().is_empty() {
             for _ in 0..self.owed_refusals.min(REFUSALS_AT_ONCE) {
@@ -176,7 +179,8 @@ impl Output {
         }
     }
 
-    /// Charges the stored values that the running command now holds, in place of earlier ones.
+    /// Counts `bytes` of stored values that the running command keeps in memory against the
+    /// response budget. The amount replaces the one from the previous call.
     pub(crate) fn pin(&mut self, bytes: usize) -> CommandResult {
         self.pinned = bytes;
         self.reserve(0)
@@ -193,7 +197,8 @@ impl Output {
         self.charge_for(0);
     }
 
-    /// Returns `head` followed by the replies, with their share of the budget.
+    /// Returns `head` followed by the replies, as a message for a peer. The `Charge` keeps their
+    /// memory counted against the response budget.
     pub(crate) fn into_message(mut self, mut head: Vec<u8>) -> (Vec<u8>, Charge) {
         self.bytes.truncate(self.end());
         self.unpin();
@@ -231,7 +236,8 @@ impl Output {
         replies.unwrap_or_default()
     }
 
-    /// Takes back all that follows `mark`, including a cut.
+    /// Discards everything that was written after `mark`. If an outage has cut off the output after
+    /// `mark`, that is undone too.
     pub(crate) fn rewind(&mut self, mark: Mark) {
         let offset = self.dropped + mark.bytes as u64;
         self.cut.take_if(|it| it.0 >= offset);
@@ -256,7 +262,8 @@ impl Output {
         fits
     }
 
-    /// Charges `added` bytes that the reply is about to get.
+    /// Reserves memory for `added` further bytes of the current reply. Fails if the reply would be
+    /// too large, or if the response budget is used up.
     pub(crate) fn reserve(&mut self, added: usize) -> CommandResult {
         let length = self.size() + added;
         if length + self.pinned < self.granted {

@@ -15,7 +15,7 @@ const LINE_MAX_BYTES: usize = 64 << 10;
 /// The size of the largest string in Redis, which no client exceeds.
 const DECLARED_MAX: usize = 512 << 20;
 
-/// The size of the largest request.
+/// The limits on the size of one request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RequestLimits {
     /// The bytes of all arguments together.
@@ -114,7 +114,7 @@ impl Parser {
         self.expected != Expected::Request || !self.line.is_empty()
     }
 
-    /// Frees the incomplete request, and returns the error that takes its place.
+    /// Discards the incomplete request for lack of memory, and returns the error to report for it.
     pub(crate) fn abandon(&mut self) -> ParseError {
         if self.request.take().is_some() {
             return ParseError::NoRoom;

@@ -1,7 +1,7 @@
 //! A command's name and arguments, as the client has sent them.
 
-/// The memory that an argument takes on its way to the store, apart from its bytes: as a key with
-/// its lock, or as a part of a patch.
+/// The estimated memory overhead of one argument while its command runs, such as a key's lock or an
+/// entry in a patch.
 pub(crate) const ARGUMENT_WEIGHT: usize = 96;
 
 /// One command. Its name is argument 0.
@@ -84,7 +84,8 @@ impl Request {
 
     /// Frees the spare capacity, before a long wait.
     pub(crate) fn shrink(&mut self) {
-        // The allocator would shrink a small block in place, and so free nothing.
+        // A clone is used instead of `shrink_to_fit`, because the allocator would shrink a small
+        // block in place, and so free nothing.
         *self = self.clone();
     }
 

@@ -22,19 +22,19 @@ struct CachedScript {
     usage: ScriptUse,
     used_at: Moment,
     changed_at: Moment,
-    /// True if the change stems from a client of this node. The peers get any other change from the
-    /// node where it began.
+    /// True if a client of this node has caused the latest change to this entry. Only such changes
+    /// are passed on, because peers get the others directly from their origin.
     is_own: bool,
 }
 
-/// The cached scripts with one [`ScriptUse`], from the least recently used on.
+/// The cached scripts that have the same [`ScriptUse`], in LRU order, with their total size.
 #[derive(Debug, Default)]
 struct UsageClass {
     by_recency: BTreeMap<Moment, ScriptHash>,
     bytes: usize,
 }
 
-/// A change of which a peer must hear.
+/// A change to the script cache that must be sent to a peer.
 #[derive(Debug)]
 pub(crate) enum ScriptChange {
     Flushed,
@@ -77,8 +77,9 @@ impl ScriptCache {
     pub(crate) fn insert(&mut self, script: &Arc<Script>, usage: ScriptUse, is_own: bool) -> bool {
         self.now += 1;
         let hash = script.hash();
-        // A repeated SCRIPT LOAD counts as a change, and is sent to the peers again. It follows a
-        // NOSCRIPT, which may have come from another home.
+        // A repeated SCRIPT LOAD counts as a change, so that the script is sent to the peers again.
+        // A client reloads after a NOSCRIPT, which may have come from another node that lacks the
+        // script.
         let is_reload = is_own && usage == ScriptUse::Loaded;
         let usage = self
             .scripts

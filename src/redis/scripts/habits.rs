@@ -7,7 +7,8 @@ use crate::redis::lua::ScriptHash;
 /// A script is remembered until at least this number of others have run.
 const RECENT_MAX: usize = 3_000;
 
-/// The value of [`Habit::parts`] for a script that has not run yet.
+/// The assumed number of arguments in all calls ([`Habit::parts`]) of a script that has not run
+/// yet.
 const UNKNOWN_PARTS: usize = 250;
 
 /// What earlier runs have shown about a script, or about all scripts of a transaction.
@@ -20,15 +21,18 @@ pub(crate) struct Habit {
     pub(crate) claims: bool,
     /// True if any run has tried to add data.
     pub(crate) adds: bool,
-    /// True if the latest run has made its span long.
+    /// True if the latest run has kept its span (its atomic batch of writes) open for at least
+    /// `LONG_SPAN_US`, and so has held up other writes.
     pub(crate) was_long: bool,
-    /// True if the latest run has taken as long as a long span, even if it had no span.
+    /// True if the latest run has taken at least `LONG_SPAN_US`, whether or not it has held up
+    /// other writes.
     pub(crate) was_slow: bool,
     /// The total number of arguments in the calls of the latest run.
     pub(crate) parts: usize,
 }
 
-/// The habits of recent scripts, in two generations. The older is dropped when the newer is full.
+/// A bounded table of how recent scripts have behaved. It has two generations, and drops the older
+/// when the newer is full.
 #[derive(Debug, Default)]
 pub(crate) struct Habits {
     recent: HashMap<ScriptHash, Habit>,

@@ -14,7 +14,8 @@ use crate::core::redis::span::{LONG_SPAN_US, SPAN_MAX_US};
 const KILLABLE_AGE: Duration = Duration::from_micros(SPAN_MAX_US);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// The state that all scripts share which have begun between two SCRIPT KILL commands.
+/// The kill flags that are shared by all scripts which have started between two SCRIPT KILL
+/// commands.
 #[derive(Debug, Default)]
 struct Generation {
     is_doomed: AtomicBool,
@@ -61,7 +62,8 @@ impl RunningScript {
         self.began_at.elapsed()
     }
 
-    /// True once the script has run for as long as a span takes to become long.
+    /// True once the script has run for `LONG_SPAN_US`, the time from which a transaction or script
+    /// counts as long.
     pub(crate) fn is_slow(&self) -> bool {
         self.age() >= Duration::from_micros(LONG_SPAN_US)
     }

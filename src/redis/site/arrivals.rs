@@ -26,8 +26,8 @@ use crate::redis::pubsub::channels::SubscriberId;
 use crate::redis::state::client::ClientState;
 use crate::service::site::RelayChannel;
 
-/// A message is dropped if the writes that precede it take longer than this to arrive. Its
-/// subscribers have then missed it, and are closed.
+/// The longest wait for the writes on which a published message causally depends. After this time,
+/// the message is dropped, and its subscribers are closed because they have missed it.
 const WRITES_TIME: Duration = Duration::from_secs(10);
 const ATTEMPT_MS: u64 = 1_000;
 
@@ -41,7 +41,8 @@ struct HeldMessage {
     _charge: Charge,
 }
 
-/// Published messages of one site, which wait together for the writes that precede them.
+/// Messages published at one site. They are delivered together, once the writes on which they
+/// causally depend have arrived.
 #[derive(Debug, Default)]
 struct Batch {
     messages: Vec<HeldMessage>,
@@ -55,7 +56,8 @@ struct Batch {
 pub(super) struct Arrivals {
     executor: Rc<Executor>,
     counts: RefCell<PublicationCounts>,
-    /// The next batch of each site. A site has an entry while a task delivers its batches.
+    /// For each publishing site, the batch of messages to deliver next. A site has an entry only
+    /// while a task is delivering its batches.
     next: RefCell<BTreeMap<Zone, Option<Batch>>>,
     budget: ResponseBudget,
 }
@@ -100,8 +102,9 @@ impl Arrivals {
         }
     }
 
-    /// Closes the subscribers up to `latest`. Some may be job workers, so the site's blocking pops
-    /// are suspended meanwhile (ADR 61).
+    /// Closes the subscribers with IDs up to `latest`. The site's blocking pops are suspended
+    /// meanwhile. A subscriber may be a job worker, which requeues its unacknowledged jobs when a
+    /// connection closes (ADR 61).
     async fn close_subscribers(&self, latest: SubscriberId) {
         let site = site_of(&self.executor);
         let hold = PopHold::begin(site, &self.executor.store).await;
@@ -154,8 +157,9 @@ impl Arrivals {
             return;
         }
         let mut next = self.next.borrow_mut();
-        // A message from the home is delivered at once: subscribers read through that home, which
-        // already has the writes that precede the message.
+        // A message from the home (the node that runs this site's commands) is delivered at once.
+        // Subscribers read through that node, which already has the writes that precede the
+        // message.
         if let Some(channel) = &head.channel
             && !is_gap
             && !next.contains_key(&head.site)
@@ -203,7 +207,9 @@ impl Arrivals {
                 }
                 self.await_writes(&batch.metadata, true).await;
             }
-            // A subscriber may read through any node of the site.
+            // The messages' causal metadata goes to the node that runs the site's commands first. A
+            // subscriber then sees the preceding writes, whichever node of the site it reads
+            // through.
             relay::share_metadata(site, &mut context).await;
             if let Some(latest) = batch.missed_by {
                 self.close_subscribers(latest).await;
@@ -229,9 +235,9 @@ impl Arrivals {
             .import(Scope::Site, &RelayedHistory { metadata, decided });
     }
 
-    /// Waits until all shards have the writes that `metadata` names. With `skips_down`, it ignores
-    /// writes that only members which are down have. Lost writes never arrive, and end the wait
-    /// too.
+    /// Waits until all shards have the writes that `metadata` names. With `skips_down`, it does not
+    /// wait for writes that exist only on members that are down. The wait also ends if the writes
+    /// are known to be lost.
     async fn await_writes(&self, metadata: &Metadata, skips_down: bool) {
         let store = &self.executor.store;
         loop {

@@ -1,7 +1,9 @@
-//! Makes a command wait for a long span, or for the cooldown after one (protocol §29).
+//! Makes a command wait for a long-running transaction or script (a *long span*), or for the
+//! *cooldown* after one, in which the delayed writes catch up (protocol §29).
 //!
-//! Invariant: a command that waits here has had no effect, and holds neither its keys nor a permit
-//! of its home. It therefore delays no script and no handover, and no deadline runs for it.
+//! Invariant: a command that waits here has had no effect, and holds neither key locks nor a permit
+//! to run on this node. It therefore delays no script and no handover to another node, and none of
+//! its timeouts is running.
 
 use std::pin::pin;
 use std::time::Duration;
@@ -18,20 +20,23 @@ use crate::redis::exec::origin::Origin;
 use crate::redis::exec::route::Route;
 use crate::redis::resp::error::{CommandError, CommandResult, LONG_SPAN};
 
-/// The pause before the next attempt, if the span is at another node.
+/// The pause before a command is retried, if the long script or transaction that holds it up runs
+/// on another node.
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// A group that turns out long again has made its span long within this time.
+/// The head start that a transaction or script gets over the next one after a cooldown. If it is
+/// long-running again, the node has noticed that within this time.
 const HEAD_START: Duration = Duration::from_micros(LONG_SPAN_US + 2 * TICK_US);
 
-/// The first place among the groups that wait for a cooldown.
+/// A guard for the front of the queue in which long transactions and scripts wait for the node's
+/// cooldown to end.
 pub(super) struct FirstPlace<'p> {
     _guard: MutexGuard<'p, ()>,
 }
 
 impl FirstPlace<'_> {
-    /// Keeps the place until `attempt` ends or has a long span. The next group would otherwise
-    /// race with it, and the loser would start again from the end of the queue.
+    /// Runs `attempt`, and keeps the next waiter back until the attempt ends or `HEAD_START` has
+    /// passed. The two would otherwise race, and the loser would go to the end of the queue.
     pub(super) async fn lead<T>(self, attempt: impl Future<Output = T>) -> T {
         let mut attempt = pin!(attempt);
         if let Ok(result) = timeout(HEAD_START, &mut attempt).await {
@@ -42,10 +47,12 @@ impl FirstPlace<'_> {
     }
 }
 
-/// Fails if the next command would write during this home's long span.
+/// Fails if the next command would write while a long transaction or script is running on this
+/// node. The command then waits before it takes its key locks.
 ///
-/// A delegated command is exempt, because it holds its key locks at its home. It waits in the gate
-/// instead, where a script that claims one of those keys lets it in.
+/// A command that another node has delegated here is exempt, because it already holds key locks on
+/// that node. It waits in the write gate instead, which lets it through if the script needs one of
+/// its keys.
 pub(super) fn check(context: &Context, route: Option<Route>, origin: Origin) -> CommandResult {
     let must_wait = route.is_some_and(|it| it.writes)
         && !matches!(origin, Origin::Home)
@@ -77,8 +84,8 @@ pub(super) async fn wait_out<'p>(
             } else {
                 sleep(PAUSE).await;
             }
-            // The relaying node retries the command, because only it can tell whether the client is
-            // still there.
+            // The error goes back to the node that has relayed the command, which retries it. Only
+            // that node can tell whether the client is still connected.
             if context.has_patient_sender {
                 return Err(error);
             }
@@ -108,8 +115,8 @@ async fn await_cooldown<'p>(context: &Context<'p>) -> FirstPlace<'p> {
     FirstPlace { _guard: guard }
 }
 
-/// True if a long group has used up some of the time for which the command has waited for its key
-/// locks.
+/// True if a long transaction or script has ended within the client timeout, and may thus be why
+/// the command's wait for its key locks has timed out.
 fn has_met_long_group(context: &Context) -> bool {
     let port = context.port;
     let arrival = (port.uptime.now()).saturating_sub(port.limits.client_timeout_ms);

@@ -35,17 +35,20 @@ use crate::redis::state::client::ClientState;
 use crate::service::NodeSession;
 use crate::service::site::{CallbackRequest, SiteHandle};
 
-/// The capacity of the channel for an owner's callbacks. An owner has only one under way, apart
-/// from a few subscriber counts for which it has stopped waiting.
+/// The capacity of the channel for callbacks from the node that runs delegated commands. That node
+/// has only one callback in flight, apart from a few requests for subscriber counts that it has
+/// stopped waiting for.
 const CALLBACKS_MAX: usize = 8;
 
-/// Returns the owner that should run `commands`, if there is one.
+/// Returns the owner of the keys to which `commands` should be delegated, or `None` to run them
+/// here.
 pub(super) fn owner_for(
     context: &Context,
     commands: &[Command],
     cause: DiversionCause,
 ) -> Option<Address> {
-    // Scans and WATCH are never delegated, because the home keeps their cursors and stamps.
+    // Scans and WATCH are never delegated, because this node keeps the scan cursors and tracks
+    // changes to the watched keys.
     if commands
         .iter()
         .any(|it| it.has(Flags::SCAN) || it.has(Flags::WATCHES))
@@ -69,7 +72,8 @@ fn owner_of_group(context: &Context, shard: ShardId) -> Option<Address> {
     history.read(|it| owners.for_group(&topology, it))
 }
 
-/// Returns the distant owner that serves all keys of `commands`, if it can run them.
+/// Returns the node to which `commands` can be delegated to save round trips: a distant owner of
+/// all their keys that is able to run them.
 fn distant_owner(context: &Context, commands: &[Command]) -> Option<Address> {
     let site = &context.port.site.as_ref()?.handle;
     let topology = context.store.handle().topology();
@@ -102,8 +106,8 @@ fn shard_owners(
     owners
 }
 
-/// Has `owner` run `commands`, or the transaction whose EXEC they are. Returns the number of the
-/// answered ones, which is zero if the owner has run none.
+/// Sends `commands` to `owner`, which runs them. With a `transaction`, `commands` is its EXEC.
+/// Returns the number of answered commands, which is zero if the owner has run none.
 pub(super) async fn delegate(
     executor: &Executor,
     context: &mut Context<'_>,
@@ -116,15 +120,16 @@ pub(super) async fn delegate(
     let keyed = transaction.map_or(commands, Transaction::commands);
     let keys = || (keyed.iter().flat_map(|it| &it.keys)).chain(context.watches.keys());
     let scripts = GroupScripts::of(keyed, context);
-    // A script that may need the right to claim takes exclusive locks and a seat here. Other
-    // commands must wait for it at the home, because they would count as running while they waited
-    // at the owner.
+    // A script that may use undeclared keys takes exclusive locks and a Lua state on this node too.
+    // Other commands on its keys then wait here, and not at the owner. There they would count as
+    // running, and the script could wait for them in turn.
     let may_claim = || {
         let habit = scripts.habit(context);
         habit.is_new || habit.claims
     };
     let is_exclusive = may_claim();
-    // No write may come between the home's check of the watched keys and their transaction.
+    // A transaction with watched keys takes exclusive locks, so that no write comes between this
+    // node's check of those keys and the transaction.
     let kind = if is_exclusive || transaction.is_some() && !context.watches.is_empty() {
         KeyLockKind::Exclusive
     } else if scripts.is_empty() {
@@ -137,10 +142,12 @@ pub(super) async fn delegate(
     let _seat = match (is_exclusive, may_claim()) {
         (true, true) => scripts.take_seat(context, &key_lock).await?,
         (false, false) => None,
-        // Another run of the script has shown meanwhile that it needs a different kind of lock.
+        // During the wait, another run of the script has changed what is known about its undeclared
+        // keys. The lock has the wrong mode now, so the caller must start again.
         _ => return Ok(0),
     };
-    // The earlier holders of the lock may have switched to another owner.
+    // The owner is checked again after the wait, because the commands that held the lock may have
+    // switched to another owner.
     if owner_for(context, keyed, cause) != Some(owner) {
         return Ok(0);
     }
@@ -172,8 +179,8 @@ pub(super) async fn delegate(
         }
     }
     match result {
-        // `Ok(0)` makes the caller try again, or run the commands here. A group that the owner has
-        // refused for good keeps its error, because it must not run in steps.
+        // `Ok(0)` makes the caller try again, or run the commands here. A permanent refusal of a
+        // transaction or script is returned instead, because running it here would not be atomic.
         Err(error)
             if error.is_transient() || error.is_refusal() && cause == DiversionCause::Queued =>
         {
@@ -223,8 +230,8 @@ async fn answer(
                 may_restart,
             )
             .await;
-            // The home does not learn whether the script writes these keys, so they count as
-            // changed for WATCH.
+            // The claimed keys count as changed for WATCH, because this node does not learn whether
+            // the remote script writes them.
             context
                 .site()
                 .ok()?

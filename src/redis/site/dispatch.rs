@@ -20,16 +20,16 @@ use crate::redis::exec::transaction::Transaction;
 use crate::redis::exec::{Answered, Diversion, DiversionCause, Execution, Executor};
 use crate::redis::resp::error::{CommandError, CommandResult};
 
-/// The number of attempts to delegate a group, after which it runs in steps, without a span. The
-/// pauses between them add up to 300 ms, in which a link can reconnect or a new shard map can
-/// arrive.
+/// The most attempts to delegate a transaction or script to the owner of its keys. After that, it
+/// runs here command by command, without atomicity. The pauses between the attempts add up to 300
+/// ms, in which a link can reconnect or a new shard map can arrive.
 const DELEGATIONS_MAX: u32 = 6;
 const DELEGATION_PAUSE: Duration = Duration::from_millis(20);
 
-/// Answers the first commands of `queue`, here or at their home, and removes them. With a
-/// `transaction`, the first command is its EXEC. After an error, the first command is still there,
-/// and has no reply. No command is answered if a peer has relayed them to a node that is not their
-/// home.
+/// Answers the first commands of `queue`, here or at their home (the node that must run them), and
+/// removes them. With a `transaction`, the first command is its EXEC. After an error, the first
+/// command is still queued, and has no reply. No command is answered if a peer has relayed them
+/// here although this node is not their home.
 pub(crate) async fn dispatch<'e>(
     executor: &'e Executor,
     context: &mut Context<'e>,
@@ -98,8 +98,8 @@ async fn attempt<'e>(
     if let Some((site, _)) = assigned.filter(|it| it.0.stand_ins.are_awaited()) {
         Box::pin(site.stand_ins.adopt(context.store)).await?;
     }
-    // The global keys have their own causal history. It takes in the site's history before the
-    // command, and the site's history catches up with it afterwards.
+    // The global keys, which all sites share, have their own causal history. The site's history is
+    // merged into it before the command, and catches up with it afterwards.
     let joins_global = context.key_home == KeyHome::Global
         && matches!(origin, Origin::Client(_) | Origin::Peer(Scope::Site));
     if joins_global {
@@ -189,8 +189,8 @@ async fn execute(
     }
 }
 
-/// Returns the route of the next command, or `None` if it needs no home: it concerns the
-/// connection, or is refused.
+/// Returns the route of the next command, which tells the node that must run it. Returns `None` if
+/// the command only concerns the connection, or will be refused.
 pub(super) fn route_of(
     queue: &CommandQueue,
     transaction: Option<&Transaction>,
@@ -202,8 +202,9 @@ pub(super) fn route_of(
     }
 }
 
-/// Relays the first commands to their home, or finds that this node must run them. If a home has
-/// left commands unanswered, each write among them fails, and each read is sent again alone.
+/// Relays the first commands to their home (the node that must run them), or finds that this node
+/// must run them. If the home does not answer, each write among them fails as in doubt, and each
+/// read is sent again on its own.
 async fn seek_home(
     context: &mut Context<'_>,
     queue: &mut CommandQueue<'_>,
@@ -214,7 +215,8 @@ async fn seek_home(
     let site = context.site()?;
     while !(queue.has_doubts() && route.writes) {
         context.client.check_token(context.port)?;
-        // Under memory pressure, a connection must not get many replies at once.
+        // Under memory pressure, commands are relayed one at a time, so that many replies do not
+        // arrive at once.
         if queue.together().len() > 1 && context.port.responses.has_spare_room() {
             queue.look_further(context).await;
         } else {
@@ -226,7 +228,8 @@ async fn seek_home(
             result => return result,
         }
     }
-    // The client relies on its connection's database, even after a failure.
+    // A SELECT in the transaction takes effect even after a failure, because the client assumes
+    // that its connection has switched databases.
     if let Some(transaction) = transaction {
         context.client.database = transaction.database;
     }

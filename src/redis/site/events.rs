@@ -16,7 +16,7 @@ use crate::core::wire::relay::{RelayId, encode_head};
 use crate::redis::exec::Executor;
 use crate::service::site::{RelayChannel, SiteEvent};
 
-/// Serves the site of the executor's port, until the `Site` actor and its connections have ended.
+/// Handles the events of the `Site` actor, until that actor and its connections have ended.
 pub(crate) async fn serve(
     executor: Rc<Executor>,
     threads: &RelayThreads,
@@ -30,7 +30,8 @@ pub(crate) async fn serve(
             handle(event, &executor, threads, &arrivals, &news);
         }
     };
-    // In a task of its own, the wait for a new home is not polled again at each event.
+    // The announcements run in their own task, so that their wait is not polled again at each
+    // event.
     let announcements = spawn_local(announce_homes(executor.clone()));
     tokio::select! {
         biased;
@@ -81,8 +82,9 @@ fn handle(
     }
 }
 
-/// Sends this node's scripts, its record of stand-in writes and its published messages to a peer,
-/// until their connection ends.
+/// Keeps a peer up to date until the connection ends. It sends this node's cached scripts, its
+/// published messages, and the record of the writes that this site has made on behalf of an
+/// unreachable site.
 async fn feed(executor: Rc<Executor>, channel: Arc<RelayChannel>, peer_site: Zone) {
     let site = site_of(&executor);
     let store = &executor.store;
@@ -125,7 +127,8 @@ async fn tick(executor: &Executor, threads: &RelayThreads, arrivals: &Rc<Arrival
     }
 }
 
-/// Announces each change of the home's endpoint to the clients that use this node as a Sentinel.
+/// Publishes Sentinel's `+switch-master` message whenever the endpoint of the site's home (the node
+/// that runs its commands) changes.
 async fn announce_homes(executor: Rc<Executor>) {
     let site = site_of(&executor);
     let mut home = None;

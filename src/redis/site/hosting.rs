@@ -31,9 +31,9 @@ use crate::redis::state::home_link::HomeLink;
 use crate::service::SharedMetadata;
 use crate::service::site::{RelayedCommands, SiteHandle};
 
-/// A node that has ceased to be the home, as because of a slow disk, waits this long for its writes
-/// to be confirmed. So does an owner that runs delegated commands. The time of a long span does not
-/// count, because the span holds back the checkpoints.
+/// The longest wait for relayed writes to reach the disk, on a node that has lost its role as the
+/// home (for example because its disk is slow), or that runs delegated commands. Time during a long
+/// transaction or script does not count, because nothing is written to disk then.
 const CONFIRMATION_TIME: Duration = Duration::from_secs(2);
 
 /// Runs the commands, and responds to their sender.
@@ -52,7 +52,8 @@ pub(super) async fn host(executor: &Executor, relayed: RelayedCommands) {
     }
 }
 
-/// Returns the response with its share of the budget, or `None` if the outcome is in doubt.
+/// Runs the relayed commands. Returns the encoded response with its charge against the memory
+/// budget, or `None` if their outcome is in doubt.
 async fn run(executor: &Executor, relayed: &RelayedCommands) -> Option<(Vec<u8>, Charge)> {
     let port = &*executor.port;
     let (head, commands) = decode_head::<RequestHead>(&relayed.message.bytes)?;
@@ -79,7 +80,8 @@ async fn run(executor: &Executor, relayed: &RelayedCommands) -> Option<(Vec<u8>,
     if relayed.is_delegated {
         store.history().import(head.scope, &head.history);
     } else if head.scope == Scope::Assigned {
-        // The site's own commands must not wait for the writes of the sender's site.
+        // The sender is in another site, so its causal history is kept apart. Merging it at once
+        // would make this site's own commands wait for the other site's writes.
         let theirs = SharedMetadata::default();
         theirs.import(head.scope, &head.history);
         Box::pin(store.catch_up_with(&theirs)).await;
@@ -120,24 +122,27 @@ async fn run(executor: &Executor, relayed: &RelayedCommands) -> Option<(Vec<u8>,
         Err(EarlyEnd::Late) => return None,
     };
     run.report_doubts();
-    // A node further along has ended the replies because of an outage. A sender without queues
-    // would not understand that, so it gets no response.
+    // An outage has cut off the replies, which should close the client's connection. A sender
+    // without job queues would not understand such a response, so it gets none.
     if run.context.out.outage().is_some() && !run.context.may_close {
         return None;
     }
     run.confirm().await?;
     if relayed.is_delegated {
-        // The home must know the script of an EVAL before its client calls it by its hash.
+        // New scripts are sent to the delegating node before the response. That node must have the
+        // script of an EVAL before the client calls it by EVALSHA.
         Box::pin(port.site.as_ref()?.scripting.share(&relayed.channel)).await;
     }
     Some(run.into_response(refusal))
 }
 
-/// The reason why a run ends before its next command is answered.
+/// The reason why this node stops executing a relayed message before all its commands are answered.
 enum EarlyEnd {
-    /// This node is not the home. The command has had no effect.
+    /// This node is not the home (the node responsible for the command). The command has had no
+    /// effect.
     Moved,
-    /// This node has refused the command, which has had no effect. The sender may know a remedy.
+    /// This node has refused the command, which has had no effect. The sender may retry it, or run
+    /// it elsewhere.
     Refused(CommandError),
     /// The command was dropped after a pause or a lost connection, and may have had an effect.
     Late,
@@ -237,9 +242,9 @@ impl HostedRun<'_> {
     }
 
     /// Runs the next command, but drops it after a pause of this process, or when the connection to
-    /// its sender ends. Its client may since have written through another node, and a late command
-    /// would undo that. A group that has written finishes all the same, because half of one does
-    /// more harm.
+    /// its sender ends. Its client may since have written through another node, and the late
+    /// command would undo that write. A transaction or script that has begun to write always
+    /// finishes, because applying half of it would be worse.
     async fn dispatch_unless_late(
         &mut self,
         transaction: Option<&Transaction<'_>>,
@@ -275,7 +280,7 @@ impl HostedRun<'_> {
         self.answered += 1;
     }
 
-    /// Fails the commands that this node has passed on to another home without an answer. They may
+    /// Fails the commands that this node has relayed onward without getting an answer. They may
     /// have run, so the sender must not repeat them.
     fn report_doubts(&mut self) {
         while self.queue.has_doubts() {
@@ -283,7 +288,8 @@ impl HostedRun<'_> {
         }
     }
 
-    /// True if the next command would wait for a long span. The earlier replies must be sent first.
+    /// True if the next command would have to wait for a long transaction or script. The earlier
+    /// replies must then be sent first.
     fn meets_long_span(&self) -> bool {
         self.queue.first().usage.writes() && self.context.store.handle().is_in_long_span()
     }

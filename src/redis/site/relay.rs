@@ -32,14 +32,15 @@ use crate::redis::resp::outage::Outage;
 use crate::redis::state::site::SiteState;
 use crate::service::site::{CallbackRequest, HomePermit, RelayFailure, SiteView};
 
-/// A command seeks its home for this long. A decision then fails, and a plain command runs on this
-/// node instead.
+/// The time for which a command tries to reach its home (the node that should run it). After that,
+/// a command that can grant a lock fails, and any other runs on this node instead.
 const SEARCH_TIME: Duration = Duration::from_secs(5);
 
 const PAUSE_MIN: Duration = Duration::from_millis(2);
 const PAUSE_MAX: Duration = Duration::from_millis(50);
 
-/// Consecutive commands with one home, or a transaction, which travel in one message.
+/// The commands that are relayed to another node in one message: consecutive commands with the same
+/// destination, or one transaction.
 #[derive(Debug)]
 pub(super) struct OutgoingRelay<'r> {
     /// The commands that get a reply. For a transaction, that is its EXEC.
@@ -49,20 +50,24 @@ pub(super) struct OutgoingRelay<'r> {
     /// The route of the first command, which decides where the message goes.
     first: Route,
     all: Route,
-    /// The scope in which a peer has relayed the commands to this node.
+    /// The scope (site, global or assigned keys) for which a peer has relayed the commands to this
+    /// node; `None` for this node's own client.
     relayed_in: Option<Scope>,
 }
 
-/// The permission to run a command on this node. A handover waits until it is dropped.
+/// The permission to run a command on this node. Another node can take over as the home (the node
+/// that runs a scope's commands) only after it is dropped.
 #[derive(Debug, Default)]
 pub(super) struct RelayPermit {
     permits: [Option<HomePermit>; Scope::ALL.len()],
-    /// The home that has refused the command.
+    /// The node that should have run the command but has refused it, with the scope for which it is
+    /// the home.
     refused_by: Option<(Scope, Address)>,
 }
 
 impl RelayPermit {
-    /// Returns a permit without waiting, if this node is every home that the command must pass.
+    /// Returns a permit without waiting, if the command needs no relaying because this node is the
+    /// home (the executing node) of every scope on its route.
     pub(super) fn at_once(site: &SiteState, origin: Origin, route: Route) -> Option<Self> {
         site.handle.read(|view, now| {
             let mut admission = Self::default();
@@ -74,9 +79,9 @@ impl RelayPermit {
         })
     }
 
-    /// Records that the command has succeeded here, and avoids a home that has refused it. Only
-    /// this success shows that the refusal was that home's fault. If all stores are full, the
-    /// site's nodes must keep their common home.
+    /// Records that the command has succeeded on this node. If the responsible node (its home) had
+    /// refused it, later commands avoid that home for a while. The refusal alone would not justify
+    /// this: if all stores are full, the site's nodes must keep using the same home.
     pub(super) async fn succeed(&self, site: &SiteState) {
         if let Some((scope, home)) = self.refused_by {
             site.handle.avoid(scope, home).await;
@@ -110,7 +115,7 @@ fn awaits_handover(site: &SiteState, scope: Scope) -> bool {
         .read(|view, now| view.homes.awaits_handover(scope, now))
 }
 
-/// Returns the scopes of the homes that a command has yet to pass.
+/// Returns the scopes whose homes (executing nodes) a command must still pass through, in order.
 fn scopes(relayed_in: Option<Scope>, route: Route) -> &'static [Scope] {
     match (relayed_in, route.home.scope()) {
         (Some(Scope::Global), _) => &[Scope::Global],
@@ -125,21 +130,23 @@ fn scopes(relayed_in: Option<Scope>, route: Route) -> &'static [Scope] {
 pub(super) enum Placement {
     /// This node runs the first command.
     Here(RelayPermit),
-    /// A home has answered this many commands, and the output has their replies. The number is zero
-    /// if a peer has relayed them to this node, which is not their home.
+    /// Another node has answered this many commands, and the output has their replies. The number
+    /// is zero if a peer has relayed them here although this node is not responsible for them.
     Answered(usize),
 }
 
-/// The result of passing the home of one scope.
+/// The result of taking commands to the home (the executing node) of one scope.
 enum Passage {
-    /// This node is the scope's home, or runs the command in its place.
+    /// This node is the scope's home, or runs the command because the home is unavailable.
     Here,
     Answered(usize),
-    /// This node has ceased to be its site's home since it admitted the command.
+    /// The search must start again: this node has stopped being its site's home since it accepted
+    /// the command.
     Outdated,
 }
 
-/// The node that gets a message.
+/// The node to which commands are sent: their home (the node responsible for running them), or an
+/// owner of their keys to which they are delegated.
 #[derive(Clone, Copy)]
 enum Recipient<'a> {
     Home(Address),
@@ -154,7 +161,8 @@ enum Attempt {
 }
 
 impl<'r> OutgoingRelay<'r> {
-    /// Takes the leading `commands` that have the same home as the route `first`.
+    /// Creates a message of the leading `commands` that go to the same node as the first, whose
+    /// route is `first`.
     pub(super) fn new(
         commands: &'r [Command],
         transaction: Option<&'r Transaction>,
@@ -174,9 +182,9 @@ impl<'r> OutgoingRelay<'r> {
         }
     }
 
-    /// Has the commands' home answer them, or finds that this node must run the first. After
-    /// [`CommandError::Unanswered`], each command may have run. After any other error, none has had
-    /// an effect.
+    /// Sends the commands to their home (the node that must run them), or finds that this node must
+    /// run the first. After [`CommandError::Unanswered`], each command may have run. After any
+    /// other error, none has had an effect.
     pub(super) async fn place(
         &self,
         site: &SiteState,
@@ -194,9 +202,9 @@ impl<'r> OutgoingRelay<'r> {
         }
     }
 
-    /// Takes the commands through each home on their route. Returns `None` if the search must begin
-    /// again. That releases this node's permit as the site's former home, which would hold up its
-    /// handover.
+    /// Takes the commands through each home (executing node) on their route. Returns `None` if this
+    /// node has lost its own role as a home meanwhile, and the search must begin again. Returning
+    /// drops its permit, which would otherwise delay the handover to its successor.
     async fn pass_all(
         &self,
         site: &SiteState,
@@ -259,7 +267,8 @@ impl<'r> OutgoingRelay<'r> {
         }
     }
 
-    /// Sends the commands to the home of `scope`, unless this node is that home or takes its place.
+    /// Sends the commands to the home (the executing node) of `scope`, unless this node is that
+    /// home or must run them in its place.
     async fn pass(
         &self,
         site: &SiteState,
@@ -277,8 +286,9 @@ impl<'r> OutgoingRelay<'r> {
         let mut pause = PAUSE_MIN;
         loop {
             self.hold_after_pause(site, context).await;
-            // A global write must not run here while this node may lack the writes of other sites.
-            // It could repeat what one of them did while this node was away.
+            // A write to a global key must not fall back to this node while the node may lack the
+            // writes of other sites. It could repeat what another site did while this node was
+            // away.
             let lacks_writes = scope == Scope::Global
                 && site
                     .handle
@@ -296,7 +306,8 @@ impl<'r> OutgoingRelay<'r> {
                 Err(_) if context.port.shutdown.is_overdue() => return Err(error),
                 Err(NextHop::Fallback) if may_fall_back => return Ok(Passage::Here),
                 Err(NextHop::Fallback) if scope == Scope::Assigned => return Ok(Passage::Outdated),
-                // The former home may be finishing a long script.
+                // The wait for the handover ignores the deadline, because the former home may be
+                // finishing a long script.
                 Err(NextHop::HereSoon) if awaits_handover(site, scope) => {
                     let is_over = |view: &SiteView, now| {
                         admit(view, now).err() != Some(NextHop::HereSoon)
@@ -304,7 +315,9 @@ impl<'r> OutgoingRelay<'r> {
                     };
                     Box::pin(site.handle.until(is_over)).await;
                 }
-                // The other site would wait for the writes that the span holds back.
+                // Commands do not go to another site during a long transaction or script. That site
+                // would wait for their dependencies, which this node does not replicate until the
+                // long one ends.
                 Err(NextHop::To(_))
                     if scope != Scope::Site && context.store.handle().is_in_long_span() =>
                 {
@@ -466,8 +479,9 @@ impl<'r> OutgoingRelay<'r> {
             shared.add_written(&response.written);
         }
         if self.all.home == KeyHome::Global && sent.scope != Scope::Global {
-            // If the site's home is also the global home and crashes, its successor asks this node
-            // for these writes.
+            // This node keeps a record of the writes to global keys. One node may run both the
+            // site's commands and the global ones. If it crashes, its successor asks this node for
+            // the record.
             let decisions = self
                 .all
                 .decides()
@@ -492,8 +506,8 @@ impl<'r> OutgoingRelay<'r> {
     }
 }
 
-/// Sends this node's causal metadata to the site's home. If there is no home at the moment, the
-/// next command carries the metadata.
+/// Sends this node's causal metadata to the site's home (the node that runs its commands). If there
+/// is no home at the moment, the next command carries the metadata.
 pub(super) async fn share_metadata(site: &SiteState, context: &mut Context<'_>) {
     let _ = OutgoingRelay::new(&[], None, Route::LEAST, None)
         .place(site, context)

@@ -13,10 +13,11 @@ use super::hosting;
 use crate::redis::exec::Executor;
 use crate::service::site::RelayedCommands;
 
-/// The most messages that a home runs at once. The senders of further ones try again.
+/// The most relayed messages that a node runs at once. Further ones are declined, and their senders
+/// try again.
 pub(super) const RUNNING_MAX: usize = 1_024;
 
-/// A relayed message, which holds one of the slots for running messages.
+/// A message of commands from a peer, with the permit that counts it against `RUNNING_MAX`.
 #[derive(Debug)]
 pub(crate) struct RelayJob {
     relayed: RelayedCommands,
@@ -36,7 +37,8 @@ pub(crate) struct RelayThreads {
     slots: Arc<Semaphore>,
     /// Permits to run on the actors' thread. Client connections take them too.
     inline_places: Arc<Semaphore>,
-    /// The workers' channels, used round-robin. `slots` bounds their lengths.
+    /// The job channels of the worker threads, used round-robin. They are bounded in effect,
+    /// because each job holds a permit from `slots`.
     workers: Mutex<VecDeque<mpsc::UnboundedSender<RelayJob>>>,
 }
 
@@ -60,8 +62,8 @@ impl RelayThreads {
         RUNNING_MAX - self.slots.available_permits()
     }
 
-    /// Starts or declines a message. `inline` is the executor of the actors' thread, on which the
-    /// caller must be.
+    /// Starts running a relayed message, or declines it if too many are running. It must be called
+    /// on the actors' thread, whose executor is `inline`.
     pub(super) fn start(&self, relayed: RelayedCommands, inline: &Rc<Executor>) {
         let Ok(slot) = self.slots.clone().try_acquire_owned() else {
             return relayed.channel.decline(relayed.id);

@@ -28,12 +28,13 @@ use crate::redis::state::tickets::TicketEvent;
 #[derive(Debug)]
 pub(super) enum WaiterNews {
     Message(Address, WaiterMessage),
-    /// The peer has a new connection, on which it lists its waiters again.
+    /// There is a new connection to this peer, over which the peer will register its blocked
+    /// commands again.
     Linked(Address),
 }
 
-/// Serves the blocked commands of this node, and the waiters of the keys that it owns. `own` sends
-/// to `news`.
+/// Serves this node's blocked commands, and the commands of any node that wait for keys which this
+/// node owns. `own` is the sending end of `news`, for this node's messages to itself.
 pub(super) async fn serve(
     executor: Rc<Executor>,
     own: UnboundedSender<WaiterNews>,
@@ -76,7 +77,8 @@ fn receive(
     room: &mut WaiterTable,
     blocked: &Blocked,
 ) {
-    // A release before 0.7.0 lists each key by itself.
+    // Releases before 0.7.0 register each key of a blocked command separately, so the key's hash is
+    // part of the waiter's ID.
     let single = |ticket, key: &Key| ((node, ticket), key_hash(key.as_bytes()));
     match message {
         WaiterMessage::Wake(ticket) => blocked.wake(ticket),

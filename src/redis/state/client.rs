@@ -18,13 +18,14 @@ pub(crate) struct ClientState {
     pub(crate) id: u64,
     pub(crate) address: SocketAddr,
     pub(crate) database: Database,
-    /// Empty if the client has set none.
+    /// The name from CLIENT SETNAME; empty if the client has set none.
     pub(crate) name: Vec<u8>,
     /// True once the client has sent SENTINEL MASTERS.
     pub(crate) has_listed_masters: bool,
     /// True if the client has connected to the port that serves only as a Sentinel.
     pub(crate) is_at_sentinel: bool,
-    /// True if the token has changed since the subscriptions were last checked.
+    /// True if the client's access token has changed since its subscriptions were last checked
+    /// against its grants.
     pub(crate) has_new_token: bool,
     login: Login,
 }
@@ -71,7 +72,8 @@ impl ClientState {
         })
     }
 
-    /// Describes the client for the home that runs its commands. Call [`Self::check_token`] first.
+    /// Describes the client for the node to which its commands are relayed. Call
+    /// [`Self::check_token`] first, so that the grants are current.
     pub(crate) fn to_relayed(&self, is_resp3: bool) -> RelayedClient {
         RelayedClient {
             id: self.id,
@@ -107,7 +109,7 @@ impl ClientState {
         self.login = Login::Anonymous;
     }
 
-    /// True if the client may learn how many keys `database` has.
+    /// True if the client's grants allow it to see the number of keys in `database`.
     pub(crate) fn may_count(&self, database: Database) -> bool {
         let grants = self.grants();
         grants.is_none_or(|it| it.may_monitor() || it.may_read(&database.prefix(b"")))

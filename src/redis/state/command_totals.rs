@@ -17,12 +17,13 @@ pub(crate) struct CommandTotals {
     pub(crate) calls: u64,
     /// The sum of the times for which clients have waited. Within a pipeline, these times overlap.
     pub(crate) seconds: f64,
-    /// The same sum without the overlap: a pipeline's time is divided among its commands.
+    /// Like `seconds`, but in microseconds and without the overlap: a pipeline's time is divided
+    /// among its commands.
     pub(crate) microseconds: u64,
     /// The latency histogram: each upper bound in seconds, with the number of calls that took at
     /// most that long.
     pub(crate) buckets: Vec<(f64, u64)>,
-    /// The number of error replies, by code, without the expected ones.
+    /// The number of error replies by code, not counting those in `expected_errors`.
     pub(crate) errors: BTreeMap<String, u64>,
     /// The number of error replies, by code, that a correct client causes too, as when it probes
     /// for a feature.

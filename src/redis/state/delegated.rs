@@ -1,7 +1,8 @@
-//! The causal histories of the commands that homes delegate to this node.
+//! The causal histories of the commands that other nodes delegate to this one.
 //!
-//! There is one for each home and scope. The response carries the history back to the home, so a
-//! common one would make a site's commands wait for the writes of other sites.
+//! Each delegating node has its own history for each scope of keys. The response carries the
+//! history back to that node, so a shared history would make one site's commands wait for the
+//! writes of other sites.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -9,8 +10,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use crate::core::id::{Address, Scope};
 use crate::service::SharedMetadata;
 
-/// Beyond this number, all histories are dropped. That loses nothing, because each request brings
-/// its home's history again.
+/// The most causal histories that are kept. Beyond this, all are dropped. That loses nothing,
+/// because each delegated request carries its sender's history.
 const HISTORIES_MAX: usize = 256;
 
 #[derive(Debug, Default)]
@@ -29,7 +30,8 @@ impl DelegatedHistories {
         all.entry((home, scope)).or_insert_with(new).clone()
     }
 
-    /// See [`SharedMetadata::note_new_link`].
+    /// Tells each history that this node has a new link to a peer (see
+    /// [`SharedMetadata::note_new_link`]).
     pub(crate) fn note_new_link(&self) {
         self.lock().values().for_each(SharedMetadata::note_new_link);
     }

@@ -27,8 +27,10 @@ impl ForeignWatches {
         }
     }
 
-    /// Returns the stamp of `key`, and with `watches` creates one if there is none. Stamps differ
-    /// in each `tenure` (a period with one home), because another home may have written in between.
+    /// Returns the WATCH stamp of `key`, a number that stays valid until the key changes. If the
+    /// key has none, this creates one if `watches`, and otherwise returns `None`. The result also
+    /// depends on `tenure` (the period with the same executing node), because another node may have
+    /// written the key between two tenures.
     pub(crate) fn stamp(&self, key: &Key, watches: bool, tenure: Tenure) -> Option<u64> {
         let mut stamps = self.lock();
         let stamp = if watches {

@@ -12,7 +12,8 @@ use crate::metrics::{Metrics, as_gauge};
 /// The latest LRANGE is remembered for at most this many keys.
 const RANGES_MAX: u64 = 256;
 
-/// A command is not examined for this long after it has caused a warning.
+/// After a command has caused a warning, commands of that name are not checked again for this many
+/// seconds.
 const QUIET_S: u64 = 60;
 
 #[derive(Debug, Default)]
@@ -36,8 +37,9 @@ impl HazardLog {
         self.ranges.lock().insert(hash % RANGES_MAX, (hash, size));
     }
 
-    /// True if an LTRIM that removes `count` of `len` elements takes the batch that an LRANGE has
-    /// read. A batch is shorter than its range only if it was the whole list.
+    /// True if an LTRIM that removes `count` of `len` elements appears to remove the batch that the
+    /// latest LRANGE of `key` has read. The batch can be smaller than the requested range only if
+    /// the LRANGE read the whole list.
     pub(crate) fn is_batch(&self, key: &Key, count: u64, len: u64) -> bool {
         let hash = key_hash(key.as_bytes());
         let range = self.ranges.lock().remove(&(hash % RANGES_MAX));
@@ -51,7 +53,8 @@ impl HazardLog {
         (warnings.get(command)).is_some_and(|(time_s, _)| now_s.abs_diff(*time_s) < QUIET_S)
     }
 
-    /// Shows `key` in the metrics, in place of the command's previous one.
+    /// Raises the warning for `command` in the metrics. Its label shows `key`, which replaces the
+    /// key of that command's previous warning.
     pub(crate) fn warn(&self, command: &'static str, key: &Key, now_s: u64, metrics: &Metrics) {
         let mut warnings = self.warnings.lock();
         let gauges = &metrics.redis_hazard;

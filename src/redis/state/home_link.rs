@@ -1,5 +1,5 @@
-//! The connection from a delegated group back to its home, which keeps the claims and reaches the
-//! subscribers.
+//! The connection from a node that runs a delegated transaction or script back to the delegating
+//! node (its home). The home locks the script's undeclared keys, and publishes its messages.
 
 use std::sync::Arc;
 
@@ -15,8 +15,8 @@ pub(crate) struct HomeLink {
 }
 
 impl HomeLink {
-    /// Sends a callback to the home. Returns `None` if the home has gone, or has abandoned the
-    /// delegation.
+    /// Sends a request to the node that has delegated the running commands, and returns its
+    /// response. Returns `None` if that node has gone, or has abandoned the delegation.
     pub(crate) async fn call<R: DeserializeOwned>(&self, callback: &Callback) -> Option<R> {
         let response = self
             .channel

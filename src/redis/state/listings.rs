@@ -11,18 +11,21 @@ use tokio::time::Instant;
 use crate::core::id::Key;
 use crate::core::sharding::placement::key_hash;
 
-/// A client's listing is remembered until it has listed at least this number of further keys.
+/// A key whose members a client has read is remembered until the client has read at least this many
+/// further keys.
 const KEYS_MAX: usize = 512;
-/// Listings last at least this long, and then as long as the client keeps deleting.
+/// A key whose members a client has read is remembered for at least this long. Each DEL by that
+/// client extends the time.
 const LIFETIME: Duration = Duration::from_secs(5);
 
-/// The keys that a client has recently listed, as two generations of hashes. The older generation
-/// is dropped when the newer one is full or old.
+/// The sets whose members a client has recently read, as by SMEMBERS. Their key hashes are kept in
+/// two generations, and the older is dropped when the newer is full or old.
 #[derive(Debug)]
 pub(crate) struct Listings {
     newer: BTreeSet<u64>,
     older: BTreeSet<u64>,
-    /// The start of the newer generation, or the latest deletion.
+    /// The time from which the newer generation's age counts: its start, or the client's latest
+    /// DEL.
     since: Instant,
 }
 
@@ -49,15 +52,17 @@ impl Listings {
         }
     }
 
-    /// Forgets that `key` was listed, because a client that adds to a key is not invalidating it.
+    /// Forgets that the client has read the members of `key`. A client that adds to a set is not
+    /// invalidating it, so its next DEL is an ordinary one.
     pub(crate) fn record_addition(&mut self, key: &Key) {
         let hash = key_hash(key.as_bytes());
         self.newer.remove(&hash);
         self.older.remove(&hash);
     }
 
-    /// Returns the indexes of the `keys` that were listed. They stay listed, because a repeated DEL
-    /// must spare the same members.
+    /// Records a DEL of `keys`, and returns the indexes of those whose members the client has just
+    /// read. The keys are not forgotten, because a repeated DEL must also spare the members that
+    /// the client has not seen.
     pub(crate) fn record_deletion(&mut self, keys: &[Key], now: Instant) -> Box<[usize]> {
         self.advance(now);
         self.since = now;

@@ -1,5 +1,5 @@
-//! Remembers the clients whose last group was long, so that their next one waits out the cooldown
-//! (protocol §29).
+//! Remembers the clients whose last transaction or script ran long. Their next one must wait for
+//! the *cooldown*, in which the delayed writes of other clients catch up (protocol §29).
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -9,22 +9,26 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use super::client::ClientState;
 use crate::core::Millis;
 
-/// Beyond this number, a client is forgotten, and its next group does not wait.
+/// The most clients that are remembered as having run a long transaction or script. A client that
+/// is forgotten skips the cooldown before its next one.
 const CLIENTS_MAX: usize = 1_024;
 
 #[derive(Debug, Default)]
 pub(crate) struct LongGroups {
-    /// The address and the ID identify a client of any node.
+    /// The clients whose latest transaction or script was long. An address and a client ID together
+    /// identify a client of any node.
     clients: Mutex<BTreeSet<(SocketAddr, u64)>>,
-    /// The end of the latest long group; zero if there was none.
+    /// The uptime in milliseconds at which the latest long transaction or script ended; zero if
+    /// there was none.
     ended_at: AtomicU64,
-    /// The groups that wait for a cooldown queue here, so that they run in the order of their
-    /// arrival.
+    /// Transactions and scripts that wait for a cooldown queue at this mutex, so that they run in
+    /// the order of their arrival.
     pub(crate) queue: tokio::sync::Mutex<()>,
 }
 
 impl LongGroups {
-    /// Records whether a client's latest group has made its span long.
+    /// Records whether the latest transaction or script of `client` was long enough to hold up
+    /// other writes.
     pub(crate) fn record_client(&self, client: &ClientState, was_long: bool) {
         let mut clients = self.clients();
         if !was_long {
@@ -37,7 +41,8 @@ impl LongGroups {
         clients.insert((client.address, client.id));
     }
 
-    /// Records the end of a long group, here or at an owner of its keys.
+    /// Records that a long transaction or script has ended, here or on the node to which it was
+    /// delegated.
     pub(crate) fn record_end(&self, now: Millis) {
         self.ended_at.store(now, Ordering::Relaxed);
     }

@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use tokio::sync::Mutex;
 
-/// The work of one step, in bytes that are scanned or copied: about a millisecond.
+/// The work that a connection does before it yields, in bytes scanned or copied. It takes about a
+/// millisecond.
 pub(crate) const STEP_WORK: usize = 256 << 10;
 
-/// The work for a command, a key or a part, apart from its bytes.
+/// The fixed work that each command, key or member counts as, in addition to its bytes.
 const ITEM_WORK: usize = 64;
 
 /// Counts one connection's work since it last yielded.
@@ -25,7 +26,8 @@ impl<'a> Pace<'a> {
         Self { work: 0, thread }
     }
 
-    /// Counts an item of this size. Lets the thread's other tasks run if that completes a step.
+    /// Counts the work for an item of `bytes` bytes. Yields to the thread's other tasks once the
+    /// total reaches `STEP_WORK`.
     pub(crate) async fn spend(&mut self, bytes: usize) {
         self.work += ITEM_WORK + bytes;
         if self.work >= STEP_WORK {
@@ -44,6 +46,7 @@ impl<'a> Pace<'a> {
 /// Gives commands a duration in the simulator, where work otherwise takes no virtual time. Real
 /// nodes have no such timer.
 pub trait CommandTimer: Send + Sync + fmt::Debug {
-    /// Returns the time for a command with this first argument, which is about to run.
+    /// Returns the simulated duration of a command that is about to run. `argument` is its first
+    /// argument.
     fn time_for(&self, argument: &[u8]) -> Duration;
 }

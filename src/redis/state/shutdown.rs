@@ -18,22 +18,25 @@ use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use crate::redis::lua::ELAPSED_MAX;
 use crate::service::{NodeSession, SharedValue};
 
-/// The longest wait for the near owners to get the port's writes. It suffices for the owners to
-/// which clients fail over, and a slow link delays no reply for longer.
+/// The longest wait during a shutdown for nearby replicas to receive the port's writes. It is
+/// enough for the nodes to which clients fail over, and short enough that a slow link hardly delays
+/// replies.
 const FLUSH_TIME: Duration = Duration::from_millis(100);
 
-/// During a shutdown, a connection stays open up to this age, because it may belong to a page view
-/// that is still running.
+/// During a shutdown, a connection is not closed before it has reached this age. A younger one may
+/// belong to a web request that is still running.
 const YOUTH: Duration = Duration::from_secs(1);
 
-/// A pipeline has ended if its client has sent nothing for this long. With Nagle's algorithm, all
-/// but its first command wait for the delayed acknowledgement, which takes 40 ms on Linux.
+/// During a shutdown, a pipeline counts as ended once its client has sent nothing for this long.
+/// With Nagle's algorithm, the commands after the first may wait for a delayed ACK, which takes 40
+/// ms on Linux.
 pub(crate) const QUIET_TIME: Duration = Duration::from_millis(60);
 
-/// A connection has this long to end its pipeline or transaction.
+/// During a shutdown, a connection has this long to end its pipeline or transaction.
 pub(crate) const PIPELINE_TIME: Duration = Duration::from_secs(2);
 
-/// The node stops after this time, unless [long commands](Shutdown::finish_commands) are running.
+/// The longest wait for connections to close during a shutdown. The node then stops, unless [long
+/// commands](Shutdown::finish_commands) are running.
 const CLOSING_TIME: Duration = Duration::from_secs(3);
 
 const LAST_REPLIES_TIME: Duration = Duration::from_millis(300);
@@ -42,7 +45,8 @@ const LAST_REPLIES_TIME: Duration = Duration::from_millis(300);
 /// least this long for its first command.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// During a shutdown, new groups wait up to this long for the running ones to end.
+/// During a shutdown, new transactions and scripts wait up to this long for the running ones to
+/// end.
 const SHORT_GROUP_TIME: Duration = Duration::from_millis(100);
 
 /// A guard that delays the shutdown until it is dropped.
@@ -60,11 +64,14 @@ impl StopDelay {
 pub(crate) struct Shutdown {
     /// The time of the request for a stop.
     requested_at: OnceLock<Instant>,
-    /// Each command that waits for another node or for a long span holds a clone of this value.
+    /// Counts the commands that wait for another node or for a long script or transaction. Each
+    /// holds a clone of this value.
     waits: StopDelay,
-    /// Each running group holds a clone of this value, or of an earlier value of this field.
+    /// Counts the running groups (transactions, scripts and multi-key writes). Each holds a clone
+    /// of this value, or of an earlier value of this field.
     groups: Mutex<StopDelay>,
-    /// No group begins while this is true, until the homes are handed over.
+    /// While this is true, no transaction, script or multi-key write may begin until the node has
+    /// handed its role to a successor.
     holds_groups: AtomicBool,
     is_finishing_groups: AtomicBool,
     has_begun: AtomicBool,
@@ -74,8 +81,9 @@ pub(crate) struct Shutdown {
 }
 
 impl Shutdown {
-    /// Makes [`Shutdown::finish_groups`] wait until the result is dropped. Returns `None` if the
-    /// group must not begin yet, because the handover would wait for its span.
+    /// Registers a running transaction or script, for which [`Shutdown::finish_groups`] waits until
+    /// the result is dropped. Returns `None` if it must not begin yet, because it would delay the
+    /// handover to another node.
     pub(crate) fn count_group(&self) -> Option<StopDelay> {
         let delay = self.groups().clone();
         (!self.holds_groups.load(Ordering::SeqCst) || self.has_begun()).then_some(delay)
@@ -96,8 +104,8 @@ impl Shutdown {
         *self.requested_at.get_or_init(Instant::now) + ELAPSED_MAX
     }
 
-    /// Waits until no group is running, for as long as a script may take. New groups go on beside a
-    /// long one.
+    /// Waits until no transaction, script or multi-key write is running, but at most for a script's
+    /// time limit. While a long one is running, new ones may still start.
     pub(crate) async fn finish_groups(&self) {
         let deadline = self.deadline();
         self.is_finishing_groups.store(true, Ordering::SeqCst);
@@ -126,7 +134,7 @@ impl Shutdown {
         self.is_finishing_groups.load(Ordering::SeqCst)
     }
 
-    /// Ends once the node has given up its homes.
+    /// Completes once the stopping node has given up its role of running commands for other nodes.
     pub(crate) async fn handed_over(&self) {
         self.is_closing.wait_for(|it| *it).await;
     }
@@ -143,8 +151,9 @@ impl Shutdown {
         }
     }
 
-    /// Waits for the commands that outlast the closing: a group that has begun late, and any
-    /// command that a long span holds up. The link to a failed node breaks sooner.
+    /// Waits for the commands that are still running after the connections were told to close:
+    /// transactions and scripts that began late, and commands that a long one holds up. A command
+    /// that waits for a failed node ends sooner, because its link breaks.
     pub(crate) async fn finish_commands(&self) {
         let deadline = self.deadline();
         while (self.waits.is_held() || self.groups().is_held()) && Instant::now() < deadline {
@@ -152,8 +161,8 @@ impl Shutdown {
         }
     }
 
-    /// Ends the waits of commands whose home has not answered. Their clients still get a reply,
-    /// because that home may yet run them.
+    /// Stops waiting for relayed commands that have no answer yet. Their clients get an error reply
+    /// before the connection closes, because the other node may still run those commands.
     pub(crate) async fn end_relays(&self) {
         self.is_overdue.set(true);
         let deadline = Instant::now() + LAST_REPLIES_TIME;
@@ -192,7 +201,8 @@ impl Shutdown {
     }
 }
 
-/// Waits briefly until the near owners have the port's writes.
+/// Waits up to `FLUSH_TIME` until the nearby replicas have the writes that were made through this
+/// port.
 pub(crate) async fn flush(store: &NodeSession) {
     let _ = timeout(FLUSH_TIME, store.flush()).await;
 }

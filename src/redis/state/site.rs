@@ -17,13 +17,15 @@ use crate::redis::pubsub::publisher::Publisher;
 use crate::redis::scripts::Scripting;
 use crate::service::site::SiteHandle;
 
-/// The name of Sentinel's service in most examples.
+/// The Sentinel service name that most example configurations use.
 const USUAL_SERVICE: &str = "mymaster";
 
-/// The most names under which a new home is announced, and the most bytes of each.
+/// The most Sentinel service names for which a change of master is announced. It is also the length
+/// limit of each name.
 const SERVICES_MAX: usize = 64;
 
-/// The port's state for homes, scripts, channels and blocked commands.
+/// The state that the Redis port has only on a node with `--redis-site`: for relaying commands, and
+/// for scripts, channels and blocked commands.
 #[derive(Debug)]
 pub(crate) struct SiteState {
     pub(crate) handle: SiteHandle,
@@ -39,7 +41,8 @@ pub(crate) struct SiteState {
     pub(crate) sentinel_channels: Channels,
     pub(crate) sentinel_port: Option<u16>,
     pub(crate) publisher: Publisher,
-    /// The names under which clients of Sentinel know the home.
+    /// The service names that Sentinel clients have used. A change of master is announced under
+    /// each.
     services: Mutex<BTreeSet<Vec<u8>>>,
 }
 
@@ -47,7 +50,8 @@ pub(crate) struct SiteState {
 #[derive(Debug)]
 pub(crate) struct SiteEndpoints {
     pub(crate) own: (String, u16),
-    /// The home's endpoint, or this node's own while it knows no home.
+    /// The endpoint of the home (the node that runs the site's commands), or this node's own while
+    /// it knows no home.
     pub(crate) home: (String, u16),
     /// The endpoints of all other nodes that are up.
     pub(crate) others: Vec<(String, u16)>,
@@ -81,18 +85,19 @@ impl SiteState {
         &self.name
     }
 
-    /// Returns the home that all keys of `database` have, or else the site's home.
+    /// Returns the home (the executing node) for the keys of `database`. That is the site's home,
+    /// unless the whole database is global or assigned to one site.
     pub(crate) fn home_of_database(&self, database: Database) -> KeyHome {
         self.roles.home_of(&Key::new(&database.prefix(b"")))
     }
 
-    /// True if `database` has the role `queue`.
+    /// True if `database` is configured to hold job queues.
     pub(crate) fn is_queue(&self, database: Database) -> bool {
         self.queue_site(self.home_of_database(database)).is_some()
     }
 
-    /// True if `database` is a queue whose site is out of reach, so that this node must not remove
-    /// its jobs.
+    /// True if `database` holds the job queues of a site that is unreachable. This node must then
+    /// not remove its jobs.
     pub(crate) fn is_out_of_reach(&self, database: Database) -> bool {
         self.queue_site(self.home_of_database(database))
             .is_some_and(|site| {
@@ -139,7 +144,8 @@ impl SiteState {
         })
     }
 
-    /// Returns the service names that SENTINEL MASTERS lists. redis-py can use no other name.
+    /// Returns the service names that SENTINEL MASTERS lists. redis-py works only with a name from
+    /// this list.
     pub(crate) fn listed_services(&self) -> Vec<String> {
         let mut services = vec![self.name.to_string(), USUAL_SERVICE.to_owned()];
         services.dedup();
@@ -156,7 +162,8 @@ impl SiteState {
         }
     }
 
-    /// Tells the clients of Sentinel that the home has moved.
+    /// Publishes `+switch-master` to Sentinel clients, because the node that runs the site's
+    /// commands has changed.
     pub(crate) fn announce_switch(&self, from: &(String, u16), to: &(String, u16)) {
         let addresses = format!(" {} {} {} {}", from.0, from.1, to.0, to.1);
         let services = self.services().clone();

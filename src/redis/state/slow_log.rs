@@ -24,7 +24,8 @@ struct Entries {
 pub(crate) struct SlowCommand {
     pub(crate) unix_ms: u64,
     pub(crate) duration_us: u64,
-    /// The scripts that were answered together, or else one command.
+    /// The commands that the entry shows: the scripts of a slow batch, or its first command if it
+    /// has no script.
     pub(crate) commands: Vec<CommandOutline>,
     /// The number of further commands that were answered together with `commands`.
     pub(crate) companions: usize,
@@ -37,7 +38,7 @@ pub(crate) struct SlowCommand {
 pub(crate) struct CommandOutline {
     pub(crate) name: &'static str,
     pub(crate) script: Option<ScriptHash>,
-    /// The first stored keys. A long one is cut, and ends with `...`.
+    /// The command's first few keys, in their stored form. A long key is cut, and ends with `...`.
     pub(crate) keys: Vec<Key>,
     /// The number of all arguments after the name.
     pub(crate) arguments: usize,

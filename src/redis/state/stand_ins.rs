@@ -18,9 +18,11 @@ use crate::service::{NodeSession, ServiceError};
 
 #[derive(Debug, Default)]
 pub(crate) struct StandIns {
-    /// The writes that this site's homes have made as stand-ins for another site.
+    /// The writes that this site has made to another site's assigned keys, while that site was
+    /// unreachable.
     made: Mutex<Clock>,
-    /// The stand-in writes that other sites have reported, until this site's history includes them.
+    /// The writes that other sites have made on this site's behalf while it was unreachable. They
+    /// stay here until this site's causal history includes them.
     awaited: Mutex<Clock>,
 }
 
@@ -29,8 +31,8 @@ impl StandIns {
         lock(&self.made).merge(written);
     }
 
-    /// Keeps sending `made` to a node of the same site, so that the record survives a restart of
-    /// either node.
+    /// Sends `made` to a node of the same site whenever it changes, so that the record survives a
+    /// restart of either node.
     pub(crate) async fn keep_sharing(&self, channel: &RelayChannel) {
         let mut sent = Clock::default();
         loop {
@@ -45,7 +47,8 @@ impl StandIns {
         }
     }
 
-    /// Returns this site's stand-in writes, as the response to a request for a handover.
+    /// Returns the writes that this site has made on behalf of an unreachable site. They are the
+    /// response when that site asks to take its keys back.
     pub(crate) fn export(&self) -> RelayedHistory {
         RelayedHistory {
             decided: lock(&self.made).clone(),
@@ -61,7 +64,8 @@ impl StandIns {
         !lock(&self.awaited).is_empty()
     }
 
-    /// Waits until the callers of `store` depend on the writes that were handed over.
+    /// Adds the writes in `awaited` to the causal dependencies of all commands that use `store`,
+    /// and then forgets them.
     pub(crate) async fn adopt(&self, store: &NodeSession) -> Result<(), ServiceError> {
         let writes = lock(&self.awaited).clone();
         let mut metadata = Metadata {

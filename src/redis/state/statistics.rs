@@ -11,7 +11,7 @@ pub(crate) struct Statistics {
     pub(crate) hits: Count,
     pub(crate) misses: Count,
     pub(crate) accepted: Count,
-    /// Includes the connections that have sent nothing yet.
+    /// The open connections, including those that have sent nothing yet.
     pub(crate) connected: Count,
     /// The connections in a blocking command, WAIT or CAUSET.AWAIT.
     pub(crate) blocked: Count,
@@ -19,7 +19,7 @@ pub(crate) struct Statistics {
     pub(crate) commands: Count,
     pub(crate) received_bytes: Count,
     pub(crate) sent_bytes: Count,
-    /// The uptime from which the present period of the rates may end.
+    /// The uptime at which the current period for measuring the rates is complete.
     period_end_us: AtomicU64,
     period: Mutex<RatePeriod>,
 }
@@ -41,8 +41,8 @@ struct RatePeriod {
 }
 
 impl Statistics {
-    /// Ends the period of the rates if it is over. Each command calls this, so the rates need no
-    /// timer.
+    /// Updates the rates if their measuring period is over. Each command calls this, so the rates
+    /// need no timer.
     pub(crate) fn pass_time(&self, now_us: u64) {
         if now_us >= self.period_end_us.load(Ordering::Relaxed) {
             self.rates(now_us);

@@ -15,7 +15,7 @@ use crate::core::id::Key;
 use crate::core::roles::KeyHome;
 use crate::core::wire::relay::{AwaitedParts, TicketId};
 
-/// The most attempts of this node's blocking commands that are under way to one home.
+/// The most retries of blocking commands that this node has in flight to any one node.
 const ATTEMPTS_MAX: usize = 512;
 
 /// The keys for which one command waits.
@@ -34,8 +34,9 @@ pub(crate) enum TicketEvent {
     Ended(TicketId),
 }
 
-/// Issues tickets, and passes their events to the task that serves blocked commands. A connection
-/// sends an event only after a command's round trip, which bounds the channel.
+/// Issues the tickets that identify blocked commands, and passes their events to the task that
+/// registers them for wake-ups. The channel stays short, because a connection sends an event only
+/// after a full attempt of its command.
 #[derive(Debug)]
 pub(crate) struct TicketOffice {
     latest: AtomicU64,
@@ -43,11 +44,12 @@ pub(crate) struct TicketOffice {
     events: Mutex<Option<UnboundedReceiver<TicketEvent>>>,
     /// Blocking pops take nothing before this time.
     held_until: Mutex<Instant>,
-    /// The memory budget of this node's blocked commands. The waiters that are listed at this node
-    /// as an owner have a second budget of the same size.
+    /// The memory budget for the blocked commands of this node's clients. A second budget of the
+    /// same size covers the commands that are registered here to wait for this node's keys.
     pub(crate) memory: BodyBudget,
-    /// Limits the attempts under way to each home. There is one semaphore for the site's home, one
-    /// for the global home, and one for each assignment.
+    /// Limits the retries of blocking commands that are in flight to each home (executing node).
+    /// There is one semaphore for the site's home, one for the global home, and one for each
+    /// `--redis-home` assignment.
     attempts: Vec<Semaphore>,
 }
 
@@ -60,15 +62,15 @@ impl TicketOffice {
             sender,
             events: Mutex::new(Some(events)),
             held_until: Mutex::new(Instant::now()),
-            // This budget and that of the listed waiters together leave a quarter of the budget for
-            // bodies to other commands.
+            // Blocked commands get 3/8 of the request budget, and the waiters registered at this
+            // node another 3/8. That leaves a quarter for other commands.
             memory: BodyBudget::with_limit(settings.limits.bodies_max_bytes / 8 * 3),
             attempts: homes.map(|_| Semaphore::new(ATTEMPTS_MAX)).collect(),
         }
     }
 
-    /// Returns the permits for attempts at `home`. A home that does not answer uses up only its own
-    /// permits.
+    /// Returns the semaphore that limits the retries of blocking commands at `home`. Each home has
+    /// its own, so an unresponsive node cannot hold up the retries at other nodes.
     pub(crate) fn attempts_at(&self, home: KeyHome) -> &Semaphore {
         &self.attempts[match home {
             KeyHome::Site | KeyHome::Several => 0,
@@ -112,7 +114,8 @@ impl TicketOffice {
     }
 }
 
-/// A blocked command's place among the waiters of its keys, until it is dropped.
+/// A handle that keeps a blocked command registered as a waiter on its keys. Dropping it cancels
+/// the registration.
 #[derive(Debug)]
 pub(crate) struct Ticket<'a> {
     office: &'a TicketOffice,

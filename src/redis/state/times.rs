@@ -3,7 +3,8 @@
 
 use std::sync::{Mutex, PoisonError};
 
-/// If the clock is this far behind the latest reply, it was set back, and TIME follows it.
+/// The most that replies of TIME may run ahead of the clock. A larger difference means that the
+/// clock was set back, and TIME then follows the clock.
 const LEAD_MAX_US: u64 = 1_000_000;
 
 #[derive(Debug, Default)]

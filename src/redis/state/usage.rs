@@ -7,7 +7,7 @@ pub(crate) enum Usage {
     Login,
     /// Uses no keys.
     Nothing,
-    /// Uses no keys, but the causal metadata of its site's home.
+    /// Uses no keys, but needs the causal metadata of the node that runs the site's commands.
     History,
     Read,
     /// Reads keys that may be too large for one snapshot.
@@ -16,23 +16,24 @@ pub(crate) enum Usage {
     Write,
     /// Like `Write`, after a read that the reply does not show.
     Replace,
-    /// Writes in one step, and the reply shows the value.
+    /// Writes in one step, and the reply shows the resulting value, as with INCR.
     Count,
     /// Reads and then writes, and the reply depends on the value.
     Update,
-    /// Like `Replace`, but a decision (it can grant a lock), so it needs a site, or a key under
-    /// `redis-local`.
+    /// Like `Replace`, but it can acquire an application's lock, as SET NX does. It therefore needs
+    /// `--redis-site`, or a key under `--redis-local`.
     LocalReplace,
-    /// Like `Update`, but a decision.
+    /// Like `Update`, but it can acquire an application's lock, and so has the same requirements as
+    /// `LocalReplace`.
     LocalUpdate,
-    /// Like `Update`, but adds to a number through a share, as in a PN-counter. It is a decision
-    /// only for a key under `redis-global`, or in a queue.
+    /// Like `Update`, but adds to this writer's own running total, as in a PN-counter. It must run
+    /// on a single node only for a key under `--redis-global`, or in a job queue.
     Add,
     /// Runs a script, whose calls check their own grants.
     Script,
     /// Like `Script`, without any write.
     ReadScript,
-    /// Uses no keys, but the scripts of its site's home.
+    /// Uses no keys, but needs the script cache of the node that runs the site's commands.
     ScriptCache,
     /// Changes the subscriptions of its connection.
     Subscription,
@@ -60,7 +61,8 @@ impl Usage {
         )
     }
 
-    /// True if two nodes that ran the command at once could both grant one lock.
+    /// True if the command can acquire an application's lock. If two nodes ran it at once, both
+    /// could grant the same lock.
     pub(crate) fn is_decision(self) -> bool {
         matches!(
             self,
@@ -72,7 +74,8 @@ impl Usage {
         matches!(self, Self::Script | Self::ReadScript | Self::ScriptCache)
     }
 
-    /// True if the client's own node answers the command, even in a site.
+    /// True if the command is never relayed, so that the node to which the client is connected
+    /// always answers it.
     pub(crate) fn stays_at_node(self) -> bool {
         matches!(self, Self::Login | Self::Nothing | Self::Subscription)
     }

@@ -14,7 +14,8 @@ const KEYS_MAX: usize = 10_000;
 /// A connection's watched keys, each with a token for its state at the WATCH.
 #[derive(Debug)]
 pub(crate) struct Watches<'a> {
-    /// True after a refused WATCH. Some clients ignore that reply, so the next EXEC must fail.
+    /// True if a WATCH was refused. The next EXEC must then fail, because some clients ignore the
+    /// reply to WATCH.
     pub(crate) is_refused: bool,
     tokens: BTreeMap<Key, u64>,
     weight: usize,

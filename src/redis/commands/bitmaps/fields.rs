@@ -152,7 +152,8 @@ impl FieldOperation {
         let wanted = match self.action {
             Action::Get | Action::Increment => old + i128::from(self.operand),
             Action::Set if self.field.is_signed => self.operand.into(),
-            // For Redis, a negative number is too large for an unsigned field.
+            // As in Redis, a negative value for an unsigned field counts as a very large number,
+            // and so overflows.
             Action::Set => self.operand.cast_unsigned().into(),
         };
         self.field.fit(wanted, self.overflow)

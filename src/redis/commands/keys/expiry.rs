@@ -42,7 +42,8 @@ pub(crate) async fn expire(
     Ok(())
 }
 
-/// Returns the usage of an expiry, which reads the key if it has a condition.
+/// Returns how an EXPIRE uses its key. With a condition such as NX, it reads the key before it
+/// writes.
 pub(crate) fn usage(request: &Request) -> Usage {
     if request.count() > 3 {
         Usage::Update

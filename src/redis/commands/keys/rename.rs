@@ -23,11 +23,12 @@ use crate::redis::keyspace::stored;
 use crate::redis::resp::error::{CommandError, CommandResult, DAMAGED, SYNTAX};
 use crate::redis::resp::request::is_word;
 
-/// A larger sorted set is copied by patches, which index it. The members of a PUT have no index, so
-/// each query sorts them, which is quick only up to this number.
+/// A sorted set with more members is copied by patches, and not by one PUT. Only members that
+/// patches have written are indexed. Those of a PUT are sorted at each query, which is fast enough
+/// only up to this number.
 const UNINDEXED_MEMBERS_MAX: usize = 128;
-/// The most parts in the PUT that begins a large copy. It has several, because removing its only
-/// part would be a DELETE.
+/// The most members in the PUT that begins a large copy. The PUT gets several, because removing the
+/// only member of a key would delete the key.
 const FIRST_PARTS: usize = 8;
 
 pub(crate) async fn rename(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
@@ -114,7 +115,8 @@ async fn transfer(
     Ok(is_copied)
 }
 
-/// Copies the first key to the second, and returns true if it has. Returns `None` without a source.
+/// Copies the first key to the second. Returns whether the copy was made, or `None` if the source
+/// does not exist.
 async fn duplicate(
     context: &mut Context<'_>,
     call: Call<'_>,
@@ -184,7 +186,8 @@ async fn copy_value(context: &mut Context<'_>, source: &Key, target: &Key) -> Co
     context.write(write).await.map(drop)
 }
 
-/// Copies by [`CopyStep`]s. A refusal of the first leaves the target as it was.
+/// Copies a large collection in several writes ([`CopyStep`]s). If the first write is refused, the
+/// target is unchanged.
 async fn copy_parts(
     context: &mut Context<'_>,
     source: &Key,
@@ -214,7 +217,8 @@ async fn copy_parts(
     discard_fragment(context, target, result).await
 }
 
-/// Deletes the target of a copy that has failed halfway. The source is still whole.
+/// Deletes the partly written target if `result` says that a copy has failed. The source is still
+/// intact.
 async fn discard_fragment(
     context: &mut Context<'_>,
     target: &Key,
@@ -259,7 +263,8 @@ async fn copy_elements(
     }
 }
 
-/// A copy of a large collection whose first parts have been written, by the PUT `version`.
+/// A copy of a large collection that is in progress. Its first members have been written by a PUT
+/// with the timestamp `version`.
 #[derive(Debug, Clone, Copy)]
 struct BegunCopy<'a> {
     source: &'a Key,
@@ -269,7 +274,8 @@ struct BegunCopy<'a> {
 }
 
 impl BegunCopy<'_> {
-    /// Adds the parts beyond `label`. Ends early if a later write replaces the target.
+    /// Copies the remaining members, which follow the one named `label`. Ends early if a later
+    /// write replaces the target.
     async fn finish(self, context: &mut Context<'_>, label: Arc<str>) -> CommandResult {
         let mut after = Some(label);
         while after.is_some() {

@@ -28,7 +28,8 @@ use crate::service::ServiceError;
 
 const COUNT_DEFAULT: usize = 10;
 
-/// Redis keeps a sorted set of up to this many members in the order of its scores, and scans it so.
+/// Redis scans a sorted set of up to this many members in the order of their scores, so this port
+/// does too.
 const ORDERED_MEMBERS_MAX: usize = 128;
 
 #[derive(Debug)]
@@ -77,7 +78,8 @@ fn parse_cursor(argument: &[u8]) -> CommandResult<u64> {
         .ok_or(INVALID_CURSOR)
 }
 
-/// Returns the query for the first page of the keys with `prefix`, if the token grants them.
+/// Returns the query for the first page of the keys with `prefix`. Fails if the client's grants do
+/// not cover that prefix.
 fn first_page(context: &Context, prefix: String, usage: Usage) -> CommandResult<ListQuery> {
     context.client.check_grants(usage, &prefix)?;
     Ok(ListQuery {
@@ -175,8 +177,9 @@ async fn retain_type(
 
 /// HSCAN, SSCAN and ZSCAN.
 ///
-/// A node that does not know the cursor returns all parts at once, so a scan ends even if it
-/// alternates between nodes. So does a node at level 3, where each page would read the whole key.
+/// A node that does not know the cursor returns the whole collection at once, so a scan ends even
+/// if it alternates between nodes. A cluster at feature level 3 always returns the whole
+/// collection, because each page would have to read the whole key anyway.
 pub(crate) async fn scan_parts(
     context: &mut Context<'_>,
     call: Call<'_>,
@@ -266,8 +269,8 @@ pub(crate) async fn keys(context: &mut Context<'_>, call: Call<'_>) -> CommandRe
     }
 }
 
-/// RANDOMKEY. It chooses among all keys of a small database, and otherwise among the keys that
-/// follow a random slot.
+/// RANDOMKEY. In a small database, it chooses among all keys. In a larger one, it chooses among the
+/// keys that follow a random hash slot.
 pub(crate) async fn randomkey(context: &mut Context<'_>, _: Call<'_>) -> CommandResult {
     const CANDIDATES: usize = 64;
     let mut query = first_page(context, context.client.database.prefix(b""), Usage::Read)?;
@@ -284,7 +287,7 @@ pub(crate) async fn randomkey(context: &mut Context<'_>, _: Call<'_>) -> Command
     context.out.bulk_or_null(chosen.map(|it| key_name(&it.key)))
 }
 
-/// Returns the first page that has a key, and true if no other follows.
+/// Returns the first non-empty page of keys, and whether it is the last page.
 async fn next_keys(
     context: &Context<'_>,
     mut query: ListQuery,
@@ -310,7 +313,8 @@ pub(crate) async fn dbsize(context: &mut Context<'_>, _: Call<'_>) -> CommandRes
     Ok(())
 }
 
-/// Counts the keys at owners of release 0.4.0 or earlier, which keep no counts.
+/// Counts keys by walking through them page by page. This is the fallback for nodes of release
+/// 0.4.0 or earlier, which keep no key counts.
 async fn count_by_listing(context: &Context<'_>, mut query: ListQuery) -> CommandResult<u64> {
     let mut count = 0;
     loop {
@@ -368,9 +372,9 @@ async fn flush(
     Ok(())
 }
 
-/// Chooses the order in which a flush deletes keys. Slot order saves every replica most cache
-/// misses, but visits all keys of the store, so it pays only if the database has a large share of
-/// them.
+/// Chooses the order in which a flush deletes keys. Deleting by hash slot avoids most CPU cache
+/// misses on every replica, but visits all keys of the store. It therefore pays only if the
+/// database holds a large share of them.
 fn order_of_deletion(database: Database, sizes: &DatabaseSizes) -> KeyOrder {
     const KEYS_MIN: u64 = 5_000;
     let all: u64 = sizes.0.iter().map(|it| it.keys).sum();

@@ -35,9 +35,10 @@ pub(crate) async fn are_unchanged(
     Ok(true)
 }
 
-/// Returns the watched keys for an owner that runs their transaction. That owner checks only their
-/// states, so the stamps are taken out of the tokens. If a stamp has gone, its token fits no state.
-/// The caller must hold the locks on all keys.
+/// Returns the watched keys in the form for another node, to which their transaction is delegated.
+/// That node can check only each key's state, so this node's WATCH stamp is removed from each
+/// token. If a key has changed and lost its stamp, the token matches no state, and the transaction
+/// fails. The caller must hold the locks on all keys.
 pub(crate) fn for_owner(context: &Context) -> Vec<WatchedKey> {
     let mut watched = context.watches.to_vec();
     for WatchedKey { key, token } in &mut watched {
@@ -46,14 +47,15 @@ pub(crate) fn for_owner(context: &Context) -> Vec<WatchedKey> {
     watched
 }
 
-/// Returns the present token of `key`. With `watches`, a key without a stamp gets one; otherwise
-/// the result is then `None`.
+/// Returns the current WATCH token of `key`, which combines its state with a stamp that any change
+/// removes. If the key has no stamp, this creates one if `watches`, and otherwise returns `None`.
 async fn token_of(
     context: &mut Context<'_>,
     key: &Key,
     watches: bool,
 ) -> CommandResult<Option<u64>> {
-    // The read comes first, because it waits for the writes that the stamp must show.
+    // The key is read before its WATCH stamp is fetched. The read waits for the client's causal
+    // dependencies, and the stamp must reflect those writes.
     let state = state_of(context, key).await?;
     let node = context.store.handle();
     let topology = node.topology();
@@ -74,9 +76,9 @@ fn foreign_stamp(context: &Context, key: &Key, watches: bool) -> Option<u64> {
     site.foreign_watches.stamp(key, watches, tenure)
 }
 
-/// Returns a number for the key's state: its read token combined with its deadline, because a
-/// change of the deadline alone keeps the read token. Below level 4, a read does not report the
-/// deadline.
+/// Returns a number that identifies the key's current state. It combines the read token with the
+/// deadline, because a change of the deadline alone does not change the token. Below feature level
+/// 4, the deadline is left out, because reads do not report it.
 async fn state_of(context: &mut Context<'_>, key: &Key) -> CommandResult<u64> {
     context.counts_lookups = false;
     if !context.store.has_strings().await? {

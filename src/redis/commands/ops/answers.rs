@@ -1,4 +1,5 @@
-//! Gets the answers to queries: from the keys' owners, or at level 3 from whole values.
+//! Gets the answers to queries from the keys' owners. At feature level 3, where owners may not
+//! support queries, it computes them from the whole values.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

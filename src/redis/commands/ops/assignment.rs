@@ -15,9 +15,10 @@ use crate::redis::resp::request::is_word;
 pub(crate) struct Assignment<'a> {
     pub(crate) key: &'a Key,
     pub(crate) bytes: &'a [u8],
-    /// `None` keeps the key's deadline.
+    /// The key's new time to live; `None` keeps its current deadline.
     pub(crate) lifetime: Option<Lifetime>,
-    /// XX is `Some(true)`, and NX `Some(false)`.
+    /// The condition of the write: `Some(true)` for XX, `Some(false)` for NX, and `None` without
+    /// one.
     pub(crate) must_exist: Option<bool>,
     pub(crate) replies_with_old: bool,
 }
@@ -69,7 +70,8 @@ impl<'a> Assignment<'a> {
         self.must_exist.is_none_or(|it| it == state.value.is_some())
     }
 
-    /// Returns the write of an initial value, if the command creates a counter by NX.
+    /// If the command is a SET NX of an integer, returns a write that sets the initial value of a
+    /// counter. Unlike a PUT, that write does not erase another site's increments.
     pub(crate) fn initial_value(self) -> Option<ClientWrite> {
         let amount = integer(self.bytes).filter(|_| self.must_exist == Some(false))?;
         Some(ClientWrite {

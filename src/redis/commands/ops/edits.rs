@@ -19,11 +19,11 @@ use crate::redis::resp::input::FREE_WEIGHT;
 use crate::redis::resp::request::{Request, is_word};
 use crate::redis::state::usage::Usage;
 
-/// No name or value grows by more than this factor when it is stored.
+/// The most that a name or a value grows, as a factor, when it is encoded for storage.
 const EXPANSION_MAX: usize = 8;
 
-/// The most parts in one piece: the number of small parts that fit into a push to a peer. A peer
-/// fetches any larger write by a separate call.
+/// The most fields or members in each write of a large command. This many small ones fit into one
+/// replication message. A peer would have to fetch a larger write by a separate request.
 pub(crate) const PIECE_PARTS: usize = 500;
 const SCORE_OPTIONS: [&str; 6] = ["NX", "XX", "GT", "LT", "CH", "INCR"];
 
@@ -37,15 +37,15 @@ pub(crate) enum EditCommand {
     Remove(RedisType),
 }
 
-/// The arguments of an [`EditCommand`], divided into parts.
+/// The arguments of an [`EditCommand`], grouped by the field or member to which they belong.
 #[derive(Debug, Clone, Copy)]
 struct NamedParts<'a> {
     command: EditCommand,
     call: Call<'a>,
     options: ScoreOptions,
-    /// The index of the first part's first argument.
+    /// The index of the first argument that belongs to a field or member.
     first: usize,
-    /// The number of arguments for each part.
+    /// The number of arguments for each field or member.
     width: usize,
     /// The most bytes of one edit.
     limit: usize,
@@ -78,7 +78,8 @@ impl<'a> NamedParts<'a> {
         self.call.argument(self.first + part * self.width + offset)
     }
 
-    /// Returns the edit of all parts, unless that exceeds the limits of a patch.
+    /// Returns one edit for all the fields or members, or `None` if that would exceed the limits of
+    /// a patch.
     fn whole(self) -> CommandResult<Option<Edit>> {
         if self.len() > PARTS_MAX || self.call.request.size() > self.limit {
             return Ok(None);
@@ -126,7 +127,8 @@ impl<'a> NamedParts<'a> {
         })
     }
 
-    /// Checks all pieces before it writes one, so that a bad argument changes nothing.
+    /// Applies a large command as several edits. All edits are validated before the first is
+    /// written, so that a bad argument changes nothing.
     async fn write_in_pieces(self, context: &mut Context<'_>) -> CommandResult<u64> {
         for piece in self.pieces() {
             let edit = self.edit(piece)?;
@@ -138,14 +140,15 @@ impl<'a> NamedParts<'a> {
         context.pin_time().await?;
         let mut progress = WriteProgress::default();
         for piece in self.pieces() {
-            // The later pieces require the key, so that an eviction in between leaves no fragment
-            // that looks like the whole value.
+            // In an evictable key, each write after the first requires that the key exists. If the
+            // key is evicted in between, the remaining writes thus do not create a partial value.
             let must_exist =
                 progress.has_written() && context.port.roles.is_evictable(self.call.key());
             let count = piece.len() as u64;
             let outcome = write(context, self.call.key(), self.edit(piece)?, must_exist).await;
             match outcome.map_err(|it| progress.explain(it))? {
-                // The evicted key has none of these parts, so they count as new.
+                // The key was evicted in between. It has none of these fields or members, so the
+                // reply counts them as added.
                 KeyOutcome::Absent if self.always_writes() => progress.count += count,
                 outcome => progress.record(outcome),
             }
@@ -161,7 +164,8 @@ impl<'a> NamedParts<'a> {
 }
 
 impl EditCommand {
-    /// Returns the command's write at level 4, unless it needs several or has a bad argument.
+    /// Returns the command as a single write, for feature level 4 and later. Returns `None` if it
+    /// needs several writes or has a bad argument.
     pub(crate) fn to_write(self, call: Call, limit: usize) -> Option<ClientWrite> {
         if self.increments(call) {
             return None;
@@ -178,7 +182,8 @@ impl EditCommand {
         let parts = NamedParts::of(self, call, context.port.limits.body_max_bytes)?;
 
         let count = if let Some(edit) = parts.whole()? {
-            // The cells take memory on their way to the store.
+            // Memory is reserved for the per-member overhead that the write has until it reaches
+            // the store.
             let room = context.port.bodies.reservation();
             let weight = (parts.len() * Write::CELL_WEIGHT).saturating_sub(FREE_WEIGHT);
             room.resize(weight.min(room.limit() / 2))
@@ -198,8 +203,9 @@ impl EditCommand {
     }
 }
 
-/// Makes an edit that depends on an earlier read. If that read has found a part, and the key has
-/// gone since, as by an eviction, the command is retried.
+/// Applies an edit that depends on an earlier read. `was_found` says whether that read found the
+/// field or member. If it did, and the key has since gone, as by an eviction, the command is
+/// retried.
 pub(crate) async fn write_after_read(
     context: &mut Context<'_>,
     key: &Key,
@@ -239,8 +245,8 @@ pub(crate) async fn write(
     Ok(context.try_write(write).await?.outcome)
 }
 
-/// Divides `count` parts into pieces that fit into a step. Each has at most `bytes_max` bytes, or
-/// else one part.
+/// Divides `count` fields or members into ranges that each fit into one write. A range has at most
+/// `PIECE_PARTS` items and `bytes_max` bytes, but always at least one item.
 pub(crate) fn pieces(
     count: usize,
     size: impl Fn(usize) -> usize,

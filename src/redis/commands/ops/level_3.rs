@@ -23,10 +23,12 @@ use crate::redis::state::PortState;
 use crate::service::conversion;
 use crate::time::{SystemClock, WallClock};
 
-/// The largest field that a patch can put into a box. A larger one takes a PUT.
+/// The largest string that a patch can write into a box (the one-field JSON object that holds a
+/// string with a TTL). A larger string needs a PUT.
 const PATCHED_MAX_BYTES: usize = KEY_BYTES_MAX - 1_024;
 
-/// The most bytes of a collection that are parsed inline, which takes about a millisecond.
+/// A collection of up to this size is parsed on the current thread, which takes about a
+/// millisecond. A larger one is parsed on another thread.
 const PARSED_INLINE_MAX_BYTES: usize = 64 << 10;
 
 /// Returns the value that a PUT of this string stores, if it has at most `limit` bytes.
@@ -75,7 +77,8 @@ impl Assignment<'_> {
         write.if_unchanged = self.is_conditional().then_some(state.token);
         drop(state);
         match context.write(write).await {
-            // Another replica has replaced the box since it was read.
+            // A concurrent write has replaced the JSON object that held the string since it was
+            // read, so the command is retried.
             Err(CommandError::WrongType) => Err(CommandError::Changed),
             result => result.map(|_| true),
         }
@@ -106,7 +109,8 @@ impl Assignment<'_> {
         })
     }
 
-    /// Returns a touch or a patch that turns `old` into these bytes, or `None` if only a PUT can.
+    /// Returns a write that updates the existing string `old` in place: a change of its TTL, or a
+    /// patch. Returns `None` if only a PUT can store the new bytes.
     fn write_into(self, old: &Value, lifetime: Lifetime, limit: usize) -> Option<ClientWrite> {
         let Some(field) = box_field(old) else {
             return (stored::string(old).ok()? == self.bytes).then(|| lifetime.write_for(self.key));
@@ -137,7 +141,8 @@ pub(crate) async fn query(
     key: &Key,
     query: KeyQuery,
 ) -> CommandResult<Option<Value>> {
-    // A read returns only the time to live. With a pinned time, that gives the exact deadline.
+    // The time is frozen, because a read returns only the remaining TTL. Adding that to the frozen
+    // time gives the exact deadline.
     if query == KeyQuery::Outline {
         context.pin_time().await?;
     }
@@ -153,7 +158,8 @@ pub(crate) async fn query(
     .await
 }
 
-/// Like [`query`], for one query for each key. Returns `None` if the values exceed a snapshot.
+/// Like [`query`], but answers one query for each of `keys` from one snapshot. Returns `None` if
+/// the values are too large for a snapshot.
 pub(crate) async fn query_together(
     context: &mut Context<'_>,
     keys: &[Key],
@@ -204,7 +210,7 @@ pub(crate) async fn edit(
     context.write(resolved.patch).await?;
     if resolved.leaves_empty_version {
         match delete_if_empty(context, key).await {
-            // Both errors mean that the key has new parts.
+            // Both errors mean that the key has gained new members, so it must not be deleted.
             Ok(()) | Err(CommandError::Changed | CommandError::NoRoom) => {}
             Err(error) => return Err(error.after_some_writes()),
         }
@@ -212,8 +218,9 @@ pub(crate) async fn edit(
     Ok(KeyOutcome::Edited(resolved.count))
 }
 
-/// Deletes `key` if it has no parts left. A key that patches have created ends with its last part,
-/// but one from RENAME or an import would stay, and the value does not show which kind it is.
+/// Deletes `key` if it has no fields or members left. A key that patches have created disappears
+/// with its last member, but a key from RENAME or an import would remain as an empty collection.
+/// The value does not show how the key was created, so the delete is needed for both.
 async fn delete_if_empty(context: &mut Context<'_>, key: &Key) -> CommandResult {
     let state = context.read(key).await?;
     if state

@@ -1,4 +1,4 @@
-//! The times to live that commands state.
+//! The time-to-live arguments of commands such as SET and EXPIRE.
 
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
@@ -10,7 +10,7 @@ use crate::redis::resp::error::{CommandError, CommandResult, NOT_AN_INTEGER, SYN
 use crate::redis::resp::request::is_word;
 use crate::time::{SystemClock, WallClock};
 
-/// The time that a key has left. A longer one compares as greater.
+/// The time that a key has left to live. Values are ordered from the shortest to the longest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Lifetime {
     Over,
@@ -42,7 +42,7 @@ impl Lifetime {
     }
 }
 
-/// The meaning of a number that states a deadline.
+/// The unit of a time argument, and whether it is relative or a Unix time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum TimeUnit {
     Seconds,
@@ -64,7 +64,8 @@ impl TimeUnit {
             .find_map(|(name, unit)| is_word(option, name).then_some(unit))
     }
 
-    /// Converts the time of an expiry command. It is cut to the longest time to live.
+    /// Converts the time argument of a command such as EXPIRE into a lifetime, which is capped at
+    /// the longest supported TTL.
     pub(crate) fn lifetime(self, number: i64, call: Call) -> CommandResult<Lifetime> {
         let now_ms = call
             .as_of
@@ -104,7 +105,8 @@ fn invalid_time(call: Call) -> CommandError {
 pub(crate) struct TimeOption<'a>(Option<(TimeUnit, &'a [u8])>);
 
 impl<'a> TimeOption<'a> {
-    /// Takes `option`, which must be one of the four, and the same as any earlier one.
+    /// Records an option and its argument. Fails unless it is EX, PX, EXAT or PXAT, and agrees with
+    /// any earlier time option.
     pub(crate) fn set(&mut self, option: &[u8], argument: Option<&'a [u8]>) -> CommandResult {
         let unit =
             TimeUnit::of_option(option).filter(|new| self.0.is_none_or(|(old, _)| old == *new));

@@ -1,8 +1,9 @@
-//! A field or member on which a write depends (ADR 48).
+//! Reads the one field or member on which a write depends (ADR 48).
 //!
-//! A command reads its part, and then makes an ordinary edit. That is atomic only because it holds
-//! the key's lock exclusively at a home. The time is pinned meanwhile, or the edit could continue
-//! an expired count in a new key without a deadline.
+//! A command reads that field or member, and then makes an ordinary edit. The two steps are atomic
+//! only because the command holds the key's lock exclusively, on the one node that runs its site's
+//! commands. The time is frozen meanwhile. The key could otherwise expire between the steps, and
+//! the edit would continue its count in a new key without a deadline.
 
 use std::sync::Arc;
 
@@ -13,7 +14,7 @@ use crate::redis::commands::context::Context;
 use crate::redis::keyspace::stored;
 use crate::redis::resp::error::CommandResult;
 
-/// A field or member, which may be missing.
+/// Identifies one field or member of a key, which may not exist.
 #[derive(Debug)]
 pub(crate) struct NamedPart<'a> {
     key: &'a Key,
@@ -27,7 +28,8 @@ impl<'a> NamedPart<'a> {
         Self { key, kind, label }
     }
 
-    /// Pins the time, and returns the parsed part if it exists.
+    /// Reads the field or member, and returns the result of `parse` if it exists. It also freezes
+    /// the command's time, so that the key cannot expire before the following write.
     pub(crate) async fn read<T>(
         &self,
         context: &mut Context<'_>,

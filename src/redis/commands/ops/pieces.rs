@@ -10,7 +10,8 @@ use crate::core::write::Value;
 use crate::redis::commands::context::Context;
 use crate::redis::resp::error::{CommandError, CommandResult, DAMAGED};
 
-/// Returns the owner's answer, which may be incomplete, and from level 4 on the key's read token.
+/// Sends one query to the key's owner. Returns the answer, which may be cut short, and from feature
+/// level 4 on also the key's read token.
 pub(super) async fn piece(
     context: &mut Context<'_>,
     key: &Key,
@@ -35,7 +36,8 @@ pub(super) fn first_in(buffer: Option<&Value>) -> CommandResult<Option<Answer>> 
         .transpose()
 }
 
-/// Returns the label after which the next page begins, unless `page` is the last.
+/// Returns the stored name of the last member in `page`, after which the next page begins. Returns
+/// `None` if `page` is the last.
 pub(crate) fn next_page(page: &Answer) -> Option<Arc<str>> {
     let parts = (page.head.extent != Extent::Complete).then(|| page.parts())?;
     Some(parts.last()??.label.into())

@@ -1,4 +1,5 @@
-//! Removes the members or elements that a query has found. Two homes can each pop the same one.
+//! Removes the members or elements that a pop has read. Two nodes that each run commands for the
+//! same key, as in different sites, can both pop the same one.
 
 use std::sync::Arc;
 
@@ -14,8 +15,8 @@ use crate::redis::resp::error::{CommandResult, SYNTAX};
 use crate::redis::resp::output::Aggregate;
 use crate::redis::resp::request::{Request, is_word};
 
-/// From this number of keys on, a pop finds the existing ones in one read. Fewer cost less one by
-/// one.
+/// A pop with at least this many keys finds the existing ones by one batched read. With fewer keys,
+/// separate reads are cheaper.
 const SHARED_READS_MIN: usize = 4;
 
 /// Parses the number of members that may follow the key.
@@ -59,7 +60,8 @@ pub(crate) fn end_and_count(
     Ok((is_last, count.unwrap_or(1)))
 }
 
-/// Returns the query for the first or the last parts in the order of ranks.
+/// Returns the query for the first `count` members or elements, or with `is_last` for the last
+/// ones.
 pub(crate) fn extremes(count: usize, is_last: bool) -> KeyQuery {
     KeyQuery::Range {
         range: MemberRange::Ranks(0, -1),
@@ -98,8 +100,8 @@ pub(crate) async fn first_of(
     Ok(())
 }
 
-/// Returns false for each of the command's keys that is absent. A worker may name a hundred queues,
-/// of which most are empty.
+/// Returns for each of the command's keys whether it exists. A job worker may name a hundred
+/// queues, most of them empty.
 async fn find_keys(context: &mut Context<'_>, call: Call<'_>) -> CommandResult<Vec<bool>> {
     let node = context.store.handle();
     let topology = node.topology();
@@ -109,8 +111,9 @@ async fn find_keys(context: &mut Context<'_>, call: Call<'_>) -> CommandResult<V
         let outlines = answers::each(context, call.keys, &KeyQuery::Outline).await?;
         return Ok(outlines.iter().map(Option::is_some).collect());
     }
-    // The local store suffices, because the read of the first key has already waited for the
-    // dependencies. If a repair brings an element to another key later, that wakes the command.
+    // A lookup in the local store suffices, because the read of the first key has already waited
+    // for the client's causal dependencies. If a repair later brings an element to another key,
+    // that wakes the blocked command.
     let mut found = Vec::with_capacity(call.keys.len());
     for keys in call.keys.chunks(BATCH_MAX) {
         found.extend(node.find_keys(keys.to_vec()).await?);

@@ -26,20 +26,22 @@ pub(crate) struct Query {
 pub(crate) enum ReplyForm {
     Fact(KeyFact),
     String,
-    /// The only part, which may be missing.
+    /// The reply is a single field or member, which may be missing.
     Part(RedisType, Shown),
-    /// This number of named parts, which may be missing.
+    /// The reply has one item for each of this many requested fields or members, which may be
+    /// missing.
     Named(RedisType, Shown, usize),
-    /// The parts of the answer.
+    /// The reply has all fields or members in the answer.
     Parts(RedisType, Shown, Aggregate),
 }
 
-/// A reply that needs only the head of an answer.
+/// A fact about a key that a command can report without reading any of its fields or members.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum KeyFact {
     Exists,
     Type,
-    /// The time to live. Here and in `Deadline`, the value is the reply's unit in milliseconds.
+    /// The remaining time to live. Here and in `Deadline`, the number is the milliseconds in one
+    /// unit of the reply: 1,000 for seconds.
     TimeLeft(u64),
     Deadline(u64),
     Memory,
@@ -59,7 +61,7 @@ pub(crate) enum Shown {
     Content,
     ContentLength,
     Both,
-    /// Like `Both`, as an array of its own.
+    /// The name and the content, as a nested array of two items.
     Pair,
 }
 
@@ -82,7 +84,7 @@ impl Query {
         }
     }
 
-    /// HGET, SISMEMBER and the like.
+    /// Returns the query for one field or member, as for HGET and SISMEMBER.
     pub(crate) fn for_part(call: Call, kind: RedisType, shown: Shown) -> Self {
         Self {
             reply: ReplyForm::Part(kind, shown),
@@ -90,7 +92,7 @@ impl Query {
         }
     }
 
-    /// HMGET, SMISMEMBER and ZMSCORE.
+    /// Returns the query for several named fields or members, as for HMGET, SMISMEMBER and ZMSCORE.
     pub(crate) fn for_parts(call: Call, kind: RedisType, shown: Shown) -> Self {
         let names = call.request.arguments(2);
         Self {
@@ -102,7 +104,7 @@ impl Query {
         }
     }
 
-    /// HGETALL, HKEYS, HVALS and SMEMBERS.
+    /// Returns the query for a whole collection, as for HGETALL, HKEYS, HVALS and SMEMBERS.
     pub(crate) fn for_all(kind: RedisType, shown: Shown) -> Self {
         let aggregate = match (kind, shown) {
             (RedisType::Set, _) => Aggregate::Set,
@@ -119,7 +121,8 @@ impl Query {
         }
     }
 
-    /// SRANDMEMBER, HRANDFIELD and ZRANDMEMBER. The `option` asks for values or scores.
+    /// Returns the query for SRANDMEMBER, HRANDFIELD or ZRANDMEMBER. `option` is the command's
+    /// keyword that asks for values or scores, if it has one.
     pub(crate) fn for_sample(
         call: Call,
         kind: RedisType,
@@ -264,7 +267,8 @@ fn write_time(out: &mut Output, ms: Option<u64>, unit_ms: u64) {
     }
 }
 
-/// Writes all parts of a collection that exceeds one answer, and returns their number.
+/// Writes a large collection to the reply page by page, beginning with `page`. Returns the number
+/// of its fields or members.
 async fn write_pages(
     context: &mut Context<'_>,
     key: &Key,

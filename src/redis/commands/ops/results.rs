@@ -1,8 +1,8 @@
 //! Stores the result of SUNIONSTORE, ZRANGESTORE and the like.
 //!
-//! A large result outlasts its span, so a crash can interrupt it. If the target is also a source
-//! and was deleted first, repeating the command could not restore it. Such a target is therefore
-//! changed in place.
+//! A large result cannot be written atomically, so a crash can interrupt it. If the target is also
+//! a source and was deleted first, repeating the command could not restore it. Such a target is
+//! therefore changed in place.
 
 use std::collections::HashSet;
 use std::ops::Range;
@@ -15,8 +15,8 @@ use crate::redis::commands::call::Call;
 use crate::redis::commands::context::{Context, WriteProgress, deletion};
 use crate::redis::resp::error::{CommandError, CommandResult};
 
-/// Replaces the content of the command's first key by `count` members. `label` names each member,
-/// and `edit` returns the edit that adds a range of them.
+/// Replaces the content of the command's first key by `count` members. `label` returns the stored
+/// name of the member at an index, and `edit` returns the edit that adds a range of members.
 pub(crate) async fn store<'m>(
     context: &mut Context<'_>,
     call: Call<'_>,
@@ -41,8 +41,8 @@ pub(crate) async fn store<'m>(
         |it| label(it).len(),
         context.port.limits.body_max_bytes / 4,
     ) {
-        // The later pieces require the key, so that an eviction in between leaves no fragment that
-        // looks like the whole result.
+        // In an evictable key, each write after the first requires that the key exists. If the key
+        // is evicted in between, the remaining writes thus do not create a partial result.
         let must_exist = piece.start > 0 && context.port.roles.is_evictable(key);
         let outcome = edits::write(context, key, edit(piece), must_exist).await;
         progress.record(outcome.map_err(|it| progress.explain(it))?);
@@ -62,7 +62,7 @@ pub(crate) async fn store<'m>(
     Ok(())
 }
 
-/// Removes all members of `key` but those with these labels.
+/// Removes all members of `key` except those whose stored names are in `labels`.
 async fn retain(
     context: &mut Context<'_>,
     key: &Key,

@@ -83,7 +83,8 @@ impl<'a> StringEdit<'a> {
         } else if length > limit {
             return Err(CommandError::too_large(limit));
         }
-        // The value that is written back is a second copy of the bytes.
+        // Twice the length is reserved, because writing the string back makes a second copy of its
+        // bytes.
         context.out.pin(2 * length)?;
         self.bytes.reserve_exact(length - self.bytes.len());
         self.bytes.resize(length, 0);

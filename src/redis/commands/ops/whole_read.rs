@@ -15,12 +15,13 @@ use crate::core::write::patch::WHOLE_BYTES_MAX;
 use crate::redis::commands::context::Context;
 use crate::redis::resp::error::{CommandError, CommandResult, DAMAGED};
 
-/// A read of one key that has exceeded one answer.
+/// A read whose result is too large for one answer from the key's owner, and so takes several
+/// queries.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct WholeRead<'a> {
     pub(crate) key: &'a Key,
-    /// The read token that came with the first answer. With `None`, the key may change during the
-    /// read.
+    /// The read token of the first answer, by which later queries detect a change of the key. With
+    /// `None`, a change goes undetected.
     pub(crate) token: Option<u64>,
     pub(crate) bytes_max: usize,
 }
@@ -62,8 +63,8 @@ impl WholeRead<'_> {
         }
     }
 
-    /// Subtracts the parts of `piece` from the remaining size limit, as an owner would, and returns
-    /// their number.
+    /// Subtracts the size of the members in `piece` from `bytes_max`, counting as the key's owner
+    /// does. Returns the number of those members.
     async fn admit(&mut self, context: &mut Context<'_>, piece: &Answer) -> CommandResult<usize> {
         let mut count = 0;
         for part in piece.parts() {
@@ -75,7 +76,8 @@ impl WholeRead<'_> {
             }
             context.pace.spend(0).await;
         }
-        // An owner does not begin a sample whose count alone exceeds the limit.
+        // A cut answer without any member means that the read is too large. The key's owner gives
+        // such an answer for a random sample whose count alone exceeds the limit.
         let has_no_room = count == 0 || self.bytes_max < AnswerPart::FRAMING_BYTES;
         if piece.head.extent == Extent::Cut && has_no_room {
             return Err(too_large(context));
@@ -97,7 +99,8 @@ pub(super) fn too_large(context: &Context) -> CommandError {
     ))
 }
 
-/// Returns the query for the parts that follow `piece`, which has `count` of them.
+/// Returns the query that continues `query` after the partial answer `piece`, which has `count`
+/// members.
 fn rest_of(query: &KeyQuery, piece: &Answer, count: usize) -> CommandResult<KeyQuery> {
     let mut rest = query.clone();
     match &mut rest {

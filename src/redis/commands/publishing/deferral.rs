@@ -1,5 +1,5 @@
-//! PUBLISH in a transaction or a script. It counts the subscribers at once, and the home sends the
-//! message after the group's writes.
+//! PUBLISH in a transaction or a script. The subscribers are counted at once, but the message is
+//! sent only after all writes of that transaction or script.
 
 use std::time::Duration;
 
@@ -14,12 +14,13 @@ use crate::redis::pubsub::deferred::DeferredMessages;
 use crate::redis::pubsub::publisher::{COUNT_TIME, Message};
 use crate::redis::resp::error::CommandResult;
 
-/// A group that has written waits at most this long for a count of subscribers. A longer wait could
-/// use up the time of its span.
+/// The longest wait for other nodes to count their subscribers, once a transaction or script has
+/// written. Its writes stay atomic only for a limited time, which a longer wait could use up.
 const COUNT_TIME_IN_SPAN: Duration = Duration::from_millis(40);
 
-/// True if the running command's messages are deferred until its group ends. All nodes must support
-/// that: an earlier release cannot count subscribers without getting the message.
+/// True if PUBLISH must hold its message back until the running transaction or script ends. That
+/// needs the support of all nodes, because an earlier release cannot count subscribers without
+/// getting the message.
 pub(crate) fn applies(context: &Context) -> bool {
     context.home.is_some()
         || context.caller.group.is_some()
@@ -37,7 +38,8 @@ pub(super) async fn defer(context: &mut Context<'_>, message: Message<'_>) -> Co
     Ok(count)
 }
 
-/// Counts the site's subscriptions to `channel`. A group counts each channel only once.
+/// Counts the site's subscriptions to `channel`. The count is cached for the rest of the
+/// transaction or script.
 pub(crate) async fn count_once(context: &mut Context<'_>, channel: &[u8]) -> CommandResult<usize> {
     if let Some(count) = deferred(context).counts.get(channel) {
         return Ok(*count);
@@ -75,8 +77,8 @@ pub(crate) async fn flush(context: &mut Context<'_>) -> CommandResult {
     let Some(home) = &context.home else {
         return publish_all(context, &messages).await;
     };
-    // A failure can be ignored: subscribers learn when a home is lost, and thus that they may have
-    // missed messages.
+    // A failed call is ignored. It means that the publishing node is lost, and subscribers learn
+    // from that loss that they may have missed messages.
     home.call::<bool>(&Callback::Publish(
         context.store.history().export(None),
         messages,
@@ -85,8 +87,9 @@ pub(crate) async fn flush(context: &mut Context<'_>) -> CommandResult {
     Ok(())
 }
 
-/// Publishes payloads on channels, in order. The group still holds its key locks, so a slow node
-/// delays it only if its messages could fill that node's queue.
+/// Publishes `messages` in order. The transaction or script still holds its key locks, so the first
+/// batch waits only briefly for other nodes. Later batches wait longer, because they could fill the
+/// queue of a slow node.
 pub(crate) async fn publish_all(
     context: &mut Context<'_>,
     mut messages: &[(Bytes, Bytes)],

@@ -7,8 +7,8 @@ use crate::redis::pubsub::publisher::Message;
 use crate::redis::resp::error::CommandResult;
 use crate::redis::state::pace::STEP_WORK;
 
-/// The bytes or messages after which a publisher waits for the site's other nodes, to keep their
-/// queues short.
+/// The most bytes and messages in one batch. After each batch, the publisher waits for the site's
+/// other nodes, which keeps their queues short.
 const BURST_BYTES: usize = 16 << 10;
 const BURST_MESSAGES: usize = 64;
 
@@ -42,7 +42,8 @@ pub(super) async fn send_burst<'m>(
         .publish(&messages, &metadata, patience, deliver_here)
         .await;
     for (message, count) in messages.iter().zip(&counts) {
-        // The subscribers may share this thread, and must not fall behind a pipeline.
+        // This may yield, so that subscribers on the same thread can keep up with a pipeline of
+        // PUBLISH commands.
         context
             .pace
             .spend(site.channels.work(message.channel, message.payload, *count))

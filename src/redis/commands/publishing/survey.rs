@@ -14,8 +14,8 @@ use crate::redis::pubsub::channels::Topic;
 use crate::redis::resp::error::{CommandError, CommandResult, shown};
 use crate::redis::resp::output::Aggregate;
 
-/// The most channels in one question to a peer, so that the question displaces no message from that
-/// peer's queue.
+/// The most channel names in one request to a peer. A larger request could push published messages
+/// out of the bounded queue for that peer.
 const NAMES_AT_ONCE: usize = 64;
 const HELP: [&str; 3] = [
     "CHANNELS [PATTERN] lists the channels that have a subscriber in this site.",
@@ -99,7 +99,8 @@ async fn numsub(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// Returns the names that have subscribers, with their numbers.
+/// Returns the channels or patterns that `query` selects, each with its number of subscribers on
+/// all nodes of the site.
 async fn ask_site(
     context: &mut Context<'_>,
     query: &SubscriptionQuery,

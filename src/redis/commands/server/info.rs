@@ -19,13 +19,13 @@ use crate::redis::resp::request::is_word;
 use crate::redis::state::command_totals::CommandTotals;
 use crate::time::SystemClock;
 
-/// INFO leaves out the section `Keyspace` after this time, so that a silent shard keeps no client
-/// from connecting.
+/// INFO leaves out the section `Keyspace` if the shards do not answer within this time. Some
+/// clients send INFO when they connect, and an unresponsive shard must not block them.
 const KEYSPACE_TIME_MS: u64 = 1_000;
 
 type Section = fn(&Context, &mut InfoText);
 
-/// As in Redis, this section is not among the default ones.
+/// The section with statistics for each command. As in Redis, INFO omits it by default.
 const COMMANDS: &str = "Commandstats";
 
 const SECTIONS: [(&str, Section); 10] = [
@@ -127,9 +127,10 @@ fn server(context: &Context, text: &mut InfoText) {
     text.field("uptime_in_days", uptime_s / 86_400);
 }
 
-/// Returns the value of `redis_mode`. StackExchange.Redis 2 requires `sentinel` of a sentinel, and
-/// `standalone` of its master. At the data port, it lists the masters on both connections, but
-/// gives a name only to its connection to the master.
+/// Returns the value of `redis_mode`. StackExchange.Redis 2 requires `sentinel` from a sentinel,
+/// and `standalone` from the master. If both of its connections go to the ordinary Redis port, both
+/// send SENTINEL MASTERS. Only its connection to the master has a client name, which tells them
+/// apart.
 fn mode(context: &Context) -> &'static str {
     if context.client.is_at_sentinel
         || context.client.has_listed_masters && context.client.name.is_empty()

@@ -42,7 +42,8 @@ pub(crate) fn sentinel(context: &mut Context, call: Call) -> CommandResult {
             }
         }
         (b"sentinels", 3) => {
-            // Nodes behind one balancer may all announce its address.
+            // Duplicates are removed, because nodes behind one load balancer may all announce the
+            // balancer's address.
             let mut others = nodes.others;
             others.retain(|it| *it != nodes.own);
             others.sort_unstable();
@@ -117,7 +118,7 @@ fn describe(
     details: &[(&str, &str)],
 ) -> CommandResult {
     let (host, port) = endpoint;
-    // Predis finds these fields by their positions.
+    // The order of these fields matters, because the Predis client finds them by position.
     let fields = [
         ("ip", host.as_str()),
         ("port", &port.to_string()),

@@ -61,7 +61,8 @@ fn list(context: &mut Context, count: usize) -> CommandResult {
     Ok(())
 }
 
-/// Returns the arguments that `reader` may see, and the numbers of those that are left out.
+/// Returns the arguments of a slow log entry that `reader` may see. Hidden arguments are replaced
+/// by a note with their number.
 fn words(entry: &SlowCommand, reader: &ClientState) -> Vec<Vec<u8>> {
     let more = |count: usize, noun| (count > 0).then(|| format!("... ({count} more {noun})"));
     let mut words = Vec::new();

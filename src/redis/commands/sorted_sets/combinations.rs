@@ -40,7 +40,8 @@ impl<'a> Source<'a> {
         keys: &'a [Key],
         kind: RedisType,
     ) -> CommandResult<Vec<Self>> {
-        // A source that expired between two steps would count for only a part of the result.
+        // The time is frozen, because a source that expired between two reads would contribute to
+        // only a part of the result.
         context.pin_time().await?;
         let outlines = answers::each(context, keys, &KeyQuery::Outline).await?;
         context.counts_lookups = false;
@@ -76,8 +77,8 @@ impl<'a> Source<'a> {
         Ok(answer)
     }
 
-    /// Returns the page of members after the label `after`, and advances `after`. That is `None`
-    /// before the first page and after the last.
+    /// Returns the next page of members. `after` is the cursor: the stored name of the last member
+    /// so far. It is `None` before the first page, and is set to `None` after the last.
     async fn page(
         self,
         context: &mut Context<'_>,
@@ -161,7 +162,7 @@ impl Aggregation {
     }
 }
 
-/// The use that a command makes of the members.
+/// What a command does with the members of a union, an intersection or a difference.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Purpose {
     Reply,
@@ -255,7 +256,8 @@ impl<'a> Combiner<'a> {
         context: &mut Context<'_>,
         mut take: impl FnMut(Members) -> CommandResult<bool>,
     ) -> CommandResult {
-        // Redis adds the scores in this order too, and their rounding depends on the order.
+        // The sources are sorted by size as in Redis, because the order of the additions affects
+        // the rounding of the scores.
         if self.combination != Combination::Difference {
             self.sources.sort_by_key(|it| it.len);
         }
@@ -338,7 +340,8 @@ pub(crate) async fn combine(
     let combiner = Combiner::parse(context, call, combination, Purpose::Reply).await?;
     let shows_scores = combiner.shows_scores;
     let room = context.port.bodies.reservation();
-    // The members are inserted one by one, because a sort could not yield to other connections.
+    // The members are ordered by inserting them into a tree, because this loop can yield to other
+    // connections, and one large sort could not.
     let mut ranked = BTreeSet::new();
     for (name, score) in combiner.collect(context, &room).await? {
         context.pace.spend(name.len()).await;
@@ -376,7 +379,7 @@ pub(crate) async fn store(
     let mut members = Vec::new();
     for (name, score) in combiner.collect(context, &room).await? {
         context.pace.spend(name.len()).await;
-        // The addition drops the sign of a zero.
+        // Adding 0.0 turns a negative zero into a positive zero.
         let score = Score::try_from(score + 0.0).map_err(|_| DAMAGED)?;
         members.push((stored::label(RedisType::SortedSet, &name), score));
     }

@@ -40,7 +40,7 @@ async fn write_entries(context: &mut Context<'_>, answer: Option<&Answer>) -> Co
     Ok(())
 }
 
-/// Parses one end of a range, and returns the outermost ID within it.
+/// Parses one end of a range of stream IDs, and returns it as an inclusive bound.
 fn parse_bound(text: &[u8], is_start: bool) -> CommandResult<StreamId> {
     let default_sequence = if is_start { 0 } else { u64::MAX };
     match text {
@@ -136,7 +136,8 @@ impl ReadOptions {
         Err(SYNTAX)
     }
 
-    /// Iterates over the IDs after which the streams are read. `None` stands for the greatest.
+    /// Iterates over the IDs after which the streams are read. `None` stands for `$`, the stream's
+    /// greatest ID.
     pub(crate) fn ids(
         self,
         request: &Request,

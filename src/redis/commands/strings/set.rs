@@ -1,4 +1,5 @@
-//! SET and its variants. Each is one save, for which the key's owner chooses the write (ADR 46).
+//! SET and its variants. Each sends one *save* operation to the key's owner, which chooses the kind
+//! of write (ADR 46).
 
 use std::collections::BTreeMap;
 
@@ -18,8 +19,9 @@ use crate::redis::state::usage::Usage;
 impl Assignment<'_> {
     /// Executes the SET. Returns false if NX or XX has prevented the write.
     async fn run(self, context: &mut Context<'_>) -> CommandResult<bool> {
-        // A script that sets a key to an integer after finding it absent is creating a counter.
-        // That runs as SET NX, whose initial value erases no other site's counts.
+        // A script that finds a key absent and then sets it to an integer is creating a counter.
+        // The SET therefore runs as SET NX, which writes an initial value and so does not erase
+        // another site's increments.
         if context
             .script
             .as_ref()
@@ -86,7 +88,8 @@ impl Assignment<'_> {
     }
 }
 
-/// Returns the value that a PUT of this string stores, at level 4 if the cluster `has_strings`.
+/// Encodes a string for a PUT. It uses the format of feature level 4 if `has_strings`, and
+/// otherwise that of level 3.
 pub(crate) async fn encode(
     bytes: &[u8],
     has_deadline: bool,
@@ -131,7 +134,8 @@ pub(crate) async fn setex(
     Ok(())
 }
 
-/// Returns the write at level 4 of a SET whose reply is `OK`, or of a SETEX in this `unit`.
+/// Returns the single write for a SET, or for a SETEX whose time is in `unit`, at feature level 4
+/// or later. Returns `None` if the command is invalid, or has the option NX, XX or GET.
 pub(crate) async fn to_write(
     call: Call<'_>,
     unit: Option<TimeUnit>,

@@ -9,10 +9,10 @@ use super::{GROUPS, UNKNOWN};
 use crate::redis::commands::spec::CommandSpec;
 use crate::redis::resp::request::is_word;
 
-/// A command in the table.
+/// A reference to one entry of the command table.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Row {
-    /// Its position in [`rows`].
+    /// The entry's position in [`rows`].
     pub(crate) number: usize,
     pub(crate) spec: &'static CommandSpec,
 }
@@ -26,7 +26,7 @@ static BY_NAME: LazyLock<HashTable<Row>> = LazyLock::new(|| {
     table
 });
 
-/// Iterates over all rows, beginning with the row for unknown names.
+/// Iterates over all entries of the command table, beginning with the entry for unknown commands.
 pub(crate) fn rows() -> impl Iterator<Item = Row> {
     let specs = std::iter::once(&UNKNOWN).chain(GROUPS.iter().flat_map(|(_, specs)| *specs));
     specs.enumerate().map(|(number, spec)| Row { number, spec })
@@ -40,7 +40,8 @@ pub(crate) fn find(name: &[u8]) -> Row {
     })
 }
 
-/// Hashes only the start of a name, which may have megabytes.
+/// Hashes a command name without regard to case. Only the first 16 bytes count, because a client
+/// may send a name of several megabytes.
 fn hash(name: &[u8]) -> u64 {
     let mut start = [0; 16];
     for (capital, byte) in start.iter_mut().zip(name) {

@@ -19,21 +19,24 @@ use tokio::time::{Instant, sleep};
 use super::{Activity, KeyHash, KeyLockGuard, KeyLocks, Prehashed, Table};
 use crate::core::id::Key;
 
-/// Once a script has had the right to claim for this long, a waiting command ends its claims. The
-/// script goes on without them.
+/// Once a script has had the right to claim (lock) undeclared keys for this long, a waiting command
+/// revokes its claims. The script then continues without isolation on those keys.
 const CONTENDED_TENURE_MAX: Duration = Duration::from_secs(2);
 const CONTEST_INTERVAL: Duration = Duration::from_millis(100);
 
-/// A script also loses its claims beyond this number, at which they take 5 MB.
+/// The most undeclared keys that a script can claim, which take 5 MB. Beyond this, it loses all its
+/// claims.
 const CLAIMS_MAX: usize = 400_000;
 
-/// The period in which one script has the right to claim.
+/// The period in which one script has the exclusive right to claim (lock) keys outside its `KEYS`.
 #[derive(Debug)]
 pub(super) struct Tenure {
     began_at: Instant,
-    /// Has no permits, and closes when the tenure ends.
+    /// Signals the end of the tenure. The semaphore has no permits, and is closed to wake all
+    /// waiters.
     end: Semaphore,
-    /// Tells the script that a command has left a claimed key, or that the tenure has ended.
+    /// Wakes the script when a command stops using a key that the script has claimed, or when the
+    /// tenure ends.
     progress: Notify,
 }
 
@@ -47,12 +50,14 @@ impl Tenure {
     }
 }
 
-/// The undeclared keys that the script with the right to claim has claimed so far.
+/// The keys outside `KEYS` that a script has claimed (locked) so far. Only one script at a time has
+/// such claims.
 #[derive(Debug)]
 pub(super) struct Claims {
     tenure: Arc<Tenure>,
     keys: HashSet<KeyHash, BuildHasherDefault<Prehashed>>,
-    /// For each key, the number of its active holders that wait for these claims to end.
+    /// For each key, the number of commands that hold its lock but are waiting for these claims to
+    /// end.
     blocked: HashMap<KeyHash, usize, BuildHasherDefault<Prehashed>>,
     _right: OwnedSemaphorePermit,
 }
@@ -99,7 +104,8 @@ impl Table {
         tenure.progress.notify_one();
     }
 
-    /// Claims `key` unless the tenure has ended. Returns true if the script may use the key now.
+    /// Claims (locks) the undeclared `key` for the script of `tenure`, unless that tenure has
+    /// ended. Returns true if the script may use the key now.
     fn claim(&mut self, key: KeyHash, tenure: &Arc<Tenure>) -> bool {
         let Some(claims) = self
             .claims
@@ -125,7 +131,8 @@ impl Claims {
 }
 
 impl KeyLocks {
-    /// Awaits `goal`, and meanwhile ends the claims of any script that has held them for too long.
+    /// Awaits `goal`. Meanwhile, it revokes the claims on undeclared keys of any script that has
+    /// held them for longer than `CONTENDED_TENURE_MAX`.
     async fn contest_until<T>(&self, goal: impl Future<Output = T>) -> T {
         tokio::select! {
             biased;
@@ -136,8 +143,8 @@ impl KeyLocks {
 
     async fn contest(&self) -> Infallible {
         loop {
-            // The sleep comes between finding a tenure overdue and ending it, so that a script gets
-            // time to finish after a pause of the process.
+            // The claims are revoked only one interval after they are found to be overdue. If a
+            // pause of the process has made them overdue, the script thus gets time to finish.
             let tenure = self.lock().claims.as_ref().map(|it| it.tenure.clone());
             let overdue = tenure.filter(|it| it.began_at.elapsed() >= CONTENDED_TENURE_MAX);
             sleep(CONTEST_INTERVAL).await;
@@ -148,17 +155,19 @@ impl KeyLocks {
     }
 }
 
-/// Claims, and waits for them. The key locks must have been granted.
+/// Methods for claiming a script's undeclared keys, and for waiting on another script's claims.
+/// They require that the guard's key locks have been granted.
 impl KeyLockGuard<'_> {
-    /// Lets the claiming script use the keys, while the command waits for something else.
+    /// Marks the command as idle while it waits for something else. A script may then claim the
+    /// command's keys without waiting for it.
     pub(crate) fn park(&self) {
         self.key_locks
             .lock()
             .deactivate(&self.keys, &self.activity.take());
     }
 
-    /// Counts the command as running, as soon as none of its keys is claimed. Returns false if the
-    /// caller must [wait](Self::resume) for that.
+    /// Marks the command as running, or as blocked if a script has claimed one of its keys. Returns
+    /// false if it is blocked, and the caller must [wait](Self::resume).
     pub(crate) fn try_resume(&self) -> bool {
         let mut activity = self.activity.borrow_mut();
         if let Activity::Idle = *activity {
@@ -182,8 +191,8 @@ impl KeyLockGuard<'_> {
         hashes
     }
 
-    /// Takes the right to claim if it is free. Returns true if the command has the right, or had it
-    /// earlier.
+    /// Takes the right to claim (lock) undeclared keys, if no other script has it. Returns true if
+    /// this command has the right, or had it earlier.
     pub(crate) fn try_take_right(&self) -> bool {
         if self.tenure.get().is_none()
             && let Ok(right) = self.key_locks.right.clone().try_acquire_owned()
@@ -193,7 +202,8 @@ impl KeyLockGuard<'_> {
         self.tenure.get().is_some()
     }
 
-    /// Waits for the right to claim. A cancelled wait leaves the command parked.
+    /// Waits for the right to claim (lock) undeclared keys. If the wait is cancelled, the command
+    /// stays marked as idle.
     pub(crate) async fn take_right(&self) {
         if !self.try_take_right() {
             self.park();
@@ -208,7 +218,8 @@ impl KeyLockGuard<'_> {
         }
     }
 
-    /// Continues without the right to claim, like a script that has lost its claims.
+    /// Lets the script continue without the right to claim, and so without isolation on its
+    /// undeclared keys.
     pub(crate) async fn forgo_right(&self) {
         self.tenure.get_or_init(Tenure::new);
         self.resume().await;
@@ -223,7 +234,8 @@ impl KeyLockGuard<'_> {
         });
     }
 
-    /// Claims [undeclared](Self::undeclared) keys, and waits for the commands that run there.
+    /// Claims (locks) a script's [undeclared](Self::undeclared) keys, and waits until no other
+    /// command is running on them.
     pub(crate) async fn claim(&self, keys: &[KeyHash]) {
         let Some(tenure) = self.tenure.get() else {
             return;

@@ -11,14 +11,15 @@ use crate::redis::resp::doubles;
 use crate::redis::resp::error::{CommandError, CommandResult, DAMAGED};
 use crate::redis::resp::request::write_header;
 
-/// The kind of a reply that consists of other replies. RESP 2 has arrays in place of all.
+/// The kind of a reply that consists of other replies. RESP 2 encodes every kind as an array.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Aggregate {
     Array,
     Set,
-    /// Its length counts pairs.
+    /// A map, whose length is the number of key-value pairs.
     Map,
-    /// Its length counts pairs, which are arrays of their own in RESP 3.
+    /// A list of pairs, whose length is the number of pairs. RESP 3 encodes each pair as a nested
+    /// array, and RESP 2 flattens them.
     Pairs,
     /// An out-of-band message about a subscription.
     Push,
@@ -129,7 +130,7 @@ impl Output {
         self.push(kind, 0);
     }
 
-    /// Adds a text that needs room in the budget.
+    /// Adds a string after reserving its memory in the response budget.
     fn push_data(&mut self, kind: ItemKind, text: &[u8]) -> CommandResult {
         self.reserve(text.len())?;
         self.push_text(kind, text);

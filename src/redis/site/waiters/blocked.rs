@@ -18,19 +18,22 @@ use crate::redis::site::site_of;
 use crate::redis::state::tickets::Wait;
 use crate::service::site::RelayChannel;
 
-/// After a change of an owner, each tick lists commands again for up to this many keys.
+/// After a key owner changes, blocked commands are registered with the new owner in batches of at
+/// most this many keys per tick.
 const MOVED_KEYS_MAX: usize = 2_000;
 
 /// The most bytes that a key takes in a message, beyond its text.
 const ENCODED_KEY_BYTES: usize = 24;
 
-/// The owner at which blocked commands are listed for the keys of one home and one shard.
+/// The node with which blocked commands register for wake-ups. It is chosen once for all keys that
+/// have the same shard and the same home (executing node).
 struct Choice {
-    /// `None` if no owner has a Redis port.
+    /// The chosen owner of the shard; `None` if no owner has a Redis port.
     owner: Option<Address>,
     /// The connection to the owner; `None` if the owner is this node.
     channel: Option<Arc<RelayChannel>>,
-    /// True while the keys are in a queue that is out of reach, so that a pop would be in vain.
+    /// True while the keys belong to a job queue whose site is unreachable, so that a pop would
+    /// fail.
     bars_pops: bool,
 }
 
@@ -43,19 +46,21 @@ impl PartialEq for Choice {
 
 struct BlockedCommand {
     wait: Wait,
-    /// The owners at which the command is listed, each with the message that ends that listing.
+    /// The nodes with which the command is registered for a wake-up, each with the message that
+    /// cancels the registration.
     listings: Vec<(Address, WaiterMessage)>,
 }
 
-/// Keeps this node's blocked commands listed at the owners of their keys.
+/// Keeps this node's blocked commands registered for wake-ups with the owners of their keys.
 pub(super) struct Blocked<'a> {
     executor: &'a Executor,
     outbox: &'a Outbox,
     commands: BTreeMap<TicketId, BlockedCommand>,
-    /// The chosen owner for each home and shard, valid for a map of `shard_count` shards.
+    /// The owner with which blocked commands register, for each home (executing node) and shard.
+    /// The entries are valid while the cluster has `shard_count` shards.
     choices: BTreeMap<(KeyHome, ShardId), Choice>,
     shard_count: u32,
-    /// The commands that may still be listed at previously chosen owners, the oldest first.
+    /// The commands that must register again because a chosen owner has changed, the oldest first.
     moving: VecDeque<TicketId>,
 }
 
@@ -75,7 +80,8 @@ impl<'a> Blocked<'a> {
         self.commands.is_empty()
     }
 
-    /// Lists a command at the owners of its keys. One that is listed already keeps its place.
+    /// Registers a blocked command with the owners of its keys. A command that is already
+    /// registered keeps its position among the waiters.
     pub(super) fn add(&mut self, ticket: TicketId, wait: Wait) {
         if self.is_empty() {
             self.choices.clear();
@@ -113,8 +119,8 @@ impl<'a> Blocked<'a> {
         }
     }
 
-    /// Checks whether a chosen owner has changed, in which case all commands must be listed again.
-    /// Then lists the next batch of those.
+    /// Checks whether the owner chosen for any shard has changed. If so, all blocked commands must
+    /// register again. Each call registers the next batch of them.
     pub(super) fn review(&mut self) {
         let shard_count = self.executor.store.handle().topology().map.shard_count();
         let mut choices = self.choices.iter();
@@ -136,7 +142,8 @@ impl<'a> Blocked<'a> {
         }
     }
 
-    /// Returns the messages that list a command, each with its receiver.
+    /// Returns the messages that register a blocked command for wake-ups, each with the node to
+    /// send it to.
     fn messages_for(&mut self, ticket: TicketId, wait: &Wait) -> Vec<(Address, WaiterMessage)> {
         let topology = self.executor.store.handle().topology();
         let waited_us = u64::try_from(wait.began.elapsed().as_micros()).unwrap_or(u64::MAX);
@@ -186,9 +193,9 @@ impl<'a> Blocked<'a> {
         &self.choices[&(home, shard)]
     }
 
-    /// Chooses the owner of `shard` at which commands are listed: the home if it is an owner, and
-    /// otherwise the first owner in the home's site. All nodes thus choose the same owner, which
-    /// gives their waiters one order.
+    /// Chooses the owner of `shard` with which blocked commands register. It prefers the home (the
+    /// node that runs the commands), and otherwise takes the first owner in the home's site. All
+    /// nodes thus choose the same owner, which puts their waiters in one order.
     fn choose(&self, home: KeyHome, shard: ShardId) -> Choice {
         let site = site_of(self.executor);
         let topology = self.executor.store.handle().topology();
@@ -241,7 +248,7 @@ fn split(keys: Vec<(Key, AwaitedParts)>) -> Vec<Vec<(Key, AwaitedParts)>> {
     keys.chunks(count).map(<[_]>::to_vec).collect()
 }
 
-/// Returns the message that ends the listing which `message` begins.
+/// Returns the message that cancels the registration which `message` makes.
 fn ending_of(message: &WaiterMessage) -> Option<WaiterMessage> {
     match message {
         WaiterMessage::List { ticket, part, .. } => Some(WaiterMessage::Unlist(*ticket, *part)),

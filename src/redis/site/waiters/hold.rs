@@ -15,25 +15,29 @@ use crate::core::wire::relay::{RelayFrame, SubscriptionQuery, WaiterMessage};
 use crate::redis::state::site::SiteState;
 use crate::service::NodeSession;
 
-/// Workers have this long to acknowledge their jobs before the first connection closes.
+/// The time between suspending pops and closing the first connection. Job workers use it to
+/// acknowledge their jobs.
 const LEAD_TIME: Duration = Duration::from_millis(500);
 
-/// The hold ends after this time if the closing node fails to shorten it.
+/// Pops resume after this many milliseconds at the latest, in case the node that has suspended them
+/// never reports that it is done.
 const LONGEST_MS: u16 = 5_000;
 
-/// The hold lasts this long after the connections have closed. A worker that is reconnecting would
-/// still run the job of its last pop, which waits for 1 s.
+/// Pops stay suspended for this many milliseconds after the connections have closed. A job worker's
+/// last pop waits for 1 s, and a worker that is reconnecting would still run the job that this pop
+/// returns.
 const TRAIL_MS: u16 = 1_100;
 
-/// A frozen peer delays each step by at most this long.
+/// The time limit of each step that waits for peers, so that a frozen peer causes only a short
+/// delay.
 const PEER_TIME: Duration = Duration::from_millis(200);
 
 /// A suspension of the site's blocking pops, which this node has begun.
 pub(crate) struct PopHold<'a>(&'a SiteState);
 
 impl<'a> PopHold<'a> {
-    /// Begins the hold, and returns once connections may close. Returns `None` if no hold is
-    /// needed, because the site can have no job worker with a subscription.
+    /// Suspends the site's blocking pops, and returns once connections may be closed. Returns
+    /// `None` if that is unnecessary, because the site can have no job worker with a subscription.
     pub(crate) async fn begin(site: &'a SiteState, store: &NodeSession) -> Option<Self> {
         let is_needed = async {
             !(site.roles.assignments.is_empty() && site.roles.global.is_empty())
@@ -47,7 +51,8 @@ impl<'a> PopHold<'a> {
         Some(hold)
     }
 
-    /// Makes the hold end soon. Call it once the connections have closed.
+    /// Lets the site's blocking pops resume after `TRAIL_MS`. Call it once the connections have
+    /// closed.
     pub(crate) async fn end(self) {
         self.announce(TRAIL_MS).await;
     }

@@ -16,7 +16,8 @@ use crate::redis::exec::Executor;
 use crate::redis::site::site_of;
 use crate::service::site::RelayChannel;
 
-/// The messages for one connection. They pile up only until a frozen peer's link breaks.
+/// A connection to a peer, with its queue of outgoing messages. The queue has no bound, but grows
+/// only until the link to a frozen peer times out.
 type Queue = (Arc<RelayChannel>, UnboundedSender<WaiterMessage>);
 
 /// The outgoing messages about blocked commands, with one queue for each peer.
@@ -43,8 +44,8 @@ impl Outbox {
         site.read(|view, _| view.channels.get(&peer).cloned())
     }
 
-    /// Queues a message for `node`, or drops it if there is no connection. That is safe, because a
-    /// new connection begins without any listed waiter.
+    /// Queues a message for `node`, or drops it if there is no connection. Dropping is safe,
+    /// because all blocked commands register again on a new connection.
     pub(super) fn send(&self, node: Address, message: WaiterMessage) {
         if node == self.own_address {
             let _ = self.own.send(WaiterNews::Message(node, message));

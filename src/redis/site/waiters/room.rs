@@ -41,8 +41,8 @@ pub(super) struct WaiterTable<'a> {
     outbox: &'a Outbox,
     waiting: BlockedClients,
     reads: FuturesUnordered<LocalBoxFuture<'a, Read>>,
-    /// The channel on which the store reports changed keys. It reports a key at most once for each
-    /// request, which bounds the channel.
+    /// The channel on which the store reports changed keys. It cannot grow without bound, because
+    /// the store reports a key only once each time that it is asked to watch it.
     changes: (UnboundedSender<Key>, UnboundedReceiver<Key>),
     memory: Reservation<'a>,
     opened_at: Instant,
@@ -88,8 +88,8 @@ impl<'a> WaiterTable<'a> {
         self.wake(effects.woken);
         self.follow(Vec::new(), effects.dropped);
         let bytes = self.waiting.bytes();
-        // A failure is ignored: the waiters have a limit of their own, and stay even while large
-        // requests fill the budget for bodies.
+        // A failed reservation is ignored. The waiters have their own memory limit, and must not be
+        // dropped when large requests fill the shared budget.
         let _ = self.memory.resize(bytes);
         let gauges = &self.executor.store.handle().metrics().redis_waiter_bytes;
         gauges.with_label_values(&["owner"]).set(as_gauge(bytes));
@@ -100,7 +100,8 @@ impl<'a> WaiterTable<'a> {
         let count = READS_MAX - self.reads.len();
         let due = std::iter::from_fn(|| self.waiting.begin_read()).take(count);
         let due: Vec<_> = due.collect();
-        // The request for changes precedes the reads, so that no change is missed.
+        // The store is asked to report changes to the keys before they are read, so that no change
+        // is missed.
         self.follow(due.clone(), Vec::new());
         let executor = self.executor;
         self.reads.extend(due.into_iter().map(|key| {
@@ -165,7 +166,8 @@ async fn supply(executor: &Executor, key: &Key) -> Result<Option<Supply>, Servic
         && let Some(last) = ask(LAST_ENTRY).await?
         && last.head.len > 0
     {
-        // An entry that is too large for one answer may have any ID.
+        // If the last entry was too large to be returned, its ID is unknown, and the greatest
+        // possible ID is assumed.
         let entry = last.parts().flatten().next();
         last_id = entry.map_or(StreamId::MAX, |it| StreamId::of_label(it.label));
     }
