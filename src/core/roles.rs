@@ -44,7 +44,6 @@ impl KeyRoles {
     }
 
     /// True if one request may delete `key` together with very many others, as FLUSHDB does.
-    #[expect(clippy::unused_self, reason = "no setting changes this role")]
     pub fn is_deleted_in_bulk(&self, key: &Key) -> bool {
         is_redis_key(key)
     }

@@ -111,7 +111,7 @@ impl Causality {
             ReplicaEffect::RequestCheckpoint => edges.persist_tick.tell(PersistTick),
             ReplicaEffect::DeferCheckpoint => self.defer_checkpoint(ctx),
             ReplicaEffect::GatherChanges(delay_ms) => {
-                Self::submit_later(ReplicaEvent::GatheringEnded, delay_ms, ctx)
+                Self::submit_later(ReplicaEvent::GatheringEnded, delay_ms, ctx);
             }
             ReplicaEffect::Persist { checkpoint, sync } => self.persist(checkpoint, sync),
             ReplicaEffect::PersistThenSync(checkpoint) => self.persist_then_sync(checkpoint, ctx),

@@ -370,7 +370,7 @@ impl Parts {
         match source {
             DeadlineSource::VersionByDate => self.bounds.above = self.bounds.above.max(date),
             DeadlineSource::Incarnation if cell.tag().is_some() => {
-                self.bounds.upto = self.bounds.upto.min(date)
+                self.bounds.upto = self.bounds.upto.min(date);
             }
             DeadlineSource::Incarnation | DeadlineSource::VersionByBasis => {}
         }

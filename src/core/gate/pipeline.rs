@@ -62,7 +62,6 @@ impl<C> WriteContext<'_, '_, C> {
 
     /// Has the replica give a write its ID and its dependencies. Returns the reply channel instead
     /// if the node has no writer, because it owns no shard.
-    #[expect(clippy::result_large_err, reason = "the success is larger still")]
     fn assign_id(
         &mut self,
         pending: PendingWrite<C>,

@@ -1,7 +1,7 @@
 //! The store's side of anti-entropy: finds the versions that a peer lacks, and applies those that a
 //! peer sends (protocol §4).
 //!
-//! A repair transfers state, not a log. Unlike Dynamo (DeCandia et al., 2007), it needs no Merkle
+//! A repair transfers state, not a log. Unlike Dynamo (SOSP 2007), it needs no Merkle
 //! tree: the requester sends its vector clock, and gets the current versions that this clock does
 //! not cover, in *pages* of whole slots.
 //!
