@@ -265,7 +265,9 @@ impl<C: ReplyChannel> Gate<C> {
         }
         let wall = node.wall_time();
         if wall.support == TimeSupport::Pending {
-            return self.waiting.await_time(request, &mut self.effects);
+            return self
+                .waiting
+                .await_time(request, node.replica, &mut self.effects);
         }
         match node
             .replica

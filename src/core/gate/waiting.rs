@@ -9,7 +9,7 @@ use super::node_state::NodeState;
 use super::parking::ParkingLot;
 use super::request::{GateRequest, ReplyChannel};
 use crate::core::Millis;
-use crate::core::replica::{AwaitedWrite, Replica};
+use crate::core::replica::{AdmitError, AwaitedWrite, Replica};
 use crate::core::request::ClientRefusal;
 use crate::core::wire::forward::Wait;
 use crate::core::write::Dependencies;
@@ -100,7 +100,22 @@ impl<C: ReplyChannel> ParkedRequests<C> {
     }
 
     /// Holds a request until the wall time is known, unless too many are already waiting.
-    pub(super) fn await_time(&mut self, request: GateRequest<C>, effects: &mut Effects<C>) {
+    ///
+    /// Refuses at once a request that may not wait and needs a repair first. Its sender, such as a
+    /// peer that tries each owner in turn, would otherwise wait only to get the same refusal.
+    pub(super) fn await_time(
+        &mut self,
+        request: GateRequest<C>,
+        replica: &Replica,
+        effects: &mut Effects<C>,
+    ) {
+        if request.wait == Some(Wait::NEVER)
+            && let Err(AdmitError::Unmet(missing)) =
+                replica.admit(request.operation.subject(), &request.metadata)
+            && replica.short_wait_ms(&missing).is_none()
+        {
+            return effects.refuse(request.reply, AdmitError::Unmet(missing).into());
+        }
         if self.awaiting_time.len() >= self.config.parked_max {
             return effects.refuse(request.reply, ClientRefusal::Overloaded);
         }

@@ -7,7 +7,7 @@ use causet::core::metadata::Metadata;
 use causet::core::request::ClientRefusal;
 use causet::messages::causality::{Drain, ExportSnapshot};
 
-use super::fixtures::{HOUR_MS, get, id, member, only, put, refusal};
+use super::fixtures::{HOUR_MS, get, id, member, metadata, only, put, refusal};
 use super::harness::{CONFIG, Harness, Setup, ToStore};
 use crate::support::{in_virtual_time, pass};
 
@@ -26,6 +26,24 @@ fn after_a_clock_jump_a_write_waits_500_ms_and_then_uses_the_own_clock() {
         pass(2).await;
         assert_eq!(node.applied(), [id(1, HOUR_MS + 1_001)]);
         assert_eq!(node.metrics.parked_requests.get(), 0);
+    });
+}
+
+#[test]
+fn a_request_that_may_not_wait_and_needs_a_repair_does_not_wait_for_the_time_either() {
+    in_virtual_time(async {
+        let node = Harness::serving().await;
+        node.wall.set_ahead(HOUR_MS);
+        let mut hopeless = node.request(get(), metadata(&[id(9, 400)]), Some(0));
+        let mut patient = node.request(get(), metadata(&[id(9, 400)]), Some(1_000));
+        let mut satisfied = node.request(get(), Metadata::default(), Some(0));
+        pass(1).await;
+        assert!(matches!(
+            refusal(hopeless.try_recv().unwrap()),
+            ClientRefusal::UnmetDependencies { .. }
+        ));
+        assert!(patient.try_recv().is_err() && satisfied.try_recv().is_err());
+        assert_eq!(node.metrics.parked_requests.get(), 2);
     });
 }
 

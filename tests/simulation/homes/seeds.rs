@@ -140,6 +140,15 @@ fn the_cooldown_of_a_home_also_holds_a_group_for_another_shard() {
     run_plans(HomesPlan::with_long_groups, [700_838]);
 }
 
+/// The home lacks a write that a crash has destroyed, and asks the restarted node to stand in.
+#[test]
+fn no_read_waits_until_a_restarted_node_has_checked_its_clock() {
+    run_plans(
+        |it| HomesPlan::with_long_groups(it).varied(),
+        [123_950_423, 123_950_847],
+    );
+}
+
 #[test]
 fn a_write_that_has_waited_through_a_pause_goes_to_the_new_home() {
     run_plans(HomesPlan::with_long_groups, [700_709]);
@@ -173,6 +182,13 @@ mod long {
             run_plans(HomesPlan::with_counts, 15..45).count_coverage_gaps(),
             [""; 0]
         );
+    }
+
+    #[test]
+    #[ignore = "second tier"]
+    fn the_judge_notices_a_repair_whose_pages_are_slow_on_a_narrow_link() {
+        let batch = run_plans(|it| HomesPlan::with_groups(it).varied(), [127_000_005]);
+        assert_occur(&batch, &["stop in a backlog: excused half during a repair"]);
     }
 
     #[test]

@@ -90,6 +90,8 @@ pub struct NetworkStats {
     pub repairs_interrupted: u64,
     /// Pages of repairs that have arrived. A large key takes several.
     pub repair_pages: u64,
+    /// Segments of such pages that have arrived. On a narrow link, one page takes many.
+    pub repair_segments: u64,
 }
 
 impl Network {

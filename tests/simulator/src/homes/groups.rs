@@ -24,7 +24,7 @@ use crate::violation::Violation;
 
 const SHARDS_MAX: u32 = 3;
 
-/// A repair that is under way gets its next page within this time.
+/// A repair that is under way gets its next page, or a part of it, within this time.
 pub(super) const PAGE_MS: u64 = 500;
 
 /// Readers look at so many of the latest groups, which may still be on their way.
@@ -153,7 +153,7 @@ impl<'a> Groups<'a> {
 
     async fn inspect(&self, pool: &mut Pool<'_>, target: &Target) -> Result<(), Violation> {
         let period = self.judge.period(Keyspace::Global);
-        let pages = self.repaired_pages();
+        let progress = self.repair_progress();
         let Some(replies) = call(pool, &target.reads()).await? else {
             return Ok(());
         };
@@ -163,7 +163,7 @@ impl<'a> Groups<'a> {
             return Ok(());
         };
         sleep_ms(PAGE_MS).await;
-        if tear == Tear::SeveralKeys && self.repaired_pages() > pages {
+        if tear == Tear::SeveralKeys && self.repair_progress() > progress {
             self.judge.anomaly(period, "half during a repair", &text)
         } else if self.has_run_in_steps() {
             self.judge.anomaly(period, "half after steps", &text)
@@ -172,12 +172,13 @@ impl<'a> Groups<'a> {
         }
     }
 
-    fn repaired_pages(&self) -> u64 {
+    /// Returns a number that rises whenever a repair's page arrives in part, or is applied.
+    fn repair_progress(&self) -> u64 {
         let cluster = self.deployment.cluster();
-        cluster
+        let pages = cluster
             .processes()
-            .map(|it| it.metrics().repairs.with_label_values(&["ok"]).get())
-            .sum()
+            .map(|it| it.metrics().repairs.with_label_values(&["ok"]).get());
+        pages.sum::<u64>() + cluster.network.stats().repair_segments
     }
 
     fn has_run_in_steps(&self) -> bool {

@@ -64,6 +64,7 @@ impl Exchange {
         }
         let on_response_piece = |_| {
             progressed.set(Instant::now());
+            state.borrow_mut().stats.repair_segments += u64::from(self.call == Call::Join);
             if response.len() >= BULK_RESPONSE_BYTES {
                 let mut state = state.borrow_mut();
                 state.response_bytes.insert((to, from), Instant::now());
