@@ -54,7 +54,8 @@ impl Default for Security {
 }
 
 impl Security {
-    /// Reads the files that `settings` name. The result follows them once the reloader is started.
+    /// Reads the files that `settings` name. Once the returned reloader is started, the credentials
+    /// follow changes to those files.
     ///
     /// # Errors
     /// [`FileError`] for the first file that is unreadable or invalid.
@@ -70,7 +71,7 @@ impl Security {
                 reloader.follow(sources, move |[file]| SecretList::parse(file, !has_tokens))?
             }
             // Tokens require authenticated peers. Without a secret file, the node makes up a secret
-            // that no other node has, so it runs alone.
+            // that no other node has, so the node runs alone.
             None if has_tokens => Reloaded::fixed(SecretList::unshared()),
             None => Reloaded::fixed(SecretList::plain()),
         };

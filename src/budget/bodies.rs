@@ -6,7 +6,7 @@ use std::cell::Cell;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// The budget has no room for a reservation, which is unchanged.
+/// The budget has no room to grow a reservation. The reservation keeps its size.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct BudgetExceeded;
 
@@ -43,7 +43,8 @@ impl BodyBudget {
     }
 }
 
-/// The bytes that one request has reserved in a [`BodyBudget`]. Dropping it releases them.
+/// The bytes that one request has reserved in a [`BodyBudget`]. Dropping the reservation releases
+/// the bytes.
 #[derive(Debug)]
 pub(crate) struct Reservation<'a> {
     budget: &'a BodyBudget,

@@ -73,7 +73,8 @@ impl ResponseBudget {
     }
 }
 
-/// The bytes that one unshared buffer counts against a [`ResponseBudget`], until this is dropped.
+/// The bytes that one unshared buffer counts against a [`ResponseBudget`], until the charge is
+/// dropped.
 #[derive(Debug)]
 pub(crate) struct Charge {
     budget: ResponseBudget,
@@ -81,8 +82,9 @@ pub(crate) struct Charge {
 }
 
 impl Charge {
-    /// Sets the charge to `bytes`. Returns false if it and the other responses together exceed the
-    /// limit. The bytes are counted even then, so the caller must not let its buffer grow further.
+    /// Sets the charge to `bytes`. Returns false if this charge and the other responses together
+    /// exceed the limit. The bytes are counted even then, so the caller must not let its buffer
+    /// grow further.
     pub(crate) fn set(&mut self, bytes: usize) -> bool {
         if bytes == 0 && self.bytes == 0 {
             return true;
@@ -100,7 +102,7 @@ impl Drop for Charge {
     }
 }
 
-/// A guard that counts the buffers of one response against a [`ResponseBudget`] until it is
+/// A guard that counts the buffers of one response against a [`ResponseBudget`] until the guard is
 /// dropped.
 #[derive(Debug)]
 pub(crate) struct Hold {

@@ -19,8 +19,8 @@ pub(super) type Job = Box<dyn FnOnce() -> io::Result<()> + Send>;
 #[derive(Debug, Default)]
 struct Rotation {
     steps_left: usize,
-    /// The signal of a sync request that arrived during the rotation. It is dropped when the next
-    /// step ends, which tells the requester to ask again.
+    /// The signal of a sync request that arrived during the rotation. The signal is dropped when
+    /// the rotation's next step ends, which tells the requester to ask again.
     waiting: Option<oneshot::Sender<()>>,
     /// True from the deferral of a sync request until the request is repeated. No further rotation
     /// begins meanwhile.
@@ -54,8 +54,9 @@ impl BackgroundSyncer {
         self.jobs.send(Box::new(job)).map_err(|_| earlier_failure())
     }
 
-    /// Queues `sync`, and sends `signal` once it has succeeded. During a segment rotation, skips
-    /// `sync` and drops `signal` after the rotation's next step, so that the caller asks again.
+    /// Queues `sync`, and sends `signal` once the sync has succeeded. During a segment rotation,
+    /// skips `sync` and drops `signal` after the rotation's next step, so that the caller asks
+    /// again.
     pub(super) fn submit_sync(&self, sync: Job, signal: oneshot::Sender<()>) -> io::Result<()> {
         let mut rotation = lock(&self.rotation);
         rotation.owes_sync = rotation.steps_left > 0;

@@ -20,11 +20,12 @@ const LOCK_FILE: &str = "lock";
 ///
 /// `cluster` is the configured cluster name. `wall_ms` and `random` determine the new generation.
 /// `random` also becomes the ID of a new directory. If a later disk write fails, the writer thread
-/// sends the error to `failed` and persists nothing more. It does so before it reports the failure
-/// to the caller of [`persist`](super::Disk::persist) or [`finish`](super::Disk::finish).
+/// sends the error to `failed` and persists nothing more. The thread sends the error before it
+/// reports the failure to the caller of [`persist`](super::Disk::persist) or
+/// [`finish`](super::Disk::finish).
 ///
-/// The call blocks while it replays the log, and logs its progress. Any thread may make it, and the
-/// process may exit at any point during it.
+/// The call blocks while it replays the log, and logs its progress. Any thread may call this
+/// function, and the process may exit at any point during the call.
 ///
 /// # Errors
 /// Returns a [`DiskError`] if the directory cannot be used. Its stored data is then unchanged.
@@ -80,7 +81,8 @@ fn begin_generation(scanned: ScannedLog, generation: Generation) -> Result<Log, 
 }
 
 /// Locks the directory itself. Unlike the lock file, this lock cannot be deleted under a running
-/// node, and it also covers the creation of the first files. Not all file systems support it.
+/// node, and it also covers the creation of the first files. Not all file systems can lock a
+/// directory.
 fn lock_directory(path: &Path) -> Result<File, DiskError> {
     let lock = File::open(path).map_err(|error| io_error(path, "read the directory", error))?;
     match lock.try_lock() {

@@ -32,7 +32,8 @@ pub enum DiskError {
         /// The name of the first unexpected entry.
         found: String,
     },
-    /// A later version of causet wrote the directory in a newer format. It was not changed.
+    /// A later version of causet wrote the directory in a newer format. The directory was not
+    /// changed.
     #[error(
         "{} was written by a later version (format {found}; this version reads up to format \
          {supported}); run that version, or empty the directory while another replica of the \
@@ -47,7 +48,7 @@ pub enum DiskError {
         /// The newest format that this version can read.
         supported: u32,
     },
-    /// The directory belongs to a cluster with another name. It was not changed.
+    /// The directory belongs to a cluster with another name. The directory was not changed.
     #[error(
         "{} belongs to the cluster {found:?}, and this replica to {}; use this replica's own \
          directory or an empty one, or set CAUSET_CLUSTER_NAME to {found:?}",
@@ -71,7 +72,7 @@ pub enum DiskError {
         /// The data directory.
         path: PathBuf,
     },
-    /// The directory lacks a file that it once had. It was not changed.
+    /// The directory lacks a file that it once had. The directory was not changed.
     #[error(
         "{} is damaged: {missing} is missing. Put the missing files back, or restore a complete \
          copy. Otherwise move this directory aside and restart; this replica will then copy all \
@@ -96,7 +97,7 @@ pub enum DiskError {
         /// A description of the damage.
         problem: String,
     },
-    /// A write or sync failed while the node was running. Nothing was persisted after it.
+    /// A write or sync failed while the node was running. Nothing was persisted after the failure.
     #[error(
         "cannot write to {}: {error}. No further write was acknowledged; fix the problem and \
          restart",
@@ -109,7 +110,7 @@ pub enum DiskError {
         error: io::Error,
     },
     /// Another program removed or changed a file of the running node. No write was acknowledged
-    /// after the node noticed it.
+    /// after the node noticed the change.
     #[error(
         "{} was {change} while this replica was running, so it has stopped acknowledging writes. \
          Put the original back and restart, or move the directory aside to copy all data from the \

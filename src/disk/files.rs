@@ -18,8 +18,8 @@ pub(super) fn create_directory(path: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(path)
 }
 
-/// Syncs the ancestors of a directory within its file system, so that the directory survives a
-/// power failure. An earlier process may have created any of them and died before it synced them.
+/// Syncs a directory's ancestors on the same file system, so that the directory survives a power
+/// failure. An earlier process may have created any ancestor and died before syncing it.
 pub(super) fn sync_ancestors(path: &Path) -> io::Result<()> {
     let mut child = fs::metadata(path)?;
     let mut path = path.to_owned();

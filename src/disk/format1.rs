@@ -170,7 +170,8 @@ impl StoredCluster {
             .decisions
             .into_iter()
             .map(|(member, (decided_at, decided_by, _))| {
-                // Only an operator's decision comes with a removal mark.
+                // A member has an entry in `removals` only if an operator decided to forget that
+                // member.
                 let by_operator = self.removals.contains_key(&member);
                 let decision = ForgetDecision {
                     decided_at,

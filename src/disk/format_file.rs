@@ -17,8 +17,8 @@ const PLAIN_FORMAT: u32 = 2;
 /// The newest format number, that of [`Level::Shares`]. This version reads all earlier formats too.
 const FORMAT: u32 = 6;
 pub(super) const FILE_NAME: &str = "causet-format";
-/// File systems, storage appliances and desktops put these entries on a new volume. They, and all
-/// names that start with a dot, do not keep a directory from counting as empty.
+/// File systems, storage appliances and desktops put these entries on a new volume. A directory
+/// counts as empty if it holds only these entries and names that start with a dot.
 const VOLUME_ENTRIES: [&str; 12] = [
     "lost+found",
     "aquota.user",
@@ -37,7 +37,7 @@ const VOLUME_ENTRIES: [&str; 12] = [
 /// The contents of the `causet-format` file.
 #[derive(Debug)]
 pub(super) struct FormatFile {
-    /// The directory's random ID. Only copies of the directory have the same one.
+    /// The directory's random ID. Only copies of the directory have the same ID.
     pub(super) id: String,
     cluster: Option<String>,
     format: u32,
@@ -149,8 +149,8 @@ impl FormatFile {
 }
 
 /// Prepares an empty directory before its `causet-format` file is written. The [`LogEnd`] file is
-/// created first, because recovery needs it to tell a log that was not created yet from a log that
-/// was deleted.
+/// created first, because recovery needs that file to tell a log that was not created yet from a
+/// log that was deleted.
 fn prepare(path: &Path) -> io::Result<()> {
     files::sync_ancestors(path)?;
     LogEnd::default().write(&LogEnd::open(path)?)?;
@@ -175,8 +175,8 @@ fn check_empty(path: &Path) -> Result<(), DiskError> {
     }
 }
 
-/// True if an entry of this name does not keep a directory from counting as empty: it is normal on
-/// a new volume, or an interrupted initialization has left it behind.
+/// True if a directory still counts as empty with an entry of this name. Such an entry is normal on
+/// a new volume, or is left over from an interrupted initialization.
 fn counts_as_empty(name: &str) -> bool {
     let is_ours = name.starts_with(FILE_NAME) || name == log_end::FILE_NAME;
     is_ours || is_volume_entry(name)

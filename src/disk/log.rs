@@ -28,18 +28,20 @@ use super::{format_file, frame, provisional};
 use crate::core::sharding::placement::{SLOTS, Slot};
 use crate::core::store::{LogUsage, SegmentUsage};
 
-/// The lower and upper limit of a segment's target size. Within these limits, the target is one
+/// The lower and upper limits of a segment's target size. Within these limits, the target is one
 /// sixteenth of the size of the whole log.
 const SEGMENT_BYTES: (u64, u64) = (1 << 20, 64 << 20);
-/// A segment's target size grows by this many bytes for each ended writer in the vector clock's
-/// stable part. Every segment repeats the clock entries of these writers, at about 27 bytes each.
-/// The larger target keeps those entries a small share of the segment.
+/// A segment's target size grows by this many bytes for each entry in the vector clock's stable
+/// part, which lists the ended writers. Every segment repeats the clock entries of these writers,
+/// at about 27 bytes each. The larger target keeps those entries a small share of the segment.
 const BYTES_PER_STABLE_ENTRY: u64 = 256;
 /// A process starts a segment of its own only while the log has fewer segments than this. Otherwise
-/// it continues the last one, so that a crash loop does not fill the directory with small files.
+/// the process appends to the last segment, so that a crash loop does not fill the directory with
+/// small files.
 const SEGMENTS_PER_RUN_MAX: usize = 8;
 /// Every commit checks the current segment. A commit also checks the older segments and the free
-/// space if it syncs, if its record is large, or if this time has passed since the last such check.
+/// space if the commit syncs, if its record is large, or if this time has passed since the last
+/// such check.
 const CHECK_EVERY: Duration = Duration::from_millis(10);
 const LARGE_RECORD_BYTES: u64 = 64 << 10;
 /// The encoding buffer is kept for the next record only up to this size, in bytes.
@@ -54,14 +56,15 @@ pub(super) struct Log {
     /// The `log-end` file; `None` while the disk has no room to create it.
     end_file: Option<Arc<File>>,
     /// The thread that syncs the log, or `None` until the first background sync is requested. Once
-    /// it exists, it also does the syncs for the switch to a new segment.
+    /// the thread exists, it also does the syncs for the switch to a new segment.
     pub(super) syncer: Option<BackgroundSyncer>,
     /// The segments before the current one, oldest first.
     finished: Vec<Segment>,
     current: OpenSegment,
-    /// For each slot, the number of the latest segment that holds a complete copy of it.
+    /// For each slot, the number of the latest segment that holds a complete copy of that slot.
     rewritten_in: Vec<u64>,
-    /// The largest number of clock entries for ended writers that any record of this run holds.
+    /// The largest number of clock entries for ended writers in any record written since the node
+    /// started.
     stable_entries: u64,
     space: Space,
     checked_at: Instant,
@@ -70,8 +73,8 @@ pub(super) struct Log {
 }
 
 impl Log {
-    /// Opens a scanned log for appending. Syncs its last records, because this run builds on them,
-    /// and cuts off any incomplete record.
+    /// Opens a scanned log for appending. Syncs the log's last records, because new records will
+    /// build on them, and cuts off any incomplete record.
     pub(super) fn resume(scanned: ScannedLog) -> io::Result<Self> {
         let directory = scanned.directory;
         let mut finished = scanned.segments;
@@ -140,9 +143,10 @@ impl Log {
         &self.space
     }
 
-    /// Describes the finished segments, for the store to plan their compaction.
+    /// Describes the finished segments, so that the store can plan their compaction.
     pub(super) fn usage(&self) -> LogUsage {
-        // Deleting a segment does not free its clock entries, because the next one repeats them.
+        // Deleting a segment does not free its clock entries, because the next segment repeats
+        // those entries.
         let repeated = self.stable_entries * BYTES_PER_STABLE_ENTRY / 4;
         let describe = |segment: &Segment| SegmentUsage {
             bytes: segment.bytes.saturating_sub(repeated),
@@ -158,8 +162,8 @@ impl Log {
         LogUsage { segments, room }
     }
 
-    /// Appends a record. If the disk is full, frees preallocated reserve space to make it fit. The
-    /// record is not safe until it has been [committed](Self::commit).
+    /// Appends a record. If the disk is full, frees preallocated reserve space to make the record
+    /// fit. The record is not safe until it has been [committed](Self::commit).
     ///
     /// After an error for lack of space, the log is unchanged and the call may be repeated.
     pub(super) fn append(&mut self, record: &Record) -> io::Result<()> {
@@ -183,7 +187,7 @@ impl Log {
     }
 
     /// Runs a step that creates a small file. If the disk is full, deletes the preallocated reserve
-    /// file to free its blocks and its inode, and runs the step again.
+    /// file, which frees blocks and an inode, and runs the step again.
     pub(super) fn with_reserve(
         &mut self,
         mut step: impl FnMut() -> io::Result<()>,
@@ -268,8 +272,8 @@ impl Log {
         }
     }
 
-    /// Deletes the obsolete segments without waiting for the current one to fill, unless they are
-    /// too small to be worth the syncs.
+    /// Deletes the obsolete segments without waiting for the current segment to fill. Does nothing
+    /// if the obsolete segments are too small to be worth the syncs.
     pub(super) fn delete_obsolete(&mut self) -> io::Result<()> {
         let obsolete = self.finished[..self.obsolete_count()].iter();
         if obsolete.map(|it| it.bytes).sum::<u64>() >= SEGMENT_BYTES.0 / 4 {
@@ -322,8 +326,8 @@ impl Log {
         Ok(true)
     }
 
-    /// Makes `next` the current segment. Returns the steps that make it durable, record it as the
-    /// end of the log, and then delete the obsolete segments.
+    /// Makes `next` the current segment. Returns the steps that make `next` durable, record it as
+    /// the end of the log, and then delete the obsolete segments.
     fn switch_to(&mut self, next: OpenSegment) -> io::Result<Vec<Job>> {
         let mut previous = std::mem::replace(&mut self.current, next);
         previous.segment.stamp(&previous.file.metadata()?);
@@ -364,10 +368,10 @@ impl Log {
         }
     }
 
-    /// Returns the steps that make the current segment and its name durable, and then record it
-    /// as the end of the log.
+    /// Returns the steps that make the current segment and its name durable, and then record that
+    /// segment as the end of the log.
     fn prepare_publication(&mut self) -> io::Result<Vec<Job>> {
-        // The file is opened again, because it may have been deleted.
+        // The `log-end` file is opened again, because it may have been deleted.
         match LogEnd::open(&self.directory) {
             Err(error) if is_temporary(&error) => {}
             file => self.end_file = Some(file?.into()),

@@ -1,9 +1,10 @@
 //! The `log-end` file, which says how far the log reaches at least.
 //!
-//! The segments prove that no older segment is missing, but nothing in them points to a newer one.
+//! The segments prove that no older segment is missing, but no segment points to a newer segment.
 //! The position in this file is a lower bound, and is written only after the log has been synced up
-//! to it. A stale or missing file therefore never makes an intact directory look damaged. Versions
-//! that do not know the file can use the directory in between.
+//! to that position. A stale or missing file therefore never makes an intact directory look
+//! damaged. A release of causet that does not know the file can use the directory between two runs
+//! of newer releases.
 
 use std::fs::{self, File};
 use std::io;

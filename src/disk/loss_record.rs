@@ -17,9 +17,9 @@ pub(super) struct LossRecord {
     /// The reports of lost writes. `None` if unchanged since the previous checkpoint of the
     /// segment.
     lost: Option<Vec<LostWriteReport>>,
-    /// The stable parts (the entries of ended writers) of the clocks in `lost`. A part is omitted
-    /// if the node knows only its ID. The node needs the entries to notice that lost writes are
-    /// back.
+    /// The stable parts (the entries of ended writers) of the clocks in `lost`. A stable part is
+    /// omitted if the node knows only that part's ID. The node needs the entries to notice that
+    /// lost writes are back.
     stable_clocks: Vec<Arc<Clock>>,
 }
 

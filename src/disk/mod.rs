@@ -1,7 +1,7 @@
 //! Persistent storage: a data directory that holds a write-ahead log.
 //!
-//! [`open`] recovers a replica's state from a directory and starts the thread that appends to it.
-//! The actors see only the [`Disk`] trait, so the simulator can substitute a disk that loses
+//! [`open`] recovers a replica's state from a directory and starts the thread that appends to the
+//! log. The actors see only the [`Disk`] trait, so the simulator can substitute a disk that loses
 //! unsynced data. docs/internals/storage.md describes the files.
 
 mod background;
@@ -39,8 +39,8 @@ pub use self::format_file::is_volume_entry;
 pub use self::space::margin_bytes;
 pub use self::writer::DataDirectory;
 
-/// Changes to keys, and a checkpoint of the replica's state. The disk persists them atomically, so
-/// recovery finds both or neither.
+/// Changes to keys, and a checkpoint of the replica's state. The disk persists the changes and the
+/// checkpoint atomically, so recovery finds both or neither.
 #[derive(Debug)]
 pub struct PersistBatch {
     /// The changes to keys since the previous batch.
@@ -54,12 +54,13 @@ pub struct PersistBatch {
 /// The result of persisting a [`PersistBatch`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PersistOutcome {
-    /// The batch was written to the operating system, and synced if its `sync` flag was set.
+    /// The batch was written to the operating system, and synced if the batch's `sync` flag was
+    /// set.
     Persisted {
         /// The room that the disk has for further values.
         room: DiskRoom,
-        /// The sizes of the log's segments, if the log should be compacted now, without waiting for
-        /// further writes.
+        /// The sizes of the log's segments. `Some` only if compaction should start at once instead
+        /// of waiting for further writes.
         usage: Option<LogUsage>,
     },
     /// The batch could not be persisted, and no later one will be. The node must stop.
@@ -93,7 +94,7 @@ pub trait Disk: fmt::Debug {
 pub struct RecoveredState<D = Rc<dyn Disk>> {
     /// The disk to which the node persists from now on.
     pub disk: D,
-    /// The directory's random ID. Only copies of the directory have the same one.
+    /// The directory's random ID. Only copies of the directory have the same ID.
     pub directory_id: String,
     /// The generation that identifies this run of the node. It is later than every other generation
     /// in the log, and has already been written to the log.

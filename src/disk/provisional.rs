@@ -1,7 +1,8 @@
 //! A segment that takes records before the previous one is synced (ADR 55).
 //!
-//! Only the last segment of the log may have an unsynced end. Until the previous one is synced, a
-//! new segment therefore has a *provisional* name, which states the length of the previous one.
+//! Only the last segment of the log may have an unsynced end. A new segment therefore has a
+//! *provisional* name until the previous segment is synced. That name states the length of the
+//! previous segment.
 
 use std::fs::{self, File};
 use std::io;
@@ -19,8 +20,8 @@ pub(super) fn path_after(previous: &Segment) -> PathBuf {
 }
 
 /// Resolves a segment that a crash has left under its provisional name. If the previous segment is
-/// complete, renames the file to make it part of the log. Otherwise deletes the file, because a
-/// power failure has lost records that come before it.
+/// complete, renames the provisional file to make it part of the log. Otherwise deletes the
+/// provisional file, because a power failure has lost earlier records.
 pub(super) fn settle(directory: &Path) -> io::Result<()> {
     for entry in fs::read_dir(directory)? {
         let path = entry?.path();
@@ -52,8 +53,8 @@ fn parse(path: &Path) -> Option<(u64, u64)> {
     ))
 }
 
-/// Syncs the segment's file and returns true, if the file consists of exactly `segment.bytes` bytes
-/// of intact records. Otherwise returns false.
+/// If the segment's file consists of exactly `segment.bytes` bytes of intact records, syncs the
+/// file and returns true. Otherwise returns false.
 fn sync_if_whole(segment: &Segment) -> io::Result<bool> {
     let contents = fs::read(&segment.path)?;
     let mut intact = 0;

@@ -28,12 +28,12 @@ pub(super) enum Record {
     /// Marks the start of a run of the node, and holds that run's generation. The node writes the
     /// record again at a clean shutdown.
     Generation(Generation),
-    /// A checkpoint of format 1. This version reads these but never writes them.
+    /// A checkpoint of format 1. This release reads such records but never writes them.
     Format1(Box<format1::CheckpointV1>),
     /// The first record of every segment.
     SegmentStart {
-        /// The number of the oldest segment that recovery needs. It needs every segment from that
-        /// one to this one.
+        /// The number of the oldest segment that recovery needs. Recovery needs every segment from
+        /// `first` to the segment that holds this record.
         first: u64,
     },
     /// Changed keys, and the replica's state after these changes.
@@ -53,8 +53,8 @@ impl Record {
             .then(|| slots.unwrap_or_default())
     }
 
-    /// Returns the slots of which this record holds a complete copy, or `None` if it is not a
-    /// checkpoint.
+    /// Returns the slots of which this record holds a complete copy, or `None` if the record is not
+    /// a checkpoint.
     pub(super) fn complete_slots(&self) -> Option<&SlotSet> {
         match self {
             Self::Checkpoint(it) | Self::CheckpointWithLosses(it, _) => Some(&it.complete_slots),
@@ -97,9 +97,9 @@ pub(super) struct CheckpointRecord {
     merge_marks: MergeMarks,
     /// The membership state. `None` if unchanged since the previous checkpoint of the log segment.
     cluster: Option<Arc<ClusterState>>,
-    /// The stable parts of the vector clocks in `report`, which stores only their IDs. A stable
-    /// part holds the entries of ended writers. Omits the parts that the segment's previous
-    /// checkpoint also used.
+    /// The stable parts of the vector clocks in `report`. A stable part holds the entries of ended
+    /// writers, and `report` stores only the ID of each part. Omits the stable parts that the
+    /// segment's previous checkpoint also used.
     stable_clocks: Vec<Arc<Clock>>,
 }
 
@@ -189,8 +189,8 @@ impl Recovery {
         }
     }
 
-    /// Replays the next record. Skips its changes to the slots in `superseded`, because later
-    /// records hold complete copies of those slots.
+    /// Replays the next record. Skips the record's changes to the slots in `superseded`, because
+    /// later records hold complete copies of those slots.
     pub(super) fn replay(&mut self, record: Record, superseded: &Arc<SlotSet>) {
         match record {
             Record::Generation(generation) => self.generation = self.generation.max(generation),
@@ -234,7 +234,7 @@ impl Recovery {
         };
         let checkpoint = checkpoint.map(|checkpoint| ReplicaCheckpoint {
             // Use the latest generation in the log, not the checkpoint's. Peers may know of a run
-            // that ended before it wrote its first checkpoint.
+            // of this node that ended before writing its first checkpoint.
             generation: self.generation,
             losses: self.losses,
             ..checkpoint

@@ -1,7 +1,7 @@
 //! Reads the log at startup, and checks that it is complete. Nothing here changes a file.
 //!
 //! After a power failure, any part of the unsynced data may be missing, even if later parts exist.
-//! The scan therefore treats a wrong hash as corruption only if it knows that the record was
+//! The scan therefore treats a wrong hash as corruption only if the record is known to have been
 //! synced. Otherwise the log ends before that record.
 //!
 //! Each segment starts with the number of the oldest segment still needed, and [`LogEnd`] names the
@@ -27,18 +27,18 @@ pub(super) struct ScannedLog {
     pub(super) directory: PathBuf,
     /// The segments that hold records, oldest first.
     pub(super) segments: Vec<Segment>,
-    /// For each slot, the number of the latest segment that holds a complete copy of it.
+    /// For each slot, the number of the latest segment that holds a complete copy of that slot.
     pub(super) rewritten_in: Vec<u64>,
     /// The last records of the last segment. No header proves that they were synced.
     pub(super) unsynced_tail: Vec<u8>,
-    /// A file after the last segment, whose creation was interrupted.
+    /// A file that follows the last segment and was left half-created.
     pub(super) abandoned: Option<PathBuf>,
 }
 
 /// Reads the log in `directory`.
 ///
 /// Calls `replay` with each record in order, and with a set of slots. `replay` can skip the
-/// record's changes to those slots, because later records hold complete copies of them.
+/// record's changes to those slots, because later records hold complete copies of those slots.
 pub(super) fn scan(
     directory: &Path,
     mut replay: impl FnMut(Record, &Arc<SlotSet>),
@@ -150,7 +150,8 @@ impl<'a> SegmentFiles<'a> {
     }
 
     /// For each checkpoint, returns the slots of which a later checkpoint holds a complete copy.
-    /// Replay can skip these slots. The result starts with the last checkpoint.
+    /// Replay can skip these slots. The result is in reverse order: the last checkpoint comes
+    /// first.
     fn superseded_slots(&self) -> Result<Vec<Arc<SlotSet>>, LogError> {
         let mut progress = Progress::start("checking", self.total_bytes);
         let mut complete = Vec::new();
@@ -192,8 +193,9 @@ impl<'a> SegmentFiles<'a> {
         Ok(())
     }
 
-    /// Checks that all needed segments exist. `needed` holds the oldest and the newest number
-    /// according to the segments, or `None` if no segment holds a record.
+    /// Checks that all needed segments exist. `needed` holds the numbers of the oldest and the
+    /// newest needed segment, as the log's records state them, or `None` if no segment holds a
+    /// record.
     fn check_none_missing(&self, needed: Option<(u64, u64)>) -> Result<(), LogError> {
         let end = self.end.map(|end| end.segment);
         let (oldest, newest) = match (needed, end) {

@@ -18,8 +18,8 @@ pub(super) struct Segment {
     pub(super) path: PathBuf,
     /// The size of the segment's complete records.
     pub(super) bytes: u64,
-    /// The file's inode and modification time when it was last known to be intact. The log does not
-    /// use it for the segment that is being written.
+    /// The file's inode and modification time when the file was last known to be intact. The log
+    /// does not use this field for the segment that is being written.
     stamp: (u64, i64, i64),
 }
 
@@ -38,7 +38,7 @@ impl Segment {
         self.stamp = stamp_of(metadata);
     }
 
-    /// True if the file at this finished segment's path still holds all of its records.
+    /// True if the file at this finished segment's path still holds all of the segment's records.
     ///
     /// A changed inode or modification time alone is no damage: backup tools touch files, and some
     /// network file systems renumber inodes. In that case the records' hashes are checked.
@@ -59,7 +59,7 @@ impl Segment {
     }
 
     /// Writes `tail`, a copy of the segment's last record bytes, to the same position again. Then
-    /// cuts off anything after it, and syncs the file.
+    /// cuts off anything after the tail, and syncs the file.
     ///
     /// After a failed sync, Linux keeps the unwritten pages in its cache and marks them clean. A
     /// later process can read them and a later sync succeeds, but they never reach the disk unless
@@ -111,7 +111,8 @@ impl OpenSegment {
         })
     }
 
-    /// Creates a segment that names `first` as the oldest one still needed. Does not sync it.
+    /// Creates a segment that names `first` as the oldest one still needed. Does not sync the new
+    /// segment.
     pub(super) fn create(directory: &Path, number: u64, first: u64) -> io::Result<Self> {
         Self::create_at(Segment::new(directory, number), None, first)
     }
@@ -137,7 +138,7 @@ impl OpenSegment {
             Err(error) if is_out_of_space(error) => {
                 let length = self.file.metadata()?.len().min(self.segment.bytes);
                 // Cut off the partial record. If that fails, change the error's kind so that the
-                // caller does not take it for a full disk and retry.
+                // caller does not mistake the error for a full disk and retry.
                 self.file.set_len(length).map_err(io::Error::other)?;
             }
             Err(_) => {}
@@ -148,7 +149,7 @@ impl OpenSegment {
     /// True if the segment's path still leads to the open file, and that file has all records.
     pub(super) fn is_intact(&mut self) -> io::Result<bool> {
         // Check the provisional path before the final one. The sync thread may rename the file at
-        // any time, and the other order could miss it at both paths.
+        // any time, so checks in the other order could miss the file at both paths.
         let found = match self.provisional_path.as_ref().map(fs::metadata) {
             Some(Err(error)) if error.kind() == io::ErrorKind::NotFound => {
                 self.provisional_path = None;
@@ -182,7 +183,7 @@ impl OpenSegment {
 }
 
 /// Drops a file's clean pages from the cache. A page whose write has failed may carry a stale
-/// mapping to its disk block, which overwriting the page would not correct.
+/// mapping to its disk block. Overwriting the page would not correct that mapping.
 fn drop_clean_pages(file: &File) {
     #[cfg(target_os = "linux")]
     let _ = rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::DontNeed);

@@ -1,13 +1,13 @@
-//! Tracks the room that the log has on its file system, and holds some of it in reserve.
+//! Tracks the room that the log has on its file system, and holds some of that room in reserve.
 //!
 //! Two limits keep a filling disk usable. The *margin* is free space that the log leaves alone as
 //! long as it can: clients' values may not use it. The *reserve* is a file of allocated blocks,
 //! which other programs cannot take. When a write fails for lack of space, the reserve shrinks
 //! until the write fits, so deletes and compaction go on even on a disk with no free block.
 //!
-//! The reserve also reveals the limits that `statvfs` does not report. If it cannot grow to its
-//! size, a quota or the inodes are exhausted. The file has no name, so it appears in no backup and
-//! vanishes with the process.
+//! The reserve also reveals the limits that `statvfs` does not report. If the reserve cannot grow
+//! to its target size, a quota or the inodes are exhausted. The file has no name, so it appears in
+//! no backup and vanishes with the process.
 
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom};
@@ -22,10 +22,10 @@ use crate::core::replica::durability::persistence::DiskRoom;
 /// The free space that clients' values may not use. On a small file system the margin is a quarter
 /// of the file system instead.
 const MARGIN_BYTES: u64 = 64 << 20;
-/// The base size of the reserve, the preallocated file that is freed when the disk is full. It is
-/// enough for a few values of the default maximum size. A sixteenth of the log's size is added,
-/// because compaction must copy about that much before it can delete a segment. The reserve never
-/// exceeds an eighth of the file system.
+/// The base size of the reserve, the preallocated file that is freed when the disk is full. This
+/// size is enough for a few values of the default maximum size. A sixteenth of the log's size is
+/// added, because compaction must copy about that much before it can delete a segment. The reserve
+/// never exceeds an eighth of the file system.
 const RESERVE_BYTES: u64 = 24 << 20;
 /// The reserve file grows and shrinks in steps of this size. The steps are small, so that another
 /// program that is filling the disk can take little of the freed space.
@@ -39,7 +39,8 @@ struct Sizes {
 }
 
 impl Sizes {
-    /// The sizes of a file system that reports none. Only a failed write shows that it is full.
+    /// The sizes of a file system that reports none. Only a failed write shows that such a file
+    /// system is full.
     const UNKNOWN: Self = Self {
         total: u64::MAX,
         free: u64::MAX,
@@ -154,7 +155,8 @@ impl Space {
         }
     }
 
-    /// Frees one step of the reserve after a write has failed. Returns false if it is empty.
+    /// Frees one step of the reserve after a write has failed. Returns false if the reserve is
+    /// empty.
     pub(super) fn release_step(&mut self) -> bool {
         let had_blocks = self.reserved > 0;
         if had_blocks {
@@ -178,14 +180,15 @@ impl Space {
         MARGIN_BYTES.min(self.sizes.total / 4)
     }
 
-    /// Returns the bytes that the log can still write if it must leave `floor` bytes.
+    /// Returns the bytes that the log can still write while leaving `floor` bytes free.
     fn above(&self, floor: u64) -> u64 {
         let available = self.sizes.free.saturating_add(self.reserved);
         available.saturating_sub(floor)
     }
 
     /// Returns the bytes available for new values from clients and from peers. Peers' values may
-    /// also use most of the free-space margin, because the cluster has already accepted them.
+    /// also use most of the free-space margin, because the cluster has already accepted those
+    /// values.
     pub(super) fn room(&self) -> DiskRoom {
         let for_clients = self.above(self.target + self.margin());
         DiskRoom {

@@ -36,8 +36,8 @@ enum Command {
     Finish,
 }
 
-/// The state that the writer thread shares with its [`DataDirectory`] handle. Both can read it
-/// while a command is still in progress.
+/// The state that the writer thread shares with its [`DataDirectory`] handle. Both sides can read
+/// these flags while a command is still in progress.
 #[derive(Debug, Default)]
 struct Flags {
     /// The writer thread sets this while the disk has no room for clients' values.
@@ -71,7 +71,7 @@ pub struct DataDirectory {
 
 impl DataDirectory {
     /// Starts the writer thread, which holds `locks` until it exits. If the thread fails, it sends
-    /// the error to `failed` before it drops the reply to its command.
+    /// the error to `failed` before it drops the reply to the failed command.
     pub(super) fn start(
         log: Log,
         format_file: FormatFile,
@@ -202,7 +202,7 @@ impl LogWriter {
         self.log.commit(true)?;
         self.log.record_end()?;
         // This record's header states that all earlier records were synced. Recovery can then
-        // report corruption in them, and does not mistake it for a torn write.
+        // report corruption in those records, and does not mistake the corruption for a torn write.
         match self.log.append(&Record::Generation(self.generation)) {
             // All data is safe without this record.
             Err(error) if is_out_of_space(&error) => return Ok(()),
@@ -211,8 +211,8 @@ impl LogWriter {
         self.log.commit(true)
     }
 
-    /// Runs `step`, and retries it while `may_pass` says that its error is temporary, unless the
-    /// node is stopping. A failed `step` must have changed nothing.
+    /// Runs `step`, and retries it while `may_pass` says that the error is temporary. A stopping
+    /// node does not retry. A failed `step` must have changed nothing.
     fn repeat(
         &mut self,
         may_pass: fn(&io::Error) -> bool,

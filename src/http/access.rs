@@ -2,10 +2,10 @@
 //!
 //! The decision needs only the request's head, so it is made before the body is read. It is made
 //! once, at the node that the client has contacted: the owner of a key trusts a forwarded request
-//! because it comes from a peer.
+//! because the request comes from a peer.
 //!
 //! The checks run in this order: the channel, the token, the token's grants. A request that matches
-//! no route passes the first two before it gets its 404 or 405.
+//! no route must pass the first two checks before it gets its 404 or 405.
 
 use std::sync::Arc;
 
@@ -46,7 +46,7 @@ enum Right {
     /// Writing at least one key. The handler checks each key that the body names.
     WriteSome,
     /// Reading the cluster's level, which a monitor grant or any write grant allows. A client that
-    /// writes must know the level, to avoid writes that would raise it.
+    /// writes must know the level, to avoid writes that would raise the level.
     ReadLevel,
     Monitor,
     Admin,
@@ -115,8 +115,8 @@ impl Caller {
     }
 }
 
-/// Returns the sender of `request` if it may use `route`. `None` stands for an unknown path or
-/// method.
+/// Returns the sender of `request` if that sender may use `route`. A `route` of `None` stands for
+/// an unknown path or method.
 pub(super) fn authorize(
     route: Option<Route>,
     request: &HttpRequest,
@@ -229,8 +229,8 @@ fn bearer_token(headers: &HeaderMap) -> Result<&[u8], &'static str> {
     let line = match (lines.next(), lines.next()) {
         (None, _) => return Err("the request has no Authorization header"),
         (Some(line), None) => line.as_bytes(),
-        // Several headers are refused, because a proxy may have checked a different one than this
-        // node would use.
+        // Several headers are refused, because a proxy may have checked a different header than
+        // this node would use.
         (Some(_), Some(_)) => return Err("the request has several Authorization headers"),
     };
     match line.split_at_checked(SCHEME.len()) {

@@ -106,7 +106,8 @@ async fn collect(
 }
 
 /// Returns `body` without much unused capacity, and copies it if necessary. A large stored value
-/// keeps its request's buffer alive, so the unused capacity would stay allocated with it.
+/// keeps its request's buffer alive, so the unused capacity would stay allocated as long as the
+/// value.
 fn without_spare_room(body: BytesMut) -> Bytes {
     if body.capacity() - body.len() > body.len() / 8 {
         return Bytes::copy_from_slice(&body);

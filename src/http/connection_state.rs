@@ -1,7 +1,7 @@
 //! The state that the handlers share with the socket of their connection.
 //!
 //! The handlers record which part of a request is arriving. The [`server`](crate::server) layer
-//! derives the socket's deadlines and read limits from that.
+//! derives the socket's deadlines and read limits from the recorded phase.
 
 use std::cell::{Cell, OnceCell};
 use std::rc::Rc;
@@ -12,7 +12,7 @@ use tokio::time::Instant;
 /// Whether a connection is encrypted, and whether its other end is an authenticated peer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) enum Channel {
-    /// Plain HTTP, from a client or from a peer without a secret.
+    /// Plain HTTP, from a peer without a secret or from any client.
     #[default]
     Plain,
     /// A client's TLS connection.
@@ -41,8 +41,8 @@ pub(crate) enum Phase {
     Idle,
     /// Part of a request head has arrived.
     Head,
-    /// The headers have arrived, followed by a body that they do not declare. The connection stops
-    /// reading, because actix-web would parse that body as the next request.
+    /// The headers have arrived, followed by a body that the headers do not declare. The connection
+    /// stops reading, because actix-web would parse that body as the next request.
     BodyWithoutLength,
     /// A handler is running. The connection sets no deadline, because the code that reads the body
     /// has its own limits.
@@ -96,7 +96,8 @@ impl ConnectionState {
         self.enter(Phase::Draining { remaining });
     }
 
-    /// Lowers the number of bytes that may still be discarded, without extending the time for it.
+    /// Lowers the number of bytes that may still be discarded, without extending the deadline for
+    /// discarding them.
     pub(crate) fn continue_draining(&self, remaining: usize) {
         let since = self.phase_began();
         self.0.phase.set((Phase::Draining { remaining }, since));
@@ -105,7 +106,7 @@ impl ConnectionState {
     /// Lets the client stop reading for any length of time, provided that its machine still
     /// responds. This lasts until the connection ends.
     pub(crate) fn allow_pauses(&self, permit: impl Into<Rc<OwnedSemaphorePermit>>) {
-        // If the connection already has a permit, the new one is dropped and thus released.
+        // If the connection already has a permit, the new permit is dropped and thus released.
         let _ = self.0.pause_permit.set(permit.into());
     }
 

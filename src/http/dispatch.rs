@@ -31,7 +31,7 @@ pub fn configure(config: &mut ServiceConfig, router: Router, shared: SharedState
 }
 
 /// Like [`configure`], for a node that may not have started yet. Each request calls `new_router`,
-/// until that returns a router.
+/// until a call returns a router.
 pub(crate) fn configure_lazily(
     config: &mut ServiceConfig,
     new_router: impl Fn() -> Option<Router> + 'static,
@@ -40,7 +40,7 @@ pub(crate) fn configure_lazily(
     let worker = Rc::new(Worker::new(new_router, shared));
     let served = Route::ALL.map(|route| (Guard::new(route, Some(route.methods())), handler(route)));
     let paths = Route::ALL.chunk_by(|a, b| a.pattern() == b.pattern());
-    // `/` serves only browsers. Any other request for it gets 404, not 405.
+    // `/` serves only browsers. Any other request for `/` gets 404, not 405.
     let paths = paths.filter(|routes| routes[0] != Route::Console);
     let refused = paths.map(|routes| (Guard::new(routes[0], None), wrong_method(routes)));
     let table: Rc<[_]> = served.into_iter().chain(refused).collect();

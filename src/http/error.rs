@@ -48,7 +48,7 @@ pub(super) enum ApiError {
     /// The store cannot evaluate the `If-Match` or `If-None-Match` condition of a write.
     UnsupportedPrecondition,
     MalformedQuery(String),
-    /// The body of a batch is invalid. The text names the entry and what is wrong with it.
+    /// The body of a batch is invalid. The text names the faulty entry and its defect.
     MalformedBatch(String),
     MalformedPatch(String),
     /// The `force` field of a DELETE is not a boolean.
@@ -82,7 +82,7 @@ pub(super) enum ApiError {
 }
 
 /// The reason why a sender may not use a route. The text is the `"detail"` of the response, and is
-/// also logged, so it quotes nothing of the request. The body was not read, and nothing was
+/// also logged, so the text quotes nothing of the request. The body was not read, and nothing was
 /// applied.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(super) enum AccessRefusal {
@@ -145,14 +145,14 @@ pub(super) struct ErrorBody {
 }
 
 impl ApiError {
-    /// True if a write may have been applied despite the error, so a client must not retry it
-    /// blindly.
+    /// True if a write may have been applied despite the error, so a client must not retry the
+    /// write blindly.
     pub(super) fn may_have_applied(&self) -> bool {
         matches!(self, Self::Service(error) if error.may_have_applied())
     }
 
     /// True if part of the request body was not read, so the connection cannot be reused.
-    /// `has_body` tells whether the request has one.
+    /// `has_body` tells whether the request has a body.
     pub(super) fn leaves_body_unread(&self, has_body: bool) -> bool {
         if let Self::Refused(_) = self {
             return has_body;
@@ -364,7 +364,7 @@ fn client_refusal_status_and_text(refusal: &ClientRefusal) -> (StatusCode, &'sta
 }
 
 /// Returns the status and the `"error"` and `"detail"` JSON fields for a rejected patch. The texts
-/// do not reveal the key's value, because the token may not be allowed to read it.
+/// do not reveal the key's value, because the token may not be allowed to read that value.
 pub(super) fn rejection(error: PatchError) -> (StatusCode, &'static str) {
     match error {
         PatchError::WrongType => (

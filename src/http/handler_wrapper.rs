@@ -81,9 +81,9 @@ pub(super) enum BodyKind {
     /// A heartbeat, push or repair request from a peer.
     Peer,
     /// A client's request that a peer has forwarded. It counts against the memory budget for client
-    /// requests, because it stays in memory for as long as the client waits.
+    /// requests, because its body stays in memory for as long as the client waits.
     Forwarded,
-    /// The body of a request for an unknown path. The server reads and discards it.
+    /// The body of a request for an unknown path. The server reads and discards the body.
     Ignored,
 }
 
@@ -95,8 +95,8 @@ pub(super) struct HandlerWrapper {
     /// The `route` label in the request metrics.
     label: String,
     body: BodyKind,
-    /// A cache of this handler's request counters, by method and status. It avoids the hash and the
-    /// lock that finding a counter by its labels takes.
+    /// A cache of this handler's request counters, by method and status. Without the cache, each
+    /// request would need a hash and a lock to find its counter by label.
     counters: RefCell<Vec<((&'static str, StatusCode), IntCounter)>>,
     latency: OnceCell<Histogram>,
 }
@@ -123,8 +123,8 @@ impl HandlerWrapper {
     }
 
     /// Like [`Self::around`], but does not box the handler, which saves one allocation for each
-    /// request. Only the most frequent routes use it, because the wrapper is compiled again for
-    /// each handler.
+    /// request. Only the most frequent routes use this method, because the wrapper is compiled
+    /// again for each handler.
     pub(super) fn around_hot(self, handler: impl Handler) -> RouteService {
         let parts = Rc::new((self, handler));
         Rc::new(move |request, worker| {
@@ -188,7 +188,7 @@ impl HandlerWrapper {
     fn authorize(&self, http: &HttpRequest, shared: &SharedState) -> Result<Caller, AccessRefusal> {
         access::authorize(self.route, http, &shared.security).inspect_err(|refusal| {
             if shared.refusal_log.allows(request::sender(http)) {
-                // The path is left out, because a client may have put its token there.
+                // The log line omits the path, because a client may have put its token there.
                 let method = method_label(http.method());
                 let route = &self.label;
                 let sender = request::sender_name(http);

@@ -2,7 +2,7 @@
 //!
 //! The visitor is written by hand because a derived `Deserialize` cannot follow contract §2. It
 //! would accept an array in place of the object, treat `"value": null` as a missing field, and
-//! discard the names of unknown fields, which are needed to warn about a misspelled
+//! discard the names of unknown fields. Those names are needed to warn about a misspelled
 //! `causal-metadata`.
 
 mod diagnosis;

@@ -16,15 +16,15 @@ pub(super) enum Precondition {
 
 impl Precondition {
     /// Parses the precondition headers of a write. Fails if the condition is false for every key,
-    /// or if the store cannot evaluate it.
+    /// or if the store cannot evaluate the condition.
     pub(super) fn of(headers: &HeaderMap, method: &Method) -> Result<Self, ApiError> {
         if headers.contains_key(IF_MATCH) {
             if !has_wildcard(headers, IF_MATCH) {
                 let detail = "values have no entity tags; use \"if-unchanged\" in the body";
                 return Err(ApiError::PreconditionFailed(detail));
             }
-            // `If-Match: *` requires that the key exists. Only a DELETE supports that, because it
-            // checks for existence anyway.
+            // `If-Match: *` requires that the key exists. Only a DELETE supports this condition,
+            // because a DELETE checks for existence anyway.
             if method != Method::DELETE {
                 return Err(ApiError::UnsupportedPrecondition);
             }

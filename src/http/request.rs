@@ -65,7 +65,7 @@ impl Request<'_> {
         sender_name(self.http)
     }
 
-    /// True if the request has a `Causal-Metadata` header. The response then gets one too.
+    /// True if the request has a `Causal-Metadata` header. The response then gets that header too.
     pub(super) fn has_metadata_header(&self) -> bool {
         self.http.headers().contains_key(CAUSAL_METADATA)
     }
@@ -108,9 +108,10 @@ impl Request<'_> {
         response
     }
 
-    /// Builds the response from `body`, and echoes `metadata` in a header if the request had one.
-    /// Fails as overloaded if a large body does not fit into the response budget. Do not use this
-    /// for the result of a write, because the client would take the applied write for refused.
+    /// Builds the response from `body`, and echoes `metadata` in a header if the request had that
+    /// header. Fails as overloaded if a large body does not fit into the response budget. Do not
+    /// use this for the result of a write, because the client would mistake an applied write for a
+    /// refused one.
     pub(super) fn respond(
         &self,
         status: StatusCode,
@@ -207,8 +208,8 @@ fn preferences(headers: &HeaderMap) -> impl Iterator<Item = &str> {
     entries.filter_map(|entry| Some(entry.split(';').next()?.trim()))
 }
 
-/// Returns the number that the `Prefer` headers give for the name `wanted`. As RFC 7240 requires,
-/// it skips malformed entries and uses the first match.
+/// Returns the number that the `Prefer` headers give for the name `wanted`. Skips malformed entries
+/// and uses the first match, as RFC 7240 requires.
 fn preference(headers: &HeaderMap, wanted: &str) -> Option<u64> {
     preferences(headers).find_map(|preference| {
         let (name, number) = preference.split_once('=')?;
@@ -222,8 +223,8 @@ fn preference(headers: &HeaderMap, wanted: &str) -> Option<u64> {
 
 pub(super) const METADATA_MEMBER: &str = "causal-metadata";
 
-/// An unknown name counts as a typo of a known name if it differs by at most one edit for this many
-/// characters.
+/// An unknown name counts as a typo of a known name if the two differ by at most one edit per this
+/// many characters.
 const CHARS_PER_TYPO: usize = 6;
 
 /// The fields of a `/kvs` request body, as unparsed JSON text. A missing field is `None`.

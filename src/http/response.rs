@@ -70,7 +70,7 @@ pub(super) fn push_string(body: &mut String, text: &str) {
 }
 
 /// Appends the number of replicas that have the write, if the write waited for other replicas. Also
-/// appends `wanted`, the requested number, if it was not reached.
+/// appends `wanted`, the requested number, if fewer replicas have the write.
 pub(super) fn push_replicas(body: &mut String, replicas: Option<usize>, wanted: usize) {
     if let Some(replicas) = replicas {
         body.extend([r#","replicas":"#, itoa::Buffer::new().format(replicas)]);
@@ -127,7 +127,7 @@ pub(super) fn push_array<B: BorrowMut<String>, T>(
     B::borrow_mut(body).push(']');
 }
 
-/// Sets the `Causal-Metadata` header to the JSON text `metadata`, unless it is too long.
+/// Sets the `Causal-Metadata` header to the JSON text `metadata`, unless that text is too long.
 pub(super) fn set_metadata_header(response: &mut HttpResponse, metadata: &str) {
     if metadata.len() <= HEADER_MAX_BYTES
         && let Ok(value) = HeaderValue::from_str(metadata)

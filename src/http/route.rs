@@ -1,13 +1,14 @@
 //! The routes of a node.
 //!
-//! The route table is built from [`Route::ALL`]. The handler of a route and the rule for access to
-//! it are exhaustive matches over [`Route`], so a new route does not compile until it has both.
+//! The route table is built from [`Route::ALL`]. Exhaustive matches over [`Route`] select each
+//! route's handler and access rule, so a new route does not compile until it has both.
 
 use actix_web::http::Method;
 
 use crate::transport::{Call, http};
 
-/// An HTTP route: a path, and those methods on it that share a handler and an access rule.
+/// An HTTP route: a path, and the HTTP methods for that path that share a handler and an access
+/// rule.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Route {
     /// Reads a key.
@@ -32,7 +33,7 @@ pub enum Route {
     ReadView,
     /// Adds a node to the view.
     AddToView,
-    /// Removes a node from the view, or makes the cluster stop waiting for it ("forget").
+    /// Removes a node from the view, or makes the cluster stop waiting for that node ("forget").
     RemoveFromView,
     /// Returns the level, which says which kinds of write the cluster uses.
     ReadLevel,
@@ -50,7 +51,8 @@ pub enum Route {
     Digest,
     /// Returns all data of this node.
     Export,
-    /// Returns the writes that each member has, for an export.
+    /// Returns a summary of which writes each member has. `causet export` uses the summary to check
+    /// that an export is complete.
     Survey,
     /// Lists the shards.
     ShardIds,
@@ -126,7 +128,7 @@ impl Route {
         Self::OpenApi,
     ];
 
-    /// Returns the path. It may end with a `{parameter}`, which stands for one segment.
+    /// Returns the route's path, which may end with a `{parameter}`, which stands for one segment.
     pub fn pattern(self) -> String {
         let pattern = match self {
             Self::Peer(call) => return http::path(call),

@@ -2,11 +2,11 @@
 //!
 //! All combinations of route, method and status would make thousands of series. The table therefore
 //! lists the responses that the API gives to each route's own methods. Other combinations, such as
-//! a wrong method, appear with their first response.
+//! a wrong method, get a series when the first such response is sent.
 
 use crate::metrics::Metrics;
 
-/// Each route's label, a method, and the statuses of its responses.
+/// Each row holds a route's label, a method, and the statuses of the responses to that method.
 #[rustfmt::skip] // One route and method per line, so that it reads as a table.
 pub(super) const RESPONSES: &[(&str, &str, &str)] = &[
     ("/kvs", "GET", "200 400 401 403 404 408 413 415 503"),

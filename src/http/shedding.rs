@@ -1,12 +1,13 @@
-//! Measures how long requests wait in a thread's queue, and refuses them beyond a limit (ADR 22).
+//! Measures how long requests wait in a thread's queue, and refuses requests while that wait
+//! exceeds a limit (ADR 22).
 //!
 //! Most of that queue lies in socket buffers and among the runtime's ready tasks, where the node
-//! cannot count it. Each thread therefore sends a *probe* now and then: a message to the actors and
-//! back, which waits in the same places as a request. Once the probe is older than the limit, so
-//! are the requests ahead of it, and they are refused.
+//! cannot measure the queue's length. Each thread therefore sends a *probe* now and then: a message
+//! to the actors and back, which waits in the same places as a request. Once the probe is older
+//! than the limit, so are the requests ahead of the probe, and those requests are refused.
 //!
-//! Only one probe is in flight. After its return the thread serves for at least the limit again, so
-//! some work gets done under any load.
+//! Only one probe is in flight. After the probe returns, the thread serves requests for at least as
+//! long as the limit, so some work gets done under any load.
 
 use crate::core::Millis;
 
@@ -74,7 +75,7 @@ impl Shedder {
         }
     }
 
-    /// Records that the probe has returned, and returns its delay.
+    /// Records that the probe has returned, and returns the queueing delay that the probe measured.
     pub(super) fn end_probe(&mut self, now: Millis) -> Millis {
         match std::mem::replace(&mut self.probe, Probe::NEXT) {
             Probe::InFlight { since } => now - since,

@@ -30,7 +30,8 @@ pub(crate) trait ConnectionGauges: Debug + Send + Sync + 'static {
 
 /// Supplies the report on the Redis port that `GET /redis` returns.
 pub(crate) trait RedisActivity: Debug + Send + Sync + 'static {
-    /// Describes the port's commands and clients, without the keys that fail `may_see`.
+    /// Describes the Redis port's commands and clients. Omits the keys for which `may_see` is
+    /// false.
     fn report(&self, metrics: &Metrics, may_see: &dyn Fn(&str) -> bool) -> serde_json::Value;
 }
 
@@ -89,7 +90,8 @@ impl SharedState {
         }
     }
 
-    /// Makes the server check requests against `security`. Otherwise it accepts all of them.
+    /// Makes the server check requests against `security`. Without this call, the server accepts
+    /// all requests.
     #[must_use]
     pub fn with_security(self, security: Security) -> Self {
         Self { security, ..self }
@@ -117,7 +119,7 @@ pub(super) struct Worker {
 }
 
 impl Worker {
-    /// Returns a worker that calls `new_router` for each request, until that returns a router.
+    /// Returns a worker that calls `new_router` for each request, until a call returns a router.
     pub(super) fn new(
         new_router: impl Fn() -> Option<Router> + 'static,
         shared: SharedState,

@@ -1,12 +1,13 @@
 //! The certificate that a node presents to clients.
 //!
 //! Files that cannot serve any client are errors: a damaged or incomplete block, or a key that does
-//! not belong to the first certificate. A reload therefore keeps the previous version while a file
-//! is half written, or while only one of the two files has been replaced.
+//! not belong to the first certificate. A reload therefore keeps the previous certificate while a
+//! file is half written, or while only one of the two files has been replaced.
 //!
 //! A certificate that only some clients refuse, or that has expired, is used and causes a warning.
-//! Refusing it would keep a restarted node from replicating, and would help no client. Only at a
-//! reload does a certificate that clients accept take precedence over one that they all refuse.
+//! Refusing to load such a certificate would keep a restarted node from replicating, and would help
+//! no client. Only at a reload does a certificate that clients accept take precedence over one that
+//! they all refuse.
 
 mod authority;
 mod chain;
@@ -35,10 +36,11 @@ pub struct Certificate {
 }
 
 impl Certificate {
-    /// Parses a chain and its key, both in PEM form. They may be the same file.
+    /// Parses a certificate chain and its private key, both in PEM form. Both may be in the same
+    /// file.
     ///
     /// # Errors
-    /// [`FileError`] if either is invalid, or if they do not belong together.
+    /// [`FileError`] if the chain or the key is invalid, or if the two do not belong together.
     pub fn parse(chain_file: &TextFile, key_file: &TextFile) -> Result<Self, FileError> {
         let chain = chain::parse(chain_file)?;
         let key = key::parse(key_file)?;
@@ -92,7 +94,8 @@ impl Certificate {
         }
     }
 
-    /// Returns the reasons why clients refuse the chain at the Unix time `now`, with their lines.
+    /// Returns the reasons why clients refuse the chain at the Unix time `now`. Each reason comes
+    /// with the line number of the faulty certificate.
     fn defects(&self, now: u64) -> Vec<(usize, String)> {
         let dates = self.chain.iter();
         let dates = dates.filter_map(|entry| Some((entry.line, entry.why_invalid_at(now)?)));

@@ -44,7 +44,7 @@ pub(super) fn derive_ed25519(secret: &[u8], salt: &[u8], info: &[u8]) -> Arc<dyn
 }
 
 /// Seeds the library's random generator, which takes about 100 ms of CPU once in each process. The
-/// first handshake would otherwise do it, and hold up the heartbeats on its thread.
+/// first handshake would otherwise seed the generator, and hold up the heartbeats on its thread.
 pub(super) fn seed_generator() {
     random_bytes();
 }

@@ -2,7 +2,7 @@
 //!
 //! Only missing files are created, so a script may run this at every start. The one exception is a
 //! renewal, which replaces the certificate and its key. Each file appears complete or not at all,
-//! because running nodes may be following it.
+//! because running nodes may reload the file at any time.
 
 use std::fs::{self, DirBuilder, Permissions};
 use std::io::{self, Write};
@@ -19,7 +19,8 @@ use super::tokens::{self, Grants};
 use crate::config::NODE_FILES;
 use crate::time::{SystemClock, WallClock};
 
-/// Every certificate is valid for these hosts, so that it works through a published port.
+/// Every certificate is valid for these hosts, so that clients can connect through a container's
+/// published port.
 const LOCAL_HOSTS: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 
 const PRIVATE: u32 = 0o600;
@@ -39,7 +40,7 @@ pub struct CredentialsDirectory {
     pub tokens: FileSource,
     /// The certificate that clients trust.
     pub authority: FileSource,
-    /// The key that signs certificates. Only a renewal reads it.
+    /// The key that signs certificates. Only a renewal of the certificate reads this key.
     pub authority_key: FileSource,
     /// A token with all grants, for clients.
     pub admin_token: FileSource,
@@ -101,7 +102,7 @@ impl CredentialsDirectory {
             self.write(&self.secret, &(secret::generate() + "\n"), PRIVATE)?;
         }
         // Create an authority only if none of the TLS files exists. Otherwise clients may already
-        // trust an earlier authority, which a new one would not match.
+        // trust an earlier authority, and would refuse the certificates of a new authority.
         let tls = [
             &self.authority,
             &self.authority_key,
@@ -124,8 +125,8 @@ impl CredentialsDirectory {
         Ok(())
     }
 
-    /// Replaces the certificate and its key. The new one has the same authority, and is valid for
-    /// the hosts of the old one and for `hosts`.
+    /// Replaces the certificate and its key. The new certificate has the same authority, and is
+    /// valid for the hosts of the old certificate and for `hosts`.
     ///
     /// # Errors
     /// [`DirectoryError`] if the old certificate or the authority is unusable.
@@ -154,8 +155,8 @@ impl CredentialsDirectory {
     fn create_tokens(&self) -> Result<(), FileError> {
         let token = tokens::add(&self.tokens, "admin", Grants::all())?;
         let written = self.write(&self.admin_token, &(token + "\n"), PRIVATE);
-        // If the admin token was not saved, remove the tokens file. The next run then creates a new
-        // token, instead of keeping the entry of a lost one.
+        // If the admin token was not saved, remove the tokens file. The next attempt then creates a
+        // new token, instead of keeping the entry of the lost token.
         written.inspect_err(|_| drop(fs::remove_file(self.tokens.path())))
     }
 

@@ -14,7 +14,7 @@ use crate::encoding;
 /// A larger file is refused. The limit leaves room for about 30,000 tokens.
 pub(super) const FILE_MAX_BYTES: u64 = 4 << 20;
 
-/// The path of a file, with the flag or variable that names it.
+/// The path of a file, with the flag or variable that names the file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FileSource {
     setting: &'static str,
@@ -150,8 +150,8 @@ impl TextFile {
     }
 
     /// Returns the trimmed lines with their numbers, except blank lines and `#` comments. Appending
-    /// one file to another can leave a byte order mark on any line, so each line is trimmed of it.
-    /// A line ends with LF, CRLF or CR.
+    /// one file to another can leave a byte order mark on any line, so the mark is trimmed from
+    /// each line. A line ends with LF, CRLF or CR.
     pub fn lines(&self) -> impl Iterator<Item = (usize, &str)> {
         let is_padding = |c: char| c.is_whitespace() || c == '\u{feff}';
         let lines = self.text.lines();

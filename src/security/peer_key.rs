@@ -5,8 +5,8 @@
 //! handshake. There are no certificates, no server names and no resumption.
 //!
 //! The dialling node names the key in its ALPN protocol, and the other node answers with the same
-//! key. A connection therefore depends on exactly one secret, which its dialling node has chosen.
-//! A wrong secret is also refused before the dialling node can send a request.
+//! key. A connection therefore depends on exactly one secret, which the dialling node has chosen. A
+//! wrong secret is also refused before the dialling node can send a request.
 //!
 //! The derivation and the protocol names are part of the protocol: all releases must agree on them.
 
@@ -32,7 +32,7 @@ const HKDF_SALT: &[u8] = b"causet cluster secret";
 const HKDF_INFO: &[u8] = b"peer key v1";
 
 /// The ID of a peer key: the first 8 bytes of the SHA-256 hash of its public key. The ID only
-/// selects a key, and does not prove that the sender has it.
+/// selects a key, and does not prove that the sender has the key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct KeyId([u8; 8]);
 
@@ -174,7 +174,7 @@ fn client_config(
     Arc::new(config)
 }
 
-/// Accepts the other end of a connection only if it has this node's own key.
+/// Accepts the other end of a connection only if that end has this node's own key.
 #[derive(Debug)]
 struct SameKey {
     public: CertificateDer<'static>,

@@ -1,10 +1,11 @@
 //! Keeps values in step with the files that they were parsed from.
 //!
-//! A thread polls the files' contents. Unlike change notifications or modification times, that also
-//! follows a replaced file and a swapped symbolic link, which is how Kubernetes updates a mount.
+//! A thread polls the files' contents. Unlike change notifications or modification times, polling
+//! the contents also follows a replaced file and a swapped symbolic link, which is how Kubernetes
+//! updates a mount.
 //!
 //! New contents count only once two polls in a row have read them, so a file that is being written
-//! is not taken for a shorter one. Invalid contents leave the last good value in use.
+//! is not taken for a complete, shorter file. Invalid contents leave the last good value in use.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -19,8 +20,8 @@ use super::file::{FileError, FileSource, TextFile};
 /// A change takes effect within twice this time.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// A value that is parsed from files, and replaced whenever they change to valid contents. Clones
-/// see the same updates.
+/// A value that is parsed from files, and replaced whenever the files change to valid contents.
+/// Clones see the same updates.
 #[derive(Debug)]
 pub struct Reloaded<T> {
     value: watch::Receiver<Arc<T>>,
@@ -54,7 +55,7 @@ impl<T> Reloaded<T> {
         self.value.borrow_and_update().clone()
     }
 
-    /// True while the files are invalid, so that the value comes from their earlier contents.
+    /// True while the files are invalid, so that the value comes from the files' earlier contents.
     pub fn is_outdated(&self) -> bool {
         self.is_outdated.load(Ordering::Relaxed)
     }
@@ -75,7 +76,7 @@ pub struct Reloader {
     polls: Vec<Box<dyn FnMut() + Send>>,
 }
 
-/// Keeps a started [`Reloader`] running until it is dropped.
+/// A guard that keeps a started [`Reloader`] running. Dropping the guard stops the reloader.
 #[derive(Debug)]
 pub struct ReloadGuard {
     _stop: mpsc::Sender<()>,

@@ -105,7 +105,7 @@ impl SecretList {
     }
 
     /// Returns the entries in order, as key IDs or `none`, separated by commas. Operators compare
-    /// this text between nodes; it reveals no secret.
+    /// this text between nodes; the text reveals no secret.
     pub fn summary(&self) -> String {
         let name = |entry: &Option<PeerKey>| match entry {
             Some(key) => key.id().to_string(),

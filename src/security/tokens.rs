@@ -1,8 +1,8 @@
 //! The tokens of clients: their names, their grants, and the file that lists them.
 //!
-//! A token is `causet_` and 32 random bytes in hexadecimal. The file holds only its SHA-256 hash.
-//! The hash needs no salt or stretching, because a token cannot be guessed. A lookup need not take
-//! constant time, because its duration can reveal only a hash.
+//! A token is `causet_` and 32 random bytes in hexadecimal. The file holds only each token's
+//! SHA-256 hash. The hash needs no salt or stretching, because a token cannot be guessed. A lookup
+//! need not take constant time, because its duration can reveal only a hash.
 //!
 //! | module | job |
 //! |---|---|
@@ -39,7 +39,7 @@ pub struct Token {
 }
 
 impl Token {
-    /// Returns the name, which is unique in its file and safe to log.
+    /// Returns the token's name, which is unique in the tokens file and safe to log.
     pub fn name(&self) -> &str {
         &self.name
     }
@@ -92,7 +92,7 @@ impl Tokens {
     }
 
     /// Returns the entry for the text that a client has presented. Text without [the form of a
-    /// token](is_well_formed) has none, so a password does not work even if its hash is listed.
+    /// token](is_well_formed) has no entry, so a password does not work even if its hash is listed.
     pub fn find(&self, presented: &[u8]) -> Option<&Arc<Token>> {
         let hash = is_well_formed(presented).then(|| crypto::sha256(presented))?;
         self.by_hash.get(&hash)
@@ -120,7 +120,8 @@ pub fn is_well_formed(text: &[u8]) -> bool {
 /// Checks that `name` can be the name of a token.
 ///
 /// # Errors
-/// The rule that it breaks. The text does not quote the name, which may be a token by mistake.
+/// The rule that the name breaks. The error does not quote the name, which may be a token by
+/// mistake.
 pub fn check_name(name: &str) -> Result<(), String> {
     if resembles_credential(name) && !name.contains(char::is_control) {
         return Err("expected the name of a token, but this looks like a token or a hash".into());

@@ -7,9 +7,9 @@
 //! The server has to keep accepting while it is full, because a peer may be next in the kernel's
 //! queue. It therefore refuses a client that finds the waiting room full.
 //!
-//! Each kind may come in TLS, where the ALPN protocol tells them apart. A handshake runs in the
-//! waiting room, within a deadline. If the node requires a secret, a connection gets a reserved
-//! slot only after it has proved that it has one.
+//! Each kind may come in TLS, where the ALPN protocol tells the kinds apart. A handshake runs in
+//! the waiting room, within a deadline. If the node requires a secret, a connection gets a reserved
+//! slot only after the other end has proved that it has the secret.
 
 mod refusals;
 
@@ -42,7 +42,7 @@ use crate::transport::{LINK_FIRST_BYTE, POOL_IDLE_TIMEOUT, tcp};
 const CLIENT_IDLE_TIMEOUT: Duration = Duration::from_secs(75);
 
 /// A peer's idle or stalled connection is closed after this time. The peer stops using an idle
-/// connection earlier, so no call meets a connection that is just being closed.
+/// connection before this time, so no call meets a connection that is just being closed.
 const PEER_IDLE_TIMEOUT: Duration = POOL_IDLE_TIMEOUT.saturating_add(Duration::from_secs(30));
 
 /// The number of extra connections that a full server still accepts, to see whether they come from
@@ -50,7 +50,7 @@ const PEER_IDLE_TIMEOUT: Duration = POOL_IDLE_TIMEOUT.saturating_add(Duration::f
 const OVERFLOW_MAX: usize = 256;
 
 /// The time that a connection accepted by a full server has to send its first bytes. A peer sends
-/// them at once.
+/// its first bytes at once.
 const OVERFLOW_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The lower bound of [`ConnectionLimits::overflow_timeout`].
@@ -66,7 +66,7 @@ enum Kind {
     Client,
 }
 
-/// The protocol of a connection, as far as its first bytes show it.
+/// The protocol of a connection, as far as the connection's first bytes show.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Start {
     Plain(Kind),
@@ -143,7 +143,8 @@ pub(super) struct Admitted {
     channel: Channel,
     pub(super) timeouts: Timeouts,
     slot: OwnedSemaphorePermit,
-    /// Delays the shutdown of the Redis port while it is held. `None` at the HTTP port.
+    /// A guard that delays the shutdown of the Redis port. `None` for a connection to the HTTP
+    /// port.
     pub(super) stop_delay: Option<redis::StopDelay>,
 }
 
@@ -170,7 +171,7 @@ pub struct Acceptor {
 
 impl Acceptor {
     /// Returns an acceptor that passes each incoming peer link to `links`, before the link's own
-    /// handshake. It closes the link's connection if that channel is full.
+    /// handshake. The acceptor closes the link's connection if `links` is full.
     pub fn new(
         limits: ConnectionLimits,
         request_timeout: Duration,
@@ -194,7 +195,8 @@ impl Acceptor {
         &self.limits
     }
 
-    /// Waits until `socket` may be served as HTTP. Returns `None` if it was a link, or was closed.
+    /// Waits until `socket` may be served as HTTP. Returns `None` if the connection is a peer link,
+    /// or was closed.
     pub(super) async fn admit(&self, socket: TcpStream, sender: IpAddr) -> Option<Admitted> {
         let mut place = self.take_place();
         let patience = self.patience(&place, CLIENT_IDLE_TIMEOUT);
@@ -206,7 +208,8 @@ impl Acceptor {
         };
         let opened = match start? {
             Start::Plain(kind) => self.open_plain(socket, kind, sender).await,
-            // The box keeps the state of a handshake out of the future of every connection.
+            // Boxed so that the TLS handshake's state does not enlarge the future of every
+            // connection.
             Start::Tls => Box::pin(self.open_tls(socket, &mut place)).await,
         };
         let opened = opened.inspect_err(|refusal| self.refusals.record(*refusal, sender));
@@ -216,7 +219,7 @@ impl Acceptor {
 
     /// Like [`Acceptor::admit`], for the Redis port. A Redis client is refused instead of queued if
     /// no slot is free, because Redis clients keep idle connections indefinitely. For the same
-    /// reason they may not take all client slots; some are left for HTTP.
+    /// reason Redis clients may not take all client slots; some are left for HTTP.
     pub(super) async fn admit_redis(&self, socket: TcpStream, sender: IpAddr) -> Option<Admitted> {
         let has_room = self.limits.clients - self.client_slots.available_permits()
             < redis_connections_max(self.limits.clients);
@@ -338,7 +341,7 @@ impl Acceptor {
             return Ok((stream, Kind::Client));
         };
         // A peer gets the whole handshake timeout even at a full server, because a distant peer
-        // needs it. A sender that names an unknown key fails at once.
+        // needs that much time. A sender that names an unknown key fails at once.
         let deadline = Instant::now() + STEP_TIMEOUT;
         let stream = before(deadline, offered.accept_peer(&self.security.secrets, key)).await?;
         Ok((stream, Kind::Peer(purpose)))
@@ -395,10 +398,11 @@ impl Acceptor {
         }
     }
 
-    /// Answers the first bytes of `stream` with `response`, and closes it.
+    /// Answers the first bytes of `stream` with `response`, and closes the stream.
     async fn refuse(&self, mut stream: Stream, response: &[u8]) {
         let exchange = async {
-            // Closing a socket with unread bytes resets it, which can discard the response.
+            // Closing a socket that has unread bytes resets the connection, which can discard the
+            // response.
             stream.read_buf(&mut Vec::with_capacity(16 << 10)).await?;
             stream.write_all(response).await?;
             stream.shutdown().await

@@ -28,14 +28,14 @@ const KEEPALIVE_AFTER: Duration = Duration::from_secs(60);
 /// The timeouts of a connection.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Timeouts {
-    /// The time that a client has to send a request's headers, counted from the first byte. It also
-    /// limits how long the server reads and discards a rejected body.
+    /// The time that a client has to send a request's headers, counted from the first byte. This
+    /// timeout also limits how long the server reads and discards a rejected body.
     pub(super) request: Duration,
     /// The longest time that a connection may be idle between two requests.
     pub(super) idle: Duration,
 }
 
-/// A stream that the kernel closes if its client stops reading.
+/// A connection that the kernel closes if the client stops reading.
 pub(super) trait Socket {
     /// Makes the kernel close the stream only if the client's machine stops responding.
     fn allow_pauses(&self) -> io::Result<()>;
@@ -98,10 +98,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientSocket<S> {
     fn record_read(&mut self, bytes: &[u8]) -> usize {
         let follows_bare_head = std::mem::take(&mut self.ends_with_bare_head);
         match self.state.phase() {
-            // These bytes are the undeclared body of the previous request, which has already been
-            // answered. Close the connection.
+            // These bytes are the undeclared body of the previous request. That request has already
+            // been answered. Close the connection.
             Phase::Idle if follows_bare_head && bytes.starts_with(b"{") => return 0,
-            // Empty lines may precede a request (RFC 9112 §2.2), and do not begin one.
+            // Empty lines may precede a request (RFC 9112 §2.2), and do not count as the start of a
+            // request.
             Phase::Idle if bytes.iter().all(|byte| b"\r\n".contains(byte)) => {}
             Phase::Idle => {
                 let head_length = bare_head_length(bytes);
@@ -127,8 +128,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientSocket<S> {
         match self.state.phase() {
             Phase::Request | Phase::BodyWithoutLength => None,
             _ if self.is_write_blocked => None,
-            // A client that may pause gets no idle timeout. The end of its response may still be in
-            // the kernel's buffer, and would be discarded soon after a close.
+            // A client that may pause gets no idle timeout. The end of the response may still be in
+            // the kernel's buffer, and the kernel would discard those bytes soon after a close.
             Phase::Idle if self.state.allows_pauses() => None,
             Phase::Idle => Some(since + self.timeouts.idle),
             Phase::Head | Phase::Draining { .. } => Some(since + self.timeouts.request),

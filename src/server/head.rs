@@ -7,11 +7,11 @@ use std::mem::MaybeUninit;
 
 use httparse::{Header, Request, Status};
 
-/// actix-web rejects a request with more headers.
+/// The most headers that actix-web accepts in one request.
 const HEADERS_MAX: usize = 96;
 
-/// Returns the length of the head that `bytes` start with, if it is complete, valid and *bare*: it
-/// has neither `Content-Length` nor `Transfer-Encoding`.
+/// Returns the length of the head that `bytes` start with, if that head is complete, valid and
+/// *bare*. A bare head has neither `Content-Length` nor `Transfer-Encoding`.
 pub(super) fn bare_head_length(bytes: &[u8]) -> Option<usize> {
     let mut headers = [const { MaybeUninit::uninit() }; HEADERS_MAX];
     let mut head = Request::new(&mut []);

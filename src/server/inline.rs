@@ -30,7 +30,8 @@ pub(super) struct Transfers(mpsc::UnboundedReceiver<Transfer>);
 struct Transfer {
     admitted: Admitted,
     peer: SocketAddr,
-    /// Dropped when the connection ends, which frees its permit and wakes the waiting worker.
+    /// Dropped when the connection ends. The drop frees the connection's permit and wakes the
+    /// waiting worker.
     guard: (OwnedSemaphorePermit, oneshot::Sender<()>),
 }
 
@@ -50,14 +51,14 @@ impl InlineThread {
     }
 
     /// Returns the semaphore that limits the connections on the actors' thread. Relayed Redis
-    /// commands take its permits too.
+    /// commands take permits from the same semaphore.
     pub(super) fn places(&self) -> Arc<Semaphore> {
         self.places.clone()
     }
 
     /// Passes `admitted` to the actors' thread, and waits until the connection has ended, so that
-    /// the worker goes on counting it. Returns the connection at once if that thread is at its
-    /// limit.
+    /// the worker goes on counting the connection. Returns the connection at once if the actors'
+    /// thread already serves its maximum number of connections.
     pub(super) async fn offer(&self, admitted: Admitted, peer: SocketAddr) -> Option<Admitted> {
         let Ok(place) = self.places.clone().try_acquire_owned() else {
             return Some(admitted);
@@ -99,7 +100,7 @@ impl Transfers {
             actix_rt::spawn(async move {
                 // Wait until the newly registered socket is known to be writable, so that the first
                 // write does not return `Pending`. If TLS has already buffered a malformed request,
-                // actix-web closes the connection without waiting for its error response to be
+                // actix-web closes the connection without waiting for the error response to be
                 // written.
                 let _ = admitted.stream.socket().writable().await;
                 serve(admitted, peer).await;

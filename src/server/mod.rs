@@ -76,12 +76,13 @@ pub struct Listeners {
     pub sentinel: Option<TcpListener>,
 }
 
-/// The Redis port of a running server. At a shutdown it stops before the rest of the node.
+/// The Redis port of a running server. At a shutdown the Redis port stops before the rest of the
+/// node.
 #[derive(Debug)]
 pub struct RedisServer {
     port: Arc<redis::Port>,
-    /// Duplicates of the listening sockets, for shutting down only these. `actix-server` can only
-    /// close all of its listeners together.
+    /// Duplicates of the listening sockets, so that the Redis listeners alone can be shut down.
+    /// `actix-server` can only close all of its listeners together.
     listeners: Vec<TcpListener>,
 }
 
@@ -90,8 +91,8 @@ impl RedisServer {
         &self.port
     }
 
-    /// Refuses new connections, and closes the others once their running commands have finished.
-    /// Returns the time that this has taken, without the wait for long commands.
+    /// Refuses new connections, and closes the existing connections once their running commands
+    /// have finished. Returns the time that stopping took, not counting the wait for long commands.
     pub async fn stop(self, router: Router) -> Duration {
         // Outside Linux, shutting down a listener fails. New connections are then still accepted,
         // and are closed like the existing ones.
@@ -112,8 +113,8 @@ pub fn is_stopped_listener(record: &log::Record) -> bool {
 }
 
 /// Serves the `listeners`, with worker threads and with the current thread, which must be the
-/// actors'. Each thread calls `new_router` until it has a router. Without one, it answers `/health`
-/// and refuses all other requests because the replica is starting.
+/// actors' thread. Each thread calls `new_router` until a call returns a router. Until then, the
+/// thread answers `/health` and refuses all other requests because the replica is starting.
 ///
 /// # Errors
 /// If the listener cannot be used.
@@ -211,7 +212,8 @@ struct WorkerThread {
 }
 
 impl WorkerThread {
-    /// Admits a connection, and serves it here unless the actors' thread has room for it.
+    /// Admits a connection, and passes it to the actors' thread if that thread has room. Otherwise
+    /// serves the connection on this worker.
     async fn accept(self: Rc<Self>, socket: TcpStream) -> Result<(), ()> {
         let mut peer = socket.peer_addr().map_err(drop)?;
         // A dual-stack listener reports an IPv4 client with a mapped IPv6 address.
@@ -327,7 +329,8 @@ impl redis::ClientStream for Stream {
     }
 }
 
-/// Returns the service for Redis clients. It closes their connections when the server stops.
+/// Returns the service for Redis clients. The service closes the clients' connections when the
+/// server stops.
 fn redis_service(worker: Rc<redis::Worker>, stopping: GracefulShutdownSignal) -> ConnectionService {
     Rc::new(move |mut admitted: Admitted, peer| {
         let worker = worker.clone();

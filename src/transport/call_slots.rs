@@ -2,8 +2,9 @@
 //!
 //! A pool keeps as many connections as it has ever had calls at once, and every thread has a pool
 //! for every peer. Idle connections could therefore use up the process's file descriptors. A pool
-//! grows only while it gets a *pooled* slot, which it keeps. Without one, a call uses a connection
-//! of its own and closes it afterwards, so the *transient* slots for these are never held idle.
+//! grows only if it gets a *pooled* slot, and keeps that slot. Without a pooled slot, a call takes
+//! a *transient* slot for a connection of its own, and closes the connection afterwards. Transient
+//! slots are thus never held idle.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -47,8 +48,8 @@ pub(super) struct PoolSlots {
 pub(super) struct PooledCall(Rc<PoolSlots>);
 
 impl PoolSlots {
-    /// Takes an idle slot of this pool, or else adds one from `slots`. Returns `None` if neither
-    /// has one.
+    /// Takes an idle slot of this pool, or else adds a slot from `slots` to the pool. Returns
+    /// `None` if no slot is free in either.
     pub(super) fn take(self: &Rc<Self>, slots: &CallSlots) -> Option<PooledCall> {
         let mut held = self.held.borrow_mut();
         if self.in_use.get() == held.len() {

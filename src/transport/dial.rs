@@ -27,10 +27,11 @@ use crate::security::secret::SecretList;
 /// The delay before a dial also tries the next address. A failed attempt ends the delay early.
 const STAGGER: Duration = Duration::from_millis(100);
 
-/// Beyond this many peers, the dialer drops the state of those that no transport is using.
+/// Beyond this many peers, the dialer drops the state of the peers that no transport is using.
 const PEERS_MAX: usize = 4_096;
 
-/// After a peer has refused the secret, calls to it fail for this long without a new connection.
+/// After a peer has refused the secret, calls to that peer fail for this long, and no new
+/// connection is tried.
 const REFUSAL_PAUSE: Duration = Duration::from_secs(1);
 
 /// The shortest time between two warnings about the refused calls to one peer.
@@ -52,7 +53,8 @@ pub(super) struct SharedPeer(Arc<Mutex<PeerState>>);
 pub(super) struct PeerState {
     /// The socket address of the latest connection.
     last_connected: Option<SocketAddr>,
-    /// True if `last_connected` may lead to the wrong node. The next dial then tries it last.
+    /// True if `last_connected` may lead to the wrong node. The next dial then tries that address
+    /// last.
     is_suspect: bool,
     /// Increases whenever all threads must discard their pooled connections to the peer.
     pub(super) pool_epoch: u64,
@@ -92,7 +94,7 @@ impl PeerState {
             return;
         };
         // Sort the addresses, because name servers shuffle their answers. With a fixed order,
-        // successive dials rotate through all of them.
+        // successive dials rotate through all addresses.
         sockets.sort_unstable();
         if let Ok(index) = sockets.binary_search(&last) {
             sockets.rotate_left(index + usize::from(self.is_suspect));
@@ -121,7 +123,7 @@ impl Dialer {
         &self.secrets
     }
 
-    /// Returns the socket addresses of `address`. Waits only if its name has never resolved.
+    /// Returns the socket addresses of `address`. Waits only if the host name has never resolved.
     ///
     /// # Errors
     /// If no lookup of the name has succeeded.
@@ -148,7 +150,7 @@ impl Dialer {
     /// Opens a connection for calls to `to`, with the first entry of the secret list.
     ///
     /// `tcp_timeout` does not cover the TLS handshake. The peer's kernel accepts a connection at
-    /// once, but the handshake waits for its busy threads, as a request does.
+    /// once, but the handshake waits for the peer's busy threads, as a request does.
     pub(super) async fn open_for_calls(
         &self,
         to: Address,

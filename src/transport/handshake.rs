@@ -21,9 +21,9 @@ use crate::core::wire::link::{CONFIRMATION, CONTINUATION, Hello, HelloError, Ver
 /// retransmissions.
 pub const STEP_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The response to a plaintext link at a node that requires a secret. It is HTTP so that an older
-/// release, which knows no secrets, treats this node as incompatible. That release then does not
-/// start with an empty store while this node may have data.
+/// The response that a node sends to a plaintext link if the node requires a secret. The response
+/// is HTTP so that an older release, which knows no secrets, treats this node as incompatible. That
+/// release then does not start with an empty store while this node may have data.
 pub const SECRET_REQUIRED_RESPONSE: &[u8] =
     b"HTTP/1.1 403 Forbidden\r\ncontent-length: 0\r\nconnection: close\r\n\r\n";
 
@@ -48,13 +48,13 @@ pub enum SecretMismatch {
 }
 
 impl SecretMismatch {
-    /// True if this answer can only come from a causet node, and not from an unrelated server.
+    /// True if this refusal can only come from a causet node, and not from an unrelated server.
     pub fn identifies_node(&self) -> bool {
         matches!(self, Self::Missing | Self::Unknown)
     }
 }
 
-/// The reason why a handshake failed. Its connection is closed, and nothing else was changed.
+/// The reason why a handshake failed. The connection is closed, and nothing else was changed.
 #[derive(Debug, thiserror::Error)]
 pub enum HandshakeError {
     /// The connection could not be opened, has closed, or was silent for too long.
@@ -90,10 +90,11 @@ pub struct Established {
     pub version: u8,
     /// The round trip that the handshake took.
     pub round_trip: Duration,
-    /// True if this node has dialled. It must then send the confirmation as its first byte.
+    /// True if this node has dialled. This node must then send the handshake's confirmation as its
+    /// first byte.
     pub has_dialled: bool,
-    /// True if the peer has dialled this connection to replace the one of an existing link, which
-    /// continues on it.
+    /// True if the peer has dialled this connection to replace an existing link's connection. The
+    /// link then continues on the new connection.
     pub is_continuation: bool,
 }
 
@@ -152,7 +153,8 @@ impl OfferedLink {
     /// Answers with `hello`, and waits for the confirmation.
     ///
     /// # Errors
-    /// [`HandshakeError`] if the hellos share no version, or no confirmation arrives in time.
+    /// [`HandshakeError`] if the hellos share no protocol version, or no confirmation arrives in
+    /// time.
     pub async fn answer(mut self, hello: Hello) -> Result<Established, HandshakeError> {
         let started = Instant::now();
         let exchange = async {

@@ -37,8 +37,8 @@ use crate::security::peer_key::{KeyId, PeerKey, Purpose};
 use crate::security::reload::Reloaded;
 use crate::security::secret::SecretList;
 
-/// A connection is not reused after this time. A pool uses its connections in turn, so it would
-/// otherwise never shrink after a burst.
+/// A connection is not reused after this time. A pool uses its connections in turn, so without this
+/// limit the pool would never shrink after a burst.
 const CONNECTION_LIFETIME: Duration = Duration::from_secs(600);
 
 /// The default limit on the time to connect for a call.
@@ -62,7 +62,8 @@ pub const DIRECTORY_HEADER: &str = "causet-directory";
 pub struct HttpTransport {
     dialer: Dialer,
     pools: Rc<Pools>,
-    /// The task that discards the pools when the first secret changes. The first pool starts it.
+    /// The task that discards the pools when the first entry of the secret list changes. The task
+    /// starts when the first pool is created.
     retirement: OnceCell<JoinHandle<()>>,
     slots: CallSlots,
     response_max_bytes: usize,
@@ -117,7 +118,7 @@ impl HttpTransport {
     }
 
     /// Limits the connections for calls. A call fails with [`CallError::Unreachable`] if it gets no
-    /// slot within the time that it has for connecting.
+    /// connection slot within the connect timeout.
     #[must_use]
     pub fn with_slots(mut self, slots: CallSlots) -> Self {
         self.slots = slots;
@@ -170,8 +171,8 @@ fn client_over(open: impl AsyncFn() -> io::Result<Stream> + 'static) -> awc::Cli
         .timeout(Duration::MAX)
         .conn_keep_alive(POOL_IDLE_TIMEOUT)
         .conn_lifetime(CONNECTION_LIFETIME)
-        // No limit on connections. A call that waited for a free one could time out, as if the peer
-        // were silent.
+        // No limit on connections. A call that waited for a free connection could time out, as if
+        // the peer were silent.
         .limit(0);
     awc::Client::builder()
         .connector(connector)
@@ -271,8 +272,8 @@ impl PeerTransport for HttpTransport {
     ) -> LocalBoxFuture<'static, Result<Bytes, CallError>> {
         let mut pool = self.pool(to);
         let url = format!("http://{to}{}", path(call));
-        // These responses have no size limit. A repair page holds at least one slot, however large
-        // that is, and a report holds whole vector clocks.
+        // These responses have no size limit. A repair page holds at least one slot of the key
+        // space, however large that slot is, and a report holds whole vector clocks.
         let max_bytes = match call {
             Call::Join | Call::Report | Call::Inspect => usize::MAX,
             _ => self.response_max_bytes,
@@ -293,8 +294,8 @@ impl PeerTransport for HttpTransport {
             let exchange = pool.post(url, body, max_bytes, &progress);
             let result = timeout.watch(|| progress.last(), exchange).await;
             if matches!(result, Err(CallError::TimedOut(_))) {
-                // Discard all pooled connections to the peer. If its host has vanished, each of
-                // them would cost another timeout.
+                // Discard all pooled connections to the peer. If the peer's host has vanished, each
+                // pooled connection would cost another timeout.
                 pool.peer.lock().pool_epoch += 1;
             }
             result

@@ -43,7 +43,8 @@ pub enum Call {
     Join,
     /// Forwards a client's request for a key of the peer's shard.
     Forward,
-    /// Asks which writes the peer has, for an export.
+    /// Asks for a summary of which writes the peer has, so that an export can be checked for
+    /// completeness.
     Report,
     /// Polls the peer for the changes that this node's watches are waiting for.
     Feeds,
@@ -117,10 +118,10 @@ impl CallError {
 pub const POOL_IDLE_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// The connection that carries a link: an ordered, reliable stream of bytes in each direction.
-/// Dropping it closes the connection after the flushed bytes.
+/// Dropping the stream closes the connection after the flushed bytes.
 pub trait LinkStream: AsyncRead + AsyncWrite + Unpin + Send + fmt::Debug {
     /// Closes the connection and discards the bytes that have not been delivered. A plain close
-    /// would deliver them once a partition heals.
+    /// would deliver those bytes once a partition heals.
     fn reset(self: Box<Self>);
 
     /// A cheap check before a read. Returns `Pending`, and arranges a wake-up, only if a read would
@@ -159,11 +160,11 @@ impl LinkStream for Box<dyn LinkStream> {
     }
 }
 
-/// The interface through which a node reaches its peers. Each thread has its own, so it need not be
-/// `Send`.
+/// The interface through which a node reaches its peers. Each thread has its own transport, so a
+/// transport need not be `Send`.
 pub trait PeerTransport: fmt::Debug {
     /// Sends a request to `to` and returns the response. Fails once the call has made no progress
-    /// for `timeout`, however long it takes in total.
+    /// for `timeout`, however long the call takes in total.
     fn call(
         &self,
         to: Address,
@@ -185,14 +186,14 @@ pub trait PeerTransport: fmt::Debug {
         Box::pin(std::future::ready(Ok(stream)))
     }
 
-    /// Returns when bytes of a large response from `from` last arrived on any call. Small responses
-    /// do not count, so they cannot hide that the link's own connection is dead.
+    /// Returns the time at which bytes of a large response from `from` last arrived on any call.
+    /// Small responses do not count, so they cannot hide that the link's own connection is dead.
     fn last_response_bytes(&self, from: Address) -> Option<Instant>;
 
     /// True if the HTTP server at `address` is a causet node. This distinguishes an old release,
     /// which does not support links, from an unrelated server.
     fn is_causet_node(&self, address: Address) -> LocalBoxFuture<'static, bool>;
 
-    /// Discards the pooled connections to `to`, so that the next call opens a new one.
+    /// Discards the pooled connections to `to`, so that the next call opens a new connection.
     fn disconnect(&self, to: Address);
 }

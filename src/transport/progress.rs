@@ -1,8 +1,9 @@
 //! The last progress of a call, from which its timeout counts.
 //!
 //! A received byte is certain progress. A sent byte has only reached the kernel, and may still wait
-//! in a queue in front of a slow link. No portable interface reports when it arrives. An upload
-//! therefore also gets the time that the slowest supported link needs to drain such a queue.
+//! in a queue in front of a slow link. No portable interface reports when the byte reaches the
+//! peer. An upload therefore also gets the time that the slowest supported link needs to drain such
+//! a queue.
 
 use std::cell::Cell;
 use std::convert::Infallible;
@@ -24,7 +25,7 @@ const QUEUED_MAX_BYTES: usize = 2 << 20;
 /// The time that one byte takes on the slowest supported link, which has 2 Mbit/s.
 const BYTE_TIME: Duration = Duration::from_micros(4);
 
-/// The time of a call's last progress, from which its timeout counts. Clones share the time.
+/// The time of a call's last progress, from which the call's timeout counts. Clones share the time.
 #[derive(Debug, Clone)]
 pub(super) struct Progress(Rc<Cell<Instant>>);
 

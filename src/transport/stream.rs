@@ -21,7 +21,8 @@ use crate::security::peer_key::{KeyId, PeerKey};
 use crate::security::reload::Reloaded;
 use crate::security::secret::SecretList;
 
-/// A connection over the socket `S`. Written bytes may stay in a buffer until it is flushed.
+/// A connection over the socket `S`. Written bytes may stay in a buffer until the stream is
+/// flushed.
 #[derive(Debug)]
 pub struct Stream<S = TcpStream> {
     io: Io<S>,
@@ -106,7 +107,8 @@ impl<S> Stream<S> {
 }
 
 impl Stream {
-    /// Makes the current thread's runtime poll the socket, in place of the one that accepted it.
+    /// Makes the current thread's runtime poll the socket, in place of the runtime that accepted
+    /// the socket.
     ///
     /// # Errors
     /// If the process has no free file descriptor.
@@ -140,8 +142,8 @@ impl<S: LinkStream> AsyncRead for Stream<S> {
         }
         match ready!(Pin::new(stream).poll_read(context, buffer)) {
             // Treat a close without TLS's `close_notify` as a normal end, because many programs
-            // omit it. HTTP messages and link frames state their lengths, so a truncation is still
-            // detected.
+            // omit that alert. HTTP messages and link frames state their lengths, so a truncation
+            // is still detected.
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Poll::Ready(Ok(())),
             read => Poll::Ready(read),
         }

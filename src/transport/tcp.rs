@@ -9,8 +9,8 @@ use tokio::net::TcpStream;
 
 use super::LinkStream;
 
-/// The kernel accepts no more data while this many bytes wait to be sent. Without the limit it
-/// queues megabytes, which delay heartbeats and hide whether a transfer is moving.
+/// The kernel accepts no more data while this many bytes wait to be sent. Without the limit the
+/// kernel queues megabytes, which delay heartbeats and hide whether a transfer is moving.
 #[cfg(target_os = "linux")]
 const UNSENT_MAX_BYTES: u32 = 64 << 10;
 

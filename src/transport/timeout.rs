@@ -1,8 +1,9 @@
 //! The time for which a call may make no progress.
 //!
-//! The timeout of a link's calls follows its round trip. A new connection has only one sample, from
-//! its handshake, which a pause or a partition can inflate to seconds. The first repair starts
-//! before the next sample arrives, and would keep a timeout of up to 40 s if that could not change.
+//! The timeout of a link's calls follows the link's round-trip time. A new connection has only one
+//! sample, from its handshake, which a pause or a partition can inflate to seconds. The first
+//! repair starts before the next sample arrives, and would keep a timeout of up to 40 s if a
+//! running call's timeout could not change.
 
 use std::future::pending;
 use std::time::Duration;
@@ -36,7 +37,8 @@ impl CallTimeout {
         }
     }
 
-    /// Runs `work` until the timeout has passed since `last_progress`, which may be in the future.
+    /// Runs `work`, and gives up once the timeout has passed since `last_progress`. The time that
+    /// `last_progress` returns may be in the future.
     ///
     /// # Errors
     /// [`CallError::TimedOut`], or the error of `work`.

@@ -1,8 +1,9 @@
 //! TLS handshakes: with a peer at either end, and with a client.
 //!
-//! The functions here have no deadlines; their callers set them. A refusal tells the other end its
-//! cause, in a form that this end can read. These notices are not authenticated, so they only
-//! select a log message and a pause, and never make a node use plaintext.
+//! The functions here have no deadlines; their callers set them. A node that refuses a connection
+//! tells the other end why, in a form that the other end can read. These notices are not
+//! authenticated, so they only select a log message and a pause, and never make a node use
+//! plaintext.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr};
@@ -28,8 +29,8 @@ const NO_SECRET: AlertDescription = AlertDescription::AccessDenied;
 /// The TLS alert by which a node says that it does not have the secret that the peer has named.
 const UNKNOWN_SECRET: AlertDescription = AlertDescription::UnknownCA;
 
-/// The response to a TLS client at a node without a certificate. TLS libraries report it as they do
-/// for any server that speaks only HTTP.
+/// The response that a node without a certificate sends to a TLS client. TLS libraries then report
+/// the same error as for any server that speaks only HTTP.
 const NO_CERTIFICATE_RESPONSE: &[u8] =
     b"HTTP/1.1 400 Bad Request\r\ncontent-length: 0\r\nconnection: close\r\n\r\n";
 
@@ -109,7 +110,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> OfferedTls<S> {
     /// Reads the `ClientHello`.
     ///
     /// # Errors
-    /// [`HandshakeRefusal`] if it is invalid or incomplete.
+    /// [`HandshakeRefusal`] if the `ClientHello` is invalid or incomplete.
     pub async fn read(socket: S) -> Result<Self, HandshakeRefusal> {
         let start = LazyConfigAcceptor::new(rustls::server::Acceptor::default(), socket).await;
         let start = start.map_err(|error| refusal_for(&error, HandshakeRefusal::Invalid))?;

@@ -181,8 +181,8 @@ fn push_status(body: &mut String, outcome: KeyOutcome) {
     }
 }
 
-/// Appends the `"version"` field, which a client can send back as `if-unchanged`. Its clocks are
-/// empty, because the response's causal metadata already has them.
+/// Appends the `"version"` field, which a client can send back as `if-unchanged`. The field's
+/// `clocks` object is empty, because the response's causal metadata already has the clocks.
 fn push_version(body: &mut String, version: VersionTag) {
     let mut digits = itoa::Buffer::new();
     body.extend([

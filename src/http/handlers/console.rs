@@ -10,9 +10,9 @@ use crate::http::error::ApiError;
 use crate::http::request::Request;
 use crate::http::target;
 
-/// The console's content security policy: it may only load its own files and call its own node. The
-/// browser refuses inline code and every conversion of a string to markup, so a stored key or value
-/// cannot become code or markup.
+/// The console's content security policy: the console may only load its own files and call its own
+/// node. The browser refuses inline code and every conversion of a string to markup, so a stored
+/// key or value cannot become code or markup.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
                       connect-src 'self'; base-uri 'none'; form-action 'none'; \
                       frame-ancestors 'none'; require-trusted-types-for 'script'";

@@ -20,7 +20,7 @@ use crate::http::{json, target};
 use crate::service::availability::{self, Served};
 use crate::service::{ServiceError, conversion};
 
-/// The bytes to reserve for a typical response, in addition to its value and metadata.
+/// The bytes to reserve for a typical response, in addition to the value and the causal metadata.
 const OTHER_MEMBERS_BYTES: usize = 96;
 
 const PATCH_MEMBERS: [&str; 12] = [
@@ -54,7 +54,7 @@ pub(in crate::http) async fn write(request: &Request<'_>) -> Result<HttpResponse
     change(request, parse(request, method)?).await
 }
 
-/// Changes a part of the value of the key in the path. Its headers work as those of a PUT.
+/// Changes a part of the value of the key in the path. The request headers work as for a PUT.
 pub(in crate::http) async fn patch(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
     change(request, parse_patch(request)?).await
 }
@@ -85,8 +85,8 @@ async fn change(request: &Request<'_>, mut parsed: KvsRequest) -> Result<HttpRes
     if response.outcome == KeyOutcome::Conflict && precondition == Precondition::KeyIsAbsent {
         return Err(ApiError::PreconditionFailed("the key exists"));
     }
-    // Hide the value and its TTL if the client may not read the key. This node must do that,
-    // because the key's owner does not see the client's token.
+    // Hide the value and its TTL if the client may not read the key. This node must hide them
+    // itself, because the key's owner does not see the client's token.
     let key = || target::key(request.http.uri()).decode_utf8_lossy();
     let tells_state = response.value.is_some() || response.ttl_ms.is_some();
     if tells_state && !request.caller.may(|grants| grants.may_read(&key())) {
@@ -104,7 +104,7 @@ async fn execute(
     if !request.prefers_available() {
         return Ok(request.router().kvs(parsed).await?.into());
     }
-    // Boxed so that this rare path does not add to the size of every request.
+    // Boxed so that this rare path does not enlarge the future of every request.
     Box::pin(async {
         let waiver = availability::waiver(request.handle(), &parsed.metadata).await?;
         availability::kvs(request.router(), parsed, waiver).await
@@ -152,7 +152,8 @@ fn parse(request: &Request<'_>, method: KvsMethod) -> Result<KvsRequest, ApiErro
     Ok(with_preferences(request, parsed))
 }
 
-/// Parses a PATCH. Unlike a PUT, it fails at once if its body is malformed or has an unknown field.
+/// Parses a PATCH. Unlike a PUT, a PATCH fails at once if its body is malformed or has an unknown
+/// field.
 fn parse_patch(request: &Request<'_>) -> Result<KvsRequest, ApiError> {
     let members = json::members(&request.body, PATCH_MEMBERS);
     let members = members.map_err(InvalidRequest::UnreadableBody)?;
@@ -235,7 +236,7 @@ fn parse_condition(json: &RawValue) -> Result<Metadata, InvalidRequest> {
     read.map_err(|error| InvalidRequest::MalformedCondition(error.to_string()))
 }
 
-/// Returns the value of a PUT and its time to live in milliseconds.
+/// Returns a PUT's value, and the value's time to live in milliseconds.
 fn parse_content(body: &ClientBody<'_>) -> Result<(Value, Option<u64>), InvalidRequest> {
     let Some(json) = body.value else {
         return Err(InvalidRequest::NoValue(
@@ -257,10 +258,9 @@ fn parse_ttl(json: Option<&RawValue>) -> Result<Option<u64>, InvalidRequest> {
     ttl_ms.map_err(InvalidRequest::MalformedTtl)
 }
 
-/// Builds the HTTP response for the result of a key operation. Assembles the JSON without a
-/// serializer, which would copy the value for every response. The server can thus send a large
-/// value straight from the store's buffer. `wanted` is the number of replicas that a write should
-/// reach.
+/// Builds the HTTP response for the result of a key operation. Assembles the JSON by hand, because
+/// a serializer would copy the value for every response. The server can thus send a large value
+/// straight from the store's buffer. `wanted` is the number of replicas that a write should reach.
 fn print(
     request: &Request<'_>,
     served: &Served<KvsResponse>,

@@ -1,4 +1,4 @@
-//! `GET /kvs`: the keys of all shards in order, one page at a time, or their number.
+//! `GET /kvs`: lists the keys of all shards in order, one page at a time, or counts the keys.
 
 use actix_web::HttpResponse;
 use actix_web::http::StatusCode;

@@ -25,7 +25,7 @@ use crate::transport::http::DIRECTORY_HEADER;
 pub(in crate::http) async fn health(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
     let mut response = up();
     // A starting node sends this header to find out whether its data directory is a copy of this
-    // node's.
+    // node's directory.
     if let Some(asked) = request.http.headers().get(DIRECTORY_HEADER) {
         let is_own = (request.handle().directory_id()).is_some_and(|own| *asked == *own);
         let answer = HeaderValue::from_static(if is_own { "true" } else { "false" });
@@ -40,7 +40,7 @@ fn up() -> HttpResponse {
 }
 
 /// Answers any request while the node is loading its data directory. The process is alive, so a
-/// liveness probe must not restart it.
+/// liveness probe must not restart the node.
 pub(in crate::http) fn while_loading(request: &HttpRequest) -> Result<HttpResponse, ApiError> {
     match request.uri().path() {
         "/health" => Ok(up()),
@@ -137,7 +137,8 @@ pub(in crate::http) async fn digest(request: &Request<'_>) -> Result<HttpRespons
     Ok(response::json(StatusCode::OK, &body))
 }
 
-/// `GET /internal/v1/survey`: reports which writes this node and each reachable member have.
+/// `GET /internal/v1/survey`: summarizes which writes this node and each reachable member have, for
+/// `causet export`.
 pub(in crate::http) async fn survey(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
     let survey = request.router().survey().await?;
     Ok(response::json(StatusCode::OK, &survey))

@@ -89,7 +89,8 @@ fn parse_parts(members: [Option<&RawValue>; 7]) -> Result<Option<Patch>, String>
     }))
 }
 
-/// Returns the memory of a parsed patch, apart from the texts that it has copied from the body.
+/// Returns the bytes of memory that a parsed patch takes, apart from the texts copied from the
+/// body.
 pub(super) fn parsed_bytes(patch: &Patch) -> usize {
     patch.cell_count() * PARSED_PART_BYTES
 }

@@ -1,4 +1,5 @@
-//! `POST /internal/v1/<call>`: calls between nodes. The HTTP layer does not decode their bodies.
+//! `POST /internal/v1/<call>`: calls between nodes. The HTTP layer does not decode the calls'
+//! bodies.
 
 use std::iter::once;
 
@@ -18,7 +19,7 @@ pub(in crate::http) async fn call(
     call: Call,
 ) -> Result<HttpResponse, ApiError> {
     if call == Call::Inspect {
-        // Boxed so that it does not add to the size of every forwarded request.
+        // Boxed so that the probe does not enlarge the future of every forwarded request.
         let probe = Box::pin(request.router().probe_shards());
         tokio::join!(super::operator::measure(request), probe);
     }

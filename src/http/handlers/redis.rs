@@ -10,7 +10,7 @@ use crate::http::request::Request;
 use crate::http::{audit, json, response};
 use crate::service::site;
 
-/// `GET /redis`: returns the commands and clients of the port.
+/// `GET /redis`: returns the commands and clients of this node's Redis port.
 pub(in crate::http) async fn activity(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
     let may_see = |key: &str| request.caller.may(|it| it.may_see(key));
     let port = request.shared().redis.as_ref();

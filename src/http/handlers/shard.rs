@@ -20,7 +20,8 @@ pub(in crate::http) async fn ids(request: &Request<'_>) -> Result<HttpResponse, 
     Ok(response::json(StatusCode::OK, &json!({ "shard-ids": ids })))
 }
 
-/// `GET /shard/node-shard-id`: returns the ID of this node's shard, or `null` if it owns none.
+/// `GET /shard/node-shard-id`: returns the ID of this node's shard, or `null` if the node owns no
+/// shard.
 pub(in crate::http) async fn own_shard(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
     let topology = request.handle().topology();
     let shard = topology.map.shard_of_node(topology.own_address);

@@ -17,13 +17,14 @@ use crate::http::response::events;
 use crate::http::target;
 use crate::service::WatchRequest;
 
-/// Opens a watch, and streams its events until it ends or the token loses its grant.
+/// Opens a watch, and streams its events until the watch ends or the token loses its grant.
 pub(in crate::http) async fn watch(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
     let watch_request = parse(request)?;
     let is_granted = grant_check(request, watch_request.query.prefix.clone());
     let permit = Rc::new(request.handle().permit_watch()?);
     let watch = request.router().watch(watch_request).await?;
-    // A client that stops reading keeps its connection, and so it keeps counting as a watcher.
+    // A client that stops reading keeps its connection, so the client must still count as a
+    // watcher.
     if let Some(connection) = request.http.conn_data::<ConnectionState>() {
         connection.allow_pauses(permit.clone());
     }
@@ -72,7 +73,7 @@ fn parse(request: &Request<'_>) -> Result<WatchRequest, ApiError> {
     let parsed = parse_query(request.http.query_string());
     let (query, parameter) = parsed.map_err(ApiError::MalformedQuery)?;
     // `Last-Event-ID` takes precedence over the `cursor` parameter. A browser reconnects to the
-    // same URL, so only the header has its latest cursor.
+    // same URL, so only the header has the browser's latest cursor.
     let header = request.http.headers().get(LAST_EVENT_ID);
     let header = header.map(|value| value.to_str().map_err(|_| MalformedCursor));
     let texts = [header.transpose()?.unwrap_or_default(), &parameter];

@@ -14,8 +14,9 @@ use crate::budget::Hold;
 /// The maximum size of one chunk of a response body, in bytes.
 pub(in crate::http) const CHUNK_BYTES: usize = 32 << 10;
 
-/// Few connections carry large responses to peers, so their chunks can be larger, which saves
-/// system calls. actix-web frees a write buffer that has grown beyond 128 KiB.
+/// The maximum size of one chunk of a response to a peer. Few connections carry such responses, so
+/// the chunks can be larger than for clients, which saves system calls. actix-web frees a write
+/// buffer that has grown beyond 128 KiB.
 const PEER_CHUNK_BYTES: usize = 120 << 10;
 
 /// A response body of known length, made of shared byte buffers. It does not copy the buffers.

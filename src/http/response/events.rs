@@ -12,7 +12,7 @@ use crate::budget::ResponseBudget;
 use crate::core::watch::{KeyChange, KeyState, WatchEvent, WatchUpdate};
 use crate::service::conversion;
 
-/// A comment, which tells the client that the watch is alive.
+/// A comment line of the event stream, which tells the client that the watch is alive.
 const KEEP_ALIVE: &str = ":\n\n";
 
 /// Converts the raw Redis strings in `update` to their JSON form. Call this before rendering.
@@ -29,7 +29,7 @@ pub(in crate::http) async fn print_strings(update: &mut WatchUpdate) {
 }
 
 /// Like [`render`], but counts the update's large values in `budget` until the last piece is taken.
-/// Returns `None` if they do not fit.
+/// Returns `None` if the values do not fit into `budget`.
 pub(in crate::http) fn render_within(
     update: WatchUpdate,
     budget: &ResponseBudget,

@@ -62,7 +62,7 @@ impl JsonParts {
     }
 
     /// Builds the response. Fails as overloaded if the body is large and `budget` has no room for
-    /// it, so use this only for a request that has written nothing.
+    /// the body, so use this method only for a request that has written nothing.
     pub(in crate::http) fn into_response(
         self,
         status: StatusCode,

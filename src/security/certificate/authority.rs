@@ -1,4 +1,4 @@
-//! A private certificate authority, for clusters that have no other.
+//! A private certificate authority, for clusters that have no other authority.
 //!
 //! Its certificates have the extensions that strict verifiers require (RFC 5280 §4.2): key
 //! identifiers, key usages, and critical basic constraints. All keys are ECDSA P-256, which every
@@ -56,7 +56,8 @@ impl Authority {
     /// Parses the files of an authority that [`Self::create`] has created.
     ///
     /// # Errors
-    /// [`FileError`] if they are invalid, do not belong together, or are another authority's.
+    /// [`FileError`] if the files are invalid, do not belong together, or are those of another
+    /// authority.
     pub fn parse(certificate: &TextFile, key: &TextFile) -> Result<Self, FileError> {
         let subject = Certificate::parse(certificate, key)?.chain[0]
             .fields
@@ -97,8 +98,8 @@ fn authority_params(key: &KeyPair) -> CertificateParams {
     params
 }
 
-/// Returns the authority's common name. It includes a hash of the key, so that a client can trust
-/// the authorities of several clusters without a clash of names.
+/// Returns the authority's common name. The name includes a hash of the authority's key, so that a
+/// client can trust the authorities of several clusters without a clash of names.
 fn authority_name(key: &KeyPair) -> String {
     let hash = crypto::sha256(key.public_key_raw());
     format!("causet CA {}", hex::encode(&hash[..4]))

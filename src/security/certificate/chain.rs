@@ -18,13 +18,13 @@ use crate::security::file::{FileError, TextFile};
 /// One certificate of a chain.
 #[derive(Debug)]
 pub(super) struct ChainEntry {
-    /// The line of the file at which it starts.
+    /// The line of the file at which the certificate starts.
     pub(super) line: usize,
     pub(super) der: CertificateDer<'static>,
     pub(super) fields: TbsCertificate,
 }
 
-/// Returns the certificates in `file`, and at least one. Other blocks are ignored.
+/// Returns the certificates in `file`, and fails if there is none. Other PEM blocks are ignored.
 pub(super) fn parse(file: &TextFile) -> Result<Vec<ChainEntry>, FileError> {
     let blocks = pem::blocks(file)?;
     let certificates = blocks.iter().filter(|it| it.label == "CERTIFICATE");
@@ -93,7 +93,7 @@ impl ChainEntry {
         usage.is_none_or(|(_, purposes)| purposes.0.contains(&ID_KP_SERVER_AUTH))
     }
 
-    /// Describes the period of validity, if the Unix time `now` lies outside it.
+    /// Describes the period of validity, if the Unix time `now` lies outside that period.
     pub(super) fn why_invalid_at(&self, now: u64) -> Option<String> {
         let start = self.fields.validity.not_before;
         let end = self.fields.validity.not_after;

@@ -33,8 +33,8 @@ impl Block<'_> {
 
     /// Returns the bytes that the block encodes.
     pub(super) fn decode(&self) -> Result<Vec<u8>, FileError> {
-        // Wrap the body as a private key, whatever it is. That label selects rustls' constant-time
-        // base64 decoder, and rustls does not parse the decoded bytes.
+        // Label the body as a private key, whatever the block holds. That label selects rustls'
+        // constant-time base64 decoder, and rustls does not parse the decoded bytes.
         let body = &self.body;
         let pem = format!("-----BEGIN PRIVATE KEY-----\n{body}\n-----END PRIVATE KEY-----\n");
         let decoded = PrivatePkcs8KeyDer::from_pem_slice(pem.as_bytes());
@@ -71,7 +71,7 @@ fn pieces(line: &str) -> impl Iterator<Item = Piece<'_>> {
     })
 }
 
-/// Returns all blocks of `file`, and at least one. Fails if any block is incomplete.
+/// Returns all PEM blocks of `file`. Fails if there is no block, or if any block is incomplete.
 pub(super) fn blocks(file: &TextFile) -> Result<Vec<Block<'_>>, FileError> {
     let mut blocks = Vec::new();
     let mut open = None::<Block<'_>>;

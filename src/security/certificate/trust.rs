@@ -43,7 +43,7 @@ const INTERMEDIATES_MAX: u8 = 6;
 /// The checks that a TLS client makes of a server's certificate.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum ServerCheck<'a> {
-    /// The certificate or its issuer is in this file, and it names the server.
+    /// The certificate or its issuer is in this file, and the certificate names the server.
     IssuerAndName(&'a TextFile),
     /// The certificate or its issuer is in this file. As in `redis-cli`, the name is not checked.
     Issuer(&'a TextFile),
@@ -51,7 +51,8 @@ pub(crate) enum ServerCheck<'a> {
     Nothing,
 }
 
-/// Returns the configuration of a client. `identity` has the files of its chain and of its key.
+/// Returns the configuration of a client. `identity` holds the files of the client's certificate
+/// chain and private key.
 ///
 /// # Errors
 /// [`FileError`] if a file is invalid, or if the key does not belong to the chain.
@@ -81,7 +82,8 @@ pub(crate) fn client_config(
     ))
 }
 
-/// Verifies a server's certificate with rustls, or by OpenSSL's rules if it has an irregular form.
+/// Verifies a server's certificate with rustls, or by OpenSSL's rules if the certificate has an
+/// irregular form.
 #[derive(Debug)]
 struct Verifier {
     /// The trusted root certificates. With `None`, any certificate is accepted.
@@ -112,8 +114,8 @@ impl Verifier {
         Ok(verifier)
     }
 
-    /// True if rustls may refuse the certificate although OpenSSL accepts it: it has version 1, is
-    /// marked as an authority, or is itself a trusted root.
+    /// True if rustls may refuse the certificate although OpenSSL accepts it: the certificate has
+    /// X.509 version 1, is marked as an authority, or is itself a trusted root.
     fn is_irregular(&self, certificate: &Certificate) -> bool {
         certificate.tbs_certificate.version == Version::V1
             || constraints::of_authority(certificate).is_some()
@@ -148,7 +150,7 @@ impl Verifier {
     }
 
     /// True if `issuer` has signed `subject`. Always false for an issuer with name constraints,
-    /// because this module does not enforce them; only rustls does.
+    /// because this module does not enforce such constraints; only rustls does.
     fn has_issued(&self, issuer: &Certificate, subject: &Certificate) -> bool {
         let fields = &subject.tbs_certificate;
         if fields.issuer != issuer.tbs_certificate.subject
@@ -257,7 +259,7 @@ impl ServerCertVerifier for Verifier {
 }
 
 /// Returns the certificates of a file, without the trust settings that OpenSSL may append to each.
-/// Omits those that these settings do not trust for servers.
+/// Omits each certificate whose trust settings exclude servers.
 fn certificates_in(file: &TextFile) -> Result<Vec<CertificateDer<'static>>, FileError> {
     let blocks = pem::blocks(file)?;
     let mut certificates = Vec::new();

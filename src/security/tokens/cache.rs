@@ -1,7 +1,7 @@
-//! Remembers the token of a connection's last request, so that the next one needs no hash.
+//! Remembers the token of a connection's last request, so that the next request needs no hashing.
 //!
-//! The result holds only for the version of the tokens file that gave it, so a removal takes effect
-//! at once.
+//! A cached token is valid only for the version of the tokens file in which it was found, so
+//! removing a token takes effect at once.
 
 use std::cell::RefCell;
 use std::fmt;
@@ -17,8 +17,8 @@ pub struct TokenCache(RefCell<Option<Accepted>>);
 struct Accepted {
     text: Box<[u8]>,
     token: Arc<Token>,
-    /// The version of the tokens file in which `token` was found. It is compared by address, and
-    /// the weak reference keeps a later version from reusing that address.
+    /// The version of the tokens file in which `token` was found. Versions are compared by memory
+    /// address, and the weak reference keeps a later version from reusing that address.
     source: Weak<Tokens>,
 }
 

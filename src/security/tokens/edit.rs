@@ -1,11 +1,11 @@
 //! Adds and removes the entries of a tokens file.
 //!
 //! The file is edited in place. A file that is replaced by a rename would lose its owner and ACL,
-//! and a container that has it as a bind mount would keep the old one, with the revoked token.
+//! and a container that has it as a bind mount would keep the old file, with the revoked token.
 //!
 //! An edit is still atomic, because it takes effect by the write of a single byte: the `#` that
-//! makes its line a comment. The rest of the line changes only while that byte is on the disk. No
-//! other line ever moves, so a removed entry leaves a comment of the same length.
+//! makes the entry's line a comment. The rest of the line changes only while that byte is on the
+//! disk. No other line ever moves, so a removed entry leaves a comment of the same length.
 
 use std::fs::{self, File, TryLockError};
 use std::io::{self, Read};
@@ -20,7 +20,7 @@ use crate::security::file::{FILE_MAX_BYTES, FileError, FileSource, TextFile};
 
 const HEADER: &str = "# Tokens for causet, as hashes. See `causet token --help`.\n";
 
-/// An edit waits for concurrent ones by trying the lock this often, for 30 s in all.
+/// An edit waits for concurrent edits by trying the file lock this many times, for 30 s in all.
 const LOCK_ATTEMPTS: u32 = 3_000;
 const LOCK_PAUSE: Duration = Duration::from_millis(10);
 
@@ -34,7 +34,7 @@ pub fn add(file: &FileSource, name: &str, grants: Grants) -> Result<String, File
     add_and_deliver(file, name, grants, |token| Ok(token.to_owned()))
 }
 
-/// Like [`add`], but passes the token to `deliver` once its entry is durable.
+/// Like [`add`], but passes the token to `deliver` once the token's entry is durable.
 ///
 /// # Errors
 /// As for [`add`], and if `deliver` fails. The entry is then removed, because its token is lost.

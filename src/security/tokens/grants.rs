@@ -55,12 +55,12 @@ impl Grants {
         })
     }
 
-    /// True if any key may be read.
+    /// True if at least one key may be read.
     pub fn may_read_some(&self) -> bool {
         (self.0.iter()).any(|it| matches!(it, Grant::Read(_) | Grant::ReadAll))
     }
 
-    /// True if any key may be written.
+    /// True if at least one key may be written.
     pub fn may_write_some(&self) -> bool {
         (self.0.iter()).any(|it| matches!(it, Grant::Write(_) | Grant::WriteAll))
     }
@@ -89,8 +89,8 @@ impl Grants {
     /// Checks that a token can have these grants.
     ///
     /// # Errors
-    /// If there is none, or a prefix is empty. That is usually an unset variable in a script, and
-    /// would grant all keys.
+    /// If there is no grant, or a prefix is empty. An empty prefix usually comes from an unset
+    /// variable in a shell script, and would grant all keys.
     pub fn check(&self) -> Result<(), String> {
         let wide = self.0.iter().find_map(|grant| match grant {
             Grant::Read(prefix) if prefix.is_empty() => Some(Grant::ReadAll),

@@ -4,10 +4,12 @@
 //! shop: read="cart/" read="item/" write="cart/" monitor sha256=9f86…0a08  # a comment
 //! ```
 //!
-//! The hash comes last and has a fixed length, so a line that is cut off anywhere is invalid. The
-//! colon keeps the name of a following line from being taken for a grant of such a line.
+//! The hash comes last and has a fixed length, so a line that is cut off anywhere is invalid. If
+//! the next entry is appended to a cut-off line, the colon keeps that entry's name from being taken
+//! for a grant.
 //!
-//! An error gives the position of a wrong word instead of quoting it, because it may be a token.
+//! An error gives the position of a wrong word instead of quoting it, because the word may be a
+//! token.
 
 use super::grants::{Grant, Grants};
 use super::{Token, TokenHash, check_name, is_well_formed};

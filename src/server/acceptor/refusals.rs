@@ -1,7 +1,7 @@
 //! Counts and logs the connections that were refused because of their handshake.
 //!
-//! Any stranger can cause a refusal. Only those that point to a wrong setting are warnings, and
-//! each of them appears once a minute for each sender.
+//! Any stranger can cause a refusal. Only the refusals that point to a wrong setting are logged as
+//! warnings, and each warning appears once a minute for each sender.
 
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicU64, Ordering};

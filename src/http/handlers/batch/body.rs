@@ -47,8 +47,8 @@ pub(super) struct BatchRead {
     pub(super) keys: Vec<Key>,
     /// True if the result for a value that was built by patches must include a `"patched"` field.
     pub(super) wants_forms: bool,
-    /// The fields or members of a collection whose existence the client asks about. `None` if the
-    /// client reads whole values.
+    /// The names of the fields or members that the client wants to check for in a collection.
+    /// `None` if the client reads whole values.
     pub(super) labels: Option<Vec<Arc<str>>>,
 }
 
@@ -77,8 +77,8 @@ impl BatchParser<'_> {
         Ok((read, metadata))
     }
 
-    /// Parses the body of a batch write. The returned metadata is the request's, merged with that
-    /// of every `if-unchanged` condition.
+    /// Parses the body of a batch write. Also returns the request's causal metadata, merged with
+    /// the metadata of every `if-unchanged` condition.
     pub(super) async fn writes(&self) -> Result<(Batch, Metadata), ApiError> {
         let ([writes, ordered, _], mut metadata) =
             self.members(["writes", "ordered", METADATA_MEMBER])?;
@@ -233,7 +233,7 @@ impl BatchParser<'_> {
     }
 }
 
-/// Splits `array` into at most `max` entries. `name` is its field name, for error messages.
+/// Splits `array` into at most `max` entries. `name` is the array's field name, for error messages.
 fn entries<'a>(
     name: &str,
     array: Option<&'a RawValue>,

@@ -49,10 +49,10 @@ pub(super) fn check_server(certificate: &Certificate, now: UnixTime) -> Verdict 
 }
 
 /// Checks the certificate of an issuer. `depth` is the number of intermediate certificates between
-/// it and the server's certificate.
+/// the issuer and the server's certificate.
 pub(super) fn check_issuer(certificate: &Certificate, depth: u8, now: UnixTime) -> Verdict {
     let fields = &certificate.tbs_certificate;
-    // Version 1 has no extension that could mark a root as an authority.
+    // X.509 version 1 has no extension that could mark a root as an authority.
     let is_old_root = fields.version == Version::V1 && fields.issuer == fields.subject;
     let allows_depth = |it: BasicConstraints| it.path_len_constraint.is_none_or(|max| depth <= max);
     if !is_old_root && !of_authority(certificate).is_some_and(allows_depth) {
@@ -105,8 +105,9 @@ pub(super) fn names_another_issuer(subject: &Certificate, issuer: &Certificate) 
         || (named.authority_cert_serial_number).is_some_and(|it| it != issuer.serial_number)
 }
 
-/// False if the trust `settings` behind a `TRUSTED CERTIFICATE` exclude servers. They begin with an
-/// optional list of trusted purposes, and an optional list of rejected ones under the tag 0.
+/// False if the trust `settings` behind a `TRUSTED CERTIFICATE` exclude servers. The settings begin
+/// with an optional list of trusted purposes, and an optional list of rejected ones under the tag
+/// 0.
 pub(super) fn trusts_servers(settings: &[u8]) -> bool {
     let lists = Vec::<AnyRef>::from_der(settings).unwrap_or_default();
     lists.iter().all(|list| {
