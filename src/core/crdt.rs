@@ -15,7 +15,8 @@
 //!
 //! - The [`Incarnations`] are the key's version, TTL overrides and Redis strings. They decide which
 //!   whole value counts, and when each part expires. An *incarnation* is all that shares one
-//!   deadline, and a *TTL override* is the cell by which a touch, such as EXPIRE, moves it.
+//!   deadline, and a *TTL override* is the cell by which a touch, such as EXPIRE, moves that
+//!   deadline.
 //! - The [`Parts`] are the other cells, and sums over them. The sums make a patch cost only as much
 //!   as it changes. A key that has only been touched has no parts, and its value is never parsed.
 //! - The dependencies of all its patches and touches.
@@ -97,18 +98,18 @@ const CELLS_PER_WRITE_MAX: usize = 1_000;
 const CONTRIBUTIONS_EXAMINED_MAX: usize = 10_000;
 
 /// The CRDT state of one key: its last PUT or DELETE (the version), and the cells that patches have
-/// written since. A clone shares the cells until either side changes them.
+/// written since. A clone shares the cells with the original until either changes them.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct KeyCells {
     incarnations: Incarnations,
     /// `None` while the key has no cell other than TTL overrides and strings.
     parts: Option<Arc<Parts>>,
-    /// The merged dependencies of all patches and touches. They are kept when a cell is
+    /// The merged dependencies of all patches and touches. The dependencies are kept when a cell is
     /// overwritten, because a counter's total depends on the dependencies of all its increments.
     deps: Causes,
 }
 
-/// A cell's name and first write ID, by which a repair compares it.
+/// A cell's name and first write ID, by which a repair compares the cell between replicas.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct CellHeader<'a> {
     pub(crate) name: NameRef<'a>,
@@ -146,8 +147,8 @@ impl KeyCells {
     }
 
     /// The merge rule: true if `cell` wins against the stored cell with its name, and the key's
-    /// version does not erase it. The larger write ID wins, except between shares. A `Continue` is
-    /// dropped if the cell that it continues is gone.
+    /// version does not erase `cell`. The larger write ID wins, except between shares. A `Continue`
+    /// is dropped if the cell that it continues is gone.
     fn accepts(&self, change: &CellChange, cell: &Cell) -> bool {
         let is_later = if cell.share().is_some() {
             // Shares (one writer's total for one field) are ordered by their first write, then
@@ -168,8 +169,8 @@ impl KeyCells {
             && self.incarnations.admits(cell)
     }
 
-    /// Stores a cell in place of any with its name. Returns the earliest time at which a reader
-    /// sees a difference.
+    /// Stores a cell in place of any cell with the same name. Returns the earliest time at which a
+    /// reader sees a difference.
     pub(crate) fn insert(&mut self, cell: Arc<Cell>) -> Timestamp {
         if cell.name.is_part() {
             let cell = stored::StoredCell::from(cell);
@@ -264,8 +265,8 @@ impl KeyCells {
         }
     }
 
-    /// Adopts the key's new version, and erases the cells that are older than it. Returns the
-    /// number of cells whose sums it has recomputed.
+    /// Adopts the key's new version, and erases the cells that are older than that version. Returns
+    /// the number of cells whose sums were recomputed.
     pub(crate) fn set_version(&mut self, version: Option<&Version>) -> usize {
         let former = self.incarnations.version_id().map(Incarnation::begun_by);
         self.incarnations.set_version(version);
@@ -279,7 +280,7 @@ impl KeyCells {
     }
 
     /// Updates the sums over the parts after the key's whole value (its version or Redis string)
-    /// has changed or been removed. Returns the number of parts whose sums it has recomputed.
+    /// has changed or been removed. Returns the number of parts whose sums were recomputed.
     fn follow_value(&mut self) -> usize {
         // A large key skips the recount if no sum depends on the removed version. This happens when
         // the tombstone of a DELETE is collected while its key is being filled again.
@@ -296,7 +297,7 @@ impl KeyCells {
     }
 
     /// Runs one step of the search for the cells of `garbage` in a large key. The step may find no
-    /// cell. Returns `None` once the rest can be collected in one step.
+    /// cell. Returns `None` once the remaining garbage can be collected in one step.
     pub(crate) fn sweep(&mut self, garbage: &Garbage) -> Option<Sweep> {
         let mut sweep = self.garbage().next_cells_of(garbage)?;
         Arc::make_mut(self.parts.as_mut()?).swept_upto = sweep.last.take().map(Box::new);
@@ -328,13 +329,13 @@ impl KeyCells {
         }
     }
 
-    /// Frees the parts if no cell is left in them.
+    /// Frees the key's [`Parts`] if that structure holds no more cells.
     pub(crate) fn shrink(&mut self) {
         self.parts.take_if(|parts| parts.cells().len() == 0);
     }
 
     /// Drops the dependency clock entries that are stable and at most `gc_horizon`, and raises the
-    /// `base` timestamp of the dependencies to cover them. Returns the freed bytes.
+    /// `base` timestamp of the dependencies to cover the dropped entries. Returns the freed bytes.
     pub(crate) fn prune(&mut self, gc_horizon: Timestamp, stable: &Watermark) -> usize {
         let unpruned = self.parts.as_mut().filter(|it| it.writes.has_entries());
         let parts = unpruned.map(Arc::make_mut);
@@ -366,18 +367,18 @@ impl KeyCells {
         self.incarnations.ttl_overrides().len() > 0
     }
 
-    /// True if the value at `now` is too large for one response.
+    /// True if the key's value at `now` is too large for one response.
     pub(crate) fn is_oversized(&self, now: Timestamp) -> bool {
         self.cell_bytes(now) > WHOLE_BYTES_MAX
     }
 
-    /// Returns the bytes that the parts which are live at `now` take in a message.
+    /// Returns the encoded size in bytes of the key's parts that are live at `now`.
     pub(crate) fn cell_bytes(&self, now: Timestamp) -> usize {
         self.live_parts(now).map_or(0, parts::LiveParts::cell_bytes)
     }
 
     /// Returns the nodes that have written the key's per-writer counts (totals and shares) and its
-    /// list or stream elements. In a large key, it examines only the first cells.
+    /// list or stream elements. In a large key, only the first cells are examined.
     pub(crate) fn contributors(&self) -> BTreeSet<Member> {
         let is_contribution = |it: &&stored::StoredCell| {
             let is_count = it.is_share() || matches!(it.name(), NameRef::Total(_));
@@ -446,7 +447,7 @@ impl KeyCells {
                 .is_some_and(|it| it.ending_in(deadlines).next().is_some())
     }
 
-    /// Returns the earliest and the latest deadline of the version and of the expiry buckets.
+    /// Returns the earliest and the latest deadline among the key's version and its expiry buckets.
     /// Values that are already removed do not count.
     fn ends(&self) -> TimeBounds {
         let mut ends = self.buckets().map(ExpiryBuckets::ends).unwrap_or_default();
@@ -496,9 +497,9 @@ impl KeyCells {
         self.ends().last
     }
 
-    /// Returns the sum of the hashes of the cells whose deadline is in `ends`, including the hashes
-    /// of the version's fields or members that cells override. TTL overrides have no hash, so a
-    /// touch changes no fingerprint.
+    /// Returns the sum of the hashes of the cells whose deadline is in `ends`. The sum includes the
+    /// hashes of the last PUT's fields or members that cells override. TTL overrides have no hash,
+    /// so a touch changes no fingerprint.
     pub(crate) fn hash_of(&self, key: &Key, ends: RangeInclusive<Timestamp>) -> u64 {
         let leader = self
             .incarnations
@@ -552,8 +553,8 @@ impl KeyCells {
         if self.len() == 0 {
             return StoreSummary::default();
         }
-        // If the key has a version, the store's record of that version already counts the key's
-        // text.
+        // If the key has a version, the store's record of that version already counts the bytes of
+        // the key's name.
         let own_key = self.incarnations.version_id().is_none().then_some(key);
         let bytes = self.structure_weight()
             + own_key.map_or(0, |key| weights::text(key.as_bytes().len()))
@@ -563,7 +564,7 @@ impl KeyCells {
         let mut tombstones = self.garbage().tombstone_summary();
         if !has_value {
             // All bytes of a key without a value count as tombstone bytes, because garbage
-            // collection will free them all.
+            // collection will free all those bytes.
             tombstones.tombstone_bytes = bytes as u64;
         } else if let Some(parts) = self.parts.as_ref().filter(|parts| parts.is_small()) {
             tombstones.tombstone_bytes = parts.packed_share(tombstones.tombstone_bytes);
@@ -579,7 +580,8 @@ impl KeyCells {
     }
 
     /// True if the key is small enough for the store to keep it in a compact (packed) form while it
-    /// is idle. A key that has only TTL overrides is not packed, because it would not shrink.
+    /// is idle. A key that has only TTL overrides is not packed, because packing would not shrink
+    /// the key.
     pub(crate) fn is_small(&self) -> bool {
         match &self.parts {
             Some(parts) => parts.is_small(),
@@ -592,14 +594,14 @@ impl KeyCells {
         self.parts.is_none() && self.incarnations.lone_string().is_some()
     }
 
-    /// Returns the memory of the parts and of the fixed structures, while the key is unpacked.
+    /// Returns the memory of the key's parts and fixed structures, while the key is unpacked.
     pub(crate) fn working_weight(&self) -> usize {
         let parts = self.parts.as_deref().map_or(0, Parts::weight);
         weights::KEY_CELLS + parts + self.incarnations.structure_weight()
     }
 
-    /// Returns the memory of the parts and of the fixed structures, while the key is idle: packed
-    /// if it is small, and otherwise unpacked.
+    /// Returns the memory of the key's parts and fixed structures while the key is idle. An idle
+    /// key is packed if it is small.
     fn structure_weight(&self) -> usize {
         if let Some(weight) = LoneString::weight_for(self) {
             return weight;
@@ -615,7 +617,8 @@ impl KeyCells {
             + self.incarnations.structure_weight()
     }
 
-    /// Returns the dependencies of the patches and touches, apart from those that every owner has.
+    /// Returns the dependencies of the key's patches and touches, apart from the dependencies that
+    /// every owner has applied.
     pub(crate) fn deps(&self) -> Dependencies {
         self.deps.to_dependencies()
     }

@@ -45,7 +45,8 @@ use crate::core::sharding::slots::SlotSet;
 use crate::core::write::cell::CellChange;
 pub use crate::core::write::value::Value;
 
-/// The content of a version: a value, a marker that the key is absent, or changes to its cells.
+/// The content of a version: a value, a marker that the key is absent, or changes to the key's
+/// cells.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Content {
     /// A value without a deadline, written by a PUT.
@@ -55,11 +56,11 @@ pub enum Content {
     /// A value with an expiry deadline. The key reads as absent at and after the deadline.
     Expiring(Value, Timestamp),
     /// The tombstone that replaces an expired value, with the value's deadline. An eviction also
-    /// writes this tombstone, with its own timestamp as the deadline.
+    /// writes this tombstone, with the eviction's own timestamp as the deadline.
     Expired(Timestamp),
-    /// Changes to the key's cells, which leave its last PUT or DELETE in place. A pushed write has
-    /// the changes of one patch. A repair or the log may bundle many patches, under their largest
-    /// write ID and their merged dependencies.
+    /// Changes to the key's cells, which leave the key's last PUT or DELETE in place. A pushed
+    /// write has the changes of one patch. A repair or the log may bundle many patches, under their
+    /// largest write ID and their merged dependencies.
     Patch(Arc<[CellChange]>),
     /// The result of reading a key that has cells. It is never stored or sent.
     #[serde(skip)]
@@ -67,21 +68,22 @@ pub enum Content {
 }
 
 /// The result of merging a key's version and cells for a read at one time. The enclosing
-/// [`Version`] has the key's largest write ID, and depends on all its other writes.
+/// [`Version`] has the key's largest write ID, and depends on all the key's other writes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Merged {
-    /// The value, or `None` if the key is absent. It is `null` in place of an object or a set that
-    /// the reader does not need.
+    /// The value, or `None` if the key is absent. JSON `null` stands in for an object or a set
+    /// whose content the reader does not need.
     pub value: Option<Value>,
-    /// The key's deadline, if it exists and has one.
+    /// The key's deadline, if the key exists and has a deadline.
     pub deadline: Option<Timestamp>,
-    /// The first deadline of any part of the value, if the parts have different ones.
+    /// The first deadline of any part of the value, if the parts have different deadlines.
     pub changes_at: Option<Timestamp>,
     /// The latest deadline of a part that has expired; zero if there is none.
     pub expired_upto: Timestamp,
-    /// A hash of the key and of the writes that make up its value.
+    /// A hash of the key and of the writes that make up the key's value.
     pub fingerprint: u64,
-    /// The writes that were made to the key itself, excluding the writes on which they depend.
+    /// The writes that were made to the key itself, excluding the writes on which those writes
+    /// depend.
     pub writes: Dependencies,
 }
 
@@ -185,8 +187,8 @@ pub struct Version {
 }
 
 impl Version {
-    /// Returns when the key was deleted, or when its value expires. Returns `None` for a value that
-    /// never expires.
+    /// Returns when the key was deleted, or when the key's value expires. Returns `None` for a
+    /// value that never expires.
     pub fn absent_from(&self) -> Option<Timestamp> {
         match &self.content {
             Content::Value(_) | Content::Patch(_) => None,
@@ -197,7 +199,8 @@ impl Version {
         }
     }
 
-    /// Returns the milliseconds from `now` to the value's deadline, if there is a value with one.
+    /// Returns the milliseconds from `now` to the value's deadline, or `None` without a value or a
+    /// deadline.
     pub fn ttl_ms(&self, now: Timestamp) -> Option<u64> {
         let deadline = self.content.value().and(self.absent_from())?;
         Some(deadline.ms().saturating_sub(now.ms()))
@@ -361,7 +364,7 @@ pub fn fingerprint(key: &Key, id: Option<WriteId>) -> u64 {
 pub struct PushedWrite {
     /// The write to apply.
     pub write: Write,
-    /// The timestamp of the writer's previous write, or zero if this is its first.
+    /// The timestamp of the writer's previous write, or zero if this is the writer's first write.
     pub previous_timestamp: Timestamp,
     /// True if the writer's next write belongs to the same [span](super::redis::span), a run of
     /// writes that replicas apply atomically.

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::core::id::Key;
 use crate::core::sharding::placement::{SLOTS, Slot};
 
-/// The start of all keys of the Redis port. The number of the database and a slash follow.
+/// The common prefix of all keys of the Redis port. The number of the database and a slash follow.
 pub const REDIS_KEY_ROOT: &str = "redis/";
 
 /// The number of Redis databases, which SELECT numbers from 0.
@@ -38,7 +38,8 @@ impl DatabaseSizes {
         }
     }
 
-    /// Subtracts a key that has expired, but is still counted because it is not removed yet.
+    /// Subtracts an expired key from its database's counts, which include the key until its
+    /// removal.
     pub(crate) fn hide(&mut self, key: &Key) {
         if let Some(database) = database_of(key) {
             let size = &mut self.0[database];
@@ -54,13 +55,13 @@ struct SlotCount {
     expiring: u32,
 }
 
-/// The key counts of each Redis database, indexed by slot. A database's vector is empty if it has
-/// never had a key. The counts include the expired keys that are not removed yet.
+/// The key counts of each Redis database, indexed by slot. A database that has never had a key has
+/// an empty vector. The counts include the expired keys that are not removed yet.
 #[derive(Debug, Default)]
 pub(crate) struct DatabaseCounts([Vec<SlotCount>; DATABASES as usize]);
 
 impl DatabaseCounts {
-    /// Adds `change` to the counts of the key's database, if it has one.
+    /// Adds `change` to the counts of the key's database, if the key belongs to a Redis database.
     pub(crate) fn count(&mut self, slot: Slot, key: &Key, has_deadline: bool, change: i32) {
         if let Some(database) = database_of(key) {
             let counts = &mut self.0[database];

@@ -22,7 +22,7 @@ pub enum MemoryPressure {
     None,
     /// The store copies its values to new allocations, so that the allocator can free sparse pages.
     Defragment,
-    /// Running exports are aborted if the resident memory has grown since their start.
+    /// Running exports are aborted if the resident memory has grown since the export began.
     EndExports,
     /// The store evicts cache keys, even if it is below its own byte limit.
     Evict,
@@ -94,8 +94,8 @@ impl MemoryUse {
         }
     }
 
-    /// Returns the state after measuring `resident` bytes. A countermeasure ends only 1% of the
-    /// limit below the threshold at which it began, so that it does not flap.
+    /// Returns the state after measuring `resident` bytes. To avoid flapping, a countermeasure ends
+    /// only once the memory is below its threshold by 1% of the limit.
     #[must_use]
     pub fn at(self, resident: u64) -> Self {
         let applies = |it: &MemoryPressure| {
@@ -132,7 +132,7 @@ impl MemoryUse {
     }
 
     /// True if an export must be aborted, given the resident bytes at its start. A node under
-    /// pressure can still be backed up, as long as that takes no further memory.
+    /// pressure can still be backed up, as long as the export takes no further memory.
     pub fn ends_export_from(self, resident_at_start: u64) -> bool {
         self.pressure >= MemoryPressure::EndExports
             && self.resident > resident_at_start + self.limit / 32

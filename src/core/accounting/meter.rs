@@ -16,8 +16,8 @@ const BYTES_PER_SCAN: usize = 8;
 pub struct JobPace {
     /// The number of keys after which a step ends.
     pub budget: u64,
-    /// The wait before a job's next step, in milliseconds. A simulation needs one, because its
-    /// steps take no time, so no other event would come between them.
+    /// The wait before a job's next step, in milliseconds. A simulation needs such a wait, because
+    /// simulated steps take no time, so no other event would come between them.
     pub pause_ms: u64,
 }
 
@@ -55,7 +55,7 @@ impl WorkMeter {
         self.limit.set(self.done.get().saturating_add(budget));
     }
 
-    /// True if the step has used its budget. Its job may then have work left.
+    /// True if the step has used its budget. The step's job may then have work left.
     pub fn is_spent(&self) -> bool {
         self.done.get() >= self.limit.get()
     }
@@ -65,7 +65,7 @@ impl WorkMeter {
         self.done.get() / SCANS_PER_KEY
     }
 
-    /// Returns the number of keys that are left of the budget, but at least one.
+    /// Returns how many more keys the current step may handle, but at least one.
     pub(crate) fn allowance(&self) -> usize {
         let left = self.limit.get().saturating_sub(self.done.get()) / SCANS_PER_KEY;
         usize::try_from(left).unwrap_or(usize::MAX).max(1)

@@ -11,7 +11,7 @@ use crate::core::id::Key;
 pub struct KeyPrefixes(Arc<[String]>);
 
 impl KeyPrefixes {
-    /// The spelling of the empty prefix, which every key has, in settings and metrics.
+    /// How settings and metrics spell the empty prefix, which matches every key.
     pub const ALL_KEYS: &str = "*";
 
     /// Returns the set of the keys that start with any of `prefixes`.

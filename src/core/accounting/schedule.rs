@@ -3,25 +3,25 @@
 //! A queue of single keys would take more memory than a small key does. The store therefore queues
 //! slots, each by its earliest time, and scans a slot's times when it is due.
 //!
-//! Invariant: a slot's time in a queue is at or before that of each of its keys. It is earlier if
-//! the first key has since been overwritten.
+//! Invariant: a slot's time in a queue is at or before the due time of each key in the slot. The
+//! slot's time is earlier if the first key to be due has since been overwritten.
 
 use std::collections::BTreeSet;
 
 use crate::core::id::timestamp::Timestamp;
 use crate::core::sharding::placement::{SLOTS, Slot};
 
-/// A kind of deferred work on a stored value or cell: its expiry, or the garbage collection of its
+/// A kind of deferred work on a stored value or cell: expiring the value, or garbage-collecting its
 /// tombstone.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Cleanup {
     /// A value becomes a tombstone at its deadline.
     Expire,
-    /// The tombstone of an expired value is collected when the GC horizon has passed both its
-    /// deadline and its timestamp.
+    /// The tombstone of an expired value is collected when the GC horizon has passed both the
+    /// value's deadline and the timestamp of its write.
     CollectExpired,
-    /// The tombstone of a DELETE or a removal is collected when the GC horizon has passed its
-    /// timestamp.
+    /// The tombstone of a DELETE or a removal is collected when the GC horizon has passed the
+    /// tombstone's timestamp.
     CollectDeleted,
 }
 

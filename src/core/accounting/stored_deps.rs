@@ -10,8 +10,8 @@ use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::Writer;
 use crate::core::write::Dependencies;
 
-/// The most clock entries that are stored inline, without an allocation. It suffices for a client
-/// that has seen recent writes of three replicas.
+/// The most clock entries that are stored inline, without an allocation. This number suffices for a
+/// client that has seen recent writes of three replicas.
 pub(super) const INLINE_ENTRIES: usize = 3;
 
 /// The [`Dependencies`] of one stored version: inline if the clock is short, and otherwise on the

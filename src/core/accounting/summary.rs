@@ -19,7 +19,7 @@ pub struct StoreSummary {
     pub tombstone_bytes: u64,
     /// The number of `keys` that are evictable.
     pub evictable_keys: u64,
-    /// The part of `bytes` that evictable keys take, with their tombstones.
+    /// The part of `bytes` that evictable keys take, including their tombstones.
     pub evictable_bytes: u64,
     /// The part of `evictable_bytes` that tombstones take.
     pub evictable_tombstone_bytes: u64,

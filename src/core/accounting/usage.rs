@@ -35,12 +35,12 @@ pub struct UsageFigures {
     pub expiring_bytes: u64,
     /// The bytes of evictable keys.
     pub evictable_bytes: u64,
-    /// The bytes of deleted or expired keys and parts that are not collected yet.
+    /// The bytes of deleted or expired keys, fields and members that are not garbage-collected yet.
     pub tombstone_bytes: u64,
 }
 
 impl UsageFigures {
-    /// Adds the size of other keys.
+    /// Adds the figures of `other`, which covers different keys.
     pub fn add(&mut self, other: Self) {
         self.keys += other.keys;
         self.bytes += other.bytes;
@@ -168,7 +168,8 @@ pub(crate) struct PrefixUsage {
 }
 
 impl UsageReport {
-    /// The number of equal parts in which a client can request the usage, to show progress.
+    /// The number of equal parts into which a client can split its request for the usage, so that
+    /// the client can show progress.
     pub(crate) const PARTS: u16 = 32;
 }
 

@@ -13,17 +13,17 @@ use crate::core::write::{Value, Version};
 /// The bytes of a key's record, including its entries in the slot's hash table and in the key
 /// index.
 pub(crate) const RECORD: usize = 88;
-/// The bytes for a record's cleanup time, at which it expires or can be garbage-collected.
+/// The bytes for a record's cleanup time, at which the record expires or can be garbage-collected.
 pub(crate) const MARK: usize = 10;
 /// The bytes for a version's dependencies, which are stored until they are pruned.
 const DEPENDENCIES: usize = 128;
 /// The extra allocation for dependencies that have too many entries to be stored inline.
 const SHARED_DEPENDENCIES: usize = 48;
-/// The allocation of a clock in a key with cells, without its entries.
+/// The allocation of a clock in a key with cells, without the clock's entries.
 pub(crate) const CLOCK: usize = 32;
 pub(crate) const CLOCK_ENTRY: usize = 48;
-/// The fixed bytes of a key with cells: its version, its first TTL override, and its entry in the
-/// slot.
+/// The fixed bytes of a key that has cells. They cover the key's version, its first TTL override,
+/// and its entry in the slot.
 pub(crate) const KEY_CELLS: usize = 256;
 /// The bytes of each TTL override beyond a key's first. The size is doubled, because the second
 /// override also moves the first to the heap.
@@ -34,20 +34,20 @@ pub(crate) const PARTS: usize = 448;
 /// The fixed bytes of a packed key (one whose cells are encoded in a single buffer), including its
 /// entries in the slot and in the key index.
 pub(crate) const PACKED_KEY: usize = 208;
-/// The bytes for the version and the first TTL override of a packed key, if it has either.
+/// The bytes for the version and the first TTL override of a packed key, if the key has either.
 pub(crate) const PACKED_INCARNATIONS: usize = 160;
 /// The bytes of a cell in a packed key, without the cell's name and value.
 pub(crate) const PACKED_CELL: usize = 14;
 /// The bytes for the name of a counter's per-writer total in a packed key.
 pub(crate) const PACKED_TOTAL: usize = 18;
-/// The extra bytes of a share (one writer's total for a field) in a packed key: its author, its
-/// first write and its amount.
+/// The extra bytes of a share (one writer's total for a field) in a packed key: the share's author,
+/// first write and amount.
 pub(crate) const PACKED_SHARE: usize = 28;
 /// The fixed bytes of a key that has only a Redis string, including its entries in the slot and in
 /// the key index.
 pub(crate) const LONE_STRING: usize = 176;
-/// The bytes for the TTL override of a key that has only a Redis string. They do not apply if the
-/// string's latest SET wrote the override.
+/// The bytes for the TTL override of a key that has only a Redis string. These bytes are not
+/// counted if the string's latest SET wrote the override.
 pub(crate) const SEPARATE_TOUCH: usize = 32;
 /// The bytes of an expiry bucket, which holds the sums over the cells that expire together.
 pub(crate) const BUCKET: usize = 128;
@@ -63,7 +63,7 @@ pub(crate) fn allocation(bytes: usize) -> usize {
     (size_of::<usize>() + bytes).next_multiple_of(16)
 }
 
-/// Returns the heap memory for a key name with this many bytes. A short name is stored inline, and
+/// Returns the heap memory for a key name that is `bytes` long. A short name is stored inline, and
 /// takes none.
 pub(crate) fn text(bytes: usize) -> usize {
     if bytes <= INLINE_BYTES {
@@ -87,7 +87,7 @@ pub(crate) fn dependencies(entries: usize) -> usize {
     }
 }
 
-/// Returns the bytes that a store counts for a value or a tombstone which it has just applied.
+/// Returns the bytes that a store counts for a newly applied value or tombstone.
 pub fn version_weight(key: &Key, version: &Version) -> usize {
     let deps = &version.deps;
     record(key, version.content.value())
@@ -100,7 +100,7 @@ pub fn put_weight_max(key: &Key, value: &Value, dependency_entries: usize) -> us
     record(key, Some(value)) + MARK + dependencies(dependency_entries)
 }
 
-/// Returns the most bytes that a tombstone adds to a store that has no record of its key.
+/// Returns the most bytes that a tombstone adds to a store that has no record of `key`.
 pub(crate) fn tombstone_max(key: &Key) -> usize {
     record(key, None) + MARK + DEPENDENCIES + SHARED_DEPENDENCIES
 }

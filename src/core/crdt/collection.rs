@@ -1,4 +1,5 @@
-//! Reads single parts of an object, a set, a list or a stream, without merging its value (ADR 47).
+//! Reads single parts of an object, a set, a list or a stream, without merging the key's whole
+//! value (ADR 47).
 //!
 //! Invariant: a collection has exactly the parts of the merged value.
 
@@ -20,8 +21,8 @@ use crate::core::write::incarnation::Incarnation;
 use crate::core::write::label;
 use crate::core::write::score::Score;
 
-/// A read-only view of a hash, set, sorted set, list or stream: the key's live version (its last
-/// PUT) and its live cells. An absent key has neither.
+/// A read-only view of a hash, set, sorted set, list or stream: the key's live version (last PUT)
+/// and live cells. An absent key has neither.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Collection<'a> {
     pub(super) value_type: ValueType,
@@ -111,7 +112,7 @@ impl<'a> Collection<'a> {
     }
 
     /// Like [`Collection::find`], but returns the part's value and its per-writer increments
-    /// (shares) without adding them up.
+    /// (shares) separately, and not their sum.
     pub(super) fn find_state(self, label: &str) -> Option<FoundPart<'a>> {
         self.get(label)
             .or_else(|| self.get(&label::with_plain_dollar(label)?))
@@ -132,8 +133,8 @@ impl<'a> Collection<'a> {
         })
     }
 
-    /// Iterates in order over the labels beyond `label`. Yields `None` for a label without a live
-    /// part, so that the caller can bound its work.
+    /// Iterates in order over the labels that sort after `label`. Yields `None` for a label without
+    /// a live part, so that the caller can bound its work.
     pub(super) fn after(
         self,
         label: Option<&'a str>,
@@ -206,8 +207,8 @@ impl<'a> Collection<'a> {
     }
 
     /// Returns all members or elements in rank order. The members that are stored in the key's
-    /// version are sorted on each call, which is cheap because the Redis port puts only a few
-    /// there.
+    /// version are sorted on each call, which is cheap because the Redis port stores only a few
+    /// members in a PUT.
     pub(super) fn ranking(self) -> Ranking<'a> {
         let mut originals = ScoreList::default();
         for (score, label) in self.scores_of_version() {

@@ -23,9 +23,9 @@
 //! In the last row, B replaces 5 with 4, because A:4 is later than A:2. Receiving either write
 //! again changes nothing. `KeyCells::apply` does this merge, and `Counter::sum` adds up the cells.
 //!
-//! A PUT or DELETE erases each total that began before it, even with increments that came later. To
-//! limit that loss, a writer keeps starting new totals while another replica is silent, and later
-//! *folds* them into one (protocol §22). `adding` and `number` handle the increments of Redis
+//! A PUT or DELETE erases each total that began before it, including the total's later increments.
+//! To limit that loss, a writer keeps starting new totals while another replica is silent, and
+//! later *folds* them into one (protocol §22). `adding` and `number` handle the increments of Redis
 //! fields, scores and fractions, whose per-writer totals are called *shares*.
 
 pub(super) mod adding;
@@ -64,8 +64,8 @@ impl<'a> Counter<'a> {
         )
     }
 
-    /// Returns the amount of the `$initial` increment. If several incarnations have one, the latest
-    /// write wins.
+    /// Returns the amount of the `$initial` increment. If several incarnations have such an
+    /// increment, the latest write wins.
     pub(super) fn initial(self) -> Option<i128> {
         self.initials()
             .max_by_key(|it| it.id())
@@ -74,7 +74,7 @@ impl<'a> Counter<'a> {
 
     fn initials(self) -> impl Iterator<Item = &'a StoredCell> {
         // Below cluster level 4, one `$initial` cell serves all incarnations. From level 4 on, each
-        // incarnation has its own.
+        // incarnation has its own `$initial` cell.
         let shared = self
             .0
             .get(NameRef::Increment(ReservedId::Initial.label().as_bytes()));
@@ -107,7 +107,8 @@ impl<'a> Counter<'a> {
 
 /// Writes.
 impl<'a> Counter<'a> {
-    /// Checks an increment for type and overflow, and records in `plan` which cell it writes.
+    /// Checks an increment for type and overflow, and records in `plan` which cell the increment
+    /// writes.
     pub(super) fn plan(
         self,
         amount: i64,
@@ -147,7 +148,7 @@ impl<'a> Counter<'a> {
         }
         let mut latest = (newest.first_id(), newest.amount());
         // Totals that began at or below the GC horizon are safe to fold: no PUT or DELETE can still
-        // arrive that would erase only some of them.
+        // arrive that would erase only some of these totals.
         let unstable = totals.partition_point(|it| it.first_id().timestamp > context.gc_horizon);
         if let [later @ .., earliest] = &totals[unstable..]
             && !later.is_empty()
@@ -164,7 +165,7 @@ impl<'a> Counter<'a> {
             plan.fold = Some(Box::new(fold));
         }
         // Only a recent total is continued. A PUT or DELETE that this replica has not received yet
-        // would erase an older total, and this increment with it.
+        // would erase an older total, including this increment.
         let window_start = |ms| Timestamp::from_ms(now.ms().saturating_sub(ms));
         let closed_upto = (context.window_ms.map(window_start).unwrap_or_default())
             .max(query.options.waived_upto);
@@ -206,7 +207,7 @@ impl<'a> Counter<'a> {
 }
 
 /// Checks that adding `amount` keeps the counter within 64 bits. If concurrent increments have
-/// already taken the counter out of that range, its magnitude must not grow.
+/// already taken the counter out of that range, the counter's magnitude must not grow.
 fn check_range(before: i128, amount: i64) -> Result<(), PatchError> {
     let after = before.saturating_add(amount.into());
     let is_allowed = i64::try_from(after).is_ok() || after.unsigned_abs() <= before.unsigned_abs();

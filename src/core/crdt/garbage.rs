@@ -9,7 +9,7 @@
 //!   expired value, so no cell is collected before an expired version is.
 //! - A TTL override is collected after the last part of its incarnation.
 //! - An expired string or version that does not give the key's value is collected alone. The one
-//!   that gives the value takes all others with it, or they would reappear.
+//!   that gives the value is collected together with all others, which would otherwise reappear.
 
 use super::incarnations::{DeadlineSource, Incarnations};
 use super::parts::Parts;
@@ -27,11 +27,11 @@ use crate::core::write::incarnation::Incarnation;
 /// A set of one key's cells, perhaps with its version, that are garbage-collected together.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Garbage {
-    /// The version or the string that gives the key's value, if there is one. Collecting it also
-    /// removes the cells that expire with it, all other strings, and a PUT that it has superseded.
+    /// The key's whole value, if any: the version or the winning Redis string. Collecting this
+    /// value also removes the cells that expire with it, all other strings, and any superseded PUT.
     Value,
     /// The key's version, when a Redis string of another incarnation has superseded it. The cells
-    /// of patches whose `if-exists` relied on the version are collected with it.
+    /// of patches whose `if-exists` relied on the version are collected too.
     OutvotedVersion,
     /// The expired cells of an incarnation.
     Incarnation(Incarnation),
@@ -65,7 +65,8 @@ pub(crate) struct Sweep {
     pub(super) last: Option<CellName>,
 }
 
-/// A read-only view of one key that finds its garbage, and when each item can be collected.
+/// A read-only view of one key, used to find the key's garbage and the time when each item can be
+/// collected.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct KeyGarbage<'a> {
     pub(super) incarnations: &'a Incarnations,
@@ -146,7 +147,7 @@ impl<'a> KeyGarbage<'a> {
     fn began(self, garbage: &Garbage) -> Option<Timestamp> {
         match garbage {
             // The oldest incarnation counts, because an unreachable node may have extended the
-            // deadline of any of them.
+            // deadline of any of the key's incarnations.
             Garbage::Value => {
                 let version = self
                     .incarnations
@@ -319,8 +320,8 @@ impl<'a> KeyGarbage<'a> {
     }
 
     /// Returns the counts and bytes of the key's garbage: tombstones, expired cells and unused TTL
-    /// overrides. Garbage that must stay for the sake of a live part is left out, because it cannot
-    /// be freed yet.
+    /// overrides. Garbage that must stay for the sake of a live part is left out, because such
+    /// garbage cannot be freed yet.
     pub(super) fn tombstone_summary(self) -> StoreSummary {
         let mut summary = StoreSummary::default();
         if let Some(strings) = self.incarnations.strings() {
@@ -358,8 +359,8 @@ impl<'a> KeyGarbage<'a> {
         summary
     }
 
-    /// True if the version or any cell with a value belongs to `incarnation`, even if it has
-    /// expired.
+    /// True if `incarnation` includes the key's version or any cell that is not a tombstone. An
+    /// expired version or cell counts too.
     pub(super) fn uses(self, incarnation: Incarnation) -> bool {
         self.incarnations.version_incarnation() == Some(incarnation)
             || self
@@ -375,16 +376,17 @@ impl<'a> KeyGarbage<'a> {
         self.parts.map(Parts::buckets)
     }
 
-    /// True if the key's parts and TTL overrides must not be garbage-collected until its version
-    /// has been.
+    /// True if the key's parts and TTL overrides must not be garbage-collected before the key's
+    /// version.
     fn awaits_version(self) -> bool {
         self.incarnations.lifetime().is_removed()
             || self.incarnations.is_version_outvoted()
                 && self.incarnations.version_incarnation().is_some()
     }
 
-    /// Returns the version and the strings that have expired, were deleted or are superseded. Each
-    /// comes with its kind of cleanup and the time from which it can be collected.
+    /// Returns each whole value of the key (its version or a Redis string) that has expired, was
+    /// deleted or is superseded. Each comes with its kind of cleanup and the time from which it can
+    /// be collected.
     fn ended_values(self) -> impl Iterator<Item = (Cleanup, Timestamp, Garbage)> {
         self.outvoted_strings()
             .chain(self.ended_value())

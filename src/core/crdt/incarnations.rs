@@ -30,8 +30,8 @@ use crate::core::write::incarnation::Incarnation;
 use crate::core::write::value::OptionalValue;
 use crate::core::write::{Content, Value, Version};
 
-/// The key's last PUT or DELETE as it was written, ignoring TTL overrides. Its value is dropped
-/// when it expires.
+/// The key's last PUT or DELETE as it was written, ignoring TTL overrides. A PUT's value is dropped
+/// at the PUT's deadline.
 #[derive(Debug, Clone)]
 struct OwnVersion {
     id: WriteId,
@@ -41,8 +41,8 @@ struct OwnVersion {
 }
 
 impl OwnVersion {
-    /// Returns a version without a value, to stand for a PUT whose value a Redis string has
-    /// replaced.
+    /// Returns a placeholder version that has no value. It stands for a PUT whose value a Redis
+    /// string has replaced.
     fn rewritten(id: WriteId) -> Self {
         Self {
             id,
@@ -62,7 +62,7 @@ pub(super) struct ValueLifetime {
 }
 
 impl ValueLifetime {
-    /// Returns the time from which the version has no value: zero if it has none.
+    /// Returns the time from which the key's whole value is absent, or zero if no value is stored.
     pub(super) fn live_until(self) -> Timestamp {
         if self.has_value {
             self.deadline
@@ -71,7 +71,7 @@ impl ValueLifetime {
         }
     }
 
-    /// True if the version had a value that has expired and been removed.
+    /// True if the key had a whole value that has expired and been removed.
     pub(super) fn is_removed(self) -> bool {
         !self.has_value && self.deadline > Timestamp::ZERO
     }
@@ -80,10 +80,10 @@ impl ValueLifetime {
 /// The source of a cell's deadline.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum DeadlineSource {
-    /// The cell expires with the version, because its patch required the key to exist.
+    /// The cell expires with the key's version, because the cell's patch required the key to exist.
     VersionByBasis,
-    /// The cell expires with the version, because it was first written before the version's
-    /// deadline.
+    /// The cell expires with the key's version, because the cell was first written before the
+    /// version's deadline.
     VersionByDate,
     /// The cell expires with its own incarnation.
     Incarnation,
@@ -116,7 +116,7 @@ impl Incarnations {
         incarnations
     }
 
-    /// Adopts the key's new version, and erases the cells that are older than it.
+    /// Adopts the key's new version, and erases the cells that are older than that version.
     pub(super) fn set_version(&mut self, version: Option<&Version>) {
         self.version = version.map(|version| OwnVersion {
             id: version.id,
@@ -136,7 +136,7 @@ impl Incarnations {
         }
     }
 
-    /// Stores a TTL override or a string, in place of any with its name.
+    /// Stores a TTL override or a string, in place of any cell with the same name.
     pub(super) fn insert(&mut self, cell: Arc<Cell>) {
         match cell.name {
             CellName::TtlOverride(incarnation) => self.set_ttl_override(incarnation, &cell),
@@ -161,7 +161,7 @@ impl Incarnations {
     }
 
     /// Determines which string gives the key's value. Also frees the version's value if a `Rewrite`
-    /// cell has replaced it.
+    /// cell has replaced that value.
     fn review_strings(&mut self) {
         let Some(mut strings) = self.strings.take().filter(|it| it.len() > 0) else {
             return;
@@ -178,7 +178,7 @@ impl Incarnations {
         self.strings = Some(strings);
     }
 
-    /// Stores the TTL override in `cell`, in place of any other of this incarnation.
+    /// Stores the TTL override in `cell`, in place of any other override of this incarnation.
     fn set_ttl_override(&mut self, incarnation: Incarnation, cell: &Cell) {
         // All copies of a version's value are equal, so the override reuses the buffer that the key
         // already has.
@@ -200,9 +200,10 @@ impl Incarnations {
         self.ttl_overrides.set(ttl_override);
     }
 
-    /// Removes the version's value and each TTL override's copy of it, if its own deadline is at
-    /// most `upto`. The version's value stays even if an override has set an earlier deadline,
-    /// because a later override may arrive without a copy.
+    /// Drops the value of the key's last PUT if the PUT's own deadline is at most `upto`. Also
+    /// drops each TTL override's copy of that value if the override's deadline is at most `upto`.
+    /// The PUT's value stays even if an override has set an earlier deadline, because a later
+    /// override may arrive without a copy.
     pub(super) fn expire(&mut self, upto: Timestamp) {
         let is_due = |deadline| deadline <= upto && deadline < Timestamp::MAX;
         if let Some(version) = self.version.as_mut().filter(|it| is_due(it.deadline)) {
@@ -231,20 +232,21 @@ impl Incarnations {
         self.version.as_ref().map(|it| it.id)
     }
 
-    /// Returns the incarnation of the version, unless there is none or it is a DELETE.
+    /// Returns the incarnation of the key's last PUT. Returns `None` if the key has no version, or
+    /// if the version is a DELETE.
     pub(super) fn version_incarnation(&self) -> Option<Incarnation> {
         let put = self.version.as_ref();
         let put = put.filter(|it| it.deadline > Timestamp::ZERO)?;
         Some(Incarnation::begun_by(put.id))
     }
 
-    /// True if the version is later than a cell with this first write ID.
+    /// True if the key's last PUT or DELETE is later than a cell with this first write ID.
     pub(super) fn erases(&self, first_id: WriteId) -> bool {
         self.version_id() > Some(first_id)
     }
 
     /// True if the key's version does not erase `cell`. A `Rewrite` cell survives only with the
-    /// version that it names.
+    /// version that the cell names.
     pub(super) fn admits(&self, cell: &Cell) -> bool {
         match cell.name {
             CellName::Rewrite(id) => self.version_id() == Some(id),
@@ -281,8 +283,8 @@ impl Incarnations {
             .or_else(|| self.version_id())
     }
 
-    /// Returns the value of the winning Redis string, or else of the version, even if its deadline
-    /// has passed.
+    /// Returns the value of the winning Redis string, or else the value of the key's last PUT. A
+    /// value that is still stored is returned even after its deadline.
     pub(super) fn value(&self) -> Option<&Value> {
         match self.leader() {
             Some(leader) => leader.cell.value().filter(|_| !leader.is_removed),
@@ -317,7 +319,7 @@ impl Incarnations {
     pub(super) fn version_due_at(&self) -> Option<Timestamp> {
         let id = self.version_id()?;
         // The GC horizon must also pass the TTL override's own write. The override may have
-        // shortened the deadline, and a concurrent touch could still undo that.
+        // shortened the deadline, and a concurrent touch could still undo the shortening.
         let written = self
             .ttl_override(Incarnation::begun_by(id))
             .map_or(id, |ttl_override| ttl_override.id);
@@ -339,13 +341,14 @@ impl Incarnations {
     }
 
     /// Returns the value and the deadline that the store's record of the key shows, or `None`
-    /// unless the version is a PUT. A missing value means that it has expired.
+    /// unless the key's version is a PUT. The value in the pair is `None` once it has expired.
     pub(super) fn record_content(&self) -> Option<(Option<&Value>, Timestamp)> {
         self.version_incarnation()
             .map(|_| (self.value(), self.lifetime().deadline))
     }
 
-    /// Returns the version's own content, if a TTL override or a string overrides it.
+    /// Returns the content that the key's last PUT wrote, if a TTL override or a Redis string
+    /// overrides that content.
     pub(super) fn original_content(&self) -> Option<Content> {
         let is_overridden = self.version_ttl_override().is_some() || self.leader().is_some();
         let version = self
@@ -359,8 +362,8 @@ impl Incarnations {
         })
     }
 
-    /// Returns whether `cell` expires with the key's version or with its own incarnation. `cell`
-    /// must not be a tombstone.
+    /// Returns whether `cell` expires with the key's version or with the cell's own incarnation.
+    /// `cell` must not be a tombstone.
     pub(super) fn source(&self, cell: &StoredCell) -> DeadlineSource {
         match cell.tag() {
             Some(tag) if tag.basis.binds_to(self.version_id()) => DeadlineSource::VersionByBasis,
@@ -371,8 +374,8 @@ impl Incarnations {
         }
     }
 
-    /// Returns the time at which a part expires. `own` is the deadline that it has without a TTL
-    /// override.
+    /// Returns the time at which a part expires. `own` is the deadline that the part would have
+    /// without a TTL override.
     pub(super) fn deadline_of(
         &self,
         incarnation: Incarnation,
@@ -387,13 +390,14 @@ impl Incarnations {
         }
     }
 
-    /// Returns the memory of the strings, and of the TTL overrides if there are several. Values are
-    /// left out.
+    /// Returns the memory of the key's Redis strings, plus that of the TTL overrides if the key has
+    /// several overrides. Values are left out.
     pub(super) fn structure_weight(&self) -> usize {
         self.ttl_overrides.weight() + self.strings.as_deref().map_or(0, Strings::weight)
     }
 
-    /// Returns the memory of the values, except the one that the store's record of the key counts.
+    /// Returns the memory of the key's whole values (PUT, strings and copies), except the value
+    /// that the store's record of the key counts.
     pub(super) fn value_weight(&self) -> usize {
         let weight = |value: &Value| weights::allocation(value.size());
         let own = self.version.as_ref().and_then(|it| it.value.get());
@@ -435,20 +439,21 @@ impl Incarnations {
         self.strings.as_ref()?.leader()
     }
 
-    /// True if a string from another incarnation than the version's gives the key its value.
+    /// True if a Redis string gives the key its value, and that string does not belong to the
+    /// incarnation of the key's version.
     pub(super) fn is_version_outvoted(&self) -> bool {
         self.leader()
             .is_some_and(|it| matches!(it.cell.name, CellName::String(_)))
     }
 
-    /// True if the key's value is a Redis string: a string cell, or a version with raw bytes in
-    /// place of JSON.
+    /// True if the key's value is a Redis string: a string cell, or a PUT of raw bytes in place of
+    /// JSON.
     pub(super) fn has_string_value(&self) -> bool {
         self.leader().is_some() || self.value().is_some_and(Value::is_raw)
     }
 
-    /// Returns the key's string and its TTL override, if these are all that the key has. A version
-    /// whose value the string has replaced is allowed too.
+    /// Returns the key's string and the string's TTL override, if these are all that the key has. A
+    /// version whose value the string has replaced is allowed too.
     pub(super) fn lone_string(&self) -> Option<(&WinningString, Option<&TtlOverride>)> {
         let leader = self.leader()?;
         let ttl_override = self

@@ -41,7 +41,8 @@ pub struct KeyView<'a> {
 }
 
 impl<'a> KeyView<'a> {
-    /// Returns the view of a value that expires at `until`. Takes time in proportion to its size.
+    /// Returns the view of `value`, which expires at `until`. Takes time in proportion to the
+    /// value's size.
     pub fn of(value: &Value, until: Timestamp, now: Timestamp) -> Self {
         Self::of_version(value, until, now, |it| PartRanges::of(it).into())
     }
@@ -95,7 +96,7 @@ impl<'a> KeyView<'a> {
             },
         };
         // The cells count only if they have the view's type. For example, an array with items other
-        // than strings is not a set, so cells do not apply to it.
+        // than strings is not a set, so cells do not apply to such an array.
         view.cells = (value_type == Some(view.value_type)).then_some(cells);
         Some(view)
     }
@@ -163,7 +164,7 @@ impl<'a> KeyView<'a> {
         writer.finish()
     }
 
-    /// Returns the encoded answers, unless they exceed `budget`.
+    /// Returns the encoded answers to the queries, unless the answers exceed `budget`.
     pub(crate) fn answers_within(
         &self,
         queries: &[KeyQuery],

@@ -31,7 +31,7 @@ pub(crate) struct PackedCells {
 }
 
 impl PackedCells {
-    /// Packs `cells`. Returns `None` unless they have parts and [are small](KeyCells::is_small).
+    /// Packs `cells`. Returns `None` unless the key has parts and [is small](KeyCells::is_small).
     pub(crate) fn of(cells: &KeyCells) -> Option<Self> {
         let parts = cells.parts.as_ref().filter(|parts| parts.is_small())?;
         let header = Header {

@@ -148,7 +148,7 @@ impl Parts {
         }
     }
 
-    /// Stores a cell in place of any with its name, and returns the replaced cell.
+    /// Stores a cell in place of any cell with the same name, and returns the replaced cell.
     pub(super) fn insert(
         &mut self,
         cell: StoredCell,
@@ -266,7 +266,8 @@ impl Parts {
         new
     }
 
-    /// Adapts [independent](Self::is_independent_of_version) parts to the removal of the version.
+    /// Updates the parts after the key's version was removed. The parts must be
+    /// [independent](Self::is_independent_of_version) of that version.
     pub(super) fn forget_version(&mut self) {
         self.base = Base::default();
     }
@@ -285,7 +286,7 @@ impl Parts {
         let keeps_sources = lifetime.deadline == before.deadline
             || above < lifetime.deadline && lifetime.deadline <= upto;
         // The cells that expired with a removed value are recognized by that value's deadline, so
-        // they need a recount if the deadline changes.
+        // these cells need a recount if the deadline changes.
         let keeps_base = lifetime == before || lifetime.has_value && before.has_value;
         // To avoid a recount, a large key keeps its parsed version (`Base`) after the value has
         // expired. This is safe, because no cell is collected before the expired version is.
@@ -309,7 +310,7 @@ impl Parts {
     }
 
     /// Marks the cells whose deadline is at most `upto` as expired. One call handles a bounded
-    /// number of expiry buckets, so some may be left for the next.
+    /// number of expiry buckets, so some buckets may be left for the next call.
     pub(super) fn expire(&mut self, upto: Timestamp, incarnations: &Incarnations) {
         self.buckets.expire(upto);
         self.review_tally(incarnations);
@@ -320,7 +321,7 @@ impl Parts {
         self.tombstones.due = self.cells.collection_times(&self.base);
     }
 
-    /// Adds a cell to all sums, or takes it out of them.
+    /// Adds a cell to all sums, or subtracts the cell from all sums.
     fn count(&mut self, cell: &StoredCell, incarnations: &Incarnations, is_added: bool) {
         adjust(&mut self.bytes, cell.bytes(), is_added);
         adjust(&mut self.cell_weight, cell.weight(), is_added);
@@ -386,7 +387,7 @@ impl Parts {
     }
 
     /// Builds the tally before a share is stored, unless the key already has a live share at `now`.
-    /// Doing so early is cheap, because without live shares no field has to be examined.
+    /// Building the tally early is cheap, because without live shares no field has to be examined.
     fn prepare_tally(&mut self, now: Timestamp, incarnations: &Incarnations) {
         if !self.buckets.live_at(now).any(has_field_shares) {
             let old = self.swap_tally(None);
@@ -428,7 +429,7 @@ impl Parts {
     }
 
     /// Drops the cached tally if it is stale: an expiry or a TTL override has changed which cells
-    /// are live at the time for which it was built.
+    /// are live at the time for which the tally was built.
     fn review_tally(&mut self, incarnations: &Incarnations) {
         let tally = self.swap_tally(None);
         self.swap_tally(tally.filter(|it| it.serves(LiveParts::at(it.as_of, self, incarnations))));
@@ -463,8 +464,8 @@ impl Parts {
         self.stays_small(0, 0)
     }
 
-    /// True if the key is still small enough to pack after it gains `cells`, which take `bytes` in
-    /// a message.
+    /// True if the key is still small enough to pack after gaining `cells` more cells, which take
+    /// `bytes` in a message.
     pub(super) fn stays_small(&self, cells: usize, bytes: usize) -> bool {
         self.cells.len() + cells <= SMALL_CELLS_MAX
             && self.bytes + self.base.weight() + bytes <= SMALL_BYTES_MAX
@@ -605,8 +606,8 @@ impl Parts {
         overlaps
     }
 
-    /// Returns the places that have a copy of the field `label`: the version, and the buckets whose
-    /// incarnations pass `filter`.
+    /// Returns the places that have a copy of the field `label`: the key's version, and the buckets
+    /// whose incarnations pass `filter`.
     fn holders(
         &self,
         label: &[u8],
@@ -686,8 +687,8 @@ impl Parts {
         ))
     }
 
-    /// Returns the cells that can affect the key's value: those with a value, and the tombstones
-    /// that hide a field or member of the key's version.
+    /// Returns the cells that can affect the key's value: the cells that hold a value, and the
+    /// tombstones that hide a field or member of the key's version.
     pub(super) fn effective_cells(&self) -> impl Iterator<Item = &StoredCell> {
         self.cells
             .effective(None, None, IncarnationFilter::ALL, &self.base)

@@ -29,7 +29,8 @@ use crate::core::write::{Value, Write, boxes};
 /// this size. A node of protocol 8 could not receive a larger key in a repair.
 const UNTAGGED_KEY_BYTES_MAX: usize = 2 * KEY_BYTES_MAX;
 
-/// Checks one patch, touch or save (a Redis SET) against its key, and makes its [`PatchPlan`].
+/// Checks one patch, touch or save (a Redis SET) against the key's state, and makes the write's
+/// [`PatchPlan`].
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Planner<'a> {
     key: &'a Key,
@@ -89,7 +90,7 @@ impl<'a> Planner<'a> {
     }
 
     /// Like [`Planner::plan`], for a touch, which writes only the key's deadline. A touch that
-    /// names no deadline writes the current one again.
+    /// names no deadline writes the current deadline again.
     pub(crate) fn plan_touch(&self) -> (PatchPlan, usize) {
         let mut plan = self.begin();
         if self.query.options.expire.is_none() {
@@ -120,9 +121,9 @@ impl<'a> Planner<'a> {
     }
 
     /// Makes a write that refills an emptied collection reuse the collection's unexpired
-    /// incarnation. The key then has no deadline unless the write sets one (ADR 59). Otherwise a
-    /// set that is often emptied, such as a cache tag's, would gain one TTL override each time
-    /// during an outage.
+    /// incarnation. The key then has no deadline unless the write sets one (ADR 59). Without this
+    /// reuse, a set that is often emptied, such as a cache tag's, would gain one TTL override each
+    /// time during an outage.
     fn rejoin_incarnation(&self, plan: &mut PatchPlan) {
         let ttl_overrides = self.incarnations.ttl_overrides();
         if plan.incarnation == PlannedIncarnation::New
@@ -142,7 +143,7 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// If a write creates a Redis key and sets its expiry, gives the new incarnation a TTL
+    /// If a write creates a Redis key and sets the key's expiry, gives the new incarnation a TTL
     /// override, as a separate EXPIRE would (ADR 64). The key's next EXPIRE then needs no room in a
     /// full store.
     fn ttl_override_new_incarnation(&self, plan: &mut PatchPlan) {
@@ -158,9 +159,9 @@ impl<'a> Planner<'a> {
         (plan, room + key)
     }
 
-    /// Returns the plan, and the bytes to reserve for it: the most that the write takes in the
-    /// store or while it is queued. If the request has `if-exists`, the caller must have checked
-    /// that the key exists.
+    /// Returns the plan, and the bytes to reserve for the write: the most that the write takes in
+    /// the store or in a queue. If the request has `if-exists`, the caller must have checked that
+    /// the key exists.
     pub(crate) fn plan(&self) -> Result<(PatchPlan, usize), PatchError> {
         let now = self.query.now;
         let Some(patch) = self.query.patch else {
@@ -171,7 +172,7 @@ impl<'a> Planner<'a> {
             && let Some((string, _)) = &self.cells.value_at(now)
         {
             // HTTP shows a Redis string as a JSON object with one field. A SET may have changed
-            // that field's name since the client read it, so the old name is accepted too.
+            // that field's name since the client read the key, so the old name is accepted too.
             let is_renamed =
                 self.incarnations.leader().is_some() && !self.incarnations.is_version_outvoted();
             return Ok(self.plan_string(patch_box(string, patch, is_renamed)?));
@@ -194,14 +195,14 @@ impl<'a> Planner<'a> {
         Ok(self.with_room(plan, room))
     }
 
-    /// True if the write of `plan` only replaces cells, each with one that is no larger.
+    /// True if the write of `plan` only replaces cells, each by a cell that is no larger.
     pub(crate) fn fits_in_place(&self, plan: &PatchPlan) -> bool {
         if let (None, [share]) = (self.query.patch, &*plan.shares) {
             return matches!(share, PlannedShare::Continue(..));
         }
-        // A write that does not enlarge a Redis string counts as fitting, although it may add one
-        // TTL override. A full store must still accept the writes of a session, or it would log an
-        // active user out.
+        // A write that does not enlarge a Redis string counts as fitting, although the write may
+        // add one TTL override. A full store must still accept the writes of a session, or an
+        // active user would be logged out.
         if self
             .incarnations
             .leader()
@@ -244,7 +245,8 @@ impl<'a> Planner<'a> {
     fn plan_incarnation(&self, lead: Option<Lead>, plan: &mut PatchPlan) {
         let query = self.query;
         let PatchQuery { now, options, .. } = query;
-        // A write implicitly depends on its writer's earlier writes, so these need no entry.
+        // A write implicitly depends on its writer's earlier writes, so those writes need no entry
+        // in `causes`.
         let mut add_cause = |id: WriteId| {
             if id.writer != query.context.writer && id.timestamp > query.context.gc_horizon {
                 plan.causes.push(id);
@@ -330,7 +332,7 @@ impl<'a> Planner<'a> {
         plan: &mut PatchPlan,
     ) -> Result<(), PatchError> {
         // A Redis collection is exempt from the size limit of a key, because the Redis port never
-        // has to read it whole.
+        // has to read the collection whole.
         let is_collection = self.query.context.has_strings && is_redis_key(self.key);
         if is_collection && self.lead.is_none() && !patch.is_increment() && !patch.only_removes() {
             self.rejoin_incarnation(plan);
@@ -360,8 +362,8 @@ impl<'a> Planner<'a> {
         Ok(())
     }
 
-    /// Returns the bytes to reserve for `patch`. That is zero if it only removes fields or members
-    /// that the key has in its version or as a cell, even a tombstone.
+    /// Returns the bytes to reserve for `patch`. The result is zero if the patch only removes
+    /// fields or members that the key has in its version or as a cell, even a tombstone.
     fn room_for(&self, patch: &Patch, parts: &Parts, plan: &PatchPlan) -> usize {
         let shares = plan.shares.iter().filter_map(|it| match it {
             PlannedShare::Continue(name, _) => Some(name),
@@ -418,14 +420,15 @@ fn patch_box(string: &Value, patch: &Patch, is_renamed: bool) -> Result<Value, P
 }
 
 /// Returns the bytes to reserve for the TTL overrides of `plan`. An override's copy of the value
-/// takes none, because it shares the version's buffer.
+/// needs no room, because the copy shares the version's buffer.
 fn room_for_ttl_overrides(plan: &PatchPlan) -> usize {
     let clock = weights::CLOCK + plan.causes.len() * weights::CLOCK_ENTRY;
     (plan.ttl_overrides.len() + usize::from(plan.ttl_overrides_new_incarnation))
         * (weights::TTL_OVERRIDE + clock)
 }
 
-/// Returns the visible bytes that a patch of fields or members adds, and those that it frees.
+/// Returns the visible bytes that a patch of fields or members adds, and the bytes that the patch
+/// frees.
 fn growth(patch: &Patch, live: LiveParts) -> (usize, usize) {
     let parts = live.parts;
     let has_version = live.version().is_some();

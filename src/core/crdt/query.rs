@@ -13,7 +13,7 @@ pub struct PatchContext {
     /// begun.
     pub writer: Writer,
     /// Another replica may have erased the totals that began at or below this timestamp, so the
-    /// writer does not continue them.
+    /// writer does not add to those totals.
     pub totals_ended_upto: Timestamp,
     /// While another replica is silent, a counter's total takes increments for only this many
     /// milliseconds, and the writer then starts a new one. `None` sets no limit.
@@ -27,8 +27,8 @@ pub struct PatchContext {
     /// True from cluster level 5 on, where lists, streams and shares (per-writer totals for a
     /// field) exist.
     pub has_shares: bool,
-    /// True once the writer may keep adding to the shares that its node began under an earlier
-    /// writer ID, for example before a restart.
+    /// True once the writer may keep adding to the shares that the writer's node began under an
+    /// earlier writer ID, for example before a restart.
     pub inherits_shares: bool,
 }
 

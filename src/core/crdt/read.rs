@@ -28,7 +28,7 @@ use crate::core::write::{Content, Dependencies, Merged, Value, Version, fingerpr
 /// How much of a key with cells a reader needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Detail {
-    /// The whole value. Merging it takes time in proportion to its size.
+    /// The whole value. The merge takes time in proportion to the value's size.
     Value,
     /// The value only if it is cheap to get, as for a counter. A collection that would need a merge
     /// reads as `null`.
@@ -46,8 +46,8 @@ impl Detail {
     }
 }
 
-/// The type, incarnation and deadline of a live key. They come from its version or Redis string, or
-/// else from one of its expiry buckets.
+/// The type, incarnation and deadline of a live key. All three come from the key's version or Redis
+/// string, or else from one of the key's expiry buckets.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Lead {
     /// The type of the cells, or `None` if the version or a string determines the type.
@@ -138,7 +138,7 @@ impl KeyCells {
         }
     }
 
-    /// Returns the value at `now` and the time at which it expires, unless the key is absent.
+    /// Returns the key's value at `now` and that value's deadline, unless the key is absent.
     pub(crate) fn value_at(&self, now: Timestamp) -> Option<(Value, Timestamp)> {
         let lead = self.lead(now)?;
         let ready = self.ready_value(lead, now, Detail::Value);
@@ -177,7 +177,7 @@ impl KeyCells {
         of_version.max(of_parts).unwrap_or_default()
     }
 
-    /// Returns the bounds of the deadlines of the parts that a reader at `now` sees.
+    /// Returns the earliest and the latest deadline among the parts that a reader at `now` sees.
     fn ends_after(&self, now: Timestamp) -> TimeBounds {
         let mut ends = TimeBounds::default();
         let of_version = Some(self.incarnations.lifetime().live_until()).filter(|end| now < *end);
@@ -192,7 +192,7 @@ impl KeyCells {
     }
 
     /// Returns a later patch of the JSON object that wraps the key's Redis string, if there is one.
-    /// Such a patch is a SET from a partitioned node that is still below cluster level 4. It
+    /// Such a patch is a SET from a partitioned node that is still below cluster level 4. The patch
     /// overrides the string, because the last SET must win.
     pub(super) fn later_box_field(&self, now: Timestamp) -> Option<&StoredCell> {
         let leader = self.incarnations.leader()?;
@@ -205,7 +205,7 @@ impl KeyCells {
         boxed.find(|it| it.incarnation() == leader.incarnation && it.id() > leader.cell.id)
     }
 
-    /// Returns the value of the key, unless it needs a [merge](Self::merge).
+    /// Returns the value of the key, unless computing the value needs a [merge](Self::merge).
     fn ready_value(&self, lead: Lead, now: Timestamp, detail: Detail) -> Option<Value> {
         let Some(live) = self.live_parts(now) else {
             return self.incarnations.value_at(now).cloned();
@@ -223,7 +223,7 @@ impl KeyCells {
         let value_type = lead.value_type(live.parts);
         let has_cells = live.buckets().any(|it| it.key.value_type == value_type);
         // If no cell affects the value, the version's text is returned byte for byte. A merge could
-        // reformat the text, which would then change again when an irrelevant tombstone is
+        // reformat the text, and the text would then change again when an irrelevant tombstone is
         // collected.
         if let Some(version) = live
             .version()
@@ -240,7 +240,8 @@ impl KeyCells {
         }
     }
 
-    /// Returns the value of a collection with cells. Takes time in proportion to its size.
+    /// Returns the value of a collection that has cells. Takes time in proportion to the
+    /// collection's size.
     pub(crate) fn merge(&self, now: Timestamp) -> Value {
         let (Some(live), Some(lead)) = (self.live_parts(now), self.lead(now)) else {
             return Value::from_trusted("null");
@@ -257,12 +258,12 @@ impl KeyCells {
         })
     }
 
-    /// Returns the bytes of the version and the cells that a merge at `now` reads.
+    /// Returns the bytes that a merge at `now` reads, from both the key's version and its cells.
     pub(crate) fn merge_bytes_at(&self, now: Timestamp) -> usize {
         self.incarnations.value().map_or(0, Value::size) + self.cell_bytes(now)
     }
 
-    /// Returns the bytes of the version and of all cells, including tombstones.
+    /// Returns the bytes of the key's version and of all its cells, including tombstones.
     pub(crate) fn merge_bytes(&self) -> usize {
         self.incarnations.value().map_or(0, Value::size)
             + self.parts.as_ref().map_or(0, |parts| parts.bytes())

@@ -15,25 +15,26 @@ use crate::core::write::Write;
 use crate::core::write::cell::{Cell, CellChange, CellName, NameRef};
 
 /// The bytes that count against a repair page's size for each cell that is examined but not sent.
-/// This bounds the work for one page.
+/// This charge bounds the work for one page.
 const SKIPPED_CELL_BYTES: usize = 8;
 
-/// A repair sends up to this many of a large key's latest TTL overrides ahead of its cells. The
-/// paged cells include all overrides again.
+/// A repair sends up to this many of a large key's latest TTL overrides ahead of the key's other
+/// cells. The paged cells include all overrides again.
 ///
 /// Until its override arrives, an incarnation needs an expiry bucket for each deadline among its
 /// cells, and the latest incarnations may have many cells.
 const EARLY_TTL_OVERRIDES: usize = 64;
 
-/// A peer's repair request for the cells of a key: which writes the peer already has.
+/// A peer's repair request for the cells of a key. The request tells which writes the peer already
+/// has.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct CellQuery<'a> {
     pub(crate) clock: &'a VectorClock,
     /// The peer has all cells that were written up to this timestamp. `None` in a full repair,
     /// which also lists the cells that the peer has.
     pub(crate) complete_upto: Option<Timestamp>,
-    /// True if TTL overrides and strings are paged by name like the other cells. Otherwise they are
-    /// all sent ahead of the first range.
+    /// True if TTL overrides and strings are paged by name like the other cells. Otherwise all
+    /// overrides and strings are sent ahead of the first range.
     pub(crate) ranges_have_incarnations: bool,
 }
 
@@ -48,7 +49,7 @@ impl CellQuery<'_> {
 #[derive(Debug, Default)]
 pub(crate) struct CellRange {
     pub(crate) changes: Vec<CellChange>,
-    /// The last name of the range; `None` if it reaches the end of the key.
+    /// The last name of the range; `None` if the range reaches the end of the key.
     pub(crate) upto: Option<CellName>,
     pub(crate) examined: usize,
 }
@@ -75,8 +76,8 @@ impl<'a> ListedCells<'a> {
         }
     }
 
-    /// Returns the names of the `cells` whose first write the peer has applied, but which it does
-    /// not list. The peer has therefore removed them.
+    /// Returns the names of the `cells` whose first write the peer has applied, but which the peer
+    /// does not list. The peer must have removed those cells.
     fn omitted<'b>(&self, cells: impl Iterator<Item = CellHeader<'b>>) -> Vec<CellName> {
         let covered = cells.filter(|it| self.peer_clock.covers(&it.first_id));
         let omitted = covered.filter(|it| !self.listed.contains(&(it.name, it.first_id)));
@@ -156,8 +157,8 @@ impl KeyCells {
         range
     }
 
-    /// Returns the TTL overrides and strings in a range of names that `peer` has removed, so that a
-    /// full repair removes them here too.
+    /// Returns the TTL overrides and strings that `peer` has removed, within a range of names. A
+    /// full repair then removes them here too.
     pub(crate) fn unlisted_incarnations(
         &self,
         peer: &ListedCells,
@@ -168,9 +169,9 @@ impl KeyCells {
         peer.omitted(headers.take_while(|it| upto.is_none_or(|last| it.name <= last.into())))
     }
 
-    /// Returns the parts in a range of names that `peer` has removed, so that a full repair removes
-    /// them here too. Tombstones that hide nothing are left to garbage collection, which works in
-    /// bounded steps.
+    /// Returns the parts that `peer` has removed, within a range of names. A full repair then
+    /// removes them here too. Tombstones that hide nothing are left to garbage collection, which
+    /// works in bounded steps.
     pub(crate) fn unlisted_parts(
         &self,
         peer: &ListedCells,
@@ -185,8 +186,8 @@ impl KeyCells {
         peer.omitted(cells.map(StoredCell::header))
     }
 
-    /// Returns up to `count_max` cells beyond the name `after` whose first write is at or before
-    /// `horizon`, each with the ID of that write.
+    /// Returns up to `count_max` cells whose first write is at or before `horizon`, each with the
+    /// ID of that write. Only names that sort after `after` are considered.
     pub(crate) fn begun_by(
         &self,
         horizon: Timestamp,

@@ -80,7 +80,7 @@ enum Root<T, S> {
 }
 
 /// The index that the latest [nearby search](Sequence::nearby_partition_point) has returned. The
-/// next search starts there, but does not rely on it.
+/// next search starts there, but does not rely on that index being right.
 #[derive(Debug, Default)]
 struct Finger(AtomicUsize);
 
@@ -155,7 +155,7 @@ impl<T: Clone, S: Summary<T>> Sequence<T, S> {
         result
     }
 
-    /// Adapts the height of the tree to its length.
+    /// Adapts the height of the tree to the number of items.
     fn reshape(&mut self, context: &S::Context) {
         match &mut self.0 {
             Root::Short(items) if items.len() <= S::ITEMS_MAX => {}
@@ -286,7 +286,7 @@ impl<T: Clone, S: Summary<T, Context = ()>> Sequence<T, S> {
     }
 
     /// Returns the summary of the items that meet a condition. `share` tells from a summary whether
-    /// none, all or an unknown portion of its items meet it.
+    /// none, all or an unknown portion of its items meet the condition.
     pub(super) fn sum_where(&self, share: impl Fn(&S) -> Portion) -> S {
         let mut sum = S::default();
         match &self.0 {
@@ -437,8 +437,8 @@ impl<T: Clone, S: Summary<T>> Node<T, S> {
         }
     }
 
-    /// Returns the items of the first wanted leaf within `rest`, and moves `rest` beyond them. This
-    /// node's first item has the index `start`.
+    /// Returns the items of the first wanted leaf within `rest`, and moves `rest` beyond those
+    /// items. This node's first item has the index `start`.
     fn next_items(
         &self,
         mut start: usize,
@@ -527,8 +527,9 @@ fn grow_by_one<T>(items: &mut Vec<T>) {
     }
 }
 
-/// Frees a vector's spare capacity once that reaches a quarter. The items move to a new allocation,
-/// because the allocator would not reclaim the memory of a vector that shrinks in place.
+/// Frees a vector's spare capacity once the spare capacity reaches a quarter. The items move to a
+/// new allocation, because the allocator would not reclaim the memory of a vector that shrinks in
+/// place.
 fn shrink<T>(items: &mut Vec<T>) {
     if items.len() <= items.capacity() / 4 * 3 {
         let mut fitting = Vec::with_capacity(items.len());

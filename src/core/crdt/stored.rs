@@ -6,8 +6,8 @@
 //! writer's total for a field) holds the timestamp of its first write and its amount.
 //!
 //! Every touch gives later cells another deadline, which would need another template. A cell
-//! therefore keeps the lower 32 bits of its deadline's milliseconds in its text, if that has room.
-//! One template then serves for 49 days.
+//! therefore keeps the lower 32 bits of its deadline's milliseconds in its text, if the text has
+//! room. One template then serves for 49 days.
 //!
 //! `part_text` stores the text, and `templates` counts the users of each template.
 
@@ -97,8 +97,9 @@ fn without_offset(deadline: Option<Timestamp>, text: &PartText) -> Option<Timest
 }
 
 impl StoredCell {
-    /// Builds a field or member from `blank`, a cell that lacks its label and value. It reuses the
-    /// `previous` template if that fits, and otherwise stores its new template in `previous`.
+    /// Builds a field or member from `blank`, a cell that lacks its label and value. Reuses the
+    /// template in `previous` if that template fits, and otherwise stores a new template in
+    /// `previous`.
     pub(super) fn from_blank(
         mut blank: Cell,
         label: &str,
@@ -121,8 +122,8 @@ impl StoredCell {
         }
     }
 
-    /// Returns a template for this cell: a copy without its label, value and timestamp, which
-    /// similar cells can share.
+    /// Returns a template for this cell: a copy without the label, value and timestamp. Similar
+    /// cells can share the template.
     pub(super) fn to_template(&self) -> Arc<Cell> {
         let own = &self.shared;
         // If the timestamps differ, `shared` is already a template. This is so for a cell that was
@@ -224,7 +225,7 @@ impl StoredCell {
         }
     }
 
-    /// Returns the value of a field. It is empty for any other cell, and for a tombstone.
+    /// Returns the value of a field. The result is empty for any other cell, and for a tombstone.
     pub(super) fn json(&self) -> &[u8] {
         if self.takes_template() && !self.is_share() {
             self.text.json()
@@ -302,8 +303,8 @@ impl StoredCell {
 
     /// Returns the kind of cleanup that a tombstone needs, and `None` for any other cell. The
     /// tombstone of a list or stream element counts as an expiry, so it is not retained for
-    /// unreachable nodes. A queue's many tombstones would otherwise displace those of all other
-    /// deletes.
+    /// unreachable nodes. A queue's many tombstones would otherwise displace the tombstones of all
+    /// other deletes.
     pub(super) fn cleanup(&self) -> Option<Cleanup> {
         match self.shared.content {
             CellContent::Expired => Some(Cleanup::CollectExpired),

@@ -25,7 +25,7 @@ pub struct AnswerHead {
     pub len: usize,
     /// The key's deadline in Unix milliseconds.
     pub deadline_ms: Option<u64>,
-    /// The time left until that deadline.
+    /// The time left until the key's deadline.
     pub ttl_ms: Option<u64>,
     /// The numeric result of a query for a rank, a count or the key's memory, if there is one.
     pub number: Option<usize>,
@@ -38,24 +38,24 @@ pub struct AnswerHead {
 pub enum Extent {
     /// No part was left out.
     Complete,
-    /// The page has reached the limit of its query.
+    /// The page has reached the query's `limit`.
     PageFull,
-    /// The answer was cut off at its limit of bytes or of work.
+    /// The owner's answer was cut off at its limit of bytes or of work.
     Cut,
 }
 
-/// A field or a member in an answer.
+/// A field or a member in an owner's answer to a key query.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AnswerPart<'a> {
     /// The stored name of the field or member, or the encoded position of the element.
     pub label: &'a str,
-    /// The JSON of a field's value or a score.
+    /// The JSON of a field's value or of a score.
     #[serde(serialize_with = "as_bytes")]
     pub content: &'a [u8],
 }
 
 impl AnswerPart<'_> {
-    /// The bytes that a part counts towards a limit, apart from its label and its content.
+    /// The bytes that a part counts towards a limit, in addition to the part's label and content.
     pub const FRAMING_BYTES: usize = 4;
 }
 
@@ -63,7 +63,7 @@ fn as_bytes<S: Serializer>(bytes: &[u8], serializer: S) -> Result<S::Ok, S::Erro
     serializer.serialize_bytes(bytes)
 }
 
-/// The answer to one query about a key that exists.
+/// An owner's answer to one query about a key that exists.
 #[derive(Debug, Clone)]
 pub struct Answer {
     /// The key's type, length and deadline.
@@ -102,13 +102,13 @@ impl Answer {
         })
     }
 
-    /// Returns the bytes of the parts.
+    /// Returns the size in bytes of the answer's encoded parts.
     pub fn size(&self) -> usize {
         self.parts.len()
     }
 }
 
-/// Encodes the answers for one key.
+/// Encodes an owner's answers to the queries about one key.
 #[derive(Debug)]
 pub(crate) struct AnswerWriter {
     bytes: Vec<u8>,
@@ -141,7 +141,7 @@ impl AnswerWriter {
 
     pub(crate) fn finish(mut self) -> Value {
         // Spare capacity is trimmed, because a large `Value` takes over a buffer without copying
-        // only if it is nearly full. One byte stays free for the value's trailer.
+        // only if the buffer is nearly full. One byte stays free for the value's trailer.
         self.bytes.shrink_to((self.bytes.len() + 1).max(1 << 20));
         Value::of_buffer(self.bytes)
     }

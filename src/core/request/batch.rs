@@ -9,11 +9,11 @@ use super::ClientWrite;
 use crate::core::id::ShardId;
 use crate::core::sharding::map::ShardMap;
 
-/// The most keys that a snapshot reads, and the most writes of a batch that is not ordered.
+/// The most keys that a snapshot reads, and the most writes of an unordered batch.
 pub const BATCH_MAX: usize = 1_000;
 
 /// The most writes of an ordered batch. The limit is lower, because each write may need a separate
-/// request to its owner.
+/// request to the owner of its key.
 pub const ORDERED_BATCH_MAX: usize = 100;
 
 /// The most cells that a batch sends to the store at once. The limit bounds memory: in the store, a
@@ -60,7 +60,7 @@ pub fn waves(writes: &[ClientWrite], is_ordered: bool) -> Vec<Vec<usize>> {
 }
 
 /// Divides `wave`, a set of independent writes, into the groups that go to the store at once. A
-/// group has at most [`GROUP_CELLS_MAX`] cells, unless it is a single larger patch.
+/// group has at most [`GROUP_CELLS_MAX`] cells, unless the group consists of a single larger patch.
 pub fn groups<'a>(
     writes: &'a [ClientWrite],
     mut wave: &'a [usize],

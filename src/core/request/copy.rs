@@ -2,7 +2,7 @@
 //!
 //! A PUT writes the first parts of the collection, and patches add the rest. The owner makes each
 //! patch only while that PUT is the key's version. Another client's later PUT thus ends the copy,
-//! but merges with the patches that were made before it reached the owner.
+//! but merges with the patches that were made before that later PUT reached the owner.
 
 use std::sync::Arc;
 
@@ -22,16 +22,16 @@ pub enum CopyStep {
         /// The bytes that the whole source collection takes in the store.
         total_bytes: u64,
     },
-    /// A patch that adds to the PUT of `Begin`. Its outcome is `Absent` if a later version has
-    /// replaced the copy, and a conflict if the owner lacks the PUT.
+    /// A patch that adds to the PUT of `Begin`. The patch's outcome is `Absent` if a later version
+    /// has replaced the copy, and a conflict if the owner lacks the PUT.
     Continue {
         /// The timestamp of the PUT that began the copy.
         version: Timestamp,
         /// Adds further parts.
         patch: Arc<Patch>,
     },
-    /// A forced DELETE that clears the key for a copy. It is refused unless the new collection will
-    /// fit into the store. It needs peer protocol 12.
+    /// A forced DELETE that clears the key for a copy. The DELETE is refused unless the new
+    /// collection will fit into the store. This step needs peer protocol 12.
     Clear {
         /// The bytes that the new collection will take in the store.
         total_bytes: u64,

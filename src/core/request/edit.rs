@@ -54,8 +54,8 @@ pub struct Push {
     pub values: Vec<Value>,
     /// A random number that keeps the elements' labels distinct from those of concurrent pushes.
     pub nonce: u64,
-    /// True if the same command removes the elements elsewhere, as LMOVE does. A full store accepts
-    /// such a push.
+    /// True if the same command removes the elements from their source, as LMOVE does. A full store
+    /// accepts such a push.
     pub is_move: bool,
 }
 
@@ -79,7 +79,8 @@ pub struct ScoreOptions {
     pub must_exist: Option<bool>,
     /// GT is `Some(true)`, and LT `Some(false)`.
     pub must_rise: Option<bool>,
-    /// True if the reply counts changed scores as well as new members (the option CH).
+    /// True if the reply to the client counts changed scores as well as new members (the option
+    /// CH).
     pub counts_changes: bool,
 }
 
@@ -155,7 +156,7 @@ impl Edit {
         }
     }
 
-    /// Estimates the size of the named parts as cells, in bytes.
+    /// Estimates the bytes that the fields, members or elements in the edit take as cells.
     pub fn bytes(&self) -> usize {
         self.part_count() * FIXED_BYTES
             + match self {

@@ -6,7 +6,7 @@ use crate::core::write::Version;
 use crate::core::write::decimal::Decimal;
 use crate::core::write::patch::PatchError;
 
-/// The result of a read or write of one key that an owner has executed.
+/// The result of one key's read or write, once an owner has executed the request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum KeyOutcome {
     /// A GET found a value.
@@ -19,14 +19,14 @@ pub enum KeyOutcome {
     Replaced,
     /// A DELETE removed an existing key.
     Deleted,
-    /// A forced DELETE found no value, and wrote its tombstone.
+    /// A forced DELETE found no value, and still wrote a tombstone.
     DeletedAbsent,
     /// A patch, or a change of the key's deadline (a touch), was written.
     Patched {
         /// True if the key did not exist before, and exists afterwards.
         is_created: bool,
     },
-    /// An edit of a Redis collection was written. The value is the count for the Redis reply, such
+    /// An edit of a Redis collection was written. The number is the count for the Redis reply, such
     /// as the number of new fields.
     Edited(u32),
     /// An [addition](super::Addition) was written, and has led to this number.
@@ -73,8 +73,9 @@ impl KeyOutcome {
 pub struct KeyResult {
     /// The result of the read, the check or the write.
     pub outcome: KeyOutcome,
-    /// The state that the client has read or written, and now depends on. It may be a tombstone or
-    /// an expired value. After a patch it has the patch's write ID, and a value only for a counter.
-    /// `None` if the store has nothing under the key.
+    /// The state that the client has read or written, and now depends on. The state may be a
+    /// tombstone or an expired value. After a patch, the state has the patch's write ID, and
+    /// includes a value only if the key is a counter. `None` if the store has nothing under the
+    /// key.
     pub state: Option<Arc<Version>>,
 }

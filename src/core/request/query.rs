@@ -1,4 +1,4 @@
-//! The questions about a key of the Redis port that its owner answers (ADR 47).
+//! The questions that the Redis port asks about a key, and that the key's owner answers (ADR 47).
 //!
 //! A *collection* is a hash, a set, a sorted set, a list or a stream, and a *part* is one of its
 //! fields, members or elements. Parts are named by their stored labels.
@@ -65,16 +65,17 @@ impl RedisType {
 pub enum KeyQuery {
     /// Asks only for the type, the length and the deadline.
     Outline,
-    /// Asks for the key's memory in bytes, which the answer has in `number`.
+    /// Asks for the key's memory in bytes, which the owner returns in its answer's `number` field.
     Memory,
-    /// Asks for the stored bytes of a string, which the answer has as its only part.
+    /// Asks for the stored bytes of a string, which the owner returns as the only part of its
+    /// answer.
     String,
-    /// Asks for these fields or members. The answer has one part for each, in order and without its
-    /// label, or `None` if the key lacks it.
+    /// Asks for these fields or members. The owner's answer has one part for each requested label,
+    /// in order and without the label. The part is `None` if the key lacks that field or member.
     Named {
         /// The fields or members to look up. A label may occur more than once.
         labels: Vec<Arc<str>>,
-        /// True if the answer must include the values, and not only tell which parts exist.
+        /// True if the owner's answer must include the values, and not only tell which parts exist.
         has_contents: bool,
     },
     /// Asks for one page of the fields or members, in the order of their labels.
@@ -83,7 +84,7 @@ pub enum KeyQuery {
         after: Option<Arc<str>>,
         /// The most parts to return. A small collection is returned whole regardless, as in Redis.
         limit: usize,
-        /// True if the answer must include the values, and not only the labels.
+        /// True if the owner's answer must include the values, and not only the labels.
         has_contents: bool,
     },
     /// Random members of a set.
@@ -95,14 +96,15 @@ pub enum KeyQuery {
         /// True if a member may be chosen again.
         may_repeat: bool,
     },
-    /// Asks for the rank of a member of a sorted set, which the answer has in `number`.
+    /// Asks for the rank of a member of a sorted set, which the owner returns in its answer's
+    /// `number` field.
     Rank(Arc<str>),
-    /// Asks for the number of members in a range, which the answer has in `number`.
+    /// Asks for the number of members in a range, which the owner returns in its answer's `number`
+    /// field.
     Count(MemberRange),
     /// The members or elements in a range.
     Range {
-        /// The range to read. Its ranks count from the lowest score, even if the answer is
-        /// reversed.
+        /// The range to read. Its ranks count from the lowest score, even if `is_reversed` is set.
         range: MemberRange,
         /// True if the highest score comes first.
         is_reversed: bool,
@@ -111,8 +113,8 @@ pub enum KeyQuery {
         /// The most members to return.
         limit: usize,
     },
-    /// Like `Sample`, but for any collection, and the answer includes the values. It needs cluster
-    /// level 5.
+    /// Like `Sample`, but for any collection, and the owner's answer includes the values. This
+    /// query needs cluster level 5.
     PartSample {
         /// The seed for the random choice.
         seed: u64,
@@ -121,11 +123,11 @@ pub enum KeyQuery {
         /// True if a part may be chosen again.
         may_repeat: bool,
     },
-    /// Asks for the elements of a list that equal a given value. The answer has the index of each
-    /// match, as decimal text. This query and `GreatestId` need cluster level 5.
+    /// Asks for the elements of a list that equal a given value. The owner's answer has the index
+    /// of each match, as decimal text. This query and `GreatestId` need cluster level 5.
     Find(ElementSearch),
-    /// Asks for the greatest ID that a stream has had, even if that entry was removed. The answer
-    /// has the label with that ID, and no content.
+    /// Asks for the greatest ID that a stream has had, even if that entry was removed. The owner's
+    /// answer has the label with that ID, and no content.
     GreatestId,
 }
 

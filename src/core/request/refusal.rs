@@ -55,14 +55,14 @@ pub enum ClientRefusal {
     #[error("overloaded")]
     Overloaded,
     /// A long-running Redis transaction or script is blocking the node's other writes. The request
-    /// can be retried once it has ended.
+    /// can be retried once the transaction or script has ended.
     #[error("a long script or transaction is running")]
     LongSpan,
     /// The values of the requested keys exceed this number of bytes.
     #[error("the values exceed {0} bytes")]
     ValuesTooLarge(usize),
     /// The patch needs a higher cluster level (the set of write kinds in use). The listed members
-    /// prevent raising it, because they are disconnected or run too old a version.
+    /// prevent raising the level, because they are disconnected or run too old a version.
     #[error("some members must be up and upgraded")]
     LevelBlocked(Vec<Address>),
 }

@@ -18,7 +18,7 @@ pub struct ClientWrite {
     /// The change to make to the key.
     pub change: Change,
     /// The time to live in milliseconds, of a PUT's value or of a key that a patch creates. `None`
-    /// if it never expires.
+    /// means no expiry.
     pub ttl_ms: Option<u64>,
     /// Makes the write conditional: the key must still have this
     /// [read token](crate::core::metadata::read_token). `None` writes unconditionally.
@@ -38,7 +38,7 @@ pub struct WriteOptions {
     pub force: bool,
     /// For an increment, the timestamp of the latest dependency that `Prefer: available` has
     /// skipped, or zero. The skipped write may have reset the counter, so the increment must not
-    /// add to a running total that began before it.
+    /// add to a running total that began before the skipped write.
     pub waived_upto: Timestamp,
 }
 
@@ -72,13 +72,13 @@ pub enum Change {
     Delete,
     /// Changes a part of the key's value.
     Patch(Arc<Patch>),
-    /// Moves the deadline of the key, if it exists, and leaves its value.
+    /// Moves the deadline of an existing key, and leaves the key's value unchanged.
     Touch,
     /// Stores a Redis string, as SET does. The key's owner chooses the actual write. Without
-    /// [`WriteOptions::expire`], the key keeps its deadline. It needs cluster level 4.
+    /// [`WriteOptions::expire`], the key keeps its deadline. This change needs cluster level 4.
     Save(Value),
-    /// Changes a Redis collection. The key's owner chooses the actual write. It needs cluster level
-    /// 4.
+    /// Changes a Redis collection. The key's owner chooses the actual write. This change needs
+    /// cluster level 4.
     Edit(Arc<Edit>),
     /// Begins or continues the copy of a collection that is too large for one write. It needs
     /// cluster level 4.
@@ -107,7 +107,7 @@ impl ClientWrite {
         Self::new(key, Change::Delete)
     }
 
-    /// Returns an unconditional PATCH. A key that it creates never expires.
+    /// Returns an unconditional PATCH. A key that the patch creates never expires.
     pub fn patch(key: Key, patch: impl Into<Arc<Patch>>) -> Self {
         Self::new(key, Change::Patch(patch.into()))
     }
@@ -196,13 +196,13 @@ impl ClientWrite {
     }
 
     /// True if a write that skipped dependencies under `Prefer: available` must be retried with
-    /// them, given its `outcome`. This holds for a DELETE that found no key, because a skipped
-    /// write may still create the key.
+    /// those dependencies, given the write's `outcome`. A retry is needed for a DELETE that found
+    /// no key, because a skipped write may still create the key.
     pub fn is_waiver_voided_by(&self, outcome: KeyOutcome) -> bool {
         self.change == Change::Delete && outcome == KeyOutcome::Absent
     }
 
-    /// Returns the bytes that the write adds, or `None` if it only removes.
+    /// Returns the bytes that the write adds, or `None` if the write only removes data.
     pub fn added_bytes(&self) -> Option<usize> {
         match &self.change {
             Change::Put(value) | Change::Save(value) => Some(value.size()),
@@ -211,8 +211,8 @@ impl ClientWrite {
             Change::Patch(patch) => Some(patch.bytes()),
             Change::Edit(edit) => (!edit.needs_no_room()).then(|| edit.bytes()),
             Change::Copy(step) => Some(step.bytes()),
-            // A touch may copy the key's value, but that size is unknown until the store checks the
-            // key.
+            // A touch may copy the key's value, but the value's size is unknown until the store
+            // checks the key.
             Change::Touch => Some(0),
         }
     }

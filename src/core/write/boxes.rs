@@ -8,7 +8,7 @@
 //! | Any other | A *box*: `{"$74598299":"hi"}` or `{"$74598299":{"base64":"gGE="}}` |
 //!
 //! Only the first field of a box counts. Where an HTTP client has put other JSON in place of a
-//! string, its text is the string. Later releases must read these forms
+//! string, the text of that JSON is the string. Later releases must read these forms
 //! (`tests/fixtures/redis-1/`).
 
 use std::borrow::Cow;
@@ -64,9 +64,9 @@ pub(crate) fn box_field(value: &Value) -> Option<&str> {
     }
 }
 
-/// Returns `object` with the fields of `patch` set or removed, or `None` if it is not an object. If
-/// `is_renamed` is true and `object` wraps a Redis string, any name in `patch` that passes
-/// [`is_box_name`] refers to the wrapper's first field.
+/// Returns `object` with the fields of `patch` set or removed, or `None` if `object` is not a JSON
+/// object. If `is_renamed` is true and `object` wraps a Redis string, any name in `patch` that
+/// passes [`is_box_name`] refers to the wrapper's first field.
 pub(crate) fn with_fields(
     object: &Value,
     patch: &[(Arc<str>, Option<Value>)],
@@ -212,7 +212,7 @@ pub(crate) fn into_bytes(text: Cow<'_, str>) -> Cow<'_, [u8]> {
     }
 }
 
-/// Returns the content of a JSON string, and any other JSON as it is.
+/// Returns the content of a JSON string. Any other JSON is returned unchanged.
 pub(crate) fn text(json: &str) -> Cow<'_, str> {
     match json.strip_prefix('"').and_then(|it| it.strip_suffix('"')) {
         Some(content) if !content.contains('\\') => content.into(),

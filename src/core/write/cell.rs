@@ -37,14 +37,16 @@ pub enum CellContent {
     /// protocol 8 also leave this tombstone in place of any other expired cell.
     Expired,
     /// A new deadline for an incarnation. If a PUT began the incarnation, the cell has a copy of
-    /// its value, because another replica may have expired that value before this cell arrives.
+    /// the PUT's value, because another replica may have expired that value before this cell
+    /// arrives.
     TtlOverride(Option<Value>),
-    /// One writer's running total for one field or number, or its tombstone.
+    /// One writer's running total for one field or number, or that total's tombstone.
     Share(Box<Share>),
 }
 
 impl CellContent {
-    /// Returns the size of a field's value or a TTL override's copy in bytes, and otherwise zero.
+    /// Returns the size in bytes of a field's value or of a TTL override's copy. Returns zero for
+    /// any other content.
     pub fn bytes(&self) -> usize {
         match self {
             Self::Field(value) | Self::TtlOverride(Some(value)) => value.size(),
@@ -61,21 +63,21 @@ pub struct Cell {
     pub name: CellName,
     /// The latest write to the cell. All cells of one patch have the same ID.
     pub id: WriteId,
-    /// The time at which the cell expires, unless a TTL override or the version sets another
+    /// The time at which the cell expires, unless a TTL override or the key's version sets another
     /// deadline. The tombstone of a removal has no deadline.
     pub deadline: Option<Timestamp>,
     /// The value or tombstone.
     pub content: CellContent,
     /// The incarnation to which the cell belongs. `None` in a TTL override, a string or a
-    /// tombstone, and below level 3. Serde skips it here, because [`CellChange`] encodes it.
+    /// tombstone, and below level 3. Serde skips the tag here, because [`CellChange`] encodes it.
     #[serde(skip)]
     pub tag: Option<IncarnationTag>,
 }
 
 impl Cell {
     /// Returns the write ID that is compared with the key's version: a PUT or DELETE with a larger
-    /// ID erases the cell. For a total or a share, this is its first increment, and for a string
-    /// its first SET.
+    /// ID erases the cell. For a total or a share, the ID is that of the first increment, and for a
+    /// string that of the first SET.
     pub fn first_id(&self) -> WriteId {
         match self.name {
             CellName::Total(first) | CellName::String(first) => first,
@@ -83,7 +85,7 @@ impl Cell {
         }
     }
 
-    /// Returns the cell's share (one writer's total for a field), even if that is a tombstone.
+    /// Returns the cell's share (one writer's total for a field), even if the share is a tombstone.
     /// Returns `None` for any other cell.
     pub fn share(&self) -> Option<&Share> {
         match &self.content {
@@ -100,7 +102,7 @@ impl Cell {
         }
     }
 
-    /// True if the cell names an incarnation, so that storing it needs cluster level 3.
+    /// True if the cell names an incarnation, so that storing the cell needs cluster level 3.
     pub fn has_incarnation(&self) -> bool {
         self.tag.is_some() || matches!(self.name, CellName::TtlOverride(_))
     }
@@ -164,7 +166,7 @@ pub enum CellChange {
 
 impl CellChange {
     /// Returns the change that stores `cell` at a replica. `has_had` tells whether the replica has
-    /// applied a write.
+    /// applied a given write.
     pub fn storing(cell: Arc<Cell>, has_had: impl Fn(&WriteId) -> bool) -> Self {
         if has_had(&cell.id) {
             Self::Keep(cell.name.clone(), cell.first_id())

@@ -10,7 +10,7 @@ use crate::core::write::element::ElementKind;
 use crate::core::write::incarnation::Incarnation;
 use crate::core::write::share::ShareName;
 
-/// The most bytes that a cell takes in a message, apart from its name and its value.
+/// The most bytes that a cell takes in a message, apart from the cell's name and value.
 pub(crate) const FIXED_BYTES: usize = 80;
 /// The most bytes that an [`Incarnation`] takes in a message.
 const INCARNATION_BYTES: usize = 20;
@@ -51,17 +51,18 @@ pub enum CellName {
     /// The deadline of an incarnation, as the latest touch (such as EXPIRE) has set it. It needs
     /// cluster level 3.
     TtlOverride(Incarnation),
-    /// A Redis string, named by the SET that began its incarnation. Any node may overwrite it.
+    /// A Redis string, named by the SET that began its incarnation. Any node may overwrite the
+    /// cell.
     String(WriteId),
-    /// A Redis string that replaces the value of the version with this ID. It exists only while
-    /// that version does.
+    /// A Redis string that replaces the value of the version with this ID. The cell exists only
+    /// while that version does.
     Rewrite(WriteId),
     /// One incarnation's copy of a field.
     FieldOf(Arc<str>, Incarnation),
     /// The initial value of a counter in one incarnation.
     InitialOf(Incarnation),
-    /// One writer's running total for a field. Without a label, it adds to the number that is the
-    /// key's value.
+    /// One writer's running total for a field. Without a label, the total adds to the number that
+    /// is the key's value.
     Share(Option<Arc<str>>, ShareName),
     /// An element of a list or a stream.
     Element(ElementKind, Arc<str>),
@@ -73,8 +74,8 @@ impl CellName {
         NameRef::from(self).value_type()
     }
 
-    /// Returns the label of a field, a member, an element or an increment. It is empty for any
-    /// other cell.
+    /// Returns the label of a field, a member, an element or an increment. The label is empty for
+    /// any other cell.
     pub fn label(&self) -> &str {
         match self {
             Self::Field(label)
@@ -87,7 +88,7 @@ impl CellName {
         }
     }
 
-    /// Returns the name of a field, member, element or share of the same kind, with another label.
+    /// Returns this name of a field, member, element or share, with its label replaced by `label`.
     pub(crate) fn with_label(&self, label: Arc<str>) -> Self {
         match self {
             Self::Field(_) => Self::Field(label),

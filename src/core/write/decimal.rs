@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 
 const DECIMALS: usize = 17;
 const ONE: i128 = 100_000_000_000_000_000;
-/// The exclusive limit on a number's magnitude: 10^19, in units of 10^-17. It admits all 64-bit
-/// integers, and leaves room in an `i128` for the concurrent increments of 80 writers.
+/// The exclusive limit on a number's magnitude: 10^19, in units of 10^-17. The limit admits all
+/// 64-bit integers, and leaves room in an `i128` for the concurrent increments of 80 writers.
 const UNITS_END: u128 = 10_u128.pow(36);
 /// The least score, in units of 10^-17, that may be rounded. A smaller score would keep fewer than
 /// nine digits.
@@ -18,8 +18,8 @@ const ROUNDED_SCORE_MIN: u128 = 10_u128.pow(9);
 /// The length of the longest text that Redis parses as a number.
 pub(crate) const NUMBER_BYTES_MAX: usize = 5_119;
 
-/// A fixed-point number: a multiple of 10^-17. It is aligned to only 4 bytes, so that it does not
-/// enlarge the outcome type that every write returns.
+/// A fixed-point number: a multiple of 10^-17. The type is aligned to only 4 bytes, so that it does
+/// not enlarge the outcome type that every write returns.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[repr(Rust, packed(4))]
 pub struct Decimal(i128);
@@ -37,7 +37,7 @@ impl Decimal {
         (is_exact || score.0.unsigned_abs() >= ROUNDED_SCORE_MIN).then_some(score)
     }
 
-    /// Converts an integer, or returns `None` unless it [fits](Self::fits).
+    /// Converts an integer, or returns `None` unless the integer [fits](Self::fits).
     pub fn of_integer(integer: i128) -> Option<Self> {
         Some(Self(integer.checked_mul(ONE)?)).filter(|it| it.fits())
     }

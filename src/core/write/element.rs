@@ -21,11 +21,11 @@ use crate::core::id::timestamp::Timestamp;
 /// The 64 digits in which labels encode numbers, in ascending order. None needs an escape in JSON.
 const DIGITS: &[u8; 64] = b"-0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZ_abcdefghijklmnopqrstuvwxyz";
 
-/// The prefix of a mark, the hidden element that keeps the ID of a removed stream entry. It sorts
-/// after every digit.
+/// The prefix of a mark, the hidden element that keeps the ID of a removed stream entry. The prefix
+/// sorts after every digit.
 pub(crate) const MARK: &str = "~";
 
-/// The number of digits for each number in a list element's label. It is small enough that a
+/// The number of digits for each number in a list element's label. The width is small enough that a
 /// tombstone's label needs no allocation.
 const WIDTH: usize = 10;
 /// The number of digits for each half of a stream entry's ID.
@@ -37,8 +37,8 @@ const MIDDLE: u64 = END / 2;
 /// The number of list positions for each millisecond. A push takes its position from the current
 /// time, so more pushes than this in one millisecond use the positions of later times.
 const POSITIONS_PER_MS: u64 = 1 << 10;
-/// The gap that an inserted element leaves to its neighbour, if it has a neighbour on only one
-/// side. A long series of insertions then lengthens the labels by only one number.
+/// The gap that an inserted element leaves to its neighbour, if the element has a neighbour on only
+/// one side. A long series of insertions then lengthens the labels by only one number.
 const FRACTION_STEP: u64 = 1 << 28;
 
 /// The type of a key that consists of elements.
@@ -70,8 +70,8 @@ fn numbers(label: &str, width: usize) -> impl Iterator<Item = u64> {
     label.as_bytes().chunks_exact(width).map(number)
 }
 
-/// Appends the nonce to `label`. The nonce is made odd, so that it is never zero, and another label
-/// always fits between this label and any prefix of it.
+/// Appends the nonce to `label`. The nonce is made odd, so that it is never zero. Another label
+/// then always fits between this label and any of this label's prefixes.
 fn with_nonce(mut label: String, nonce: u64) -> Arc<str> {
     push_number(&mut label, nonce | 1, WIDTH);
     label.into()
@@ -84,8 +84,8 @@ fn label_at(position: u64, nonce: u64) -> Arc<str> {
 }
 
 /// Iterates over the labels for elements that are pushed at `end`. `outermost` is the label of the
-/// element that is now at that end. The new positions lie beyond it, and are derived from `now`, so
-/// that concurrent pushes merge in the order of time.
+/// element that is now at that end. The new positions lie beyond that element, and are derived from
+/// `now`, so that concurrent pushes merge in the order of time.
 pub(crate) fn pushed_labels(
     end: ListEnd,
     outermost: Option<&str>,
@@ -105,8 +105,8 @@ pub(crate) fn pushed_labels(
 }
 
 /// Returns the label under which an import writes the list element with this index. The label is
-/// the same if the import is repeated. It sorts after all pushes at the head, and before all pushes
-/// at the tail.
+/// the same if the import is repeated. The label sorts after all pushes at the head, and before all
+/// pushes at the tail.
 pub fn imported_label(index: u32) -> Arc<str> {
     label_at(MIDDLE + u64::from(index), 0)
 }
@@ -204,12 +204,14 @@ impl StreamId {
         [MARK, &self.digits()].concat().into()
     }
 
-    /// Returns a text that precedes the entries with this ID, and follows all earlier ones.
+    /// Returns a text that precedes the entries with this ID, and follows all entries with smaller
+    /// IDs.
     pub(crate) fn start(self) -> Arc<str> {
         self.digits().into()
     }
 
-    /// Returns a text that follows the entries with this ID, and precedes all later ones.
+    /// Returns a text that follows the entries with this ID, and precedes all entries with greater
+    /// IDs.
     pub(crate) fn end(self) -> Arc<str> {
         (self.digits() + MARK).into()
     }

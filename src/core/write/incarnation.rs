@@ -15,10 +15,10 @@ use crate::core::id::writer::{Generation, WriteId};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Incarnation {
     /// The timestamp of the write that began the incarnation. For cells without an
-    /// [`IncarnationTag`], it is their deadline.
+    /// [`IncarnationTag`], this field holds the cells' deadline instead.
     timestamp: Timestamp,
-    /// The generation of the writer that began the incarnation. For cells without a tag, it is
-    /// [`Generation::UNKNOWN`].
+    /// The generation of the writer that began the incarnation. For cells without a tag, the
+    /// generation is [`Generation::UNKNOWN`].
     generation: Generation,
 }
 
@@ -62,22 +62,22 @@ impl Incarnation {
     }
 }
 
-/// The evidence by which a patch with `if-exists` found that its key existed. It decides whether
-/// the patch's cells expire with the key's version.
+/// The evidence by which a patch with `if-exists` found that its key existed. The evidence decides
+/// whether the patch's cells expire with the key's version.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
 pub enum Basis {
-    /// The patch had no `if-exists`. It may create the key.
+    /// The patch had no `if-exists`. Such a patch may create the key.
     #[default]
     Nothing,
     /// The patch found the value of a PUT.
     Version,
-    /// The patch found no value of a PUT, but a cell with this first write ID.
+    /// The patch found no PUT's value, but did find a cell with this first write ID.
     Patch(Box<WriteId>),
 }
 
 impl Basis {
     /// True if a cell with this basis must not outlive the key's version (its last PUT or DELETE).
-    /// `version` is `None` if the key has none.
+    /// `version` is `None` if the key has no version.
     pub fn binds_to(&self, version: Option<WriteId>) -> bool {
         match self {
             Self::Nothing => false,

@@ -43,7 +43,7 @@ pub(crate) fn escape_field(name: &[u8]) -> Cow<'_, str> {
 }
 
 /// Returns `label` with its leading `$` unescaped, as an HTTP client would have written it. Returns
-/// `None` if it does not begin with an escaped `$`.
+/// `None` if `label` does not begin with an escaped `$`.
 pub(crate) fn with_plain_dollar(label: &str) -> Option<String> {
     label
         .strip_prefix(escape_of(b'$'))

@@ -28,8 +28,8 @@ pub const PARTS_MAX: usize = 10_000;
 /// `$restored` for a count from a backup.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ReservedId {
-    /// A counter's initial value. It counts only while the key has no live value from a PUT (ADR
-    /// 41).
+    /// A counter's initial value. This value counts only while the key has no live value from a PUT
+    /// (ADR 41).
     Initial,
     /// The increment by which `causet import --merge` adds the count from a backup. The fixed ID
     /// makes a repeated import count once.
@@ -76,7 +76,7 @@ pub enum PatchError {
 }
 
 impl Patch {
-    /// Returns the patch that creates a counter with this value. Unlike a PUT, it keeps the
+    /// Returns the patch that creates a counter with this value. Unlike a PUT, this patch keeps the
     /// increments of a concurrent creation.
     pub fn initial(amount: i64) -> Self {
         let id = Some(ReservedId::Initial.label().into());
@@ -98,8 +98,8 @@ impl Patch {
         matches!(self, Self::Increment { .. })
     }
 
-    /// True if the patch only removes fields or members. Like a DELETE, it then needs no free space
-    /// in the store.
+    /// True if the patch only removes fields or members. Like a DELETE, such a patch needs no free
+    /// space in the store.
     pub fn only_removes(&self) -> bool {
         match self {
             Self::Increment { .. } => false,
@@ -162,7 +162,7 @@ pub fn object_fields(json: &str) -> Option<Vec<(Cow<'_, str>, &RawValue)>> {
 }
 
 /// Iterates over the byte ranges of the names and values at the top level of a valid object or
-/// array. Any other value has none.
+/// array. Yields nothing for any other value.
 pub fn token_ranges(json: &str) -> impl Iterator<Item = Range<usize>> {
     let mut rest = json;
     std::iter::from_fn(move || {

@@ -17,7 +17,7 @@ use crate::core::write::share::{Share, ShareAuthor, ShareName};
 use crate::core::write::value::Value;
 
 /// The decisions about a patch or a touch that depend on the key's state. Together with the write
-/// ID, they determine the cells that are written.
+/// ID, these decisions determine the cells that are written.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct PatchPlan {
     /// The key's deadline after the write, which the new cells copy.
@@ -32,20 +32,20 @@ pub struct PatchPlan {
     /// The writer's running total to which an increment without an ID adds. `None` begins a new
     /// total.
     pub total: Option<RunningTotal>,
-    /// The writer's old totals, which every replica has, that this write combines into one.
+    /// The writer's old totals that this write combines into one. Every replica has these totals.
     pub fold: Option<Box<Fold>>,
-    /// The amount that is already stored under the increment's ID. A retry writes it again, and so
-    /// counts once.
+    /// The amount that is already stored under the increment's ID. A retry writes the same amount
+    /// again, and so counts once.
     pub repeated_amount: Option<i128>,
-    /// The IDs of the key's version, TTL overrides and strings, on which the write depends. IDs
-    /// that are stable or from the same writer are left out.
+    /// The write IDs on which the write depends: those of the key's version, TTL overrides and
+    /// strings. IDs that are stable or from the same writer are left out.
     pub causes: Vec<WriteId>,
     /// The write's timestamp must be later than this deadline of the key's expired version.
     /// Otherwise the new cells would expire with that version.
     pub after: Timestamp,
     /// The write depends on the stable writes up to this time.
     pub base: Timestamp,
-    /// The string cell of a Redis SET. If it is present, any patch is ignored.
+    /// The string cell of a Redis SET. If this field is set, any patch is ignored.
     pub string: Option<Box<PlannedString>>,
     /// The cells that the write turns into tombstones, such as the strings or field copies of other
     /// incarnations.
@@ -74,7 +74,7 @@ pub enum PlannedShare {
     /// Begins a share for the field with this label, or for the key's own number if the label is
     /// `None`. The share belongs to the plan's incarnation.
     Begin(Option<Arc<str>>, ShareAuthor, Decimal),
-    /// Overwrites an existing share with a new amount or with its tombstone.
+    /// Overwrites an existing share with a new amount or with the share's tombstone.
     Continue(CellName, Share),
 }
 
@@ -95,12 +95,13 @@ pub enum PlannedIncarnation {
 pub struct RunningTotal {
     /// The first increment, which names the cell.
     pub first: WriteId,
-    /// The amount of this total, including any older totals that the same write combines into it.
+    /// The amount of this total, including any older totals that the same write combines into this
+    /// total.
     pub amount: i128,
     /// The value of the whole counter.
     pub counter: i128,
-    /// The period in which the plan can serve further increments: from the check up to the next
-    /// deadline of any part of the key.
+    /// The period in which the plan can serve further increments: from the store's check of the key
+    /// up to the next deadline of any part of the key.
     pub valid: Range<Timestamp>,
 }
 
@@ -183,8 +184,8 @@ impl PatchPlan {
         }
     }
 
-    /// Updates the plan after `patch` was written under it, so that a further increment can reuse
-    /// the plan.
+    /// Updates the plan after `patch` was written according to this plan, so that a further
+    /// increment can reuse the plan.
     pub fn advance(&mut self, patch: &Patch) {
         self.ttl_overrides.clear();
         self.fold = None;
@@ -220,7 +221,7 @@ impl CellFactory<'_> {
         }
     }
 
-    /// Returns a `Set` of the cell, or a `Continue` if an earlier write has begun it.
+    /// Returns a `Set` of the cell, or a `Continue` if an earlier write has begun the cell.
     fn change(&self, name: CellName, content: CellContent) -> CellChange {
         CellChange::storing(self.make(name, content), |id| *id != self.id)
     }
@@ -288,7 +289,7 @@ impl CellFactory<'_> {
     }
 
     /// Returns the changes that combine the writer's old totals into one. The combined total is
-    /// left out if the increment itself writes it.
+    /// left out if the increment itself writes that total.
     fn folded(&self) -> Vec<CellChange> {
         let Some(fold) = &self.plan.fold else {
             return Vec::new();

@@ -1,8 +1,8 @@
 //! Shares: the cells that let concurrent increments of a hash field, a score or a fractional number
 //! add up, as in a PN-counter (ADR 58).
 //!
-//! A share is the total that one writer has added to one field in one incarnation. Its name does
-//! not include its first write, so a field that is repeatedly incremented and reset reuses its
+//! A share is the total that one writer has added to one field in one incarnation. A share's name
+//! does not include its first write, so a field that is repeatedly incremented and reset reuses its
 //! cells.
 
 use serde::{Deserialize, Serialize};
@@ -37,7 +37,7 @@ pub struct ShareAuthor([u8; 8]);
 
 impl ShareAuthor {
     /// Hashes `writer` together with `ended_upto`. The writer must not add to shares that began at
-    /// or before that time, and hashing the time gives its new shares different names.
+    /// or before that time, and hashing the time gives the writer's new shares different names.
     pub fn new(writer: Writer, ended_upto: Timestamp) -> Self {
         let bytes = postcard::to_stdvec(&(writer, ended_upto)).unwrap_or_default();
         Self(xxh3_64(&bytes).to_le_bytes())

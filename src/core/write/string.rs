@@ -14,7 +14,7 @@ const COMPRESSED_MIN_BYTES: usize = 2 << 10;
 impl Value {
     /// Returns the stored form of a Redis string, from cluster level 4 on. A canonical integer
     /// becomes a JSON number, so that it can be incremented. If `is_boxed`, HTTP shows the string
-    /// wrapped in a JSON object (a box), even if it is text.
+    /// wrapped in a JSON object (a box), even if the string is text.
     pub fn of_string(bytes: &[u8], is_boxed: bool) -> Self {
         Self::of_integer(bytes)
             .or_else(|| compress(bytes, is_boxed))
@@ -51,8 +51,8 @@ impl Value {
 
 /// Conversions. Each takes time in proportion to the expanded size.
 impl Value {
-    /// Returns the raw string in compressed form, if that saves at least a quarter of its size.
-    /// Otherwise returns the value unchanged.
+    /// Returns the raw string in compressed form, if compression saves at least a quarter of the
+    /// string's size. Otherwise returns the value unchanged.
     pub(crate) fn compressed(&self) -> Self {
         let plain = self.payload().filter(|(_, it)| !it.is_compressed);
         let compressed = plain.and_then(|(bytes, it)| compress(bytes, it.is_boxed));
@@ -139,7 +139,8 @@ impl Value {
         self.payload().is_some_and(|(_, it)| it.is_compressed)
     }
 
-    /// Returns the bytes of a [string](Self::is_string) in any form, unless they are damaged.
+    /// Returns the bytes of a [string](Self::is_string) in any form, unless the stored data is
+    /// damaged.
     pub fn string_bytes(&self) -> Option<Cow<'_, [u8]>> {
         match self.payload() {
             Some((frame, trailer)) if trailer.is_compressed => {

@@ -26,7 +26,7 @@ use self::nesting::is_nested_within;
 const REUSE_MAX_BYTES: usize = 1_024;
 
 /// The least size at which a value may keep the buffer of the message that brought it. A smaller
-/// value is always copied, because that buffer may be much larger.
+/// value is always copied, because the message's buffer may be much larger than the value.
 const ADOPT_MIN_BYTES: usize = 256 << 10;
 
 /// Defragmentation moves only values up to this size. The allocator gives a larger value pages of
@@ -40,7 +40,7 @@ const PADDING: u8 = 0xff;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Trailer {
     pub(super) is_compressed: bool,
-    /// True if HTTP wraps the string in a JSON object (a box) even if it is text.
+    /// True if HTTP wraps the string in a JSON object (a box) even if the string is text.
     pub(super) is_boxed: bool,
 }
 
@@ -69,9 +69,9 @@ pub struct Value(Buffer);
 /// The memory that holds a value's bytes.
 #[derive(Clone)]
 enum Buffer {
-    /// The value's own allocation: its bytes, followed by any number of [`PADDING`] bytes. It is
-    /// not a `str`, because safe code cannot overwrite one in place. The `Arc` is not the standard
-    /// one, which would add a weak count.
+    /// The value's own allocation: its bytes, followed by any number of [`PADDING`] bytes. The
+    /// buffer is not a `str`, because safe code cannot overwrite a `str` in place. The `Arc` is not
+    /// the standard one, which would add a weak count.
     Own(Arc<[u8]>),
     /// A slice of the message buffer in which the value arrived. The `Arc` keeps a value at two
     /// machine words. Only an absent [`OptionalValue`] has `None`.
@@ -114,7 +114,7 @@ impl Value {
     }
 
     /// Like [`Value::within`], but fully validates bytes from a peer. Clients receive a text
-    /// unchanged, so it must be exactly one JSON value.
+    /// unchanged, so the text must be exactly one JSON value.
     pub(crate) fn from_peer<E: Error>(message: &Bytes, bytes: &[u8]) -> Result<Self, E> {
         if Trailer::split(bytes).is_some() {
             return Self::validated_within(message, bytes)
@@ -150,8 +150,8 @@ impl Value {
         Self(Buffer::Own(text.as_bytes().into()))
     }
 
-    /// Returns the JSON text. Takes time in proportion to its length. A raw string has none, and
-    /// gives `null`: convert it with [`Value::to_json`] first.
+    /// Returns the JSON text. Takes time in proportion to the text's length. A raw string has no
+    /// JSON text, and gives `null`: convert a raw string with [`Value::to_json`] first.
     pub fn json(&self) -> &str {
         let text = str::from_utf8(self.as_ref()).ok();
         text.filter(|_| !self.is_raw()).unwrap_or("null")
@@ -219,9 +219,9 @@ impl OptionalValue {
         self.0.reallocate()
     }
 
-    /// Replaces the value with `new`. Reuses the old buffer if that is small and unshared, and
-    /// `new` nearly fills it. In a large store, freeing an old buffer and allocating it again takes
-    /// several cache misses in the allocator.
+    /// Replaces the value with `new`. Reuses the old buffer if the buffer is small, unshared, and
+    /// nearly filled by `new`. In a large store, freeing an old buffer and allocating it again
+    /// takes several cache misses in the allocator.
     pub(crate) fn replace(&mut self, new: Self) {
         if let (Buffer::Own(buffer), Some(value)) = (&mut self.0.0, new.get())
             && buffer.len() <= REUSE_MAX_BYTES

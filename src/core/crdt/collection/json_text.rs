@@ -1,6 +1,7 @@
 //! Writes the text of a merged object or set.
 
-/// Appends a JSON string to an open object or array, after a comma unless it comes first.
+/// Appends a JSON string to an open object or array. A comma precedes the string unless the string
+/// is the first item.
 pub(crate) fn push_string(json: &mut Vec<u8>, text: &str) {
     if json.len() > 1 {
         json.push(b',');

@@ -1,4 +1,5 @@
-//! Finds single fields and members in the text of a version, as RENAME or an import writes it.
+//! Finds single fields and members in the JSON text of a key's last PUT. RENAME and imports write
+//! collections by such a PUT.
 
 use std::borrow::Cow;
 use std::ops::Range;
@@ -17,8 +18,8 @@ pub(crate) struct PartRef<'a, J = &'a [u8]> {
     pub(crate) json: J,
 }
 
-/// A field or member as a reader sees it. Its JSON is owned if per-writer increments (shares) had
-/// to be added to the stored value.
+/// A field or member as a reader sees it. The JSON is an owned copy if per-writer increments
+/// (shares) had to be added to the stored value.
 pub(crate) type MergedPart<'a> = PartRef<'a, Cow<'a, [u8]>>;
 
 impl<J: AsRef<[u8]>> PartRef<'_, J> {
@@ -44,8 +45,8 @@ impl TextRange {
     }
 }
 
-/// An index of the byte ranges of the parts in a JSON object or array. It does not keep the text in
-/// memory.
+/// An index of the byte ranges of the parts in a JSON object or array. The index does not keep the
+/// JSON text in memory.
 #[derive(Debug)]
 pub(crate) struct PartRanges {
     /// The ranges, sorted by label. If a label repeats, only its last occurrence is listed.

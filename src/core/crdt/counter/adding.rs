@@ -1,4 +1,5 @@
-//! Checks a Redis increment against its key, and chooses the share to which it adds (ADR 58).
+//! Checks a Redis increment against its key, and chooses the share to which the increment adds (ADR
+//! 58).
 //!
 //! A *share* is one writer's running total for one field, score or fractional number.
 
@@ -16,7 +17,7 @@ use crate::core::write::patch::PatchError;
 use crate::core::write::plan::{PatchPlan, PlannedIncarnation, PlannedShare};
 use crate::core::write::share::{Share, ShareAuthor};
 
-/// An increment that has passed the checks of its key's type and of the result's range.
+/// An increment that has passed two checks: the key has the right type, and the result is in range.
 #[derive(Debug)]
 pub(crate) struct CheckedAddition {
     /// The label under which the field is stored.
@@ -30,7 +31,7 @@ impl CheckedAddition {
     /// Checks `addition` against the key. `view` is `None` if the key is absent.
     ///
     /// # Errors
-    /// [`PatchError::Overflow`] if the value or the result is no number that a share can hold.
+    /// [`PatchError::Overflow`] if the value or the result is not a number that a share can hold.
     pub(crate) fn of(
         addition: &Addition,
         view: Option<&KeyView>,

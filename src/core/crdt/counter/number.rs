@@ -12,7 +12,7 @@ pub(crate) struct Number<'a>(pub(crate) LiveParts<'a>);
 
 impl Number<'_> {
     /// Returns the key's number plus its live shares, the per-writer totals of INCRBYFLOAT. Returns
-    /// `None` if the key has no share, or its value is not a number.
+    /// `None` if the key has no share, or if the key's value is not a number.
     pub(crate) fn sum(self, value_type: ValueType) -> Option<Sum> {
         self.plus(total_of(self.0.number_shares())?, value_type)
     }

@@ -19,7 +19,7 @@ use crate::core::id::writer::WriteId;
 use crate::core::write::cell::{Cell, CellName, NameRef};
 use crate::core::write::incarnation::Incarnation;
 
-/// A string cell that is no tombstone, with the deadline that results from its TTL override.
+/// A string cell other than a tombstone, together with the cell's deadline after any TTL override.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct StringIncarnation<'a> {
     pub(crate) cell: &'a Arc<Cell>,
@@ -49,7 +49,7 @@ impl<'a> StringIncarnation<'a> {
     }
 
     /// Returns the time that the GC horizon must reach before the string can be collected. After
-    /// that, no concurrent write can extend its deadline.
+    /// that, no concurrent write can extend the string's deadline.
     pub(crate) fn due_at(self) -> Timestamp {
         self.deadline.max(self.activity.timestamp)
     }
@@ -85,7 +85,7 @@ impl EndedStrings {
     }
 }
 
-/// A summary of adjacent string cells, by which a search can skip them all.
+/// A summary of adjacent string cells, which lets a search skip all those cells.
 #[derive(Debug, Clone, Default)]
 struct StringSummary {
     /// The latest write of each writer.
@@ -124,7 +124,7 @@ pub(crate) struct Strings {
 
 /// Changes.
 impl Strings {
-    /// Stores a cell in place of any with its name.
+    /// Stores a cell in place of any cell with the same name.
     pub(crate) fn insert(&mut self, cell: Arc<Cell>) {
         match self.search(&cell.name) {
             Ok(at) => drop(self.cells.replace(at, cell, &())),
@@ -172,7 +172,7 @@ impl Strings {
             });
     }
 
-    /// Marks the string that gives the key's value as removed, if its deadline satisfies
+    /// Marks the string that gives the key's value as removed, if the string's deadline satisfies
     /// `has_passed`.
     pub(crate) fn expire(&mut self, has_passed: impl Fn(Timestamp) -> bool) {
         if let Some(leader) = &mut self.leader {
@@ -224,7 +224,7 @@ impl Strings {
         }
     }
 
-    /// True if a string or its tombstone belongs to `incarnation`.
+    /// True if a string or a string's tombstone belongs to `incarnation`.
     pub(crate) fn has_incarnation(&self, incarnation: Incarnation) -> bool {
         let incarnation_of =
             |cell: &Arc<Cell>| cell.name.string_origin().map(Incarnation::begun_by);
@@ -250,7 +250,7 @@ impl Strings {
         ended
     }
 
-    /// Iterates over the tombstones that were written by `upto`.
+    /// Iterates over the tombstones that were written at or before `upto`.
     pub(crate) fn ended_upto(&self, upto: Timestamp) -> impl Iterator<Item = &Arc<Cell>> {
         let cells = self.cells.search(move |it| it.ended.written.first <= upto);
         cells.filter(move |it| it.is_tombstone() && it.id.timestamp <= upto)
@@ -275,9 +275,9 @@ impl Strings {
             .filter_map(|cell| StringIncarnation::of(cell, ttl_overrides))
     }
 
-    /// Returns the names of the strings that a SET at `now` turns into tombstones, unless it
-    /// overwrites them. The oldest string is left out if it has expired, because a partitioned site
-    /// may still be extending its deadline.
+    /// Returns the names of the strings that a SET at `now` turns into tombstones, apart from any
+    /// string that the SET overwrites. The oldest string is left out once expired, because a
+    /// partitioned site may still be extending that string's deadline.
     pub(crate) fn rivals<'a>(
         &'a self,
         ttl_overrides: &'a TtlOverrides,

@@ -12,8 +12,8 @@ use crate::core::write::Value;
 use crate::core::write::cell::{Cell, CellContent, CellName, NameRef};
 use crate::core::write::incarnation::Incarnation;
 
-/// A TTL override's copy of the version's value. It restores the value at a replica that had
-/// expired it before the override arrived.
+/// A TTL override's copy of the value of the key's last PUT. The copy restores the value at a
+/// replica where the value had expired before the override arrived.
 #[derive(Debug, Clone)]
 pub(crate) enum ValueCopy {
     /// The override has no copy: its touch saw no live version in the incarnation, or a string has
@@ -88,7 +88,7 @@ impl UnusedTtlOverrides {
     }
 }
 
-/// A summary of adjacent TTL overrides, by which a search can skip them all.
+/// A summary of adjacent TTL overrides, which lets a search skip all those overrides.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct TtlOverrideSummary {
     /// The timestamp of each writer's latest override.
@@ -165,7 +165,7 @@ impl TtlOverrides {
         }
     }
 
-    /// Replaces the value's copy in the TTL override of `incarnation`, if there is one.
+    /// Replaces the value's copy in the TTL override of `incarnation`, if that override exists.
     pub(super) fn set_copy(&mut self, incarnation: Incarnation, copy: ValueCopy) {
         if let Some(ttl_override) = self.get(incarnation) {
             self.set(TtlOverride {
@@ -273,7 +273,7 @@ impl TtlOverrides {
     }
 
     /// Summarizes the TTL overrides whose incarnations have no version and no cells left. The
-    /// callback `is_used` decides this for a single inline override, which stores no flag.
+    /// callback `is_used` is needed for a single inline override, which stores no such flag.
     pub(crate) fn unused(&self, is_used: impl Fn(Incarnation) -> bool) -> UnusedTtlOverrides {
         let mut unused = UnusedTtlOverrides::default();
         match self {
@@ -292,7 +292,8 @@ impl TtlOverrides {
         unused
     }
 
-    /// Iterates over the [unused](Self::unused) TTL overrides that were written by `upto`.
+    /// Iterates over the [unused](Self::unused) TTL overrides that were written at or before
+    /// `upto`.
     pub(crate) fn unused_upto(
         &self,
         upto: Timestamp,

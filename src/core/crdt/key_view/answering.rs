@@ -15,8 +15,8 @@ use crate::core::request::{
 };
 use crate::core::write::Value;
 
-/// A scan returns a collection of up to this many parts whole, whatever its limit, as Redis does by
-/// default.
+/// A scan returns a collection of up to this many parts whole, whatever the scan's limit, as Redis
+/// does by default.
 const UNPAGED_PARTS_MAX: usize = 512;
 
 /// The number of random positions that sampling probes for each requested member, before it falls
@@ -44,8 +44,8 @@ impl AnswerBudget {
         }
     }
 
-    /// Returns the budget for one answer that is computed outside the store. It limits only the
-    /// bytes.
+    /// Returns the budget for one answer that is computed outside the store. This budget limits
+    /// only the bytes.
     pub(super) fn of_response(bytes: usize) -> Self {
         Self {
             parts: usize::MAX,
@@ -263,8 +263,8 @@ impl<'a> Answering<'a, '_> {
     }
 
     /// Samples `count` parts of a large collection by probing random positions. If nearly all
-    /// positions have tombstones, as after many pops in an outage, it takes the parts that follow a
-    /// random cell. Returns `None` if the caller must list all parts instead.
+    /// positions have tombstones, as after many pops in an outage, this method takes the parts that
+    /// follow a random cell. Returns `None` if the caller must list all parts instead.
     fn draw(&self, seed: u64, count: usize, may_repeat: bool) -> Option<Vec<MergedPart<'a>>> {
         if count > self.head.len / 4 {
             return None;

@@ -18,12 +18,13 @@ use crate::core::write::cell::ValueType;
 use crate::core::write::patch::{KEY_BYTES_MAX, PARTS_MAX, Patch, PatchError};
 use crate::core::write::score::Score;
 
-/// The write that an edit of a Redis collection becomes, and the number for its reply.
+/// The write that an edit of a Redis collection becomes, and the number for the reply to the Redis
+/// client.
 #[derive(Debug)]
 pub struct ResolvedEdit {
     /// The write that makes the change.
     pub patch: ClientWrite,
-    /// The number for the reply.
+    /// The number for the reply to the Redis client.
     pub count: u32,
     /// True if the edit removes the last field or member of a key that a PUT wrote. The key then
     /// needs a DELETE, or it would remain as an empty collection.
@@ -55,8 +56,8 @@ pub(super) fn resolve(
         return Err(KeyOutcome::Absent);
     }
     let mut write = ClientWrite::patch(key.clone(), patch);
-    // Setting fields requires that the hash still exists, so a concurrent DELETE also removes them.
-    // The hash may be a session, and no field may survive a logout.
+    // Setting fields requires that the hash still exists, so a concurrent DELETE also removes the
+    // new fields. The hash may be a session, and no field may survive a logout.
     write.options.if_exists = existing.is_some() && matches!(edit, Edit::SetFields(_));
     Ok(ResolvedEdit {
         patch: write,
@@ -67,9 +68,9 @@ pub(super) fn resolve(
     })
 }
 
-/// Returns the write for `Edit::Empty`. If one patch can do so, it removes only the members that
-/// this replica has, so that a concurrently added member stays in the set. Otherwise it is a
-/// DELETE.
+/// Returns the write for `Edit::Empty`. If one patch suffices, the write removes only the members
+/// that this replica has, so that a concurrently added member stays in the set. Otherwise the write
+/// is a DELETE.
 fn emptying(collection: Collection, key: &Key) -> ResolvedEdit {
     let kind = collection.kind();
     let is_one_patch = matches!(kind, RedisType::Set | RedisType::SortedSet)
@@ -89,8 +90,8 @@ fn emptying(collection: Collection, key: &Key) -> ResolvedEdit {
     }
 }
 
-/// Returns the patch for `edit`, and the number for its reply. Returns `None` for `Add` and
-/// `Empty`, which are handled elsewhere.
+/// Returns the patch for `edit`, and the number for the reply to the Redis client. Returns `None`
+/// for `Add` and `Empty`, which are handled elsewhere.
 fn patch_for(collection: Collection, edit: &Edit, now: Timestamp) -> Option<(Patch, usize)> {
     Some(match edit {
         Edit::Add(_) | Edit::Empty => return None,

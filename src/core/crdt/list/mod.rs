@@ -22,7 +22,7 @@ pub(super) struct Elements<'a>(pub(super) Collection<'a>);
 
 impl<'a> Elements<'a> {
     /// Returns the JSON value of `element`. A long value is not in the rank index, and is looked up
-    /// by its label.
+    /// by the element's label.
     pub(super) fn json<'m>(self, element: &'m RankedMember) -> Cow<'m, [u8]>
     where
         'a: 'm,
@@ -52,8 +52,8 @@ impl<'a> Elements<'a> {
         self.0.after(Some(MARK)).flatten().map(|it| it.label.into())
     }
 
-    /// Returns the label with the greatest ID that the stream has had. It belongs to the last
-    /// entry, or to the hidden mark that keeps the ID of a removed entry.
+    /// Returns the label with the greatest ID that the stream has had. The label belongs to the
+    /// last entry, or to the hidden mark that keeps the ID of a removed entry.
     pub(super) fn greatest(self) -> Option<Arc<str>> {
         let labels = self.label_at(ListEnd::Tail).into_iter().chain(self.marks());
         labels.max_by_key(|it| StreamId::of_label(it))

@@ -18,8 +18,8 @@ use std::borrow::Cow;
 pub(super) struct Object<'a>(pub(super) LiveParts<'a>);
 
 impl Object<'_> {
-    /// Adds tombstones to `plan` for all other live cells of the fields that `patch` writes: their
-    /// copies in other incarnations, and their per-writer increments (shares).
+    /// Adds tombstones to `plan` for all other live cells of the fields that `patch` writes: the
+    /// fields' copies in other incarnations, and the fields' per-writer increments (shares).
     pub(super) fn end_other_copies(self, patch: &Patch, plan: &mut PatchPlan) {
         let mut shares = Vec::new();
         for (name, _) in patch.parts() {

@@ -1,5 +1,5 @@
-//! The value of a key's version, parsed into what its cells need: its type, its number, and hashes
-//! of its fields' names or its members.
+//! The value of a key's version, parsed into what the key's cells need: the value's type, its
+//! number, and hashes of its field names or members.
 
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -11,13 +11,13 @@ use crate::core::write::cell::{FieldCopy, NameRef, ValueType, hash_with_id};
 use crate::core::write::patch::{array_strings, object_fields};
 
 /// A stored integer counts as a counter only below this magnitude. Any sum of 64-bit increments is
-/// far smaller, so an exported counter still takes increments after its import.
+/// far smaller, so an exported counter still takes increments after the counter is imported.
 const COUNTER_MAX: u128 = 1 << 120;
 /// The bytes of the two quotes and the comma around a member or a field's name in JSON.
 const PUNCTUATION_BYTES: usize = 3;
 
-/// The value of the key's last PUT, parsed into what cells need: its type, its number, and hashes
-/// of its field names or members.
+/// The value of the key's last PUT, parsed into what cells need: the value's type, its number, and
+/// hashes of its field names or members.
 #[derive(Debug, Clone)]
 pub(crate) struct Base {
     id: Option<WriteId>,
@@ -35,7 +35,7 @@ pub(crate) struct Base {
 /// The hash and the size of one field or member in the value of the key's last PUT.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct BasePart {
-    /// A hash of its name and of the version's write ID.
+    /// A hash of the field's or member's name and of the PUT's write ID.
     pub(crate) hash: u64,
     pub(crate) bytes: usize,
 }
@@ -106,13 +106,14 @@ impl Base {
         self.sizes = parts.iter().map(|(_, size)| *size).collect();
     }
 
-    /// Returns the field or member `name`, if the version's value has it.
+    /// Returns the field or member `name`, if the value of the key's last PUT has it.
     pub(crate) fn part(&self, name: NameRef<'_>) -> Option<BasePart> {
         if self.hashes.is_empty() || name.value_type() != self.value_type {
             return None;
         }
-        // Only these two kinds of cell hide the version's part for good. A field copy that belongs
-        // to one incarnation overrides it only until that copy expires.
+        // Only these two kinds of cell permanently hide a field or member of the last PUT. A field
+        // copy that belongs to one incarnation overrides the PUT's field only until that copy
+        // expires.
         let (NameRef::Field(label, FieldCopy::Common) | NameRef::Member(label)) = name else {
             return None;
         };
@@ -123,7 +124,7 @@ impl Base {
         })
     }
 
-    /// True if `cell` overrides a field or member of the version's value.
+    /// True if `cell` overrides a field or member of the key's last PUT.
     pub(super) fn is_hidden_by(&self, cell: &StoredCell) -> bool {
         !self.hashes.is_empty() && self.part(cell.name()).is_some()
     }

@@ -1,4 +1,4 @@
-//! Expiry buckets: sums over the cells of a key that have a value and expire together.
+//! Expiry buckets: sums over a key's cells that hold a value and expire together.
 //!
 //! Most keys have one bucket. A read, a digest and a touch go through the buckets, and not through
 //! the cells. In an outage, a key keeps a bucket for each of its ended incarnations. Searches skip
@@ -24,14 +24,14 @@ const EXPIRED_AT_ONCE: usize = 256;
 /// buckets adjacent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct BucketKey {
-    /// True if the cells expire with the version, whichever incarnation they name.
+    /// True if the cells expire with the key's version, whichever incarnation the cells name.
     pub(crate) follows_version: bool,
     pub(crate) incarnation: Incarnation,
     /// The time at which the cells expire. Zero if they expire with a version that is deleted or
     /// gone.
     pub(crate) deadline: Timestamp,
     pub(crate) value_type: ValueType,
-    /// True if the cells override fields or members of the version.
+    /// True if the cells override fields or members of the key's last PUT.
     pub(crate) hides: bool,
 }
 
@@ -106,11 +106,11 @@ pub(crate) struct ExpiryBucket {
     /// is before the deadline.
     pub(crate) is_expired: bool,
     /// The time from which the incarnation can be garbage-collected, once all its buckets have
-    /// expired. Until then, and always for a bucket that expires with the version, it is
-    /// [`Timestamp::MAX`].
+    /// expired. While any of them is live, and always for a bucket that expires with the key's
+    /// version, this field is [`Timestamp::MAX`].
     pub(crate) due_at: Timestamp,
     /// The rank index of the bucket's sorted-set members, or list or stream elements. `None` until
-    /// the bucket has one.
+    /// the bucket has such a member or element.
     pub(crate) scores: Option<Box<ScoreList>>,
 }
 
@@ -125,7 +125,7 @@ impl ExpiryBucket {
     }
 
     /// True if all buckets of this incarnation have expired, so that the cells await garbage
-    /// collection. Cells that hide a part of the version are excluded.
+    /// collection. Cells that hide a field or member of the key's last PUT are excluded.
     fn is_garbage(&self) -> bool {
         self.due_at < Timestamp::MAX && !self.key.hides
     }
@@ -141,7 +141,7 @@ impl ExpiryBucket {
 }
 
 /// True if cells with this deadline must count as expired because the version's value is gone.
-/// Without that value, they would show only a fragment of the key.
+/// Without that value, the cells would show only a fragment of the key.
 fn ends_with(lifetime: ValueLifetime, deadline: Timestamp) -> bool {
     !lifetime.has_value && deadline == lifetime.deadline || deadline == Timestamp::ZERO
 }
@@ -161,7 +161,7 @@ pub(crate) struct EndedIncarnations {
     began: TimeBounds,
 }
 
-/// Bounds and sums over adjacent buckets, by which a search can skip them all.
+/// Bounds and sums over adjacent buckets, which let a search skip all those buckets.
 #[derive(Debug, Clone, Copy, Default)]
 struct BucketSummary {
     /// The deadlines of the buckets that have not expired.
@@ -271,8 +271,9 @@ impl ExpiryBuckets {
             let count = indexes.len();
             visible_from = visible_from.min(self.retime_in(indexes.clone(), incarnations));
             if count > 1 {
-                // The incarnation's buckets have just got one deadline. That can change their order
-                // and make their keys equal, so they are inserted again and merged.
+                // The incarnation's buckets have just got one deadline. That can change the
+                // buckets' order and make their bucket keys equal, so the buckets are inserted
+                // again and merged.
                 let buckets: Vec<_> = indexes.rev().map(|at| self.0.remove(at, &())).collect();
                 for bucket in buckets {
                     match self.search(bucket.key) {
@@ -347,7 +348,7 @@ impl ExpiryBuckets {
             Timestamp::MAX
         };
         // All buckets of the incarnation except a new one have the same `due_at`, so it is enough
-        // to check two.
+        // to check two buckets.
         if has_ended || buckets().take(2).any(|it| it.due_at != due_at) {
             for at in indexes {
                 self.0.update(at, |bucket| bucket.due_at = due_at);
@@ -389,7 +390,7 @@ impl ExpiryBuckets {
     }
 
     /// Returns the buckets to expire in one step, among those whose deadline is at most `upto`.
-    /// These are all that expire with the version, and whole incarnations up to about
+    /// These are all buckets that expire with the key's version, and whole incarnations up to about
     /// `EXPIRED_AT_ONCE` buckets.
     pub(crate) fn expiring(&self, upto: Timestamp) -> Vec<BucketKey> {
         let upto = upto.min(Timestamp::MAX.previous());
@@ -410,7 +411,7 @@ impl ExpiryBuckets {
         keys
     }
 
-    /// Iterates over the buckets that expire with the version.
+    /// Iterates over the buckets that expire with the key's version.
     pub(crate) fn followers(&self) -> impl Iterator<Item = &ExpiryBucket> {
         self.0.range(self.follower_indexes())
     }
@@ -423,7 +424,7 @@ impl ExpiryBuckets {
         self.0.range(self.indexes_of(incarnation))
     }
 
-    /// True if a bucket names `incarnation`, even if the bucket expires with the version.
+    /// True if a bucket names `incarnation`, even if the bucket expires with the key's version.
     pub(crate) fn has_incarnation(&self, incarnation: Incarnation) -> bool {
         [false, true].into_iter().any(|follows_version| {
             let at = self.0.partition_point(|it| {
@@ -519,7 +520,7 @@ impl ExpiryBuckets {
 
 /// Conversion to and from the packed form, in which a small key's cells lie in one buffer.
 impl ExpiryBuckets {
-    /// Encodes the state of each bucket that cannot be recomputed from the cells.
+    /// Encodes, for each bucket, the state that cannot be recomputed from the cells.
     pub(crate) fn pack(&self, packer: &mut Packer) {
         for bucket in self.iter() {
             packer.put_time(bucket.latest);

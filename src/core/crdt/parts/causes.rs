@@ -1,4 +1,4 @@
-//! A set of writes that shrinks to two machine words once all of them are stable.
+//! A set of writes that shrinks to two machine words once all the writes are stable.
 
 use triomphe::Arc;
 
@@ -47,7 +47,7 @@ impl Causes {
     }
 
     /// Drops the clock entries that are stable and at most `gc_horizon`, and raises `base` to cover
-    /// them. Returns the freed bytes.
+    /// the dropped entries. Returns the freed bytes.
     pub(crate) fn prune(&mut self, gc_horizon: Timestamp, stable: &Watermark) -> usize {
         let weight = self.weight();
         let Some(clock) = self.clock.as_mut().map(Arc::make_mut) else {

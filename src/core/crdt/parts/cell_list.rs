@@ -18,8 +18,8 @@ use crate::core::write::incarnation::Incarnation;
 /// A cheap filter for incarnations, which may have false positives. It passes the incarnations that
 /// began at `oldest`, or at or after `others_from`.
 ///
-/// Scans use it to skip expired incarnations, which are mostly older than the live ones. `oldest`
-/// allows for one old incarnation that another site has kept alive.
+/// Scans use the filter to skip expired incarnations, which are mostly older than the live ones.
+/// `oldest` allows for one old incarnation that another site has kept alive.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct IncarnationFilter {
     oldest: Timestamp,
@@ -48,7 +48,7 @@ impl IncarnationFilter {
         }
     }
 
-    /// True if the cell is no tombstone, and the filter selects its incarnation.
+    /// True if the cell is not a tombstone, and the filter selects the cell's incarnation.
     pub(crate) fn passes(self, cell: &StoredCell) -> bool {
         let began = cell.incarnation().began();
         !cell.is_tombstone() && (began == self.oldest || began >= self.others_from)
@@ -59,15 +59,15 @@ impl IncarnationFilter {
     }
 }
 
-/// A summary of adjacent cells, by which a search can skip them all.
+/// A summary of adjacent cells, which lets a search skip all those cells.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct CellBounds {
     /// The earliest and the latest start time of the incarnations of the cells that have a value.
     began: TimeBounds,
-    /// True if a cell overrides a part of the version.
+    /// True if a cell overrides a field or member of the key's last PUT.
     hides: bool,
     /// For each kind of cleanup, the first time at which a tombstone can be collected. Tombstones
-    /// that override a part of the version do not count.
+    /// that override a field or member of the key's last PUT do not count.
     due: ByCleanup<Timestamp>,
     /// The latest timestamp of any cell.
     newest: Timestamp,
@@ -135,8 +135,9 @@ impl CellList {
         self.cells.iter()
     }
 
-    /// Iterates over the cells in a range of names that can affect a read: those that pass the
-    /// filter `incarnations`, and those that override a field or member of the key's version.
+    /// Iterates over the cells that can affect a read, within a range of names. These are the cells
+    /// that pass the filter `incarnations`, and the cells that override a field or member of the
+    /// key's version.
     pub(crate) fn effective<'a>(
         &'a self,
         after: Option<NameRef<'_>>,
@@ -230,7 +231,7 @@ impl CellList {
         after.map_or(0, beyond)..upto.map_or(self.len(), beyond)
     }
 
-    /// Stores a cell, and returns the one that had its name.
+    /// Stores a cell, and returns the previous cell with the same name.
     pub(crate) fn insert(&mut self, mut cell: StoredCell, base: &Base) -> Option<StoredCell> {
         self.templates.share(&mut cell);
         // A cell that sorts last is appended without a search, which makes sorted input fast.

@@ -30,7 +30,8 @@ enum PackedName<T> {
     /// `InitialOf`.
     FieldOf(T),
     InitialOf,
-    /// A writer's total for a field or number. Its incarnation and author follow in the buffer.
+    /// A writer's total for a field or number. The total's incarnation and author follow in the
+    /// buffer.
     Share(Option<T>),
     Element(ElementKind, T),
 }
@@ -53,8 +54,8 @@ enum PackedBasis {
     Patch,
 }
 
-/// The start of a packed key: its number of cells and its newest timestamp, which the store needs
-/// without unpacking.
+/// The start of a packed key's buffer: the key's number of cells and newest timestamp, which the
+/// store needs without unpacking.
 #[derive(Clone, Copy, Serialize, Deserialize)]
 pub(crate) struct Header {
     pub(crate) len: usize,
@@ -67,8 +68,8 @@ impl Header {
     }
 }
 
-/// The tables for dictionary encoding, which replaces a repeated value by its one-byte index. They
-/// hold the values encoded so far, and those that the packed key stores outside its buffer.
+/// The tables for dictionary encoding, which replaces a repeated value by its one-byte index. The
+/// tables hold the values encoded so far, and those that the packed key stores outside its buffer.
 struct Dictionary {
     times: Vec<Timestamp>,
     writers: Vec<Writer>,

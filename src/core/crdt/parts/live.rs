@@ -52,7 +52,7 @@ impl<'a> LiveParts<'a> {
                         .is_some_and(is_live))
     }
 
-    /// Returns the cell with this name, if it has a value.
+    /// Returns the cell with this name, if that cell is live.
     pub(in crate::core::crdt) fn get(self, name: NameRef<'_>) -> Option<&'a StoredCell> {
         self.parts.cells().get(name).filter(|it| self.includes(it))
     }
@@ -73,8 +73,9 @@ impl<'a> LiveParts<'a> {
         cells.filter(move |it| self.includes(it))
     }
 
-    /// Returns the cells in a range of names that can affect a read: the live cells, and those that
-    /// hide a field or member of the key's version. It may also return some expired cells.
+    /// Returns the cells that can affect a read, within a range of names. These are the live cells,
+    /// and the cells that hide a field or member of the key's version. It may also return some
+    /// expired cells.
     pub(in crate::core::crdt) fn effective(
         self,
         after: Option<NameRef<'a>>,
@@ -110,8 +111,8 @@ impl<'a> LiveParts<'a> {
     }
 
     /// Iterates over the live shares (per-writer totals of INCRBYFLOAT) that add to the key's
-    /// number. If a string cell gives the value, only the shares of its incarnation count, because
-    /// another replica may already have collected the others.
+    /// number. If a string cell gives the value, only the shares of that string's incarnation
+    /// count, because another replica may already have collected the other shares.
     pub(in crate::core::crdt) fn number_shares(self) -> impl Iterator<Item = &'a StoredCell> {
         let leading = self
             .version()
@@ -127,8 +128,8 @@ impl<'a> LiveParts<'a> {
             .filter(move |it| leading.is_none_or(|own| it.incarnation() == own))
     }
 
-    /// Returns the cells of one type that have a value, or hide a field or member of the key's
-    /// version.
+    /// Returns the cells of type `value_type` that either have a value or hide a field or member of
+    /// the key's version.
     pub(in crate::core::crdt) fn overrides(
         self,
         value_type: ValueType,
@@ -141,12 +142,13 @@ impl<'a> LiveParts<'a> {
         self.parts.buckets().live_at(self.now)
     }
 
-    /// Returns the key's whole value, from its last PUT or its Redis string, unless it has expired.
+    /// Returns the key's whole value, from its last PUT or its Redis string, unless that value has
+    /// expired.
     pub(in crate::core::crdt) fn version(self) -> Option<&'a Value> {
         self.incarnations.value_at(self.now)
     }
 
-    /// Returns the next time at which the version or a cell expires.
+    /// Returns the next time at which the key's whole value or a cell expires.
     pub(in crate::core::crdt) fn next_end(self) -> Option<Timestamp> {
         let version = self
             .version()
@@ -157,13 +159,14 @@ impl<'a> LiveParts<'a> {
             .min()
     }
 
-    /// Returns the bytes of the version and the cells that a reader may see.
+    /// Returns the bytes that a reader may see: those of the live cells, and those of the key's
+    /// whole value that no cell hides.
     pub(in crate::core::crdt) fn bytes(self) -> usize {
         let version = self.version().map_or(0, Value::size);
         version.saturating_sub(self.parts.hidden().bytes) + self.cell_bytes()
     }
 
-    /// Like [`LiveParts::bytes`], without the version.
+    /// Like [`LiveParts::bytes`], but counts only the cells.
     pub(in crate::core::crdt) fn cell_bytes(self) -> usize {
         self.buckets().map(|it| it.sums.bytes).sum()
     }

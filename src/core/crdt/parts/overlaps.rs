@@ -7,8 +7,8 @@
 use super::buckets::BucketKey;
 use crate::core::crdt::incarnations::Incarnations;
 
-/// A key with more expiry buckets than this stops counting its duplicated fields. It resumes once
-/// it has half as many buckets.
+/// A key with more expiry buckets than this stops counting its duplicated fields. Counting resumes
+/// once the key has half as many buckets.
 pub(super) const COUNTED_BUCKETS_MAX: usize = 32;
 
 /// Whether a key keeps counts of its overlaps, the fields that have several copies.
@@ -21,7 +21,7 @@ pub(crate) enum OverlapState {
     Uncounted,
 }
 
-/// The place that has one copy of a field: the version, or an expiry bucket.
+/// The place that has one copy of a field: the key's version, or an expiry bucket.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Holder {
     Version,
@@ -29,8 +29,8 @@ pub(crate) enum Holder {
 }
 
 /// Counts of the fields that have several copies. Each entry is a combination of two or more
-/// holders, and the number of fields with a copy in exactly those. The holders are sorted by their
-/// cells' names.
+/// holders, and the number of fields with a copy in exactly those holders. The holders are sorted
+/// by their cells' names.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Overlaps(Vec<(Vec<Holder>, usize)>);
 
@@ -64,8 +64,8 @@ impl Overlaps {
         self.0.iter().any(|(it, _)| it.contains(&Holder::Version))
     }
 
-    /// Returns the number of duplicate live copies of fields. Subtracting it from the number of all
-    /// live copies gives the number of distinct fields.
+    /// Returns the number of duplicate live copies of fields. Subtracting the result from the
+    /// number of all live copies gives the number of distinct fields.
     pub(crate) fn surplus(&self, is_live: impl Fn(Holder) -> bool) -> usize {
         let surplus = |(holders, fields): &(Vec<Holder>, usize)| {
             fields * holders.iter().filter(|it| is_live(**it)).skip(1).count()

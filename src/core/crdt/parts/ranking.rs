@@ -48,8 +48,8 @@ impl ScoreList {
         self.0.len()
     }
 
-    /// Inserts a member. If the list has it already, the caller must remove the old entry next.
-    /// With an equal score, the new entry goes behind the old one.
+    /// Inserts a member. If the list already has that member, the caller must remove the old entry
+    /// next. With an equal score, the new entry goes behind the old one.
     pub(crate) fn insert(&mut self, score: Score, text: PartText) {
         let new = RankedMember { score, text };
         let index = self
@@ -78,7 +78,7 @@ impl ScoreList {
     }
 }
 
-/// Several score lists, read as one sorted list. No member may be in two of them.
+/// Several score lists, read as one sorted list. No member may be in two of the lists.
 #[derive(Debug)]
 pub(crate) struct Ranking<'a>(pub(crate) Vec<Cow<'a, ScoreList>>);
 

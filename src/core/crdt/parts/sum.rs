@@ -1,4 +1,5 @@
-//! Adds the live shares of a field or a string to its value (protocol §22).
+//! Adds the live shares of a field or a string to the stored value of that field or string
+//! (protocol §22).
 //!
 //! A *share* is one writer's running total of increments. A concurrent write may have left a value
 //! that is no number. The shares then do not count.
@@ -74,7 +75,7 @@ pub(crate) struct PartState<'a> {
     pub(crate) value: Option<&'a [u8]>,
     /// The sum of the live shares (per-writer increments).
     pub(crate) shares: Option<Decimal>,
-    /// True if a cell overrides the version's field or member of this name.
+    /// True if a cell overrides the field or member of this name in the key's last PUT.
     pub(crate) overrides_version: bool,
 }
 
@@ -105,8 +106,8 @@ impl<'a> PartState<'a> {
         state
     }
 
-    /// Uses `original`, the JSON of the version's field or member, as the value, unless a cell
-    /// overrides it.
+    /// Takes the value from `original`, unless a cell overrides the original. `original` returns
+    /// the JSON of this field or member in the key's last PUT.
     pub(crate) fn over(mut self, original: impl FnOnce() -> Option<&'a [u8]>) -> Self {
         if !self.overrides_version {
             self.value = original();
@@ -118,7 +119,7 @@ impl<'a> PartState<'a> {
         self.value.is_some() || self.shares.is_some()
     }
 
-    /// Returns the JSON that readers get, unless the part is absent.
+    /// Returns the JSON that readers get, unless the field or member is absent.
     pub(crate) fn json(self, label: &[u8]) -> Option<Cow<'a, [u8]>> {
         let summed = self.shares.and_then(|_| {
             if has_marker(label) {
@@ -150,7 +151,7 @@ impl<'a> PartState<'a> {
         }
     }
 
-    /// Returns the value as Redis clients see it, if it is short enough for a number.
+    /// Returns the value as Redis clients see it, if that text is short enough to be a number.
     pub(crate) fn text(self) -> Option<Cow<'a, str>> {
         let json = self.value.filter(|it| it.len() <= NUMBER_BYTES_MAX)?;
         str::from_utf8(json).ok().map(boxes::text)

@@ -7,7 +7,7 @@
 //! goes on, the next reader makes a new one.
 //!
 //! The tally leaves out a field whose value still comes from the version. The reader handles that
-//! field, because it has the version's text.
+//! field, because only the reader has the version's text.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -22,7 +22,7 @@ use crate::core::write::cell::{FieldCopy, NameRef, ValueType};
 use crate::core::write::score::Score;
 
 /// The number of a key's live cells, and whether its version is live. A cached tally is valid while
-/// this is unchanged: cells only expire as time passes, so equal counts mean the same cells.
+/// both are unchanged: cells only expire as time passes, so equal counts mean the same cells.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct LiveCount {
     cells: usize,
@@ -110,9 +110,9 @@ impl Tally {
         self.count == LiveCount::of(live)
     }
 
-    /// Updates the tally after one cell has changed. `field` is the changed field with its entry
-    /// before the change, and `live` has the parts afterwards, as of the tally's time. Returns
-    /// false if the key has too many buckets to keep a tally up to date.
+    /// Updates the tally after one cell has changed. `field` is the changed field with the field's
+    /// tally entry from before the change, and `live` has the parts afterwards, as of the tally's
+    /// time. Returns false if the key has too many buckets to keep a tally up to date.
     pub(in crate::core::crdt) fn follow(
         &mut self,
         field: Option<(&str, TallyEntry)>,
@@ -141,7 +141,8 @@ pub(in crate::core::crdt) fn has_field_shares(bucket: &ExpiryBucket) -> bool {
     bucket.sums.shares > 0 && bucket.key.value_type == ValueType::Object
 }
 
-/// The cache for a key's [`Tally`]. It has a mutex, because a reader on another thread may fill it.
+/// The cache for a key's [`Tally`]. The cache has a mutex, because a reader on another thread may
+/// fill it.
 #[derive(Debug, Default)]
 pub(in crate::core::crdt) struct TallySlot {
     tally: Mutex<Option<Tally>>,
@@ -183,7 +184,7 @@ impl TallySlot {
 }
 
 impl LiveParts<'_> {
-    /// Calls `read` with the key's tally, the index of its incremented fields. Returns `None`
+    /// Calls `read` with the key's tally, the index of the key's incremented fields. Returns `None`
     /// unless a field has a live share (a per-writer increment).
     pub(in crate::core::crdt) fn tally<T>(self, read: impl FnOnce(&Tally) -> T) -> Option<T> {
         let slot = self.parts.tally()?;

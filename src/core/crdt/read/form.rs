@@ -26,7 +26,7 @@ pub struct PatchedForm {
 
 impl KeyCells {
     /// Describes the key's value at `now`. Returns `None` if the key is absent, reads exactly as
-    /// its PUT has written it, or is a number with a fraction.
+    /// its last PUT wrote it, or is a number with a fraction.
     pub(crate) fn form(&self, now: Timestamp) -> Option<PatchedForm> {
         let live = self.live_parts(now)?;
         let lead = self.lead(now)?;

@@ -55,7 +55,7 @@ impl PartText {
     }
 
     /// Stores the deadline offset (the low 32 bits of the deadline's milliseconds), if the text has
-    /// room for it. Otherwise the offset stays zero.
+    /// room for the offset. Otherwise the offset stays zero.
     pub(super) fn with_offset(mut self, ms: u32) -> Self {
         match &mut self {
             Self::Inline { end, bytes, .. } if usize::from(*end) <= OFFSET_START => {

@@ -9,9 +9,9 @@ use crate::core::crdt::sequence::Sequence;
 use crate::core::write::cell::{Cell, CellContent, CellName};
 use crate::core::write::incarnation::IncarnationTag;
 
-/// A key's templates (the metadata that similar cells share) in sorted order, each with the number
-/// of cells that use it. A key may have as many templates as cells, because a cell without room for
-/// its deadline needs a template with that exact deadline.
+/// A key's templates (the metadata that similar cells share) in sorted order, each with its use
+/// count. A key may have as many templates as cells, because a cell without room for its deadline
+/// needs a template with that exact deadline.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Templates(Sequence<(Arc<Cell>, usize)>);
 
@@ -35,7 +35,7 @@ fn traits(cell: &Cell) -> impl Ord {
     (content, name, &cell.id.writer, &cell.tag, share)
 }
 
-/// Compares `template` with the one that `cell` needs.
+/// Compares `template` with the template that `cell` needs.
 fn compare(template: &Arc<Cell>, cell: &StoredCell) -> Ordering {
     if Arc::ptr_eq(template, &cell.shared) {
         return Ordering::Equal;
@@ -62,8 +62,8 @@ impl Templates {
         });
     }
 
-    /// Decrements the use count of the cell's template, and drops the template when it reaches
-    /// zero.
+    /// Decrements the use count of the cell's template, and drops the template when the count
+    /// reaches zero.
     pub(crate) fn release(&mut self, cell: &StoredCell) {
         if cell.takes_template() {
             let index = self.position(cell);

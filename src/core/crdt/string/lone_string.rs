@@ -45,14 +45,14 @@ struct StringRecord {
     /// The deadline that the string's SET wrote, ignoring any later TTL override.
     deadline: Timestamp,
     deps: Causes,
-    /// The write ID and the deadline of the TTL override. `None` if there is no override, or if
-    /// they equal `save` and `deadline`.
+    /// The write ID and the deadline of the TTL override. `None` if there is no override, or if its
+    /// write ID and deadline equal `save` and `deadline`.
     touch: Option<Box<(SharedId, Timestamp)>>,
 }
 
-/// The compact form of a key that has one Redis string cell and at most its TTL override. The flags
-/// lie outside the boxed record, because they would push it into a larger size class of the
-/// allocator.
+/// The compact form of a key that has one Redis string cell and at most that string's TTL override.
+/// The flags lie outside the boxed record, because they would push it into a larger size class of
+/// the allocator.
 #[derive(Debug, Clone)]
 pub(crate) struct LoneString {
     record: Box<StringRecord>,
@@ -68,8 +68,8 @@ fn contents(cells: &KeyCells) -> Option<(&WinningString, Option<&TtlOverride>)> 
         .filter(|_| cells.parts.is_none())
 }
 
-/// Returns the TTL override if it must be stored separately, because its write ID or deadline
-/// differs from the string's.
+/// Returns the TTL override if its write ID or deadline differs from the string's. Such an override
+/// must be stored separately.
 fn separate_touch<'a>(
     leader: &WinningString,
     ttl_override: Option<&'a TtlOverride>,
@@ -151,8 +151,8 @@ impl LoneString {
     }
 
     /// Applies a SET or a touch without unpacking, with the result of [`KeyCells::apply`]. The
-    /// write must have a deadline, continue this string's incarnation, and be later than its cells.
-    /// For any other write, it returns `None` and changes nothing.
+    /// write must have a deadline, continue this string's incarnation, and be later than the key's
+    /// cells. For any other write, this method returns `None` and changes nothing.
     pub(crate) fn apply(
         &mut self,
         changes: &[CellChange],

@@ -21,7 +21,7 @@ pub(crate) enum SaveKind {
     Cell,
 }
 
-/// Decides how a save (a Redis SET) is written, given the state of its key at `now`.
+/// Decides how a save (a Redis SET) is written, given the state of the key at `now`.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Save<'a> {
     cells: &'a KeyCells,
@@ -37,7 +37,8 @@ impl<'a> Save<'a> {
     /// SET.
     pub(crate) fn kind(self, value: &Value, deadline: Option<Timestamp>) -> SaveKind {
         let lead = self.cells.lead(self.now);
-        // A key without a deadline before or after the save is plain last-writer-wins data.
+        // A key that has a deadline neither before nor after the save is plain last-writer-wins
+        // data.
         if deadline.is_none() && lead.is_none_or(|it| it.until == Timestamp::MAX) {
             return SaveKind::Put;
         }
@@ -74,8 +75,8 @@ impl<'a> Save<'a> {
         }
     }
 
-    /// Completes the plan of a [`SaveKind::Cell`], and returns the most bytes that it adds to the
-    /// store.
+    /// Completes the plan of a [`SaveKind::Cell`], and returns the most bytes that the write adds
+    /// to the store.
     pub(crate) fn plan(self, value: Value, plan: &mut PatchPlan) -> usize {
         let incarnations = &self.cells.incarnations;
         let leader = incarnations.leader().map(|it| it.cell.name.clone());

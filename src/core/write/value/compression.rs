@@ -12,7 +12,7 @@ use zstd_safe::{CCtx, DCtx};
 /// page only a little better.
 const LEVEL: i32 = 1;
 
-/// The longest decompressed value. No request can bring a longer one, so a frame that claims more
+/// The longest decompressed value. No request can bring a longer value, so a frame that claims more
 /// is damaged.
 const LENGTH_MAX: usize = 1 << 30;
 
