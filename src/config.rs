@@ -54,7 +54,7 @@ pub struct Settings {
     pub listen: Option<IpAddr>,
     /// `VIEW`: the sorted addresses of the initial members, including this node.
     pub view: Vec<Address>,
-    /// `SHARD_COUNT`: the number of shards among which the nodes in `view` are divided. If it is
+    /// `SHARD_COUNT`: the number of shards among which the nodes in `view` are divided. With
     /// `None`, the node starts unsharded, and adopts the cluster's shard map if there is one.
     pub shard_count: Option<usize>,
     /// The zone of this node. A reshard spreads each shard's owners over the zones.
@@ -68,27 +68,29 @@ pub struct Settings {
     pub membership: MembershipSettings,
     /// The limits on the resources that clients can use.
     pub limits: Limits,
-    /// The prefixes of the keys that the node may evict to free space. They include
+    /// The prefixes of the keys that the node may evict to free space. These prefixes include
     /// `redis_sessions`.
     pub evict: KeyPrefixes,
-    /// The prefixes of the evictable Redis keys whose concurrent writes merge as those of login
-    /// sessions do, and not as those of cache entries.
+    /// The prefixes of the evictable Redis keys whose concurrent writes merge by the rules for
+    /// login sessions, not by the rules for cache entries.
     pub redis_sessions: KeyPrefixes,
-    /// The port for Redis clients, on the interface `listen`. `None` turns it off.
+    /// The port for Redis clients, on the interface `listen`. `None` turns the Redis port off.
     pub redis_port: Option<u16>,
     /// An extra port that acts only as a Redis Sentinel. It needs `redis_port` and `redis_site`.
     pub redis_sentinel_port: Option<u16>,
-    /// The prefixes of the keys that accept conditional Redis commands, such as `SET NX`, without a
-    /// site. Each replica evaluates the condition on its own copy, so these commands are not locks.
+    /// The prefixes of the keys on which a node without a site accepts conditional Redis commands,
+    /// such as `SET NX`. Each replica evaluates the condition on its own copy, so these commands
+    /// are not locks.
     pub redis_local: KeyPrefixes,
-    /// The site (region) of this node. The nodes of a site relay their Redis commands to one of
-    /// them, called the home. It has no effect without `redis_port`.
+    /// The site (region) of this node. The nodes of a site relay their Redis commands to one node
+    /// of the site, called the home. This setting has no effect without `redis_port`.
     pub redis_site: Option<Zone>,
     /// The prefixes of the keys whose Redis commands run at one node for all sites. Empty without
     /// `redis_site`.
     pub redis_global: KeyPrefixes,
-    /// The key prefixes that are assigned to a site, whose home node runs their Redis commands.
-    /// They include the databases with the role `queue`, and never overlap `redis_global`.
+    /// The key prefixes that are assigned to a site. That site's home node runs the Redis commands
+    /// on those keys. The prefixes include the databases with the role `queue`, and never overlap
+    /// `redis_global`.
     pub redis_home: Assignments,
     /// The host, without brackets, and the port at which Sentinel clients reach this node. `None`
     /// means the host of `address`, and `redis_port`.
@@ -199,29 +201,29 @@ pub struct ReplicationSettings {
     /// In a cluster of more members than this, nodes that share no shard exchange only every fourth
     /// heartbeat. No flag sets it.
     pub small_cluster_max: usize,
-    /// How long a peer on a fast network may be silent before its link counts as broken. The time
-    /// grows with the link's round trip.
+    /// How long a peer on a fast network may be silent before the link to that peer counts as
+    /// broken. The time grows with the link's round trip.
     pub link_break_ms: u64,
     /// The minimum duration of a link outage that counts as long. After a long outage, the link
-    /// must work for `settle_ms` before it carries data again. After a shorter outage, it must work
-    /// for twice the length of the outage.
+    /// must work for `settle_ms` before it carries data again. After a shorter outage, the link
+    /// must work for twice the length of the outage.
     pub outage_long_ms: u64,
     /// How long a link must work after a long outage before it carries data again (contract §3).
     pub settle_ms: u64,
     /// The longest time that repairs wait for a link that keeps breaking briefly. The time counts
-    /// from the peer's first response after an outage. A long outage restarts it.
+    /// from the peer's first response after an outage. A long outage restarts the count.
     pub settle_at_most_ms: u64,
-    /// How long a starting replica looks for a live peer. If it finds none in this time, it starts
-    /// serving clients alone (contract §3).
+    /// How long a starting replica looks for a live peer. If the replica finds no live peer in this
+    /// time, the replica starts serving clients alone (contract §3).
     pub bootstrap_ms: u64,
     /// How long a call to a peer on a fast network may make no progress. The time grows with the
     /// link's round trip.
     pub call_timeout_ms: u64,
     /// The maximum number of writes queued for one peer. If the queue overflows, the node discards
-    /// it. The peer later fetches the missing writes in a repair.
+    /// the whole queue. The peer later fetches the missing writes in a repair.
     pub outbox_max_writes: usize,
     /// The maximum number of bytes queued for one peer. If the queue overflows, the node discards
-    /// it. The peer later fetches the missing writes in a repair.
+    /// the whole queue. The peer later fetches the missing writes in a repair.
     pub outbox_max_bytes: usize,
     /// The maximum number of writes that a node sends to a peer in one batch.
     pub batch_max_writes: usize,
@@ -234,7 +236,7 @@ pub struct ReplicationSettings {
     /// The maximum total size of the writes from peers that wait for their dependencies. The node
     /// drops further writes, and fetches them later in a repair.
     pub buffer_max_bytes: usize,
-    /// How long a stopping replica waits for its peers to receive its last writes.
+    /// How long a stopping replica waits for its peers to receive the replica's last writes.
     pub flush_ms: u64,
 }
 
@@ -264,17 +266,18 @@ impl Default for ReplicationSettings {
 /// that is down.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct MembershipSettings {
-    /// How long a member stays in the view while neither this node nor any peer hears it.
+    /// How long a member stays in the view while neither this node nor any peer hears from that
+    /// member.
     pub suspicion_ms: u64,
-    /// How long a member from `VIEW` counts as up after the start, if it has not yet responded
-    /// (contract §3).
+    /// How long a member from `VIEW` counts as up after this node starts, if the member has not yet
+    /// responded (contract §3).
     pub startup_grace_ms: u64,
     /// How long a member may be down before the cluster forgets (stops waiting for) it. 0 means
     /// never.
     ///
-    /// While the cluster waits, it keeps tombstones for the member. It also refuses requests that
-    /// depend on writes that only this member has. The default is longer than a long weekend,
-    /// because a partitioned site may keep accepting writes for that long.
+    /// While the cluster waits, it keeps tombstones for the member. The cluster also refuses
+    /// requests that depend on writes that only this member has. The default is longer than a long
+    /// weekend, because a partitioned site may keep accepting writes for that long.
     pub forget_after_ms: u64,
     /// The maximum number of members that a node keeps records of, including removed members. At
     /// the limit, the node refuses to add a member.
@@ -298,7 +301,7 @@ pub struct StorageSettings {
     /// The data directory; `None` keeps all data in memory only.
     pub data_dir: Option<PathBuf>,
     /// The cluster's name in lower case. The node refuses peers and data directories that belong to
-    /// a cluster with another name.
+    /// a cluster with a different name.
     pub cluster_name: Option<String>,
     /// How durable a write is when its client gets the response.
     pub sync: SyncMode,
@@ -352,7 +355,8 @@ impl SyncMode {
     ];
 }
 
-/// The default of `connections-max` with a Redis port. It admits as many clients as Redis does.
+/// The default of `connections-max` with a Redis port. This default admits as many clients as Redis
+/// does.
 pub(crate) const REDIS_CONNECTIONS_DEFAULT: usize = 10_752;
 
 /// Returns the number of connections at which the Redis port refuses new ones. The last sixteenth
@@ -380,7 +384,7 @@ pub struct Limits {
     /// holds two copies of its value. Peers' requests have a separate budget of the same size.
     pub bodies_max_bytes: usize,
     /// How long a client may take to send a request's headers. The body has a separate timeout of
-    /// the same length. A slower client gets 408, and the node closes its connection.
+    /// the same length. A slower client gets 408, and the node closes that client's connection.
     pub client_timeout_ms: u64,
     /// The maximum total size of the stored keys, values and metadata. A PUT beyond it gets 507.
     pub store_max_bytes: u64,
@@ -405,14 +409,14 @@ pub struct Limits {
     /// How long a request without `Prefer: wait=` may wait for its dependencies. 0 means no wait.
     /// With `None`, the request waits briefly, and only for writes that are on their way.
     pub wait_default_ms: Option<u64>,
-    /// The tolerated difference between clocks. A write gets 503 if a timestamp in its client's
-    /// metadata is further ahead of the wall clock than this. Two members' wall clocks count as
-    /// agreeing if they differ by at most this much.
+    /// The tolerated difference between clocks. A write gets 503 if a timestamp in the client's
+    /// metadata is ahead of the node's wall clock by more than this. Two members' wall clocks count
+    /// as agreeing if they differ by at most this much.
     pub max_drift_ms: u64,
     /// The maximum number of messages in one actor's mailbox. Requests get 503 while it is full.
     pub mailbox_max: usize,
-    /// The time that a request for a key may wait in the node's queues before it gets 503. 0 means
-    /// no refusals.
+    /// The time that a request for a key may wait in the node's queues before the request gets 503.
+    /// 0 means no refusals.
     pub queue_max_ms: u64,
     /// A Redis command that takes at least this long enters the slow log.
     pub redis_slow_ms: u64,

@@ -33,8 +33,8 @@ impl From<EncodingError> for io::Error {
 pub(crate) fn decode(bytes: &[u8]) -> Result<String, EncodingError> {
     let (order, mark) = detect(bytes)?;
     let body = &bytes[mark..];
-    // Without a byte order mark, UTF-16 is only a guess. An odd length rules it out, so the text is
-    // then read as UTF-8.
+    // Without a byte order mark, UTF-16 is only a guess. An odd length rules out UTF-16, so the
+    // text is then read as UTF-8.
     let Some(order) = order.filter(|_| mark > 0 || body.len().is_multiple_of(2)) else {
         return check_utf8(body).map(str::to_owned);
     };
@@ -70,8 +70,7 @@ pub(crate) fn utf8_reader<'a>(mut input: impl BufRead + 'a) -> io::Result<Box<dy
     })
 }
 
-/// Returns the byte order of a UTF-16 text, or `None` for UTF-8, and the length of the byte order
-/// mark.
+/// Returns the text's UTF-16 byte order (`None` for UTF-8) and the length of the byte order mark.
 fn detect(text: &[u8]) -> Result<(Option<ByteOrder>, usize), EncodingError> {
     match text {
         [0xEF, 0xBB, 0xBF, ..] => Ok((None, 3)),
@@ -103,7 +102,7 @@ impl ByteOrder {
     }
 
     /// True if most code units at the start of `text` are Latin, Greek, Cyrillic, Hebrew or Arabic.
-    /// Their high bytes are control characters that UTF-8 text does not contain.
+    /// The high bytes of such code units are control characters that UTF-8 text does not contain.
     fn is_plausible(self, text: &[u8]) -> bool {
         let sample = &text[..text.len().min(SAMPLE_BYTES)];
         let is_alphabetic = |unit: &u16| (0x0009..0x0700).contains(unit);

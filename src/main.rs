@@ -5,16 +5,16 @@ use std::ffi::{c_int, c_long};
 use std::thread;
 use std::time::Duration;
 
-/// Replaces the system allocator, which is slow at freeing memory that another thread allocated. A
-/// request frees most of its memory in that way.
+/// Replaces the system allocator, which is slow at freeing memory that another thread allocated.
+/// Most of a request's memory is freed by a thread that did not allocate it.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// The index of `mi_option_purge_delay` among the options in `mimalloc.h`. The Rust crate has no
 /// constant for it.
 const PURGE_DELAY: c_int = 15;
-/// How long the allocator keeps freed memory before it returns it to the operating system. With the
-/// default of one second, large requests could exhaust the memory of a small machine.
+/// How long the allocator keeps freed memory before returning that memory to the operating system.
+/// With the default of one second, large requests could exhaust the memory of a small machine.
 const PURGE_DELAY_MS: c_long = 10;
 /// The time between forced purges, which return freed memory to the operating system. If the
 /// allocator's own purging stalls, the resident memory grows for at most this long.
@@ -46,8 +46,8 @@ fn configure_allocator() {
 /// Periodically forces the allocator to purge: to return freed memory to the operating system.
 ///
 /// If one thread frees memory while another ends a purge, mimalloc 3.3 can lose its purge timer,
-/// and then never returns memory again. A forced purge restarts that timer. It also scans the
-/// calling thread's heap, so it runs on a dedicated thread whose heap is empty.
+/// and then never returns memory again. A forced purge restarts that timer. A forced purge also
+/// scans the calling thread's heap, so the purges run on a dedicated thread whose heap is empty.
 #[expect(unsafe_code, reason = "mimalloc has no safe interface for this")]
 #[expect(clippy::disallowed_methods, reason = "this thread has no runtime")]
 fn force_purges() {

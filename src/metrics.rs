@@ -84,9 +84,9 @@ macro_rules! families {
     (@new $kind:ident, $name:literal, $help:expr) => { $kind::new($name, $help) };
 }
 
-/// Registers a metric family and returns it. It panics instead of returning an error, to keep
-/// compilation fast: each `?` in the caller would need code to drop all earlier families, which
-/// grows quadratically.
+/// Registers a metric family and returns it. This function panics instead of returning an error, to
+/// keep compilation fast: each `?` in the caller would need code to drop all earlier families, and
+/// that code grows quadratically.
 fn registered<C: Collector + Clone + 'static>(
     registry: &Registry,
     family: prometheus::Result<C>,
@@ -534,8 +534,8 @@ impl Metrics {
         self.store_bytes.set(as_gauge(summary.bytes));
     }
 
-    /// Removes the time series that describe a peer that has left the cluster. Otherwise the number
-    /// of series would grow with every peer address ever seen.
+    /// Removes the time series of a peer that has left the cluster. Otherwise the number of series
+    /// would grow with every peer address ever seen.
     pub fn drop_peer(&self, peer: &str) {
         drop_series(&self.link_requests, peer);
         drop_series(&self.outbox_writes, peer);

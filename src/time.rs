@@ -5,8 +5,8 @@ use std::fmt;
 
 use crate::core::Millis;
 
-/// The source of wall time. A node derives its timestamps and the ID of its current run from it.
-/// The simulator supplies clocks that are skewed or that jump.
+/// The source of wall time. From this source, a node derives its timestamps and its generation (the
+/// ID of the node's current run). The simulator supplies clocks that are skewed or that jump.
 pub trait WallClock: Send + Sync + fmt::Debug {
     /// Returns the milliseconds since the Unix epoch.
     fn now_ms(&self) -> u64;

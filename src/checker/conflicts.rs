@@ -162,8 +162,8 @@ impl ConflictOrder {
 }
 
 /// Returns the latest of the writes that `write` wins over. `reads` are the reads that returned
-/// `write`. It wins over every other write of its key in their causal past. Writes that causally
-/// precede `write` are left out, because the causal order already covers them.
+/// `write`. `write` wins over every other write of the same key in the causal past of those reads.
+/// Writes that causally precede `write` are left out, because the causal order already covers them.
 fn losers(
     traced: &TracedHistory<'_>,
     order: &CausalOrder,

@@ -16,7 +16,8 @@ impl fmt::Display for OperationId {
 /// The request of an operation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Action {
-    /// Writes a value. No other PUT in the history may write the same value, unless it was refused.
+    /// Writes a value. No other PUT in the history may write the same value, unless that other PUT
+    /// was refused.
     Put {
         /// The value's text.
         value: String,
@@ -55,7 +56,7 @@ pub enum Outcome {
     },
     /// The GET or DELETE found no value. The checker treats such a DELETE as a read. If the reason
     /// is [`Absence::Unnamed`], the DELETE may also have written a tombstone: a concurrent DELETE
-    /// may have removed the value just before it.
+    /// may have removed the value just before this DELETE was applied.
     Absent(Absence),
     /// The request was refused (503). It had no effect and is not part of the causal order.
     Refused,
@@ -90,8 +91,8 @@ pub struct Operation {
     /// The response.
     pub outcome: Outcome,
     /// The operations whose response metadata this request carried: none for a new session, two for
-    /// a merge of sessions. Each must come earlier in [`History::operations`] and have returned
-    /// metadata.
+    /// a merge of sessions. Each of these operations must come earlier in [`History::operations`]
+    /// and have returned metadata.
     pub parents: Vec<OperationId>,
     /// The metadata that the request carried, or empty if it was not recorded; used only in
     /// reports.
@@ -115,7 +116,8 @@ impl Operation {
         }
     }
 
-    /// Sets the IDs of the operation's parents: the operations whose response metadata it carried.
+    /// Sets the IDs of the operation's parents: the operations whose response metadata this
+    /// operation's request carried.
     #[must_use]
     pub fn after(mut self, parents: &[u64]) -> Self {
         self.parents = parents.iter().copied().map(OperationId).collect();
@@ -209,10 +211,10 @@ pub struct FinalState {
     pub held: BTreeMap<String, Held>,
 }
 
-/// The record of one run.
+/// The record of one test run.
 ///
-/// It must contain every write to its keys. Otherwise a read of an unrecorded write is reported as
-/// returning a value that was never written.
+/// The history must contain every write to the keys that appear in it. Otherwise a read of an
+/// unrecorded write is reported as returning a value that was never written.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct History {
     /// The operations. If a request carried the metadata from another operation's response, that
@@ -221,7 +223,7 @@ pub struct History {
     /// The replicas' final contents. If empty, the final state is not checked.
     pub final_states: Vec<FinalState>,
     /// The writes that the store was allowed to lose, for example because every replica that had
-    /// them lost its memory. The checker reports no violation if a read or a final state lacks
-    /// them.
+    /// those writes lost its memory. The checker reports no violation if a read or a final state
+    /// lacks these writes.
     pub forgiven: BTreeSet<OperationId>,
 }

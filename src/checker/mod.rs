@@ -1,15 +1,15 @@
 //! Decides whether a recorded history is causally convergent, and explains any violation.
 //!
 //! A [`History`] lists operations and their responses. Causal metadata links them into a graph: the
-//! parents of an operation are the operations whose response metadata its request carried. Clients
-//! may share, merge, drop or replay metadata. [`check`] examines a complete history offline. It
-//! needs no knowledge of the store and no clocks; times are only printed.
+//! parents of an operation are the operations whose response metadata that operation's request
+//! carried. Clients may share, merge, drop or replay metadata. [`check`] examines a complete
+//! history offline. It needs no knowledge of the store and no clocks; times are only printed.
 //!
 //! The check looks for the bad patterns of Bouajjani, Enea, Guerraoui and Hamza, "On Verifying
 //! Causal Consistency" (POPL 2017). If no value is written twice, a history is causally convergent
-//! exactly when it contains none of five patterns. A delete is treated as a write of absence with a
-//! unique identity. The causal order is the transitive closure of the metadata edges and the
-//! reads-from edges. With bitsets, checking 1,000 operations takes about a millisecond.
+//! exactly when the history contains none of five patterns. A delete is treated as a write of
+//! absence with a unique identity. The causal order is the transitive closure of the metadata edges
+//! and the reads-from edges. With bitsets, checking 1,000 operations takes about a millisecond.
 //!
 //! Counters and sets have a checker of their own, in [`merges`].
 //!
@@ -63,7 +63,7 @@ pub fn check(history: &History) -> Report {
 }
 
 /// Like [`check`], for a history in which some reads form snapshots. A write that any read of a
-/// snapshot returned is in the causal past of all its reads.
+/// snapshot returned is in the causal past of all reads of that snapshot.
 pub fn check_with_snapshots(history: &History, snapshots: &[Snapshot]) -> Report {
     let mut report = Report::default();
     count_operations(history, &mut report.counts);
@@ -89,8 +89,8 @@ pub fn check_with_snapshots(history: &History, snapshots: &[Snapshot]) -> Report
     report
 }
 
-/// Builds the causal order, or returns its cycles if it has any. If a read found its key absent and
-/// only one delete can be the cause, the order places that delete before the read.
+/// Builds the causal order, or returns the causal cycles if there are any. If a read found its key
+/// absent and only one delete can be the cause, the order places that delete before the read.
 fn causal_order(traced: &mut TracedHistory<'_>) -> Result<CausalOrder, Vec<Vec<usize>>> {
     let mut order = CausalOrder::new(traced)?;
     for _ in 0..ABSENCE_ROUNDS {

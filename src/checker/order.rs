@@ -1,6 +1,6 @@
-//! The causal order of a history's operations. An operation directly precedes another if the later
-//! request carried its response's metadata, or if the later one read its write. The causal order is
-//! the transitive closure of this relation.
+//! The causal order of a history's operations. Operation A directly precedes operation B if B's
+//! request carried the metadata of A's response, or if B read A's write. The causal order is the
+//! transitive closure of this relation.
 //!
 //! An operation is identified by its *rank*: its position in one topological order, with causes
 //! first. Everything that precedes an operation therefore has a lower rank. In any set of
@@ -44,8 +44,8 @@ pub(super) struct CausalOrder {
 }
 
 impl CausalOrder {
-    /// Computes the causal order. In `traced`, each read is already linked to the write that it
-    /// returned.
+    /// Computes the causal order. In `traced`, each read is already linked to the write that the
+    /// read returned.
     ///
     /// # Errors
     /// The causal cycles, as node indexes. Each node precedes the next, and the last precedes the
@@ -93,7 +93,7 @@ impl CausalOrder {
 
     /// Returns, for each key, the ranks (topological positions) of the DELETEs that may have
     /// written a tombstone. A DELETE that returned "absent" is included only if another DELETE of
-    /// the key is concurrent with it.
+    /// the key is concurrent with that DELETE.
     fn possible_deletes(&self, traced: &TracedHistory<'_>) -> Vec<FixedBitSet> {
         let mut deletes = vec![FixedBitSet::with_capacity(self.node.len()); traced.keys.len()];
         for (rank, n) in self.node.iter().enumerate() {

@@ -1,5 +1,5 @@
 //! Finds reads that missed a write in their causal past: `WriteCOInitRead`, `WriteCORead` and
-//! resurrection. Also infers why a read found a key absent, if its response names no delete.
+//! resurrection. Also infers why a read found a key absent, if the read's response names no delete.
 
 use fixedbitset::FixedBitSet;
 
@@ -17,14 +17,15 @@ enum Explanation {
     Deletes(Vec<usize>),
 }
 
-/// Links each read of an absent key to a delete, if exactly one delete can explain it. Returns true
-/// if it linked any.
+/// Links each read of an absent key to a delete, if exactly one delete can explain the absence.
+/// Returns true if any read was linked.
 ///
 /// A link stays valid in later rounds, because new causal edges can only rule out deletes.
 ///
-/// A DELETE that returned "absent" needs two special rules. If it is the only explanation of a
-/// read, it must have written a tombstone. As a read, it is linked only to a delete that causally
-/// precedes it, because it may not have seen a concurrent delete.
+/// A DELETE that returned "absent" needs two special rules. If such a DELETE is the only
+/// explanation of a read, the DELETE must have written a tombstone. When such a DELETE is treated
+/// as a read, it is linked only to a causally earlier delete, because the DELETE may not have seen
+/// a concurrent delete.
 pub(super) fn resolve_absences(traced: &mut TracedHistory<'_>, order: &CausalOrder) -> bool {
     let mut resolved = Vec::new();
     for (rank, node) in order.node.iter().enumerate() {
@@ -73,8 +74,8 @@ pub(super) fn stale_reads(
 }
 
 /// Returns the ranks (topological positions) of the writes that `read` must not miss. These are the
-/// writes of the same key in its causal past. Writes that the store was allowed to lose are left
-/// out.
+/// writes of the same key in the read's causal past. Writes that the store was allowed to lose are
+/// left out.
 fn past_writes(traced: &TracedHistory<'_>, order: &CausalOrder, read: usize) -> FixedBitSet {
     let mut writes = order.writes[traced.nodes[order.node[read]].key].clone();
     writes.intersect_with(&order.past[read]);

@@ -9,7 +9,8 @@ use super::traced::{Role, TracedHistory};
 /// The maximum number of operations shown for a chain. A longer chain is shown without its middle.
 const LINES_MAX: usize = 12;
 
-/// Formats a chain of operations, causes first. `path` holds their ranks (topological positions).
+/// Formats a chain of operations, causes first. `path` holds the operations' ranks (topological
+/// positions).
 pub(super) fn chain(traced: &TracedHistory<'_>, order: &CausalOrder, path: &[usize]) -> String {
     let mut links = Vec::with_capacity(path.len());
     for (position, rank) in path.iter().enumerate() {
@@ -54,7 +55,8 @@ pub(super) fn link(order: &CausalOrder, earlier: usize, later: usize) -> &'stati
     }
 }
 
-/// Describes a write briefly: its value or that it is a delete, and its operation ID.
+/// Describes a write briefly: the written value (or the fact that the write is a delete), and the
+/// write's operation ID.
 pub(super) fn version(traced: &TracedHistory<'_>, node: usize) -> String {
     use super::history::Action;
     let is_delete = traced.nodes[node].role == Role::Delete;

@@ -16,7 +16,7 @@ pub enum Kind {
     /// A read reported a key as never written, although its causal past has a write of that key.
     WriteCoInitRead,
     /// A read returned an old version, although the read's causal past has a write that overwrote
-    /// it.
+    /// that version.
     WriteCoRead,
     /// A read returned a value, although the read's causal past has a delete of that value. This is
     /// a special case of [`Kind::WriteCoRead`].
@@ -149,9 +149,9 @@ pub struct Counts {
     /// Pairs of operations in which the first causally precedes the second.
     pub causal_pairs: u64,
     /// Pairs of concurrent writes of one key for which a read shows the winner. A pair is not
-    /// counted if it follows from the causal order and the other pairs with the same winner.
+    /// counted if its order follows from the causal order and the other pairs with the same winner.
     pub conflict_steps: u64,
-    /// Reads that found a key absent because they had seen no write of it.
+    /// Reads that found a key absent because their causal past had no write of that key.
     pub absent_initial: u64,
     /// Reads that found a key absent because of a known delete. Either the response named the
     /// delete, or only one delete could be the cause.

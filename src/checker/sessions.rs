@@ -1,4 +1,5 @@
-//! Determines which session guarantee is broken when a read misses a write in its causal past.
+//! Determines which session guarantee is broken when a read misses a write in the read's causal
+//! past.
 //!
 //! A session is a chain of operations in which each request carries the metadata of the previous
 //! response. In the table, the read `r` missed the write `w`, and → is a session chain of any
@@ -109,8 +110,8 @@ impl MissedWrite<'_, '_> {
     }
 
     /// Returns a pair (write, read that returned it) for each read in the stale read's session,
-    /// latest first. The stale read is the one that missed a write. Its session consists of itself
-    /// and all operations whose response metadata reached it.
+    /// latest first. The stale read is the one that missed a write. The session consists of the
+    /// stale read and all operations whose response metadata reached that read.
     fn seen_writes(&self) -> impl Iterator<Item = (usize, usize)> {
         let session: Vec<usize> = self.session(self.read).ones().collect();
         let seen = |rank: usize| Some((self.order.source(self.traced, rank)?, rank));

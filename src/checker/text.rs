@@ -80,8 +80,8 @@ pub fn write_with_snapshots(
     Ok(writer.text)
 }
 
-/// Returns the graph nodes in the same transaction as `node`: all reads of its snapshot, or else
-/// `node` alone. The first graph node identifies the transaction.
+/// Returns the graph nodes in the same transaction as `node`: all reads of `node`'s snapshot, or
+/// else `node` alone. The first graph node identifies the transaction.
 fn members(traced: &TracedHistory<'_>, node: usize) -> Range<usize> {
     traced.nodes[node]
         .snapshot
@@ -90,7 +90,7 @@ fn members(traced: &TracedHistory<'_>, node: usize) -> Range<usize> {
 }
 
 /// Returns the transactions whose response metadata was sent with the transaction that contains
-/// `node`. Each is given as its first graph node.
+/// `node`. Each transaction is given as its first graph node.
 fn parents(traced: &TracedHistory<'_>, node: usize) -> Vec<usize> {
     let all = members(traced, node).flat_map(|member| &traced.nodes[member].parents);
     let mut parents = Vec::new();
@@ -191,8 +191,8 @@ impl<'a, 'h> TextWriter<'a, 'h> {
     }
 
     /// Returns the number that encodes the result of an invalid read: one that returned something
-    /// never written to its key. If a PUT wrote the same value to another key, returns the number
-    /// of that PUT's value.
+    /// never written to the key that was read. If a PUT wrote the same value to another key,
+    /// returns the number of that PUT's value.
     fn invalid_read_value(&mut self, node: usize) -> usize {
         let name = match self.traced.operation(node).map(|o| &o.outcome) {
             Some(Outcome::Found { value }) => match self.traced.put_of_value(value) {
@@ -264,7 +264,7 @@ impl Sessions {
     }
 }
 
-/// Parses a history. Each event becomes an operation whose parent is the previous event of its
+/// Parses a history. Each event becomes an operation whose parent is the previous event of the same
 /// session.
 ///
 /// A transaction with several events is therefore checked event by event, which is weaker than a

@@ -50,7 +50,7 @@ pub(super) struct Node {
     /// The graph nodes of the direct predecessors. This operation's request carried the metadata
     /// from their responses.
     pub(super) parents: Vec<usize>,
-    /// The graph nodes of this read's snapshot, if it belongs to one.
+    /// The graph nodes of this read's snapshot, if the read belongs to a snapshot.
     pub(super) snapshot: Option<Range<usize>>,
 }
 
@@ -77,7 +77,7 @@ pub(super) struct TracedHistory<'h> {
     /// for a read that got no response.
     node_at: Vec<Option<usize>>,
     /// Maps each write ID to its graph node. An ID comes from the response to a write, or from a
-    /// read that names the delete that removed its key.
+    /// read that names the delete that removed the key.
     identities: HashMap<&'h str, usize>,
 }
 
@@ -152,8 +152,8 @@ impl<'h> TracedHistory<'h> {
     /// True if the graph node is a DELETE that returned "absent" but may have written a tombstone.
     ///
     /// A DELETE can find a value, and then lose a race: a concurrent DELETE removes the value
-    /// first. The slower DELETE still writes its tombstone. The metadata in its response includes
-    /// that tombstone, but not the tombstone of the faster DELETE.
+    /// first. The slower DELETE still writes its tombstone. The metadata in the slower DELETE's
+    /// response includes that tombstone, but not the tombstone of the faster DELETE.
     pub(super) fn may_have_deleted(&self, node: usize) -> bool {
         self.nodes[node].role == Role::Read(ReadSource::Unspecified)
             && self.operation(node).is_some_and(|o| {
@@ -277,8 +277,8 @@ impl<'h> TracedHistory<'h> {
         Some(self.nodes.len() - 1)
     }
 
-    /// Records in the graph node of each read that it belongs to `snapshot`. Returns `None` unless
-    /// the snapshot consists of consecutive reads that do not depend on each other.
+    /// Records in the graph node of each read that the read belongs to `snapshot`. Returns `None`
+    /// unless the snapshot consists of consecutive reads that do not depend on each other.
     fn add_snapshot(&mut self, snapshot: &Snapshot) -> Option<()> {
         let node_of = |id| self.node_at[*self.positions.get(id)?];
         let members: Vec<usize> = snapshot.reads.iter().map(node_of).collect::<Option<_>>()?;
@@ -362,7 +362,7 @@ impl<'h> TracedHistory<'h> {
     }
 
     /// Links a read to the write or initial state that it returned. Returns a violation if nothing
-    /// explains its result.
+    /// explains the read's result.
     fn trace(&mut self, node: usize) -> Option<Violation> {
         let Role::Read(_) = self.nodes[node].role else {
             return None;

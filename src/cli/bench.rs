@@ -55,7 +55,7 @@ pub(super) fn run(args: &BenchArgs, variables: &Variables) -> ExitCode {
     exit_after(printed, fail(FAILED, &problems.join("; ")))
 }
 
-/// Raises the limit on open files, and fails if it is still too low.
+/// Raises the limit on open files, and fails if the limit is still too low.
 fn allow_connections(connections: usize) -> Result<(), String> {
     let needed = connections as u64 + OTHER_FILES;
     match rlimit::increase_nofile_limit(needed) {
@@ -76,8 +76,8 @@ struct Ended {
     keys_remaining: usize,
 }
 
-/// Runs the benchmark and shows its progress. The first signal stops it, and the second abandons
-/// it.
+/// Runs the benchmark and shows its progress. The first signal stops the benchmark, and a second
+/// signal abandons it.
 async fn supervise(settings: &Settings, credentials: &Credentials) -> Result<Ended, String> {
     let mut signals =
         Signals::listen().map_err(|error| format!("cannot handle signals: {error}"))?;
@@ -110,7 +110,8 @@ async fn supervise(settings: &Settings, credentials: &Credentials) -> Result<End
 }
 
 impl Ended {
-    /// Returns a message for each failure of the run. Any message makes the exit code nonzero.
+    /// Returns a message for each failure of the benchmark run. Any message makes the exit code
+    /// nonzero.
     fn problems(&self, settings: &Settings, args: &BenchArgs) -> Vec<String> {
         let mut problems = Vec::new();
         match &self.outcome.measured {

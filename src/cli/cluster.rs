@@ -6,7 +6,7 @@
 //!
 //! Each replica runs in its own process group. Ctrl-C therefore reaches only this process, which
 //! then stops the replicas. SIGHUP keeps its inherited effect: a closed terminal ends this process
-//! and thereby the replicas, unless the user has started it with `nohup`.
+//! and thereby the replicas, unless the user has started this process with `nohup`.
 
 mod demo;
 mod logs;
@@ -43,7 +43,8 @@ const READY_TIMEOUT: Duration = Duration::from_secs(10);
 const STOP_TIMEOUT: Duration = Duration::from_secs(9);
 const READY_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// The reason why `causet cluster` failed. The command stops all replicas before it reports this.
+/// The reason why `causet cluster` failed. The command stops all replicas before it reports the
+/// error.
 #[derive(Debug, thiserror::Error)]
 enum ClusterError {
     #[error(transparent)]
@@ -122,7 +123,8 @@ async fn serve(
         result = wait_until_ready(&prober, replicas) => result?,
     }
     let pids: Vec<u32> = replicas.iter().map(|replica| replica.pid).collect();
-    // The shards are queried because replicas with data directories keep their previous shards.
+    // Ask the cluster for its shard map, because replicas with data directories keep the map of
+    // their previous run.
     let status = prober.status().await?;
     if let Err(error @ OutputError::Failed(_)) = print(&walkthrough::text(plan, &status, &pids)) {
         return Err(ClusterError::Output(error));

@@ -53,7 +53,7 @@ pub(super) struct CredentialSettings<'a> {
     /// The file of CA certificates to trust. `None` if the system's certificates are used, or if no
     /// node uses TLS.
     ca_file: Option<PathBuf>,
-    /// The first named node that would get the token over plain HTTP on another machine.
+    /// The first named node that is on another machine and would get the token over plain HTTP.
     pub(super) exposed_to: Option<String>,
 }
 
@@ -63,8 +63,8 @@ enum TokenSetting<'a> {
 }
 
 impl CredentialArgs {
-    /// Selects the token and the CA file for a command that contacts `nodes`, from the flags and
-    /// the environment variables. An error is a usage error, and quotes no credential.
+    /// Uses the flags and the environment variables to select the token and the CA file for a
+    /// command that contacts `nodes`. An error is a usage error, and quotes no credential.
     pub(super) fn resolve<'a>(
         &'a self,
         variables: &'a Variables,
@@ -249,7 +249,7 @@ impl TokenSetting<'_> {
 mod tests {
     use super::*;
 
-    /// Returns the origin of the token and the node that it is exposed to.
+    /// Returns the origin of the token and the node to which the token is exposed.
     fn resolve(args: &CredentialArgs, variables: &str, nodes: &str) -> Result<String, String> {
         let variables = Variables::from_block(variables.as_bytes());
         let nodes: Vec<Endpoint> = nodes.split(',').map(|it| it.parse().unwrap()).collect();

@@ -59,7 +59,8 @@ fn has_flag_of_cluster_only(flags: &Flags<'_>) -> bool {
         .any(|flag| flags.value(flag).is_some() && flags_of("replica").all(|other| other != flag))
 }
 
-/// True if `causet cluster` wrote the data directory. A single replica could not read those keys.
+/// True if `causet cluster` wrote the data directory. A single replica could not read the keys in
+/// such a directory.
 fn has_data_of_cluster(flags: &Flags<'_>, variables: &Variables) -> bool {
     let directory = flags.value("data-dir");
     let directory = directory.or_else(|| variables.text("CAUSET_DATA_DIR"));

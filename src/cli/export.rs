@@ -17,8 +17,8 @@ use crate::tools::export::{
     self, Archive, ExportError, ExportScope, ExportSummary, Output, OutputFormat,
 };
 
-/// After a stop signal, how long the export waits for a stalled reader of its output to accept the
-/// last line.
+/// After a stop signal, how long the export waits for a stalled reader to accept the last line of
+/// output.
 const LAST_LINE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Write all keys of a running cluster to standard output or a file, as JSON lines.

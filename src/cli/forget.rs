@@ -74,7 +74,7 @@ async fn describe(address: Address, target: &Target) -> Result<String, AdminErro
     let node = &target.node;
     if client.view(node).await?.contains(&address) {
         // Being in the view does not prove that the replica is up: a starting node also lists the
-        // members that it has yet to hear from. So check the link too.
+        // members from which that node has not heard yet. So check the link to the replica too.
         let links = client.gauges(node).await?.links;
         if links
             .iter()

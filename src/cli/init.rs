@@ -37,7 +37,7 @@ pub(super) fn run(args: &InitArgs) -> ExitCode {
     match write_all(&deployment, &mut created) {
         Ok(()) => succeed(&instructions::text(&deployment)),
         Err(reason) => {
-            // Remove the files created so far, because they would make the next attempt fail.
+            // Remove the files created so far, because they would make the next `causet init` fail.
             for name in created {
                 let _ = fs::remove_file(&name).or_else(|_| fs::remove_dir_all(&name));
             }
@@ -49,7 +49,8 @@ pub(super) fn run(args: &InitArgs) -> ExitCode {
 /// Writes all files of the deployment. Appends the name of each new file or directory to `created`,
 /// so that the caller can remove them after an error.
 fn write_all(deployment: &Deployment, created: &mut Vec<String>) -> Result<(), String> {
-    // Creating this file fails if it exists, so only one of two concurrent runs continues.
+    // Creating this file fails if it exists, so only one of two concurrent `causet init` commands
+    // continues.
     create(CONFIG_FILE, &files::config(deployment), PUBLIC, created)?;
     created.push(CREDENTIALS_DIRECTORY.to_owned());
     let credentials = CredentialsDirectory::at(Path::new(CREDENTIALS_DIRECTORY));

@@ -250,8 +250,8 @@ pub(super) fn delete(args: &DeleteArgs, variables: &Variables) -> ExitCode {
 }
 
 impl CommonArgs {
-    /// Returns a new client session, and the name of the variable or file from which its token
-    /// came. An error is a usage error.
+    /// Returns a new client session, and the name of the variable or file from which the session's
+    /// token came. An error is a usage error.
     fn session(&self, variables: &Variables) -> Result<(Session, Option<String>), String> {
         let named = unnamed_nodes(&self.credentials, variables);
         let nodes: Vec<&str> = match &*self.nodes {
@@ -275,7 +275,8 @@ impl CommonArgs {
         Ok((session, settings.token_origin()))
     }
 
-    /// Loads the client session from its file, runs `work` with it, and returns the exit code.
+    /// Loads the client session from its file, runs `work` with the session, and returns the exit
+    /// code.
     fn run(
         &self,
         variables: &Variables,

@@ -1,5 +1,5 @@
-//! `causet level`: prints or raises a cluster's level, which sets the kinds of writes that it
-//! allows.
+//! `causet level`: prints or raises a cluster's level, which sets the kinds of writes that the
+//! cluster allows.
 
 use std::process::ExitCode;
 

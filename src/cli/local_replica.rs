@@ -24,8 +24,8 @@ pub(super) fn find(variables: &Variables) -> Option<Settings> {
     replicas.next()
 }
 
-/// Returns the settings of the process at `proc_dir`, if it is a replica that runs this executable.
-/// If `variables` contains `SOCKET_ADDRESS`, the process must also have the same value.
+/// Returns the settings of the process at `proc_dir`, if that process is a replica that runs this
+/// executable. If `variables` contains `SOCKET_ADDRESS`, the process must also have the same value.
 fn replica_settings(proc_dir: &Path, variables: &Variables) -> io::Result<Option<Settings>> {
     if fs::read_link(proc_dir.join("exe"))? != std::env::current_exe()? {
         return Ok(None);

@@ -58,8 +58,8 @@ fn write_style(format: LogFormat) -> WriteStyle {
 }
 
 /// Makes any panic abort the process. Otherwise a panic would kill only one actor, and the replica
-/// would serve some requests and drop others. A dead process is safer, because peers notice it and
-/// it recovers after a restart.
+/// would serve some requests and drop others. A dead process is safer, because peers notice the
+/// failure and the replica recovers after a restart.
 fn abort_on_panic(sink: LogSink, format: LogFormat) {
     std::panic::set_hook(Box::new(move |panic| {
         let reason = format_args!("{panic}; aborting the process");
@@ -146,7 +146,7 @@ mod tests {
         assert_eq!(fields, ["WARN", "causet::http", FORGERY]);
     }
 
-    /// The panic ends its process, so the test runs itself again as a child.
+    /// The panic ends the process, so the test runs itself again as a child.
     #[test]
     fn a_panic_is_one_json_line_whatever_the_filter_and_aborts_the_process() {
         const IS_CHILD: &str = "CAUSET_TEST_PANIC";

@@ -45,8 +45,8 @@ fn cgroup_limit(group: &str, read: impl Fn(&Path) -> Option<String>) -> Option<u
         ),
         _ => return None,
     };
-    // A container may see its host's cgroup path, which is not mounted inside it. Its own limit is
-    // then found at the root.
+    // A container may see the host's cgroup path, which is not mounted inside the container. The
+    // container's own limit is then found in the root cgroup.
     let groups = Path::new(path.trim_start_matches('/')).ancestors();
     let groups = groups.map(|group| Path::new(root).join(group));
     let paths = groups.flat_map(|group| files.iter().map(move |file| group.join(file)));

@@ -164,7 +164,7 @@ pub fn run() -> ExitCode {
     }
 }
 
-/// Parses `arguments`, which start with the program's name. If they name no command, the
+/// Parses `arguments`, which start with the program's name. If the arguments name no command, the
 /// environment `variables` help to choose between `replica` and `cluster`.
 fn parse(arguments: Vec<OsString>, variables: &Variables) -> Result<Cli, clap::Error> {
     let command = help::with_groups(Cli::command());

@@ -1,5 +1,5 @@
-//! Removes credentials from error messages. A user may type a token in the wrong place, and the
-//! message that quotes it would carry it into a log.
+//! Removes credentials from error messages. A user may type a token in the wrong place, and an
+//! error message that quotes the input would carry the token into a log.
 
 use crate::config::{TOKEN_PREFIX, resembles_credential};
 
@@ -44,13 +44,14 @@ pub(super) fn argument(text: &str) -> String {
 
 fn without_credentials(text: &str) -> String {
     // Text before `@` is hidden as a URL's user and password. JSON is exempt, because a key's
-    // version has `@` in the names of its writers.
+    // version has `@` in its writer names.
     if let Some((user, host)) = text.rsplit_once('@').filter(|_| !text.starts_with('{')) {
         let scheme = user.find("://").map_or("", |at| &user[..at + "://".len()]);
         return tokens(&format!("{scheme}{HIDDEN}@{host}"));
     }
-    // `resembles_credential` is true for any text with control characters, so replace them for the
-    // check. They alone do not make a credential, and the user needs to see them.
+    // `resembles_credential` is true for any text with control characters, so replace those
+    // characters for the check. Control characters alone do not make a credential, and the user
+    // needs to see them.
     if resembles_credential(&text.replace(char::is_control, " ")) {
         return HIDDEN.to_owned();
     }

@@ -30,12 +30,12 @@ use crate::config::{LogFormat, RawSetting, Settings};
 use crate::node::{self, ServeError};
 use crate::security::Security;
 
-/// The time limit of a graceful stop, not counting the wait for running Redis scripts. It leaves
-/// time to log the failure before `docker stop` sends SIGKILL, which it does after 10 s.
+/// The time limit of a graceful stop, not counting the wait for running Redis scripts.
+/// `docker stop` sends SIGKILL after 10 s, so this limit leaves time to log the failure.
 const STOP_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Runs the replica until a signal arrives (or standard input ends, if that was requested), and
-/// then stops it gracefully.
+/// then stops the replica gracefully.
 pub(super) fn run(args: &ReplicaArgs, variables: &Variables) -> ExitCode {
     let given = match args.gather(variables, Path::new("")) {
         Ok(given) => given,
@@ -82,8 +82,8 @@ pub(super) fn run(args: &ReplicaArgs, variables: &Variables) -> ExitCode {
     ExitCode::from(code)
 }
 
-/// Prints an error from before the start of the log. Uses the requested log format, unless that
-/// setting is itself invalid.
+/// Prints an error from before the start of the log. Uses the requested log format, unless the
+/// `log-format` setting is itself invalid.
 fn fail_without_log(code: u8, raw: &[RawSetting], error: &dyn Display) -> ExitCode {
     let format = raw.iter().find(|raw| raw.flag == "log-format");
     let format = format.and_then(|raw| raw.log_format().ok());
@@ -177,8 +177,8 @@ where
 /// The sources of stop requests: signals and, optionally, the end of standard input.
 struct StopRequests {
     signals: Signals,
-    /// Fires when standard input ends. `None` if it has already ended, or if the replica ignores
-    /// it.
+    /// Fires when standard input ends. `None` if standard input has already ended, or if the
+    /// replica ignores standard input.
     stdin_end: Option<oneshot::Receiver<()>>,
 }
 

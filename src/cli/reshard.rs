@@ -133,8 +133,8 @@ pub(super) fn run_add(args: &AddMemberArgs, variables: &Variables) -> ExitCode {
     })
 }
 
-/// Sends a request that changes the shard map. If it succeeds, prints the message `success`. If
-/// `success` is `None`, prints the response body instead.
+/// Sends a request that changes the shard map. If the request succeeds, prints the message
+/// `success`. If `success` is `None`, prints the response body instead.
 fn run_change(
     node: &NodeArgs,
     variables: &Variables,
@@ -200,7 +200,7 @@ fn with_advice(reason: String) -> String {
 }
 
 /// Polls the cluster's status forever, and prints the progress of the shard change to standard
-/// error whenever it differs from the last line.
+/// error whenever the progress differs from the last line printed.
 async fn report_progress(client: &AdminClient, node: &Endpoint) -> Infallible {
     let mut last_line = String::new();
     loop {

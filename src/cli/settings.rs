@@ -84,8 +84,8 @@ impl FromArgMatches for SettingsArgs {
 }
 
 /// The replica flags that `causet cluster` accepts and passes on to each replica. Together with the
-/// flags of `causet cluster` itself, they cover every flag that `causet import --dry-run` may
-/// recommend.
+/// flags of `causet cluster` itself, these flags cover every flag that `causet import --dry-run`
+/// may recommend.
 #[derive(Debug, Clone)]
 pub(crate) struct PassedArgs(pub(crate) Vec<RawSetting>);
 

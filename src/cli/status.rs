@@ -1,4 +1,5 @@
-//! `causet status`: a one-screen summary of a cluster. The exit code tells whether it is healthy.
+//! `causet status`: a one-screen summary of a cluster. The exit code tells whether the cluster is
+//! healthy.
 //!
 //! [`gather`] gets the members' reports, [`crate::status`] judges them, and [`render`] formats the
 //! result.

@@ -209,8 +209,8 @@ fn add(file: &FileSource, name: &str, grants: &GrantArgs) -> Result<(), String> 
     Ok(())
 }
 
-/// Returns standard output, for printing a new token. Fails if it is `/dev/null`, where the token
-/// would be lost, or the tokens file, which the token would corrupt.
+/// Returns standard output, for printing a new token. Fails if standard output is `/dev/null`,
+/// where the token would be lost, or is the tokens file, which the token would corrupt.
 fn open_output(tokens_file: &FileSource) -> Result<File, String> {
     let failure = |error| OutputError::Failed(error).to_string();
     let output = io::stdout().as_fd().try_clone_to_owned();

@@ -1,5 +1,5 @@
-//! Environment variables, of this process or of another one. Commands read all their settings from
-//! the environment through this module.
+//! Environment variables, of this process or of another process. Commands read all their settings
+//! from the environment through this module.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ pub(super) const ALONE_VARIABLE: &str = "CAUSET_ALONE_AT";
 pub(super) const CONFIG_VARIABLE: &str = "CAUSET_CONFIG";
 
 /// The environment variables that only commands other than `causet replica` read. A node may
-/// inherit them, so it does not warn of them as unknown.
+/// inherit them, so the node does not warn of them as unknown.
 pub(super) const CLIENT_VARIABLES: [&str; 8] = [
     "CAUSET_BASE_PORT",
     "CAUSET_CA_FILE",

@@ -129,7 +129,8 @@ pub(super) fn run(args: &VerifyArgs, variables: &Variables) -> ExitCode {
         Ok(plan) => plan,
         Err(reason) => return fail(USAGE_ERROR, &reason),
     };
-    // An unwritable file is reported now, so that the run is not wasted.
+    // Report an unwritable history file before the consistency test starts, so that the test is not
+    // wasted.
     if let Some(file) = &args.history
         && let Err(error) = std::fs::write(file, "")
     {

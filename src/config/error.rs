@@ -13,7 +13,7 @@ pub enum SettingSource {
     File {
         /// The name of the setting or table.
         name: &'static str,
-        /// The number of its line, from 1.
+        /// The number of the entry's line, from 1.
         line: u32,
     },
 }
@@ -51,7 +51,8 @@ pub enum SettingsError {
     BadValue {
         /// The flag or variable.
         from: SettingSource,
-        /// The invalid value, or the invalid part of it. It is quoted, and shortened if it is long.
+        /// The invalid value, or the invalid part of it. The text is quoted, and shortened if it is
+        /// long.
         value: String,
         /// A phrase that says what is wrong with the value, such as "is not an address".
         problem: String,
@@ -61,8 +62,9 @@ pub enum SettingsError {
     /// A value that is valid by itself, but conflicts with another setting.
     #[error("{from}: {value} conflicts with {other} = {other_value}; expected {expected}")]
     Conflict {
-        /// The flag or variable that the error blames. It is always one that the operator set. If
-        /// the operator set both conflicting settings, it is the one that `--help` lists first.
+        /// The flag or variable that the error blames. The error always blames a setting that the
+        /// operator set. If the operator set both conflicting settings, the error blames the
+        /// setting that `--help` lists first.
         from: SettingSource,
         /// The value of the setting in `from`, quoted.
         value: String,
@@ -96,8 +98,8 @@ pub enum SettingsError {
          such as SOCKET_ADDRESS=10.10.0.2:8090 (or --socket-address)"
     )]
     NoAddress {
-        /// Extra text for the message. If `VIEW` is set, it makes the message read
-        /// "`SOCKET_ADDRESS` is not set, but `VIEW` is". Otherwise it is empty.
+        /// Extra text for the message. If `VIEW` is set, this text makes the message read
+        /// "`SOCKET_ADDRESS` is not set, but `VIEW` is". Otherwise the text is empty.
         because: String,
     },
 }

@@ -17,7 +17,7 @@ const REGIONS: &str = "regions";
 const DATABASES: &str = "redis-db";
 
 /// The settings that the `[regions]` table determines for each node. A file with that table must
-/// not also set them.
+/// not also give these settings.
 const SETTINGS_OF_REGIONS: [&str; 3] = ["view", "zone", "redis-site"];
 
 /// Directives of `redis.conf` whose names resemble no causet setting, each paired with the
@@ -54,7 +54,7 @@ pub struct ConfigFileError {
 }
 
 impl ConfigFile {
-    /// Parses the TOML in `text`. Relative paths in it are resolved against `directory`.
+    /// Parses the TOML in `text`. Relative paths in the text are resolved against `directory`.
     ///
     /// # Errors
     /// Fails if the text is not TOML, or has an unknown name or an invalid table.

@@ -9,8 +9,8 @@ use super::{Limits, RawSetting, SETTINGS, Setting, SettingKind, Settings, Unit};
 const BASELINE_BYTES: u64 = 24 << 20;
 
 /// The memory to budget for each connection, when a Redis port has raised the default of
-/// `connections-max`. Idle connections then take about an eighth of the node's memory, which the
-/// budgets for requests leave unused.
+/// `connections-max`. Idle connections then take about an eighth of the node's memory. The budgets
+/// for requests leave that eighth unused.
 const BYTES_PER_CONNECTION: u64 = 96 << 10;
 
 impl Setting {
@@ -63,7 +63,7 @@ impl Settings {
         }
     }
 
-    /// Lowers each byte limit that the operator has not set, so that it takes at most a fixed
+    /// Lowers each byte limit that the operator has not set, so that the limit is at most a fixed
     /// fraction of `memory` bytes. The store's limit may also rise. Returns the flags and new
     /// values of the changed limits.
     pub fn fit_to_memory(&mut self, memory: u64, given: &[RawSetting]) -> Vec<(&'static str, u64)> {
@@ -139,7 +139,7 @@ impl Settings {
 
     /// Returns the maximum memory that the node can use apart from its stored keys and values.
     /// `bodies-max-bytes` counts four times: clients and peers each have that budget, and parsing a
-    /// request body makes a second copy of it.
+    /// request body makes a second copy of the body.
     fn bytes_needed_outside_store(&self) -> u64 {
         /// The number of repair responses assumed to be in flight at once.
         const REPAIRS: u64 = 4;

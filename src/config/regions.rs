@@ -7,7 +7,7 @@ use super::error::quoted;
 use super::{RawSetting, SettingSource, trim_value};
 use crate::core::id::{Address, Zone};
 
-/// The port of a node that is listed without one.
+/// The port of a node that is listed without a port number.
 const DEFAULT_PORT: u16 = 8090;
 
 /// The table `[regions]`, or the flags `--region` of `causet init`. No node is listed twice.

@@ -51,5 +51,6 @@ pub fn resembles_credential(text: &str) -> bool {
         || words.any(|word| is_credential(word.trim_start_matches(TOKEN_PREFIX)))
 }
 
-/// The start of every token, by which secret scanners can find one. 64 hexadecimal digits follow.
+/// The start of every token, by which secret scanners can recognize tokens. 64 hexadecimal digits
+/// follow.
 pub const TOKEN_PREFIX: &str = "causet_";

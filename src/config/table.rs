@@ -39,9 +39,9 @@ pub enum SettingKind {
     Origins,
     /// The prefixes of evictable keys, comma-separated. The flag may also be repeated.
     Prefixes,
-    /// The Redis port. A blank value turns it off.
+    /// The Redis port. A blank value turns the Redis port off.
     RedisPort,
-    /// The extra port that acts only as a Redis Sentinel. A blank value turns it off.
+    /// The extra port that acts only as a Redis Sentinel. A blank value turns this port off.
     RedisSentinelPort,
     /// Like [`Prefixes`](Self::Prefixes), for keys of the Redis port.
     RedisPrefixes,
@@ -51,7 +51,8 @@ pub enum SettingKind {
     RedisSite,
     /// Like [`RedisPrefixes`](Self::RedisPrefixes), for global keys. A blank value means none.
     RedisGlobal,
-    /// Pairs of `SITE=PREFIX`, which assign Redis keys to the site that runs their commands.
+    /// Pairs of `SITE=PREFIX`, which assign Redis keys to the site that runs the commands on those
+    /// keys.
     RedisHome,
     /// Pairs of `NUMBER=ROLE`, which give Redis databases a role such as `cache`.
     RedisRoles,
@@ -71,14 +72,14 @@ pub enum SettingKind {
     /// The path of a credentials directory, which supplies a file for every setting of the kind
     /// [`File`](Self::File).
     Credentials,
-    /// The path of a file with credentials. The function selects the field that holds it.
+    /// The path of a file with credentials. The function selects the field that holds the path.
     File(fn(&mut SecuritySettings) -> &mut Option<PathBuf>),
     /// The name of a [`PlainHttp`](super::PlainHttp).
     PlainHttp,
     /// A whole number.
     Number(NumberSetting),
-    /// A whole number, with its unit and bounds, that has no effect. A node checks the value,
-    /// discards it, and logs a warning when it starts.
+    /// A numeric setting that has no effect. The fields are its unit and bounds. A node checks the
+    /// value, discards it, and logs a warning when it starts.
     Obsolete(Unit, RangeInclusive<u64>),
 }
 

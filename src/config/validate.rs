@@ -32,8 +32,8 @@ pub struct RawSetting {
     pub text: String,
 }
 
-/// Removes the whitespace, quotes and byte order marks around a value. They often come from pasting
-/// or from a text editor, and `docker run --env-file` does not strip them.
+/// Removes the whitespace, quotes and byte order marks around a value. These characters often come
+/// from pasting or from a text editor, and `docker run --env-file` does not strip them.
 pub fn trim_value(text: &str) -> &str {
     text.trim_matches(|c: char| c.is_whitespace() || matches!(c, '"' | '\'' | '\u{feff}'))
 }
@@ -51,7 +51,8 @@ impl RawSetting {
         settings.any(|setting| setting.flag == self.flag && setting.is_obsolete())
     }
 
-    /// Parses the value as a whole number, or as a size with an optional unit if it counts bytes.
+    /// Parses the value as a whole number, or as a size with an optional unit if the setting counts
+    /// bytes.
     ///
     /// # Errors
     /// Fails if it is no such number within `range`.
@@ -149,7 +150,7 @@ impl RawSetting {
     /// `http://` and a trailing `/`.
     ///
     /// # Errors
-    /// Fails if it is not of the form `IP:PORT` or `HOST:PORT`.
+    /// Fails if `part` is not of the form `IP:PORT` or `HOST:PORT`.
     pub fn address(&self, part: &str) -> Result<Address, SettingsError> {
         const EXPECTED: &str =
             "IP:PORT or HOST:PORT at which peers reach the node, such as 10.10.0.2:8090";
@@ -229,7 +230,7 @@ fn no_address(given: &[RawSetting]) -> SettingsError {
 }
 
 /// Parses one value and stores it in `settings`. Skips the address, the view, the roles of
-/// databases and the directory of credentials, which the caller handles.
+/// databases and the directory of credentials, because the caller handles all four.
 fn apply(
     settings: &mut Settings,
     setting: &Setting,
@@ -322,7 +323,8 @@ fn listen(given: &RawSetting, settings: &Settings) -> Result<IpAddr, SettingsErr
 }
 
 /// Parses the path of the data directory. Rejects an empty value, which usually comes from an unset
-/// shell variable. Treating it as "no directory" would lose data that the operator meant to keep.
+/// shell variable. Treating an empty value as "no directory" would lose data that the operator
+/// meant to keep.
 fn directory(given: &RawSetting) -> Result<PathBuf, SettingsError> {
     let text = &given.text;
     if text.is_empty() || text.chars().any(char::is_control) {
@@ -340,7 +342,7 @@ fn cluster_name(given: &RawSetting) -> Result<String, SettingsError> {
 }
 
 /// Parses the name of a zone. A blank value means no zone, so that one template such as
-/// `--zone "$ZONE"` also serves machines that have none.
+/// `--zone "$ZONE"` also serves machines that have no zone.
 fn zone(given: &RawSetting) -> Result<Option<Zone>, SettingsError> {
     const EXPECTED: &str = "up to 63 ASCII letters, digits, '-', '_' or '.', such as eu-west-1a";
     let text = &given.text;
@@ -364,7 +366,7 @@ fn plain_http(given: &RawSetting) -> Result<PlainHttp, SettingsError> {
     choice.ok_or_else(|| given.invalid(&given.text, "is not a choice", "refuse or allow"))
 }
 
-/// Parses the number of shards, and checks that `VIEW` has enough nodes for them.
+/// Parses the number of shards, and checks that `VIEW` has enough nodes for that many shards.
 fn shard_count(given: &RawSetting, settings: &Settings) -> Result<usize, SettingsError> {
     const EXPECTED: &str = "a whole number of at least 1";
     let text = &given.text;
@@ -501,7 +503,7 @@ pub(super) fn number_setting(flag: &str) -> &'static NumberSetting {
 }
 
 /// Returns the error for two settings that conflict. The error blames a setting that the operator
-/// gave. There is always one, because the defaults never conflict.
+/// gave. There is always such a setting, because the defaults never conflict.
 fn conflict(
     left: (&'static str, u64),
     right: (&'static str, u64),

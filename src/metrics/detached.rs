@@ -16,8 +16,9 @@ const PATIENCE: Duration = Duration::from_millis(200);
 pub(super) struct Detached(Arc<Mutex<()>>);
 
 impl Detached {
-    /// Runs `measure` on a new thread, and waits a limited time for it. It avoids the runtime's
-    /// thread pool, because a hung thread there would block the runtime's shutdown.
+    /// Runs `measure` on a new thread, and waits a limited time for `measure` to return. This
+    /// method avoids the runtime's thread pool, because a hung thread there would block the
+    /// runtime's shutdown.
     pub(super) async fn run(&self, measure: impl FnOnce() + Send + 'static) {
         let finished = async {
             let turn = self.0.clone().lock_owned().await;

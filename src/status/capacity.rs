@@ -16,7 +16,7 @@ use crate::core::sharding::slots::SlotSet;
 use crate::core::store::CacheShare;
 use crate::prose::format_bytes;
 
-/// The error for a planned shard map that would give a node more data than it has room for.
+/// The error for a planned shard map that would give a node more data than the node has room for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
     "{node} would hold about {}, and {limit_name} is {}",
@@ -24,7 +24,7 @@ use crate::prose::format_bytes;
     format_bytes(*.limit_bytes)
 )]
 pub struct Shortfall {
-    /// The node that lacks the most room.
+    /// The node that would exceed its limit by the most.
     pub node: Address,
     /// The estimated size of the node's keys under the planned map.
     pub needed_bytes: u64,

@@ -1,4 +1,4 @@
-//! Examines a snapshot of a cluster for problems, and adds advice for the operator to each one.
+//! Examines a snapshot of a cluster for problems, and adds advice for the operator to each problem.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -280,8 +280,8 @@ fn diverging_pairs(replicas: &[ReplicaSnapshot]) -> Vec<Finding> {
     findings.collect()
 }
 
-/// Reports each replica that sent no digest (summary of its data), if another replica of its shard
-/// has responded. Otherwise the status would claim that the two agree without comparing them.
+/// Reports each replica that sent no digest (summary of its data), if another replica of the same
+/// shard has responded. Otherwise the status would claim that the two agree without comparing them.
 fn uncompared_replicas(replicas: &[ReplicaSnapshot]) -> Vec<Finding> {
     let has_peer = |replica: &&ReplicaSnapshot| {
         let mut up = replicas.iter().filter(|it| it.state == ReplicaState::Up);
@@ -310,8 +310,8 @@ fn pending_merge(cluster: &ClusterSnapshot) -> Option<Finding> {
 }
 
 /// Warns of each node that owns no shard, and suggests adding it to the shard with the fewest live
-/// owners, counting earlier suggestions. Returns nothing while a reshard is pending, because the
-/// new shard map may already assign the node.
+/// owners, where nodes already suggested for a shard count as its owners. Returns nothing while a
+/// reshard is pending, because the new shard map may already assign the node.
 fn unassigned_nodes(cluster: &ClusterSnapshot) -> Vec<Finding> {
     if cluster
         .copy_progress
@@ -337,8 +337,8 @@ fn unassigned_nodes(cluster: &ClusterSnapshot) -> Vec<Finding> {
     findings.collect()
 }
 
-/// Reports that write timestamps are ahead of the wall clocks, as a wrong clock causes. There is
-/// one finding for the whole cluster, because such timestamps spread to all replicas.
+/// Reports that write timestamps are ahead of the wall clocks, which a wrong clock can cause. There
+/// is one finding for the whole cluster, because such timestamps spread to all replicas.
 fn timestamps_ahead(replicas: &[ReplicaSnapshot]) -> Option<Finding> {
     let seconds = replicas
         .iter()

@@ -14,15 +14,15 @@ pub(crate) struct Digest {
     /// The part of the key space that the replica owns, such as `0/2` for the first of two shards.
     /// Two digests are comparable only if this field is equal.
     pub(crate) domain: String,
-    /// For each writer (one run of a node), the timestamp of its last write that the replica has
-    /// applied. The map's keys start with `ADDRESS@`.
+    /// For each writer (one run of a node), the timestamp of that writer's last write that the
+    /// replica has applied. The map's keys start with `ADDRESS@`.
     pub(crate) clock: BTreeMap<String, u64>,
     /// The latest entry of each node in the replica's vector clock, even if all replicas have that
     /// write. The digest route omits this field.
     #[serde(default)]
     pub(crate) latest: BTreeMap<String, u64>,
-    /// For each node, a timestamp. The replica expects no more writes from that node at or below
-    /// it.
+    /// For each node, the timestamp at or below which the replica expects no more writes from that
+    /// node.
     #[serde(rename = "floors")]
     pub(crate) watermarks: BTreeMap<Address, u64>,
     /// A hash of all the replica's values.
@@ -68,8 +68,8 @@ impl Digest {
         self.watermarks.values().max() > earlier.watermarks.values().max()
     }
 
-    /// Returns how far this replica is behind `other`. Returns `None` if each slot that it serves
-    /// has every write that `other` has there.
+    /// Returns how far this replica is behind `other`. Returns `None` if each slot that this
+    /// replica serves has every write that `other` has in that slot.
     pub(crate) fn lag_behind(&self, other: &Self) -> Option<Lag> {
         let mut gaps = Vec::new();
         // Compare the clocks that are merged over all slots too, because a node before version
@@ -87,8 +87,8 @@ impl Digest {
             let applied = applied.as_u64().max(watermark.copied().unwrap_or_default());
             gaps.push((address.to_string(), applied, timestamp));
         }
-        // If the replica has no write of a writer (`from` is 0), measure its lag from the missing
-        // write's timestamp, which gives a lower bound.
+        // If the replica has no write of a writer (`from` is 0), measure the replica's lag from the
+        // missing write's timestamp, which gives a lower bound.
         let starts = gaps
             .iter()
             .map(|&(_, from, to)| if from == 0 { to } else { from });

@@ -1,7 +1,7 @@
 //! The checks that each node must pass before the cluster counts as healthy.
 //!
 //! A node must report, have copied every slot, have the writes that its peers had a moment ago,
-//! have room for a write, reach every shard, and advance its watermark. If its release lacks a
+//! have room for a write, reach every shard, and advance its watermark. If a node's release lacks a
 //! gauge, the check uses what that release does report.
 
 use std::collections::BTreeMap;
@@ -32,7 +32,7 @@ pub(super) fn problems(cluster: &ClusterSnapshot, lost: &[Address]) -> Vec<Findi
 }
 
 /// Reports a reshard that has not finished, or a watermark that does not advance. Almost any
-/// problem has these symptoms, so this finding is useful only if there is no other.
+/// problem has these symptoms, so this finding is useful only if there is no other finding.
 pub(super) fn standstill(cluster: &ClusterSnapshot) -> Option<Finding> {
     const NEXT: &str = "check again; if this persists, see causet status --links, and the logs";
     if let Some(progress) = &cluster.copy_progress {
@@ -50,7 +50,8 @@ pub(super) fn standstill(cluster: &ClusterSnapshot) -> Option<Finding> {
 }
 
 fn missing_reports(cluster: &ClusterSnapshot) -> Option<Finding> {
-    // Skip the members that rejected the command's credentials, which another finding reports.
+    // Skip the members that rejected the command's credentials, because another finding reports
+    // those members.
     let is_denied = |it: &ReplicaSnapshot| it.denial.as_ref().is_some_and(|it| !it.is_wrong_name);
     let replicas = cluster.replicas.iter();
     let mute = replicas.filter(|it| it.state == ReplicaState::UpButUnreachable && !is_denied(it));
@@ -163,7 +164,7 @@ fn lag(cluster: &ClusterSnapshot, replica: &ReplicaSnapshot, lost: &[Address]) -
 }
 
 /// Returns text such as ` (3 of 10 keys)`, which compares the replica's key count with the highest
-/// count in its shard. Returns an empty string if no replica of the shard has more keys.
+/// count in the replica's shard. Returns an empty string if no replica of the shard has more keys.
 fn key_progress(cluster: &ClusterSnapshot, replica: &ReplicaSnapshot) -> String {
     let keys = |it: &ReplicaSnapshot| it.gauges.keys;
     let owners = cluster
@@ -177,7 +178,7 @@ fn key_progress(cluster: &ClusterSnapshot, replica: &ReplicaSnapshot) -> String 
 }
 
 /// Reports the nodes that cannot forward requests to a shard, although an owner of that shard
-/// serves clients. Nodes that cannot reach the same shards are listed in one finding.
+/// serves clients. Nodes that have the same set of unreachable shards are listed in one finding.
 fn unreachable_shards(cluster: &ClusterSnapshot, lost: &[Address]) -> Vec<Finding> {
     let mut served = shards(cluster).collect_map();
     served.retain(|_, owners| {

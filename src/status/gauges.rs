@@ -21,7 +21,8 @@ use crate::core::wire::envelope::RejectionReason;
 
 const REQUESTS: &str = "causet_http_requests_total";
 
-/// A node that does not report whether its disk is full refuses PUTs below this much free space.
+/// A node that does not report whether its disk is full refuses PUTs when the free disk space falls
+/// below this size.
 const FREE_BYTES_MIN: u64 = 64 << 20;
 
 /// The figures that one node reports about itself, taken from its metrics. `None` or an empty list
@@ -37,7 +38,7 @@ pub(crate) struct Gauges {
     pub(super) zone: Option<String>,
     /// The likely mistakes in the node's settings.
     pub(super) setting_warnings: Vec<String>,
-    /// The number of requests for keys and lists, and of Redis commands, since the node started.
+    /// The total number of key requests, list requests and Redis commands since the node started.
     pub(super) key_requests: Option<u64>,
     pub(super) memory_bytes: Option<u64>,
     pub(super) memory_limit: Option<u64>,
@@ -48,7 +49,7 @@ pub(crate) struct Gauges {
     pub(super) tombstones: Option<u64>,
     pub(super) tombstone_bytes: Option<u64>,
     pub(super) store_bytes: Option<u64>,
-    /// The bytes that count against `store_limit`. Before version 0.2, all bytes do.
+    /// The bytes that count against `store_limit`. Before version 0.2, all stored bytes count.
     pub(super) owned_bytes: Option<u64>,
     /// The part of `owned_bytes` that eviction can free for other keys. `None` if the node evicts
     /// nothing.
@@ -71,13 +72,14 @@ pub(crate) struct Gauges {
 
     /// The numbers of copied and of assigned slots.
     pub(super) slots: Option<(u64, u64)>,
-    /// The unreachable members that the node waits for before it can finish copying its slots.
+    /// The unreachable members that the node waits for before the node can finish copying its own
+    /// slots.
     pub(super) awaited: Vec<Address>,
     pub(super) is_merge_pending: bool,
     pub(super) clock_entries: Option<u64>,
     pub(super) stable_age_s: Option<u64>,
     /// How long the node may take to report progress to its peers: its heartbeat interval plus its
-    /// sync interval, because it syncs the progress to disk before sending it.
+    /// sync interval, because the node syncs the progress to disk before reporting it.
     pub(super) report_interval: Duration,
     /// How far the node's wall clock is ahead of the majority's time (negative: behind), if the
     /// node uses the majority's time instead of its own; otherwise 0.
@@ -88,7 +90,7 @@ pub(crate) struct Gauges {
     /// The node's links to its peers, sorted by peer.
     pub(crate) links: Vec<Link>,
     /// For each member that is missing from the node's view, the Unix time in seconds at which the
-    /// node lost contact with it.
+    /// node lost contact with that member.
     pub(super) missed_since_s: BTreeMap<Address, u64>,
     /// The shards that did not answer the node's last probe.
     pub(super) unreachable_shards: Vec<String>,
@@ -110,12 +112,12 @@ pub(crate) struct Gauges {
     pub(crate) redis_site: Option<String>,
     /// The sorted prefixes of the Redis keys whose commands run at one node for all sites.
     pub(crate) redis_global_prefixes: Vec<String>,
-    /// The key prefixes that are assigned to a site, whose home node runs their Redis commands.
-    /// Each has the form `SITE=PREFIX`.
+    /// The key prefixes that are assigned to a site. That site's home node runs the Redis commands
+    /// on those keys. Each entry has the form `SITE=PREFIX`.
     pub(crate) redis_assignments: Vec<String>,
     /// The entries of `redis_assignments` that have the role `queue`.
     pub(super) redis_queues: Vec<String>,
-    /// For each site whose job queues are out of reach or taken over, which of the two applies.
+    /// For each site whose job queues are out of reach or taken over, the name of that state.
     pub(super) redis_lost_queues: BTreeMap<String, String>,
     pub(super) redis_session_prefixes: Vec<String>,
     /// The home that this node has chosen for its site: the node that runs the site's Redis
@@ -127,7 +129,7 @@ pub(crate) struct Gauges {
     pub(super) redis_detours: Vec<Address>,
     /// The number of client connections, and the limit at which the Redis port refuses new ones.
     pub(super) redis_connections: Option<(u64, u64)>,
-    /// The memory that Redis subscriptions use and its limit, both in bytes.
+    /// The memory that Redis subscriptions use, and the limit on that memory, both in bytes.
     pub(super) redis_subscription_bytes: Option<(u64, u64)>,
     /// The Unix time, in seconds, at which the Redis port last refused each command.
     pub(super) redis_refused_s: BTreeMap<String, u64>,
@@ -342,8 +344,8 @@ fn refusals(samples: &Samples<'_>) -> Vec<MisdirectedMessage> {
     refusals.collect()
 }
 
-/// Returns the metrics without comments, histogram buckets and unused request counters, which are
-/// most of the text and which no diagnosis reads.
+/// Returns the metrics without comments, histogram buckets and unused request counters. The omitted
+/// lines are most of the text, and no diagnosis reads them.
 fn condensed(text: &str) -> String {
     let is_needed = |line: &&str| {
         let is_unused = line.starts_with(REQUESTS) && line.ends_with(" 0\n");

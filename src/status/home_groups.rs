@@ -7,8 +7,8 @@ use std::fmt;
 use super::gauges::Gauges;
 use crate::core::id::Address;
 
-/// The Redis commands for which one node is the home (the node that runs them): those of one site,
-/// or those on the global keys.
+/// The Redis commands that one node, their home, runs: the commands of one site, or the commands on
+/// the global keys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum HomeScope<'a> {
     Site(&'a str),

@@ -5,20 +5,20 @@ use super::finding::Finding;
 use super::snapshot::{ClusterSnapshot, ReplicaSnapshot};
 use crate::core::wire::Level;
 
-/// The lowest level, and that of a node whose release reports none.
+/// The lowest level, which is also assumed for a node whose release reports no level.
 pub(crate) const LEVEL_MIN: u64 = 1;
 /// The highest level of this release.
 pub(crate) const LEVEL_MAX: u64 = 5;
 
 impl ReplicaSnapshot {
-    /// Returns the member's level, or `None` if it has not responded.
+    /// Returns the member's level, or `None` if the member has not responded.
     pub(crate) fn level(&self) -> Option<u64> {
         (!self.gauges.is_empty()).then(|| self.gauges.level.unwrap_or(LEVEL_MIN))
     }
 }
 
 impl ClusterSnapshot {
-    /// Returns the highest level of any member, which the others adopt.
+    /// Returns the highest level of any member. The other members adopt that level.
     pub(super) fn level(&self) -> u64 {
         let levels = self.replicas.iter().filter_map(ReplicaSnapshot::level);
         levels.max().unwrap_or(LEVEL_MIN)

@@ -33,8 +33,8 @@ pub(super) fn problems(cluster: &ClusterSnapshot) -> Vec<Finding> {
     problems
 }
 
-/// Warns if the queried node reaches only a minority of the members. The others may be running on
-/// the other side of a partition, and it would then do harm to stop waiting for them.
+/// Warns if the queried node reaches only a minority of the members. The unreachable members may be
+/// running on the other side of a partition, and to stop waiting for them would then do harm.
 pub(super) fn minority(cluster: &ClusterSnapshot) -> Option<Finding> {
     let all = cluster.replicas.len();
     let reached = cluster.replicas.iter().filter(|it| !it.is_down()).count();
@@ -50,7 +50,7 @@ pub(super) fn minority(cluster: &ClusterSnapshot) -> Option<Finding> {
     })
 }
 
-/// Returns the members whose outage [`problems`] reports. Other checks skip their lag and their
+/// Returns the members whose outage [`problems`] reports. Other checks skip these members' lag and
 /// broken links, which are only symptoms of the outage.
 pub(super) fn lost_members(cluster: &ClusterSnapshot) -> Vec<Address> {
     let single = cluster
@@ -73,8 +73,8 @@ fn hung_disk(replica: &ReplicaSnapshot) -> Option<Finding> {
     })
 }
 
-/// Returns the zones, with their members, in which every member is down or cut off from the queried
-/// node.
+/// Returns the zones in which every member is down or cut off from the queried node. Each zone is
+/// paired with its members.
 fn lost_zones(cluster: &ClusterSnapshot) -> BTreeMap<&str, Vec<&ReplicaSnapshot>> {
     let mut zones: BTreeMap<&str, Vec<&ReplicaSnapshot>> = BTreeMap::new();
     for replica in &cluster.replicas {
@@ -160,9 +160,9 @@ fn down_replicas(cluster: &ClusterSnapshot, down: &[&ReplicaSnapshot]) -> Option
     ))
 }
 
-/// Reports tombstones that exceed their memory budget, and names the missing members for which they
-/// are kept. The advice takes one node's point of view, because during a partition each side waits
-/// for the other.
+/// Reports tombstones that exceed their memory budget, and names the missing members for which the
+/// tombstones are kept. The advice takes one node's point of view, because during a partition each
+/// side waits for the other.
 fn crowding_tombstones(cluster: &ClusterSnapshot) -> Option<Finding> {
     let crowded = || cluster.flagged(|it| it.are_tombstones_crowded);
     let selected = crowded().find(|it| it.address == cluster.selected);
@@ -211,7 +211,7 @@ pub(super) fn dropped_deletes(cluster: &ClusterSnapshot) -> Option<Finding> {
 }
 
 /// Warns that nodes have discarded expired keys whose TTL an absent member may have extended. Those
-/// keys then expire at that member too when it returns.
+/// keys then expire at that member too, once the member returns.
 pub(super) fn dropped_expired_keys(cluster: &ClusterSnapshot) -> Option<Finding> {
     let nodes = cluster.flagged(|it| it.has_dropped_expired);
     let names = short_list(nodes.map(|it| it.address));
@@ -220,7 +220,8 @@ pub(super) fn dropped_expired_keys(cluster: &ClusterSnapshot) -> Option<Finding>
     (!names.is_empty()).then(|| dismissible(what, next))
 }
 
-/// Warns of each shard that has lost writes, which one of its members had earlier reported having.
+/// Warns of each shard that has lost writes. One of the shard's members had earlier reported having
+/// those writes.
 pub(super) fn lost_data(cluster: &ClusterSnapshot) -> Vec<Finding> {
     let mut ages_s = BTreeMap::new();
     for (shard, age_s) in cluster

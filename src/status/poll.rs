@@ -30,7 +30,8 @@ const RECHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// checks.
 const EVIDENCE_TIME: Duration = Duration::from_secs(2);
 /// The maximum age of a stable watermark that counts as recent. The stable watermark is the least
-/// of all members' watermarks, so a recent one proves that all of them advance.
+/// of all members' watermarks, so a recent stable watermark proves that every member's watermark
+/// advances.
 const STABLE_AGE_MAX: Duration = Duration::from_secs(10);
 /// The number of successive progress reports between peers that it takes to raise the stable
 /// watermark.
@@ -40,7 +41,7 @@ const REPORTS_PER_ADVANCE: u32 = 4;
 pub(crate) trait ReportSource {
     type Error;
 
-    /// Returns the selected node's list of members, and its gauges.
+    /// Returns the selected node's list of members, and that node's gauges.
     async fn selected(&self) -> Result<(ClusterStatus, Gauges), Self::Error>;
 
     /// Returns the report of the node at `member`, or `None` if it sends none within `timeout`.
@@ -60,12 +61,12 @@ pub(crate) struct ClusterResponses {
     pub(crate) denials: BTreeMap<Address, CredentialFailure>,
 }
 
-/// A member's latest report, and the result of comparing it with the others.
+/// A member's latest report, and the result of comparing that report with the other members'
+/// reports.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct PolledMember {
     pub(super) report: NodeReport,
-    /// How far this replica is behind the replica that it trails most. `None` if it misses no
-    /// write.
+    /// This replica's largest lag behind any other replica. `None` if this replica misses no write.
     pub(super) lag: Option<Lag>,
     /// True if the replica's values have not changed since the first query. Values are compared
     /// only between such replicas, because an expiring key makes replicas differ briefly.
@@ -105,7 +106,7 @@ pub(crate) async fn poll<S: ReportSource>(source: &S) -> Result<ClusterResponses
     Ok(responses)
 }
 
-/// Returns the report of `member`, unless another node has responded at its address.
+/// Returns the report of `member`, unless another node has responded at the member's address.
 async fn query(
     source: &impl ReportSource,
     member: Address,
@@ -153,7 +154,8 @@ impl ClusterResponses {
     }
 
     /// Returns the members that are up and lack a write that some member had in the `earlier` poll.
-    /// Each comes with the hash of its values, which changes while the member catches up.
+    /// Each member is paired with the hash of its stored values. The hash changes while the member
+    /// catches up.
     pub(crate) fn lagging_behind(&self, earlier: &Self) -> Vec<(Address, String)> {
         let up = self.status.members.iter().filter(|it| it.up);
         let lagging = up.filter_map(|member| {
@@ -164,7 +166,7 @@ impl ClusterResponses {
         lagging.collect()
     }
 
-    /// True if a member has not responded although the selected node considers it up.
+    /// True if the selected node considers a member up, but that member has not responded.
     fn has_silent_member(&self) -> bool {
         let mut members = self.status.members.iter();
         members.any(|it| it.up && !self.members.contains_key(&it.address))
@@ -279,8 +281,8 @@ impl ClusterResponses {
             && !self.has_disputed_home()
     }
 
-    /// True if nodes disagree on which node is their Redis home (the node that runs their
-    /// commands), as they do during a handover.
+    /// True if nodes disagree on their Redis home (the node that runs their Redis commands), as
+    /// happens during a handover.
     fn has_disputed_home(&self) -> bool {
         let members = self.members.iter();
         let gauges = members.map(|(address, it)| (*address, &it.report.gauges));

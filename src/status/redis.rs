@@ -1,6 +1,6 @@
 //! Reports the commands that Redis ports have refused, because many client libraries hide such
 //! errors. Also warns of commands that succeed but behave differently than on a single Redis, and
-//! of ports that are close to their limits on clients or subscriptions.
+//! of Redis ports that are close to their limits on clients or subscriptions.
 
 use std::collections::BTreeSet;
 

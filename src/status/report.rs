@@ -1,7 +1,7 @@
 //! The data that a member reports about itself.
 //!
-//! The types have the JSON form of the public routes that also return them. Nodes exchange them
-//! as JSON too, so a release can add a field without a new peer protocol.
+//! The types have the JSON form of the public routes that also return them. Nodes exchange these
+//! types as JSON too, so a release can add a field without a new peer protocol.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -29,7 +29,7 @@ impl NodeReport {
         serde_json::to_vec(self).expect("a report has only string keys")
     }
 
-    /// True if the member serves clients, but its data cannot be compared with that of its peers.
+    /// True if the member serves clients, but its data cannot be compared with its peers' data.
     pub(super) fn lacks_digest(&self) -> bool {
         self.is_serving() && self.digest.is_none()
     }
@@ -76,7 +76,7 @@ impl ClusterStatus {
     }
 
     /// True if both nodes use the same shard map. The initial map (epoch 1) changes its ID once, so
-    /// two initial maps also count as the same if they have the same owners.
+    /// two initial maps also count as the same if the maps have the same owners.
     pub(crate) fn has_same_map(&self, other: &Self) -> bool {
         let is_first = |it: &Self| it.map.starts_with("1.");
         self.map == other.map
@@ -89,8 +89,8 @@ impl ClusterStatus {
             .filter_map(|it| Some((it.address, it.shard_id.as_ref()?)))
     }
 
-    /// Returns the unreachable members that the node waits for, to finish copying its slots or to
-    /// activate a pending shard map.
+    /// Returns the unreachable members that the responding node needs before that node can finish
+    /// copying its slots or activate a pending shard map.
     pub(crate) fn awaited(&self) -> impl Iterator<Item = Address> {
         self.members
             .iter()
@@ -121,8 +121,8 @@ pub(crate) struct MemberStatus {
     /// returned.
     #[serde(default)]
     pub(crate) away: bool,
-    /// True if the member is unreachable, and the responding node waits for it to finish copying
-    /// slots or to activate a pending shard map.
+    /// True if the member is unreachable, and the responding node needs the member before that node
+    /// can finish copying its own slots or activate a pending shard map.
     #[serde(default)]
     pub(crate) awaited: bool,
     /// The zone that the member last reported.
@@ -154,8 +154,8 @@ pub(crate) struct CopyProgress {
     pub(super) copying: Vec<Address>,
     /// The unreachable members without which the copying cannot finish.
     pub(super) awaited: BTreeSet<Address>,
-    /// True if the copying is for a shard map that is not active yet. False if it is for the active
-    /// map, or if the node's release does not report this.
+    /// True if the copying is for a shard map that is not active yet. False if the copying is for
+    /// the active map, or if the node's release does not report this.
     pub(super) is_pending: bool,
 }
 
@@ -170,7 +170,7 @@ impl CopyProgress {
         }
     }
 
-    /// Returns the number of members that have their keys.
+    /// Returns the number of members that have finished copying their new keys.
     pub(super) fn ready(&self) -> usize {
         self.nodes - self.copying.len()
     }
@@ -204,7 +204,7 @@ mod tests {
 
     use super::*;
 
-    /// Removes from `report` the members that later releases have added since `released`.
+    /// Removes from `report` the JSON fields that later releases have added since `released`.
     fn remove_added(report: &mut Value, released: &Value) {
         match report {
             Value::Object(members) => {

@@ -79,7 +79,7 @@ impl<'a> Samples<'a> {
         values
     }
 
-    /// Returns the series of the metric `name`, keyed by the value of their `label`.
+    /// Returns the series of the metric `name`, keyed by the value of each series' `label`.
     pub(super) fn by_label<T: FromStr + Ord>(
         &self,
         name: &str,

@@ -70,15 +70,15 @@ fn pair(one: Address, other: Address) -> (Address, Address) {
 }
 
 /// Returns the replicas that are up and reject the command's credentials. Members that are down are
-/// skipped, because an unrelated server may have answered at their address.
+/// skipped, because an unrelated server may have answered at such a member's address.
 fn denials(cluster: &ClusterSnapshot) -> impl Iterator<Item = (Address, &CredentialFailure)> {
     let replicas = cluster.replicas.iter();
     let up = replicas.filter(|replica| replica.state != ReplicaState::Down);
     up.filter_map(|replica| Some((replica.address, replica.denial.as_ref()?)))
 }
 
-/// Reports the replicas that refuse credentials which the selected node accepts, or the reverse.
-/// Returns one finding for each cause.
+/// Reports the replicas that differ from the selected node in whether they accept the command's
+/// credentials. Returns one finding for each cause.
 fn denying_replicas(cluster: &ClusterSnapshot) -> Vec<Finding> {
     let mut groups: BTreeMap<&CredentialFailure, Vec<Address>> = BTreeMap::new();
     for (address, denial) in denials(cluster).filter(|(_, it)| !it.is_wrong_name) {
@@ -95,8 +95,8 @@ fn denying_replicas(cluster: &ClusterSnapshot) -> Vec<Finding> {
     findings.collect()
 }
 
-/// Warns of the replicas whose certificates do not list their addresses. This does not make the
-/// cluster unhealthy, because clients may reach those replicas by other names.
+/// Warns of the replicas whose certificates do not list the replica's own address. This does not
+/// make the cluster unhealthy, because clients may reach those replicas by other names.
 fn unlisted_addresses(cluster: &ClusterSnapshot) -> Option<Finding> {
     let unlisted = denials(cluster).filter(|(_, denial)| denial.is_wrong_name);
     let names = names(unlisted.map(|(address, _)| address))?;
@@ -130,7 +130,8 @@ fn mixed_links(cluster: &ClusterSnapshot) -> Option<Finding> {
     ))
 }
 
-/// Returns the seconds until the replica's certificate expires, or 0 if it has expired.
+/// Returns the seconds until the replica's certificate expires, or 0 if the certificate has
+/// expired.
 fn seconds_left(cluster: &ClusterSnapshot, replica: &ReplicaSnapshot) -> Option<u64> {
     let expiry_s = replica.gauges.certificate_expiry_s?;
     Some(expiry_s.saturating_sub(cluster.now_ms / 1_000))

@@ -9,7 +9,7 @@ use super::snapshot::{ClusterSnapshot, ReplicaSnapshot};
 use crate::core::id::Address;
 use crate::prose::{format_bytes, short_list};
 
-/// A setting that all nodes should have if one has it.
+/// A setting that should be set on all nodes if it is set on any node.
 struct SharedSetting {
     name: &'static str,
     /// Tells whether a node has the setting. Returns `None` if that is unknown, or if the setting
@@ -111,7 +111,8 @@ fn differing_tokens(cluster: &ClusterSnapshot) -> Option<Finding> {
     })
 }
 
-/// Groups the nodes by `group`, and each group by `value`. Skips the nodes that lack either.
+/// Groups the nodes by `group`, and each group by `value`. Skips the nodes for which `group` or
+/// `value` gives no result.
 fn values_by_group<'a, V: Ord>(
     cluster: &'a ClusterSnapshot,
     group: fn(&Gauges) -> Option<&str>,

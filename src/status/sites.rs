@@ -22,7 +22,7 @@ use crate::prose::{pluralize, short_list};
 const DISTANT_ROUND_TRIP: Duration = Duration::from_millis(20);
 
 /// Groups the nodes that should share a Redis home: one group for each site, and a last group for
-/// the global keys if any node has some.
+/// the global keys if any node has global key prefixes.
 pub(crate) fn groups(cluster: &ClusterSnapshot) -> BTreeMap<HomeScope<'_>, HomeGroup> {
     groups_of(cluster.replicas.iter().map(|it| (it.address, &it.gauges)))
 }
@@ -60,8 +60,8 @@ fn several_homes(scope: HomeScope<'_>, group: &HomeGroup) -> Finding {
     )
 }
 
-/// Reports the shards that have no owner in `site`. Skips a shard if one of its owners has not
-/// reported, because that owner may belong to the site.
+/// Reports the shards that have no owner in `site`. Skips a shard if one of the shard's owners has
+/// not reported, because that owner may belong to `site`.
 fn lacked_shards(cluster: &ClusterSnapshot, site: &str, nodes: &[Address]) -> Option<Finding> {
     let is_outside = |it: &&ReplicaSnapshot| !it.gauges.is_empty() && !nodes.contains(&it.address);
     let lacked =
@@ -133,8 +133,8 @@ fn broken_link(cluster: &ClusterSnapshot, site: &str, nodes: &[Address]) -> Opti
     ))
 }
 
-/// Reports the two nodes of a site with the longest round trip between them, if it is at least
-/// [`DISTANT_ROUND_TRIP`].
+/// Reports the two nodes of a site with the longest round trip between them, if that round trip is
+/// at least [`DISTANT_ROUND_TRIP`].
 fn distant_nodes(cluster: &ClusterSnapshot, site: &str, nodes: &[Address]) -> Option<Finding> {
     let pairs = nodes.iter().flat_map(|&one| {
         let others = nodes.iter().filter(move |other| one < **other);

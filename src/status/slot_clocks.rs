@@ -18,7 +18,8 @@ use crate::core::sharding::slots::SlotSet;
 /// them.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct SlotClocks {
-    /// The slots that the node serves. It holds any other slots in `groups` only for a reshard.
+    /// The slots that the node serves. If `groups` has other slots, the node holds those only for a
+    /// reshard.
     owned: SlotSet,
     groups: Vec<SlotGroup>,
 }
@@ -40,8 +41,8 @@ impl SlotClocks {
     }
 
     /// Returns the writes that `other` has and this node lacks, in the slots that this node serves.
-    /// Each comes with the timestamp of the last write that this node has applied from the same
-    /// writer in those slots.
+    /// Each missing write is paired with the timestamp of the last write that this node has applied
+    /// from the same writer in those slots.
     pub(super) fn missing_from(&self, other: &Self) -> Vec<(WriteId, Timestamp)> {
         let mut missing = Vec::new();
         for ours in &self.groups {

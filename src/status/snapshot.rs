@@ -45,9 +45,10 @@ pub(crate) struct ReplicaSnapshot {
     /// How many seconds ago a peer first lost contact with this member. `None` if no peer has lost
     /// contact.
     pub(crate) missing_for_s: Option<u64>,
-    /// The member's own figures. Empty if it did not respond.
+    /// The member's own figures. Empty if the member did not respond.
     pub(crate) gauges: Gauges,
-    /// The member's zone. `None` if it has none, or if neither it nor a peer has reported one.
+    /// The member's zone. `None` if the member has no zone, or if neither the member nor a peer has
+    /// reported that zone.
     pub(crate) zone: Option<String>,
     /// How far the member is behind the other replicas, or `None` if it is missing no write.
     pub(crate) lag: Option<Lag>,
@@ -71,14 +72,15 @@ pub(crate) enum ReplicaState {
     Up,
     /// The member responds but refuses clients, for the given reason.
     NotReady(String),
-    /// The member has sent no report, but the node that listed the members considers it up. In
-    /// addition, either that node has a healthy link to the member, or the member has responded by
-    /// rejecting the command's credentials.
+    /// The member has sent no report, but the node that listed the members considers the member up.
+    /// In addition, either that node has a healthy link to the member, or the member has responded
+    /// by rejecting the command's credentials.
     UpButUnreachable,
-    /// The member does not respond. The node that listed the members still has it in its view, but
-    /// has no healthy link to it.
+    /// The member does not respond. The node that listed the members still has this member in its
+    /// view, but has no healthy link to the member.
     Silent,
-    /// The member does not respond, and the node that listed the members considers it down.
+    /// The member does not respond, and the node that listed the members considers this member
+    /// down.
     Down,
 }
 
@@ -89,7 +91,7 @@ impl ReplicaSnapshot {
         self.gauges = gauges;
     }
 
-    /// True if the member has reported its zone, or that it has none.
+    /// True if the member has reported its zone, or has reported that it has no zone.
     pub(crate) fn is_zone_known(&self) -> bool {
         self.zone.is_some() || !self.gauges.is_empty()
     }
@@ -99,7 +101,7 @@ impl ReplicaSnapshot {
     }
 
     /// True if the member is down. A member that is away (the cluster has stopped waiting for it)
-    /// also counts as down, unless it has reported a hung disk.
+    /// also counts as down, unless the member has reported a hung disk.
     pub(crate) fn is_down(&self) -> bool {
         self.state == ReplicaState::Down || (self.is_away && !self.is_disk_hung())
     }
@@ -172,7 +174,8 @@ impl ClusterSnapshot {
 }
 
 /// Returns the members that the selected node lists. A node before version 0.2 omits the members
-/// that are away (forgotten automatically), so these are then added from the other nodes' reports.
+/// that are away (forgotten automatically), so with such a node the away members are added from the
+/// other nodes' reports.
 fn listed_members(responses: &ClusterResponses) -> BTreeMap<Address, &MemberStatus> {
     let selected = responses.report(responses.status.own_address());
     let lists_away = selected.is_some_and(|it| it.gauges.slots.is_some());
@@ -276,7 +279,7 @@ fn diverging_peer(responses: &ClusterResponses, address: Address) -> Option<Addr
 }
 
 /// Returns the ID and the owners of each shard. A shard has no owners if the cluster has forgotten
-/// (stopped waiting for) all of them. The result includes such shards.
+/// (stopped waiting for) all of the shard's owners. The result includes such shards.
 pub(crate) fn shards(
     cluster: &ClusterSnapshot,
 ) -> impl Iterator<Item = (String, Vec<&ReplicaSnapshot>)> {

@@ -9,8 +9,8 @@ use crate::core::sharding::map::REPLICAS_MIN;
 use crate::prose::{and_list, pluralize};
 
 /// Returns one warning for each zone that holds all replicas of some shards, if the cluster has
-/// several zones. As in a reshard, the nodes without a zone count as one zone, and each site has
-/// its own zones, whatever their names are.
+/// several zones. As in a reshard, the nodes without a zone count as one zone, and zones in
+/// different sites count as different zones, even if they have the same name.
 pub(super) fn confined_shards(cluster: &ClusterSnapshot) -> Vec<Finding> {
     let mut confined: BTreeMap<Option<&str>, Vec<String>> = BTreeMap::new();
     for (shard, owners) in shards(cluster) {

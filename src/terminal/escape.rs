@@ -41,7 +41,7 @@ pub(crate) fn lines(text: &str) -> String {
 /// Returns the same JSON value on one line and without tabs.
 pub(crate) fn json(json: &str) -> String {
     // Valid JSON has raw tabs and line breaks only between its tokens, and the other unsafe
-    // characters only in its strings.
+    // characters only inside strings.
     line(&json.replace(['\n', '\r', '\t'], " "))
 }
 

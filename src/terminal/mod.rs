@@ -17,7 +17,8 @@ pub(crate) fn eprint_line(line: &str) {
     let _ = writeln!(io::stderr(), "{start}{}", escape::lines(text));
 }
 
-/// Returns standard input. If it is a terminal, first prints a hint that the command awaits input.
+/// Returns standard input. If standard input is a terminal, first prints a hint that the command
+/// awaits input.
 pub(crate) fn stdin_with_hint() -> io::Stdin {
     let input = io::stdin();
     if input.is_terminal() {

@@ -33,8 +33,8 @@ impl Default for KeyCounter {
 }
 
 impl KeyCounter {
-    /// Shows `keys` if an update is due. The count replaces the previous one on a terminal, and
-    /// is a line of its own elsewhere.
+    /// Shows `keys` if an update is due. On a terminal, the new count replaces the previous count.
+    /// Elsewhere, each count is a line of its own.
     pub(crate) fn update(&mut self, keys: u64) {
         if let Some(text) = self.due_text(keys) {
             let _ = io::stderr().write_all(text.as_bytes());

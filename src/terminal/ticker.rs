@@ -1,4 +1,5 @@
-//! Progress lines for work that a count of keys would misrepresent, such as one very large key.
+//! Progress lines for work that a count of keys would misrepresent, such as the work on one very
+//! large key.
 
 use std::time::Duration;
 

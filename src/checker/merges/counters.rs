@@ -1,4 +1,5 @@
-//! Checks that the values read from one counter lie within the bounds that its increments allow.
+//! Checks that the values read from one counter lie within the bounds that the counter's increments
+//! allow.
 
 use std::collections::BTreeMap;
 

@@ -1,8 +1,9 @@
 //! Checks counters and sets, whose concurrent writes merge.
 //!
-//! A [`MergeChecker`] follows a run as it happens: the caller announces each request before it is
-//! sent, and then reports its response. Each response yields a [`Past`], which the caller passes on
-//! wherever it passes the response's metadata. The checker keeps no history, and uses no clock.
+//! A [`MergeChecker`] follows a test run as it happens: the caller announces each request before it
+//! is sent, and then reports its response. Each response yields a [`Past`], which the caller passes
+//! on wherever the caller passes the response's metadata. The checker keeps no history, and uses no
+//! clock.
 //!
 //! The checks rest on three rules for the workload:
 //!
@@ -11,8 +12,8 @@
 //!   therefore always wins over the addition.
 //! - The keys start absent, and get no PUT, DELETE or time to live.
 //!
-//! A write without a response may take effect at any later time, or never. It can explain a value,
-//! but no read must reflect it until one has.
+//! A write without a response may take effect at any later time, or never. Such a write can explain
+//! a value, but no read is required to reflect the write until some read has reflected it.
 
 mod counters;
 mod past;
@@ -88,7 +89,7 @@ pub struct Started {
 }
 
 /// A violation found in a counter or a set: its kind, and the text that follows the key and the
-/// replica in its explanation.
+/// replica in the violation's explanation.
 type Finding = (MergeKind, String);
 
 /// Checks the operations on some counters and sets.
@@ -100,7 +101,8 @@ pub struct MergeChecker {
 }
 
 impl MergeChecker {
-    /// Returns a checker for the counters and the sets with these keys. It ignores other keys.
+    /// Returns a checker for the counters and the sets with these keys. The checker ignores other
+    /// keys.
     pub fn new(counters: &[String], sets: &[String]) -> Self {
         let counter = |(slot, key): (usize, &String)| (key.clone(), Counter::new(slot));
         let set = |(slot, key): (usize, &String)| (key.clone(), Set::new(slot));
@@ -111,8 +113,8 @@ impl MergeChecker {
         }
     }
 
-    /// Records a request before it is sent. `past` holds the writes that its session has seen, as
-    /// represented by the causal metadata that the request carries.
+    /// Records a request before it is sent. `past` holds the writes that the request's session has
+    /// seen, as represented by the causal metadata that the request carries.
     pub fn start(&mut self, key: &str, action: MergeAction, mut past: Past) -> Started {
         match (&action, self.counters.get_mut(key), self.sets.get_mut(key)) {
             (MergeAction::Increment { id }, Some(counter), _) => {

@@ -12,11 +12,12 @@ const EXPLAINED_MAX: u64 = 5;
 /// The property of a counter or a set that a violation breaks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum MergeKind {
-    /// A response lacked an increment, an addition or a removal that its session had seen.
+    /// A response lacked an increment, an addition or a removal that the client's session had seen.
     StaleRead,
     /// A counter exceeded the number of increments that were sent and not refused.
     DoubledIncrement,
-    /// A key had a member that nobody added, or was neither a count nor a sorted, distinct set.
+    /// A set had a member that nobody added, or a key's value was neither a count nor a sorted,
+    /// distinct set.
     ThinAir,
     /// Replicas ended with different values for a key.
     Divergence,
@@ -87,7 +88,8 @@ impl MergeCounts {
 /// The result of checking counters and sets.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct MergeReport {
-    /// The number of violations of each kind that was found; empty if all checks passed.
+    /// For each kind of violation that was found, the number of violations; empty if all checks
+    /// passed.
     pub violations: BTreeMap<MergeKind, u64>,
     /// Explains the first violations of each kind, in the order in which they were found.
     pub explanations: Vec<(MergeKind, String)>,

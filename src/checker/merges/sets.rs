@@ -1,4 +1,4 @@
-//! Checks that each read of one set has the members that it must have, and no impossible ones.
+//! Checks that each read of a set returns all required members, and no impossible members.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ struct Member {
     addition: Attempts,
     removal: Attempts,
     /// The writes that the adding session had seen. Every session that reads this member must see
-    /// them too.
+    /// those writes too.
     causes: Past,
 }
 

@@ -1,4 +1,4 @@
-//! Shows the progress of a run on standard error.
+//! Shows the progress of a benchmark run on standard error.
 
 use std::io::{self, IsTerminal, Write};
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! The result of a run, as a table and as JSON.
+//! The result of a benchmark run, as a table and as JSON.
 
 use std::fmt::Write;
 

@@ -1,4 +1,4 @@
-//! Merges the replicas' logs, and marks each line with the address of its replica.
+//! Merges the replicas' logs, and marks each line with the address of the replica that wrote it.
 //!
 //! This module never stops reading the replicas' output. If the terminal falls too far behind, the
 //! [`LogSink`] drops lines and counts them.
@@ -85,8 +85,8 @@ fn mark(line: &str, address: Address, format: LogFormat) -> String {
     if format == LogFormat::Text {
         return format!("{address} | {line}\n");
     }
-    // A line that is not a JSON object is wrapped in a new one. Examples are a piece of a line that
-    // was split for its length, and a message from the Rust runtime.
+    // A line that is not a JSON object is wrapped in a new JSON object. Examples are a piece of a
+    // line that was split for its length, and a message from the Rust runtime.
     let object = match serde_json::from_str::<serde_json::Map<_, _>>(line) {
         Ok(members) if !members.is_empty() => format!("{}\n", line.trim_start()),
         _ => process_line(format, Level::Warn, &line),

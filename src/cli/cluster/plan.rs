@@ -211,7 +211,8 @@ impl ClusterArgs {
 pub(super) struct ClusterPlan {
     /// The address of each replica, all on 127.0.0.1.
     pub(super) addresses: Vec<Address>,
-    /// The parent of the replicas' data directories, or `None` to keep all data in memory.
+    /// The parent directory of the replicas' data directories, or `None` to keep all data in
+    /// memory.
     pub(super) data_dir: Option<PathBuf>,
     /// The prefixes of the keys that the replicas may evict when their stores are full.
     pub(super) evictable: KeyPrefixes,
@@ -276,8 +277,8 @@ fn check_data_dir(raw: &RawSetting) -> Result<(), SettingsError> {
     })
 }
 
-/// Returns consecutive ports starting at `first`, one for each replica. Fails if they overlap the
-/// replicas' `http` ports or exceed 65535.
+/// Returns consecutive ports starting at `first`, one for each replica. Fails if these ports
+/// overlap the replicas' `http` ports or exceed 65535.
 fn redis_ports(raw: &RawSetting, first: u16, http: &Range<u16>) -> Result<Vec<u16>, SettingsError> {
     let ports: Vec<u16> = (first..=u16::MAX).take(http.len()).collect();
     if ports.len() < http.len() || ports.iter().any(|port| http.contains(port)) {
@@ -355,7 +356,8 @@ impl ClusterPlan {
     /// Returns the demo's plan: three replicas that log only errors. Their ports start at
     /// `base_port`. If that is `None`, the plan uses any free ports.
     pub(super) fn for_demo(base_port: Option<u16>) -> Result<Self, PortInUse> {
-        // The range is below the ephemeral ports. A random start keeps concurrent demos apart.
+        // This port range is below the ephemeral ports. A random start keeps concurrent demos
+        // apart.
         let first = rand::random_range(10_000..28_000);
         let tried = base_port.map_or(first..first + PORTS_TRIED, |base| base..base + 1);
         let mut last = None;
@@ -390,8 +392,8 @@ impl ClusterPlan {
         Err(last.expect("at least one base port was tried"))
     }
 
-    /// Returns the unparsed settings of the first replica. The caller validates only these, because
-    /// the other replicas differ only in their address, site and data directory.
+    /// Returns the unparsed settings of the first replica. The caller validates only these
+    /// settings, because the other replicas differ only in their address, site and data directory.
     fn replica_settings(
         &self,
         args: &ClusterArgs,

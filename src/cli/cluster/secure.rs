@@ -42,8 +42,9 @@ pub(super) enum CredentialsError {
 }
 
 /// Returns a set environment variable that would make the replicas demand TLS or a token, if any.
-/// `causet cluster` could not reach such replicas, because it lacks their CA certificate and token.
-/// A cluster secret is allowed, because it affects only the traffic between replicas.
+/// `causet cluster` could not reach such replicas, because the command lacks the replicas' CA
+/// certificate and token. A cluster secret is allowed, because it affects only the traffic between
+/// replicas.
 pub(super) fn client_facing_variable(variables: &Variables) -> Option<SettingSource> {
     let is_client_facing = |flag| flag != "cluster-secret-file" && names_credentials(flag);
     let found = variables.settings().find(|it| is_client_facing(it.flag));
@@ -54,7 +55,8 @@ fn names_credentials(flag: &str) -> bool {
     flag == "credentials" || SETTINGS.contains(&flag)
 }
 
-/// Returns a note about each credential that the user has supplied and that this run does not use.
+/// Returns a note about each credential that the user has supplied and that this run of
+/// `causet cluster` does not use.
 pub(super) fn notes(
     is_secure: bool,
     data_dir: Option<&Path>,
@@ -71,8 +73,8 @@ pub(super) fn notes(
 }
 
 impl Credentials {
-    /// Creates the missing credentials in `data_dir`, or all of them in a temporary directory.
-    /// Renews a certificate that has expired since an earlier run.
+    /// Creates the missing credentials in `data_dir`. Without `data_dir`, creates all credentials
+    /// in a temporary directory. Renews a certificate that has expired since an earlier run.
     pub(super) fn prepare(data_dir: Option<&Path>) -> Result<Self, CredentialsError> {
         let (parent, temporary) = if let Some(data_dir) = data_dir {
             (data_dir.to_owned(), None)
@@ -102,7 +104,8 @@ impl Credentials {
         Ok(credentials.with_token(token, &token_file.to_string_lossy()))
     }
 
-    /// Returns each flag name in [`SETTINGS`], paired with the path to pass to a replica for it.
+    /// Returns each flag name in [`SETTINGS`], paired with the path to pass to a replica for that
+    /// flag.
     pub(super) fn replica_flags(&self) -> impl Iterator<Item = (&'static str, &Path)> {
         let files = &self.files;
         let files = [&files.secret, &files.certificate, &files.key, &files.tokens];

@@ -25,7 +25,7 @@ pub(super) fn parse(raw: &RawSetting) -> Result<Vec<Zone>, SettingsError> {
 /// Returns the site of each of `nodes` replicas, or an empty list if there are no sites.
 ///
 /// Each site gets consecutive replicas. The initial shard map assigns replicas to shards
-/// round-robin, so each site then holds as many different shards as its size allows.
+/// round-robin, so each site then holds as many different shards as the site's size allows.
 pub(super) fn assign(sites: &[Zone], nodes: usize) -> Vec<Zone> {
     (0..nodes)
         .filter_map(|index| sites.get(index * sites.len() / nodes).cloned())

@@ -41,7 +41,8 @@ pub(super) fn text(plan: &ClusterPlan, status: &ClusterStatus, pids: &[u32]) -> 
         text += &sign_in(plan, credentials);
     }
     text += &write_and_read(plan);
-    // The paused replica must own the key. Any other would forward the read to an up-to-date owner.
+    // The paused replica must own the key. Any other replica would forward the read to an
+    // up-to-date owner.
     if let [(first, _), .., (last, pid)] = owners.as_slice() {
         text += &fall_behind(plan, *first, *last, *pid);
     }

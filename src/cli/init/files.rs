@@ -43,8 +43,8 @@ redis-global = "redis/0/global:"
     )
 }
 
-/// Returns the region's name as a TOML key. A name with a dot is quoted, because TOML would read it
-/// as a nested key.
+/// Returns the region's name as a TOML key. A name with a dot is quoted, because TOML would read
+/// the bare name as a nested key.
 fn key(region: &Zone) -> String {
     let name = region.to_string();
     if name.contains('.') {

@@ -82,8 +82,8 @@ impl Deployment {
         })
     }
 
-    /// Iterates over the regions, each with the number of the Redis database that holds its job
-    /// queues.
+    /// Iterates over the regions, each with the number of the Redis database that holds the
+    /// region's job queues.
     pub(super) fn queues(&self) -> impl Iterator<Item = (&Zone, u8)> {
         let names = self.regions.iter().map(|(name, _)| name);
         names.zip(FIRST_QUEUE_DATABASE..)

@@ -34,7 +34,8 @@ pub(super) enum KeyError {
     SeveralAbsent(Vec<String>),
     #[error("nothing was done")]
     Declined,
-    /// The session file could not be written. The output that depends on it was not printed.
+    /// The session file could not be written. The output that depends on the unsaved session was
+    /// not printed.
     #[error("{0}")]
     NotSaved(String),
     #[error("the list is incomplete: -0 cannot print {0:?}, which contains NUL; use --json")]

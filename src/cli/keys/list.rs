@@ -1,4 +1,4 @@
-//! `causet list`: the keys with a prefix, or their number.
+//! `causet list`: prints the keys that start with a prefix, or the number of such keys.
 
 use std::process::ExitCode;
 
@@ -85,7 +85,7 @@ pub(in crate::cli) fn run(args: &ListArgs, variables: &Variables) -> ExitCode {
 }
 
 impl ListArgs {
-    /// Formats the output for one key, including its terminator.
+    /// Formats the output for one key, including the terminating character.
     fn record(&self, key: &str, value: Option<Box<RawValue>>) -> Result<String, KeyError> {
         if self.common.json {
             let key = JsonLine::new(key);

@@ -8,7 +8,7 @@ use crate::prose::pluralize;
 use crate::terminal::progress::KeyCounter;
 use crate::terminal::{confirm, escape};
 
-/// Prints the keys that exist, and then fails if any does not.
+/// Prints the keys that exist, and then fails if any requested key does not exist.
 pub(super) async fn get(
     invocation: &Invocation,
     keys: &[String],
@@ -42,7 +42,8 @@ pub(super) async fn delete_prefix(
     is_forced: bool,
 ) -> Result<(), KeyError> {
     invocation.mute();
-    // An empty prefix needs no confirmation, because the client library refuses it anyway.
+    // An empty prefix needs no confirmation, because the client library refuses an empty prefix
+    // anyway.
     if !is_confirmed && !prefix.is_empty() {
         let count = invocation.session.count(prefix).await?;
         let keys = pluralize(count, "key");

@@ -16,8 +16,9 @@ pub(super) fn warnings(report: &Report) -> Vec<String> {
         (Some(copies), Some(requested)) => Some(format!(
             "the write has reached only {copies} of the {requested} requested replicas"
         )),
-        // A node of an earlier release does not report the requested number of replicas. It reports
-        // the reached number only if more than 1 was requested, so 1 is too few.
+        // A node of an earlier release does not report the requested number of replicas. Such a
+        // node reports how many replicas have the write only if more than 1 was requested, so a
+        // report of 1 means too few.
         (Some(1), None) => {
             Some("the write has reached only 1 of the requested replicas".to_owned())
         }

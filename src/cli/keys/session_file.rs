@@ -30,8 +30,8 @@ pub(super) struct SessionFile {
 }
 
 impl SessionFile {
-    /// Restores `session` from its file, unless `fresh` is set. `explicit` is the path from the
-    /// command line. Returns `None` if no path is given and there is no home directory.
+    /// Restores `session` from the session file, unless `fresh` is set. `explicit` is the path from
+    /// the command line. Returns `None` if no path is given and there is no home directory.
     pub(super) fn load(
         explicit: Option<&Path>,
         variables: &Variables,
@@ -88,8 +88,8 @@ impl SessionFile {
     }
 }
 
-/// Replaces the session file atomically, while holding a lock on its directory. Only the current
-/// user can read the new file.
+/// Replaces the session file atomically, while holding a lock on the file's directory. Only the
+/// current user can read the new file.
 fn write(path: &Path, base: &str, session: &Session) -> io::Result<()> {
     // A device, such as /dev/null, must not be replaced by a file.
     if fs::metadata(path).is_ok_and(|metadata| !metadata.is_file()) {
@@ -108,7 +108,7 @@ fn write(path: &Path, base: &str, session: &Session) -> io::Result<()> {
         .create(directory)?;
     let lock = File::open(directory)?;
     lock.lock()?;
-    // A damaged file is overwritten, because this command does not depend on its contents.
+    // A damaged file is overwritten, because this command does not depend on the file's contents.
     let current = read(path).unwrap_or_default();
     let known = tokens(base);
     for token in tokens(&current).difference(&known) {

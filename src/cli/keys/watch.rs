@@ -1,4 +1,4 @@
-//! `causet watch`: prints the changes of keys until it is stopped.
+//! `causet watch`: prints the changes of keys until the command is stopped.
 //!
 //! Events that have arrived together are printed together, because the session file is saved before
 //! each write to standard output.
@@ -105,7 +105,7 @@ impl WatchArgs {
         }
     }
 
-    /// Formats an event as a line, including its line break. Without `--json`, the events `reset`
+    /// Formats an event as a line, including the line break. Without `--json`, the events `reset`
     /// and `synced` give an empty string.
     fn line(&self, event: &Event, cursor: Option<&str>) -> Result<String, Error> {
         let (name, update, unreachable) = match event {

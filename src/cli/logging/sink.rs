@@ -1,7 +1,7 @@
 //! Writes log lines to standard error without ever waiting for its reader.
 //!
 //! A pipe or a terminal blocks its writer once the reader stalls, and a blocked replica would drop
-//! out of its cluster. Lines for such an output pass through a bounded queue and a thread. A
+//! out of its cluster. Lines for a pipe or a terminal pass through a bounded queue and a thread. A
 //! regular file has no reader and is written directly, so that a killed process loses no line.
 //! Errors are ignored, because there is no other place to report them.
 
@@ -48,12 +48,12 @@ struct Backlog {
 #[derive(Debug)]
 enum QueuedLine {
     Line(String),
-    /// The number of lines that were dropped at this place.
+    /// The number of lines that were dropped at this position in the queue.
     Gap(u64),
 }
 
 impl LogSink {
-    /// Returns a sink for standard error. It reports dropped lines in `format`.
+    /// Returns a sink for standard error. The sink reports dropped lines in `format`.
     pub(in crate::cli) fn stderr(format: LogFormat) -> io::Result<Self> {
         let file = File::from(io::stderr().as_fd().try_clone_to_owned()?);
         if file.metadata().is_ok_and(|it| it.is_file()) {
@@ -74,7 +74,7 @@ impl LogSink {
         Ok(Self { queue: Some(queue) })
     }
 
-    /// Writes `line`, which includes its line break, or drops it if the queue is full.
+    /// Writes `line`, which includes its line break, or drops the line if the queue is full.
     pub(in crate::cli) fn push(&self, line: String) {
         self.push_within(line, QUEUED_MAX_BYTES);
     }

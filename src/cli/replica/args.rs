@@ -50,8 +50,8 @@ pub(crate) struct ReplicaArgs {
 pub(crate) struct GivenSettings {
     /// The unparsed value of each given setting, from the source with the highest precedence.
     pub(super) raw: Vec<RawSetting>,
-    /// The configuration file's values that a flag or an environment variable overrides with a
-    /// different value.
+    /// The values from the configuration file that are overridden by a different value in a flag or
+    /// an environment variable.
     pub(super) overridden: Vec<RawSetting>,
     /// The configuration file, if one was read.
     pub(super) file: Option<PathBuf>,
@@ -60,8 +60,8 @@ pub(crate) struct GivenSettings {
 
 impl ReplicaArgs {
     /// Collects the settings from the flags, the environment variables and the configuration file,
-    /// in that order of precedence. A relative path of the file starts at `working_directory`. An
-    /// error is a usage error.
+    /// in that order of precedence. A relative path to the configuration file is resolved against
+    /// `working_directory`. An error is a usage error.
     pub(crate) fn gather(
         &self,
         variables: &Variables,
@@ -152,8 +152,8 @@ impl GivenSettings {
         })
     }
 
-    /// Adds each of `settings` that has no value yet. A setting that already has a different value
-    /// is recorded in `overridden`.
+    /// Adds each of `settings` that has no value yet. If a setting already has a different value,
+    /// that value stays, and the entry from `settings` is recorded in `overridden`.
     fn add(&mut self, settings: Vec<RawSetting>) {
         for setting in settings {
             match self.find(setting.flag) {

@@ -10,7 +10,8 @@ use crate::config::{SETTINGS, Setting, SettingKind, SettingSource, Settings};
 use crate::prose::pluralize;
 use crate::terminal::escape;
 
-/// Lists each setting that differs from its default, with its source, and then the warnings.
+/// Lists each setting that differs from its default, with the source of its value, and then the
+/// warnings.
 pub(super) fn report(settings: &Settings, given: &GivenSettings, review: &Review) -> String {
     let rows = SETTINGS.iter().filter_map(|it| {
         let (value, source) = value_of(it, settings, given)?;
@@ -29,8 +30,8 @@ pub(super) fn report(settings: &Settings, given: &GivenSettings, review: &Review
     lines.iter().map(|it| escape::line(it) + "\n").collect()
 }
 
-/// Returns the value of a setting and its source. Returns `None` if the setting was neither given
-/// nor derived from other settings.
+/// Returns the value of a setting and the source of that value. Returns `None` if the setting was
+/// neither given nor derived from other settings.
 fn value_of(
     setting: &Setting,
     settings: &Settings,

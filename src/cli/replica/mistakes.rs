@@ -10,8 +10,8 @@ use crate::cli::variables::{ALONE_VARIABLE, CLIENT_VARIABLES, CONFIG_VARIABLE, V
 use crate::config::{RawSetting, SETTINGS, SettingSource, Settings, closest_name};
 
 const PREFIX: &str = "CAUSET_";
-/// Unknown variables with this prefix cause no warning, because the project's own tests pass them
-/// to their nodes.
+/// Unknown variables with this prefix cause no warning, because the project's own tests pass such
+/// variables to the nodes under test.
 const TEST_PREFIX: &str = "CAUSET_TEST_";
 
 /// Settings that only have an effect with a data directory.
@@ -79,7 +79,7 @@ fn closest_variable(name: &str) -> Option<&'static str> {
     node_variables().find(|it| stem(it) == closest)
 }
 
-/// Returns the variable of an unset setting of which `name` is a likely misspelling.
+/// If `name` is a likely misspelling of an unset setting's variable, returns that variable.
 ///
 /// A name that only lacks the `CAUSET_` prefix may belong to another program. Such a name matches
 /// only a setting that takes a path, because an ignored path does the most harm.

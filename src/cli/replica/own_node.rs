@@ -7,8 +7,8 @@ use crate::config::Regions;
 use crate::core::id::Address;
 use crate::prose::short_list;
 
-/// Returns the node that has this machine's host name, or else one of its IP addresses. Fails
-/// unless there is exactly one.
+/// Returns the node that has this machine's host name, or else one of this machine's IP addresses.
+/// Fails unless exactly one node matches.
 pub(super) fn find(regions: &Regions) -> Result<Address, String> {
     let system = rustix::system::uname();
     let host_name = system.nodename().to_string_lossy();
@@ -50,8 +50,9 @@ fn local_nodes(regions: &Regions) -> Vec<Address> {
 }
 
 /// True if the IP address of `socket` belongs to this machine. The test connects a UDP socket,
-/// which sends no packet, and compares its source address with the destination. Binding to the
-/// address would prove nothing, because `ip_nonlocal_bind` lets that succeed for any address.
+/// which sends no packet, and compares the UDP socket's source address with the destination.
+/// Binding to the address would prove nothing, because `ip_nonlocal_bind` lets a bind succeed for
+/// any address.
 fn is_local(socket: SocketAddr) -> bool {
     let any: SocketAddr = match socket {
         SocketAddr::V4(_) => (Ipv4Addr::UNSPECIFIED, 0).into(),

@@ -7,8 +7,8 @@ use crate::config::{RawSetting, Regions, Settings};
 use crate::prose::short_list;
 
 /// Returns a warning for each flag or variable that overrides the zone or Redis site that
-/// `[regions]` gives this node. In a different site, the node would grant locks that its region has
-/// already granted.
+/// `[regions]` gives this node. In a different site, the node would grant locks that the other
+/// nodes of its region have already granted.
 pub(super) fn overrides(given: &GivenSettings) -> Vec<String> {
     let derived = (given.overridden.iter()).filter(|it| ["zone", "redis-site"].contains(&it.flag));
     let describe = |listed: &RawSetting| {

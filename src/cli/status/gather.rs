@@ -1,9 +1,9 @@
 //! Gets the reports of all members for `causet status`.
 //!
 //! The node that the user selected gathers the reports, so one reachable port is enough. The
-//! command also contacts each member directly, because only a client can find out whether its
-//! credentials work there. The command gathers the reports itself if the selected node runs an
-//! older release, or cannot reach a member that the command can reach.
+//! command also contacts each member directly, because only a client can find out whether the
+//! client's credentials work at that member. The command gathers the reports itself if the selected
+//! node runs an older release, or cannot reach a member that the command can reach.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,8 +19,8 @@ use crate::status::poll::{ClusterResponses, MEMBER_TIMEOUT, ReportSource, poll};
 use crate::status::report::{ClusterStatus, CredentialFailure, NodeReport};
 use crate::tools::admin::{AdminClient, AdminError, Endpoint};
 
-/// The longest wait for the selected node to gather all reports. It needs most of this time if
-/// round trips are long, one member does not respond, and another one lags.
+/// The longest wait for the selected node to gather all reports. That node needs most of this time
+/// if round trips are long, one member does not respond, and another one lags.
 const GATHER_TIMEOUT: Duration = Duration::from_secs(45);
 
 /// The outcome of contacting one member from this machine.
@@ -64,8 +64,8 @@ pub(super) async fn gather(
     Ok(responses)
 }
 
-/// A source of reports that queries each member directly from this machine, through its public HTTP
-/// routes.
+/// A source of reports that queries each member directly from this machine, through the member's
+/// public HTTP routes.
 struct DirectSource<'a> {
     client: &'a AdminClient,
     node: &'a Endpoint,

@@ -167,7 +167,7 @@ fn table(cluster: &ClusterSnapshot) -> Table {
     table
 }
 
-/// Returns a replica's cell in the STATE column. If its peers have lost contact with the replica,
+/// Returns a replica's cell in the STATE column. If the replica's peers have lost contact with it,
 /// the cell also says for how long.
 fn state(replica: &ReplicaSnapshot) -> (String, Tone) {
     let duration = replica

@@ -15,9 +15,9 @@ use crate::core::roles::Assignments;
 /// key's TTL (touches), which level 3 enables.
 const LEVEL: u64 = 3;
 
-/// The default of `link-break-ms` at a node with a Redis site. It is raised so that a short stall
-/// does not break a link. A broken link makes the site choose another node to run its commands, and
-/// leaves the outcome of running commands unknown.
+/// The default of `link-break-ms` at a node with a Redis site. This default is higher than usual,
+/// so that a short stall does not break a link. A broken link makes the site choose another node to
+/// run the site's Redis commands, and leaves the outcome of running commands unknown.
 const SITE_LINK_BREAK_MS: u64 = 1_000;
 
 pub(super) fn port(given: &RawSetting, settings: &Settings) -> Result<Option<u16>, SettingsError> {
@@ -60,8 +60,8 @@ pub(super) fn sentinel_port(
 }
 
 pub(super) fn prefixes(given: &RawSetting) -> Result<KeyPrefixes, SettingsError> {
-    // Accept any database number here, because earlier releases accepted a wrong one. The node only
-    // warns of it.
+    // Accept any database number here, because earlier releases accepted an invalid number. The
+    // node only warns of such a number.
     checked_prefixes(given, |it| match it.strip_prefix(REDIS_KEY_ROOT) {
         Some(rest) => rest
             .chars()
@@ -160,7 +160,7 @@ pub(super) fn homes(given: &RawSetting, settings: &Settings) -> Result<Assignmen
     Ok(Assignments::new(pairs))
 }
 
-/// Parses `HOST` or `HOST:PORT`. The port defaults to the Redis port.
+/// Parses `HOST` or `HOST:PORT`. `PORT` defaults to the number of the Redis port.
 pub(super) fn announce(
     given: &RawSetting,
     settings: &Settings,

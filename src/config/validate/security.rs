@@ -10,7 +10,8 @@ impl RawSetting {
     /// Parses the value as the path of a file with credentials.
     ///
     /// # Errors
-    /// Fails if it is empty, or looks like the credential itself. The error does not quote it.
+    /// Fails if the value is empty, or looks like the credential itself. The error does not quote
+    /// the value.
     pub fn credential_path(&self) -> Result<PathBuf, SettingsError> {
         if self.text.is_empty() {
             return Err(self.invalid("", "is not a path", "the path of a file"));
@@ -23,7 +24,8 @@ impl RawSetting {
 }
 
 /// Returns `given`, plus a setting for each file in the `--credentials` directory. An explicit
-/// setting of one file wins, unless its source has lower precedence than that of `--credentials`.
+/// setting of one file wins, unless that setting's source has lower precedence than the source of
+/// `--credentials`.
 pub(super) fn expand_directory(given: &[RawSetting]) -> Result<Vec<RawSetting>, SettingsError> {
     let mut all = given.to_vec();
     let Some(credentials) = given.iter().find(|it| it.flag == "credentials") else {

@@ -113,8 +113,8 @@ impl Story {
         self.show(&step, &response, expected)
     }
 
-    /// Writes the question at replica `a` and the reply at replica `b`. Returns the metadata of the
-    /// client Cleo, who has read the reply.
+    /// Writes the question at replica `a` and the reply to that question at replica `b`. Returns
+    /// the metadata of the client Cleo, who has read the reply.
     async fn question_and_reply(&mut self, a: Address, b: Address) -> Result<Seen, String> {
         self.narrate(
             "Ann asks a question at A. The response has causal-metadata, V1, which records what \
@@ -140,8 +140,9 @@ impl Story {
         self.send_and_show(get(b, "reply", None), 200).await
     }
 
-    /// Resumes the paused replica `c` and asks it for the question, which it has missed. The client
-    /// Cleo has read the reply, so she gets 503. A client without metadata gets 404.
+    /// Resumes the paused replica `c` and asks `c` for the key `question`, whose write `c` has
+    /// missed. The client Cleo has read the reply to that question, so she gets 503. A client
+    /// without metadata gets 404.
     async fn read_at_stale_replica(
         &mut self,
         c: &ReplicaProcess,
@@ -194,7 +195,8 @@ impl Story {
         Ok(())
     }
 
-    /// Waits until all replicas hold the same values, and prints their hashes.
+    /// Waits until all replicas hold the same values, and prints each replica's hash of those
+    /// values.
     async fn show_agreement(&self, replicas: [Address; 3]) -> Result<(), String> {
         let mut hashes = Vec::new();
         wait_until("all replicas agree", async || {

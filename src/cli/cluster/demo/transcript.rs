@@ -7,7 +7,8 @@ use crate::cli::output::{OutputError, print};
 use crate::core::id::Address;
 use crate::tools::admin::{KeyRequest, KeyResponse};
 
-/// The `causal-metadata` of one response, with the short label that the demo prints in its place.
+/// The `causal-metadata` of one response, with the short label that the demo prints in place of the
+/// metadata.
 #[derive(Debug, Clone)]
 pub(super) struct LabelledMetadata {
     label: String,

@@ -1,4 +1,4 @@
-//! Formats links. A cluster of 96 nodes has 9,120 of them, counted from both ends, so the default
+//! Formats links. A cluster of 96 nodes has 9,120 links, counted from both ends, so the default
 //! output has only each node's worst figures and a bounded list of links that are not steady.
 
 use std::collections::BTreeMap;
@@ -11,7 +11,7 @@ use crate::prose::{format_duration, short_list};
 use crate::status::links::{LinkState, longest_round_trip};
 use crate::status::snapshot::{ClusterSnapshot, ReplicaSnapshot, ReplicaState};
 
-/// The maximum number of lines that describe links that are not steady.
+/// The maximum number of output lines about unsteady (broken or still settling) links.
 const UNSTEADY_LINES_MAX: usize = 8;
 
 /// The names of the columns that [`worst_cells`] fills.
@@ -55,7 +55,7 @@ fn time_cell(time: Option<Duration>) -> (String, Tone) {
 }
 
 /// Returns lines about the links that are not steady, one for each peer and state. Leaves out the
-/// links to members that are down, which the diagnosis already names.
+/// links to members that are down, because the diagnosis already names those members.
 pub(super) fn unsteady_lines(cluster: &ClusterSnapshot) -> String {
     let mut groups: BTreeMap<(LinkState, Address), Vec<Address>> = BTreeMap::new();
     let is_expected = |peer| {

@@ -78,7 +78,7 @@ impl Story {
         Ok(())
     }
 
-    /// Waits until the replica has the increments of both sides, and shows its counter.
+    /// Waits until the replica has the increments of both sides, and shows that replica's counter.
     async fn show_sum(&mut self, replica: Address) -> Result<(), String> {
         let read = get(replica, KEY, None);
         let sum = SUM.to_string();
