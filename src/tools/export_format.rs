@@ -1,7 +1,8 @@
 //! The marker lines that tell a complete export from an incomplete one.
 //!
 //! An export is JSON lines, one `{"key": KEY, "value": VALUE}` for each key. A marker is a line
-//! with a `"causet-export"` member and no `"key"`, so an import that predates markers refuses it.
+//! with a `"causet-export"` member and no `"key"`, so an import that predates markers refuses the
+//! line.
 //!
 //! | export | first line | last line |
 //! |---|---|---|
@@ -11,9 +12,9 @@
 //!
 //! `Begin` promises an `End`, so a file that was cut off at a line break is detected too.
 //!
-//! A release adds members without a new format number, if earlier ones may ignore them. An export
-//! without markers has its warnings in its last key line, as [`WARNINGS_MEMBER`], because the
-//! programs that read it expect a key in every line.
+//! A release adds JSON members without a new format number, if earlier releases may ignore them. An
+//! export without markers has its warnings in its last key line, as [`WARNINGS_MEMBER`], because
+//! the programs that read such an export expect a key in every line.
 
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
@@ -23,7 +24,7 @@ use xxhash_rust::xxh3::Xxh3;
 use crate::prose::and_list;
 use crate::tools::admin::ClusterLayout;
 
-/// The format number that this version writes, and the highest that it reads.
+/// The format number that this release writes, and the highest that it reads.
 pub(super) const FORMAT: u32 = 1;
 /// The member of a key line that lists the reasons why the export may lack writes.
 pub(super) const WARNINGS_MEMBER: &str = "export-warnings";
@@ -59,7 +60,7 @@ pub(crate) struct ExportScope {
 }
 
 impl ExportScope {
-    /// Returns a sentence about the keys that are left out, unless there are none.
+    /// Returns a sentence about the keys that are left out, or `None` if the scope covers all keys.
     pub(super) fn description(&self) -> Option<String> {
         let phrases = [("only the", &self.prefixes), ("no", &self.excluded)].into_iter();
         let phrases =

@@ -116,7 +116,8 @@ impl AdminClient {
     }
 
     /// Asks `node` to remove `member` from every node's view (the members that it considers up).
-    /// Unlike `forget`, this leaves `member` in the cluster, which keeps waiting for its return.
+    /// Unlike `forget`, this leaves `member` in the cluster, and the other members keep waiting for
+    /// it to return.
     pub(crate) async fn remove_from_view(
         &self,
         node: &Endpoint,
@@ -149,8 +150,8 @@ impl AdminClient {
         Ok(ViewChange { outcome, body })
     }
 
-    /// Asks `node` to drop `member` from the cluster, so that the other members stop waiting for
-    /// its return.
+    /// Asks `node` to drop `member` from the cluster, so that the other members stop waiting for it
+    /// to return.
     pub(crate) async fn forget(
         &self,
         node: &Endpoint,
@@ -236,8 +237,8 @@ impl AdminClient {
         request: String,
     ) -> Result<String, AdminError> {
         let client = self.without_timeout();
-        // The node responds only when the change is complete. Health checks meanwhile count as
-        // progress of the node, which keeps the request from timing out as stalled.
+        // The node responds only when the change is complete. Meanwhile, each answered health check
+        // counts as progress, so the request does not time out as stalled.
         let check_health = async {
             loop {
                 sleep(HEALTH_INTERVAL).await;

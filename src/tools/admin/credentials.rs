@@ -83,7 +83,7 @@ impl Credentials {
     }
 }
 
-/// Returns the line that warns of a token on a plain connection to `node`.
+/// Returns the warning that the token is sent to `node` without encryption.
 pub(crate) fn exposure_warning(node: &str) -> String {
     format!("warning: the token is sent to {node} without encryption; use https://")
 }

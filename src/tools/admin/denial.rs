@@ -16,7 +16,8 @@ const WRONG_NAME: &str = "is not valid for";
 const CA_FILE: &str = "the CA file";
 
 /// A node has refused the command's credentials, or the command has refused the node's. The text
-/// states the cause and the remedy. It does not name the node, so that nodes can share one message.
+/// states the cause and the remedy. The text does not name the node, so that one message can cover
+/// several nodes.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
 #[error("{text}")]
 pub(crate) struct Denial {
@@ -27,7 +28,7 @@ pub(crate) struct Denial {
 /// The cause of a [`Denial`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum DenialKind {
-    /// The command has no token, or the node does not know it.
+    /// The command has no token, or the node does not know the token.
     Token,
     /// The node knows the token, and may serve other requests with it.
     NotGranted,
@@ -56,7 +57,7 @@ impl Denial {
     }
 
     /// Explains a response with status 401 or 403. `reason` is its error text and detail.
-    /// `token_origin` is the variable or file of the command's token, if it has one.
+    /// `token_origin` is the variable or file of the command's token, if the command has a token.
     pub(crate) fn of_status(status: u16, reason: &str, token_origin: Option<&str>) -> Self {
         let (kind, text) = match token_origin {
             None if reason.starts_with(UNKNOWN_TOKEN) => (

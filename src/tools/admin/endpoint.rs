@@ -12,16 +12,16 @@ use crate::core::id::Address;
 /// `https://HOST:PORT`, `http://HOST:PORT` or `HOST:PORT`, and displayed as `HOST:PORT`. Only the
 /// first form uses TLS.
 ///
-/// The replica's peers may know it by a different address, for example when it runs in a container
-/// with a published port.
+/// Peers may know the replica by a different address, for example when the replica runs in a
+/// container with a published port.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Endpoint {
     authority: String,
     uses_tls: bool,
 }
 
-/// The error for a string that is not a valid [`Endpoint`]. It does not quote the string, which
-/// may contain a token.
+/// The error for a string that is not a valid [`Endpoint`]. The error does not quote the string,
+/// because the string may contain a token.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ParseEndpointError {
     /// The string lacks a host or a port, has an unknown scheme, or has further parts such as a

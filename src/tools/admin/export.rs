@@ -26,8 +26,8 @@ pub(crate) struct ExportStream {
     searched: usize,
     /// The number of lines returned so far.
     lines: u64,
-    /// True if the replica reports that some exported keys depend on writes of their shard that the
-    /// replica lacks.
+    /// True if the replica reports that it lacks writes on which some exported keys depend. Only
+    /// writes in the same shard count.
     pub(crate) lacks_causes: bool,
 }
 
@@ -39,8 +39,8 @@ pub(crate) struct ExportBatch {
 }
 
 impl AdminClient {
-    /// Makes the node ask all members which writes they have. Returns `None` if its version has no
-    /// surveys. The client's timeout does not apply.
+    /// Makes the node ask all members which writes they have. Returns `None` if the node's release
+    /// does not support this survey. The client's timeout does not apply.
     pub(crate) async fn survey(&self, node: &Endpoint) -> Result<Option<Survey>, AdminError> {
         let client = self.without_timeout();
         match client.get_json(node, "/internal/v1/survey").await {
@@ -49,8 +49,9 @@ impl AdminClient {
         }
     }
 
-    /// Starts an export of all keys that the node owns. The report tells which writes it includes,
-    /// and is `None` if the node's version has no reports. The client's timeout does not apply.
+    /// Starts an export of all keys that the node owns. The returned report tells which writes the
+    /// export includes, and is `None` if the node's release sends no report. The client's timeout
+    /// does not apply.
     pub(crate) async fn export(
         &self,
         node: &Endpoint,
@@ -101,8 +102,8 @@ impl ExportStream {
         }
     }
 
-    /// Removes and returns the first line of the export if it is the node's report of the writes
-    /// that it has.
+    /// Removes and returns the first line of the export if that line reports which writes the node
+    /// has.
     async fn take_report(&mut self) -> Result<Option<NodeReport>, RequestError> {
         #[derive(Deserialize)]
         struct Head {

@@ -26,7 +26,7 @@ pub(crate) struct KeyRequest<'a> {
     pub(crate) key: &'a str,
     /// The value of a PUT, as JSON text.
     pub(crate) value: Option<&'a str>,
-    /// The change of a PATCH, as members of a JSON object without its braces.
+    /// The change that a PATCH makes, as the text of a JSON object without the enclosing braces.
     pub(crate) patch: Option<&'a str>,
     /// The time to live of a PUT, in seconds.
     pub(crate) ttl_s: Option<f64>,

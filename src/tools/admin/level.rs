@@ -55,8 +55,8 @@ impl AdminClient {
         }
     }
 
-    /// Asks `node` to raise the level. It responds once all members have synced the new storage
-    /// format, so the client's timeout does not apply.
+    /// Asks `node` to raise the level. The node responds once all members have synced the new
+    /// storage format, so the client's timeout does not apply.
     pub(crate) async fn raise_level(
         &self,
         node: &Endpoint,

@@ -1,14 +1,15 @@
 //! The HTTP client behind the operators' commands, such as `status`, `export` and `verify`.
 //!
 //! `AdminClient` has one typed method for each route that these commands call. It uses the
-//! connections of `causet-client`, without its sessions. It never sends a request twice and never
-//! follows redirects: a command retries with a `Patience`. It needs a running tokio runtime.
+//! connections of `causet-client`, but not that library's sessions. It never sends a request twice
+//! and never follows redirects: a command retries with a `Patience`. It needs a running tokio
+//! runtime.
 //!
 //! The client presents its [`Credentials`] on every request. A response with status 401 or 403
 //! never reaches a caller as a response: like a refused certificate, it becomes a `Denial`.
 //!
-//! The key commands, such as `get` and `put`, use the library's sessions instead, because they need
-//! its failover.
+//! The key commands, such as `get` and `put`, use the sessions of `causet-client` instead, because
+//! these commands need failover.
 
 mod cluster;
 mod credentials;
@@ -209,8 +210,8 @@ impl AdminClient {
         }
     }
 
-    /// Sends a request to `path` on `node`, and returns the response even if its status is an
-    /// error other than a denial.
+    /// Sends a request to `path` on `node`, and returns the response even if it has an error
+    /// status. Only a denial (status 401 or 403) becomes an error.
     async fn call(
         &self,
         method: Method,
@@ -318,7 +319,7 @@ mod tests {
         }
     }
 
-    /// If a request may have reached the replica, the client must not report it as unsent.
+    /// If a request may have reached the replica, the client must not report the request as unsent.
     /// Otherwise the `verify` command could record a write as never applied, although other clients
     /// have read its value.
     #[actix_rt::test]

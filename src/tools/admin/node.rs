@@ -16,7 +16,7 @@ use super::error::{RequestError, STALL_TIMEOUT};
 /// which a replica closes an idle connection.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Returns the limits of a request that may take any time while its replica makes progress.
+/// Returns time limits that let a request run for as long as the replica makes progress.
 pub(super) fn limits() -> Limits {
     Limits::until_stalled(STALL_TIMEOUT)
 }

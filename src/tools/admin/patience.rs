@@ -15,8 +15,8 @@ use crate::terminal::ticker::Ticker;
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
-/// The time for which the import retries a request. It is shorter than `STALL_TIMEOUT`, after which
-/// the client gives up on a replica that makes no progress.
+/// The time for which the import retries a request. This time is shorter than `STALL_TIMEOUT`,
+/// after which the client gives up on a replica that makes no progress.
 const REQUEST_TIME: Duration = Duration::from_secs(30);
 
 /// The user is told of a wait only after this time, because shorter waits are normal while clients
@@ -52,7 +52,7 @@ enum Notice {
 /// once the limit has passed.
 pub(crate) struct Patience {
     limit: Duration,
-    /// The instant from which `limit` counts. `None` if it counts from the next failure.
+    /// The instant from which `limit` counts. `None` if `limit` counts from the next failure.
     since: Option<Instant>,
     notice: Notice,
 }
@@ -68,7 +68,7 @@ impl Patience {
     }
 
     /// Returns a policy that retries for `limit` from the first failure, however long the first
-    /// attempt takes. It prints nothing.
+    /// attempt takes. The policy prints nothing.
     pub(crate) fn after_failure(limit: Duration) -> Self {
         Self {
             since: None,
@@ -76,15 +76,15 @@ impl Patience {
         }
     }
 
-    /// Returns the retry policy for one request of a file import. It prints no failures, because
-    /// many such requests run at once.
+    /// Returns the retry policy for one request of a file import. The policy prints no failures,
+    /// because many such requests run at once.
     pub(crate) fn for_request() -> Self {
         Self::up_to(REQUEST_TIME)
     }
 
-    /// Returns the retry policy for one step of copying a live Redis. Its time counts from the
-    /// first failure, because one attempt may write a key of any size. It prints failures
-    /// regularly.
+    /// Returns the retry policy for one step of copying a live Redis. The time limit counts from
+    /// the first failure, because one attempt may write a key of any size. The policy prints
+    /// failures regularly.
     pub(crate) fn for_step() -> Self {
         Self {
             notice: Notice::Regular(Ticker::start()),
@@ -92,7 +92,7 @@ impl Patience {
         }
     }
 
-    /// Makes the policy tell the user once why it is waiting, and for how long at most.
+    /// Makes the policy tell the user once why the command is waiting, and for how long at most.
     pub(crate) fn announced(self) -> Self {
         Self {
             notice: Notice::Once,

@@ -6,7 +6,7 @@ use super::{AdminClient, AdminError, Credentials, Endpoint, RequestError};
 pub(crate) const NODE_HINT: &str =
     "name a running replica with --node or CAUSET_NODE, or start some with causet cluster";
 
-/// The node that a command talks to, and the credentials for it.
+/// The node that a command talks to, and the credentials for that node.
 #[derive(Debug)]
 pub(crate) struct Target {
     pub(crate) node: Endpoint,

@@ -30,7 +30,8 @@ pub(super) struct Sender<'a> {
     pub(super) metadata: Option<&'a str>,
 }
 
-/// The result of one step in the search for keys with the prefix.
+/// The result of one step in the search for existing keys that start with the benchmark's key
+/// prefix.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Search {
     Found,
@@ -171,8 +172,8 @@ impl Requests {
         );
     }
 
-    /// Replaces `out` with a request that looks for keys with the prefix. `cursor` is `None` at
-    /// first.
+    /// Replaces `out` with a request that looks for keys with the benchmark's key prefix. `cursor`
+    /// is `None` for the first request.
     pub(super) fn for_search(&self, out: &mut Vec<u8>, cursor: Option<&str>, headers: &str) {
         let encode = |text| utf8_percent_encode(text, ENCODED_IN_KEYS);
         let (start, body) = match self.api {
@@ -185,7 +186,8 @@ impl Requests {
             Api::Webdis => {
                 // A backslash makes any character of a pattern literal.
                 let pattern: String = self.prefix.chars().flat_map(|it| ['\\', it]).collect();
-                // SCAN would be gentler, but some releases of webdis print its keys as `null`.
+                // SCAN would be gentler, but some releases of webdis print the keys in a SCAN reply
+                // as `null`.
                 (format!("GET /KEYS/{}*", encode(&pattern)), None)
             }
             Api::Etcd => {
@@ -234,7 +236,8 @@ impl Api {
         }
     }
 
-    /// Interprets the body of a successful search, or returns `None` if it has another form.
+    /// Interprets the body of a successful search, or returns `None` if the body has an unexpected
+    /// form.
     pub(super) fn parse_search(self, body: &[u8]) -> Option<Search> {
         let body: Value = serde_json::from_slice(body).ok()?;
         let (is_empty, cursor) = match self {
@@ -253,7 +256,7 @@ impl Api {
     }
 }
 
-/// Returns the JSON text of the causal metadata in a response of causet. It allocates nothing.
+/// Returns the JSON text of the causal metadata in a response of causet, without allocating.
 pub(super) fn metadata_of(body: &[u8]) -> Option<&str> {
     #[derive(Deserialize)]
     struct Body<'a> {

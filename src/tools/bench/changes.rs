@@ -1,8 +1,8 @@
 //! The change that each write makes to its key, as members of a JSON object.
 //!
 //! The fill gives an object all its fields, and a set all its members. The load then writes these
-//! again, one in each request. The size of a key thus stays the same however long a run takes. For
-//! touches, the fill puts a value.
+//! fields or members again, one in each request. The size of a key thus stays the same however long
+//! a run takes. For touches, the fill puts a value.
 
 use std::borrow::Cow;
 use std::cell::Cell;
@@ -20,7 +20,8 @@ pub(super) struct Changes {
     kind: WriteKind,
     /// The number of fields or members of each key. At least 1.
     members: usize,
-    /// The value of a field as a JSON string, or else the whole change of a PUT.
+    /// The value to write, as a JSON string. Unless the keys are objects or sets, the string is
+    /// preceded by `"value":`.
     text: String,
     /// The number of the field or member that the next write of the load changes.
     next: Cell<usize>,

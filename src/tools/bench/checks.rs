@@ -10,8 +10,8 @@ use super::settings::Settings;
 /// The most connections that are opened at once. More could overflow a server's accept queue.
 const CONNECTING_MAX: usize = 64;
 
-/// Checks each node with its first session, and then opens all connections, so that no latency
-/// includes a handshake.
+/// Checks each node through the first session that uses the node. Then opens all connections, so
+/// that no measured latency includes a handshake.
 pub(super) async fn check_and_connect(
     sessions: &mut [Session],
     settings: &Settings,

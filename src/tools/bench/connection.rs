@@ -93,8 +93,8 @@ impl Wire {
         self.has_sent = false;
         if let Some(stream) = self.idle.take() {
             // A server may close an idle connection at any time, silently or with a 408. The
-            // request is then sent again on a new connection; all requests of a run are safe to
-            // repeat.
+            // request is then sent again on a new connection; all requests of the benchmark are
+            // safe to repeat.
             match self.exchange_on(stream, request).await {
                 Ok(()) if self.response.status == 408 => self.idle = None,
                 Err(_) if self.input.is_empty() => {}

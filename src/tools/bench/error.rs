@@ -8,7 +8,7 @@ pub(crate) enum BenchError {
     /// A node did not respond, or denied the credentials.
     #[error(transparent)]
     Request(#[from] AdminError),
-    /// A request that the run depends on got an error response.
+    /// A request got an error response, and the benchmark cannot continue without that request.
     #[error("{node} responded with {summary}")]
     Rejected { node: Endpoint, summary: String },
     /// A node's first responses are not those of the chosen API. Nothing was written.
@@ -20,7 +20,8 @@ pub(crate) enum BenchError {
          characters; shorten --prefix"
     )]
     PrefixTooLong { node: Endpoint, key_chars: usize },
-    /// Keys with the run's prefix already exist, and may be a user's data. Nothing was written.
+    /// Keys with the benchmark's key prefix already exist, and may be a user's data. Nothing was
+    /// written.
     #[error(
         "{node} already has keys that start with {prefix:?}; choose another --prefix, or add \
          --no-fill if they are from an earlier run"

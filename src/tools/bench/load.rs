@@ -19,8 +19,8 @@ use super::settings::Settings;
 use super::statistics::Statistics;
 use crate::tools::admin::RequestError;
 
-/// A request that has no response this long after the end of its phase has failed. The phase thus
-/// ends on time even if a server is frozen.
+/// A request counts as failed if it still has no response this long after its phase has ended. The
+/// phase thus ends on time even if a server is frozen.
 const GRACE: Duration = Duration::from_secs(2);
 
 /// The longest time until a phase notices that the run was stopped.
@@ -36,8 +36,8 @@ pub(super) struct Load {
     /// The start times of the requests at a fixed rate. `None` in a closed loop, where each session
     /// sends as soon as it has a response.
     schedule: Option<RefCell<Schedule>>,
-    /// Has one permit for each request that is due but not yet sent. It is closed when the phase
-    /// ends.
+    /// Has one permit for each request that is due but not yet sent. The semaphore is closed when
+    /// the phase ends.
     backlog: Semaphore,
     pub(super) statistics: RefCell<Statistics>,
 }
@@ -123,8 +123,8 @@ impl Load {
         Some(self.start + schedule.next_due()?)
     }
 
-    /// Waits for a request to send. Returns the time from which its latency counts and the present
-    /// time, or `None` once the phase has ended.
+    /// Waits for a request to send. Returns two times: the start of the request's measured latency,
+    /// and the present. Returns `None` once the phase has ended.
     async fn next_start(&self) -> Option<(Instant, Instant)> {
         let Some(schedule) = &self.schedule else {
             let now = Instant::now();

@@ -33,7 +33,8 @@ pub(crate) enum Phase {
 /// The result of a run.
 #[derive(Debug)]
 pub(crate) struct Outcome {
-    /// The statistics of the measurement. `Ok(None)` if the run was stopped before it.
+    /// The statistics of the measurement. `Ok(None)` if the benchmark was stopped before the
+    /// measurement began.
     pub(crate) measured: Result<Option<Statistics>, BenchError>,
     pub(crate) cleaned_up: Result<(), BenchError>,
 }
@@ -85,7 +86,7 @@ impl Bench {
         self.stop_signal.notify_one();
     }
 
-    /// Returns the phase, and the number of its requests so far.
+    /// Returns the current phase, and the number of requests in that phase so far.
     pub(crate) fn progress(&self) -> (Phase, u64) {
         let requests = match &*self.load.borrow() {
             Some(load) => load.statistics.borrow().requests(),
@@ -190,14 +191,14 @@ impl Bench {
         self.load.replace(load);
     }
 
-    /// Counts a key as started, and returns the count before it.
+    /// Counts a key as started, and returns the number of keys that were started earlier.
     fn start_key(&self) -> usize {
         self.keys_started.replace(self.keys_started.get() + 1)
     }
 }
 
-/// Runs `work` for all sessions at once, and returns the first error when all have ended. Each
-/// session gets a task of its own, because tokio limits how much I/O one task may do per poll.
+/// Runs `work` for all sessions at once, waits until all have ended, and returns the first error.
+/// Each session gets a task of its own, because tokio limits how much I/O one task may do per poll.
 async fn in_each(
     sessions: &mut Vec<Session>,
     work: impl AsyncFn(&mut Session) -> Result<(), BenchError> + 'static,

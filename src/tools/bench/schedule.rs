@@ -15,13 +15,13 @@ use std::time::Duration;
 /// millisecond, and the system call that waits rounds it up again.
 pub(super) const TIMER_LAG_MAX: Duration = Duration::from_millis(2);
 
-/// The most timer ticks that are remembered, which bounds the memory. The requests of an older tick
-/// have waited for a second, and their latency counts from their due times.
+/// The most timer ticks that are remembered, which bounds the memory. A request from a forgotten
+/// tick has waited for a second, and its latency counts from the time at which it was due.
 const TICKS_MAX: usize = 1_000;
 
 const NANOS_PER_SECOND: u128 = 1_000_000_000;
 
-/// Releases requests at a fixed rate, and tells the time from which the latency of each counts.
+/// Releases requests at a fixed rate, and tells the time from which each request's latency counts.
 #[derive(Debug)]
 pub(super) struct Schedule {
     rate: u64,

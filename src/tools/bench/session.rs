@@ -16,8 +16,8 @@ use crate::tools::admin::{
     AdminError, Credentials, Denial, Endpoint, NodeConnections, RequestError, Response,
 };
 
-/// The pause after a request without a response, and before a retry. Without it, the sessions of a
-/// node that is down would spin.
+/// The pause after a request that got no response, and before a retry. Without the pause, the
+/// sessions of a node that is down would spin.
 pub(super) const FAILURE_PAUSE: Duration = Duration::from_millis(50);
 
 /// A session rebuilds its headers this often, to follow a token file that changes.
@@ -27,7 +27,8 @@ const HEADERS_LIFETIME: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(super) struct Node {
     pub(super) endpoint: Endpoint,
-    /// The keys that may have been written through this node, and have not been deleted through it.
+    /// The keys that may have been written through this node, and have not been deleted through
+    /// this node.
     pub(super) written: RefCell<FixedBitSet>,
     /// The key number from which the clean-up searches for the next key to delete.
     deleting_from: Cell<usize>,
@@ -105,8 +106,8 @@ impl Session {
         opened.map_err(|cause| self.error(cause))
     }
 
-    /// Sends one request, and records in the node whether the key needs to be cleaned up. With
-    /// a `batch`, the request has that many consecutive keys.
+    /// Sends one request, and records in `self.node` whether the key needs to be cleaned up. With a
+    /// `batch`, the request has that many consecutive keys.
     pub(super) async fn send(
         &mut self,
         operation: Operation,
@@ -239,7 +240,8 @@ impl Session {
         }
     }
 
-    /// Returns true if the request was served, and false after a pause if it is worth repeating.
+    /// Returns true if the request was served. If the request is worth repeating, pauses and
+    /// returns false.
     async fn conclude(
         &self,
         result: Result<Reply, RequestError>,

@@ -23,13 +23,14 @@ pub(crate) struct Settings {
     pub(crate) members: usize,
     /// The number of distinct keys. At least 1.
     pub(crate) keys: usize,
-    /// The number of keys in each request of the load, if it uses batches. At most `keys`.
+    /// The number of keys in each request of the load, or `None` without batches. At most `keys`.
     pub(crate) batch: Option<usize>,
     pub(crate) distribution: Distribution,
     pub(crate) value_bytes: usize,
     pub(crate) carries_metadata: bool,
     pub(crate) prefix: String,
-    /// If false, the run uses the keys that the prefix already has.
+    /// If false, the benchmark writes no initial values, and uses the existing keys under the
+    /// prefix.
     pub(crate) fills: bool,
     pub(crate) cleans_up: bool,
 }

@@ -25,8 +25,8 @@ pub(crate) struct Statistics {
     /// The number of requests that failed other than with status 503, by reason.
     pub(crate) failures: BTreeMap<String, u64>,
     pub(crate) statuses: BTreeMap<u16, u64>,
-    /// The number of requests at a fixed rate that were due, but found no free connection before
-    /// the phase ended.
+    /// The number of requests that were due, but found no free connection before the phase ended.
+    /// Only a benchmark with a fixed request rate has such requests.
     pub(crate) unsent: u64,
 }
 

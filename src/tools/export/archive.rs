@@ -1,7 +1,8 @@
 //! A directory of regular exports, which keeps the newest few.
 //!
-//! An export with warnings, as during a partition, is marked as partial. The newest other export
-//! stays beyond the count, so a long outage cannot displace the last one that has every region.
+//! An export with warnings, as during a partition, is marked as partial. The newest export that is
+//! not partial is always kept, so a long outage cannot displace the last export that has every
+//! region.
 
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -38,8 +39,8 @@ impl Archive {
         })
     }
 
-    /// Returns the path to write to. Its name marks the export as partial until [`Self::file`]
-    /// renames it.
+    /// Returns the path to write to. The file name marks the export as partial until [`Self::file`]
+    /// renames the file.
     pub(crate) fn draft(&self) -> PathBuf {
         self.path(PARTIAL)
     }

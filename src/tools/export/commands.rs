@@ -14,12 +14,12 @@ use crate::core::request::RedisType;
 use crate::core::write::element::StreamId;
 use crate::redis::portable::{self, StreamView};
 
-/// A marker key that the first command sets and the last one deletes. It thus remains in database 0
-/// of a Redis that has received only a part of an export.
+/// A marker key that the first command sets and the last command deletes. The key thus remains in
+/// database 0 of a Redis that has received only a part of an export.
 const INCOMPLETE: &[u8] = b"causet-export-is-incomplete";
 
-/// A collection is split over several commands, each of which ends once it has this many arguments
-/// or [`COMMAND_BYTES`].
+/// A collection is split over several commands. Each command ends once it has this many arguments,
+/// or has reached [`COMMAND_BYTES`].
 const COMMAND_ARGUMENTS: usize = 1_000;
 const COMMAND_BYTES: usize = 256 << 10;
 
@@ -61,7 +61,8 @@ impl CommandWriter {
         self.push(&[b"ECHO", text.as_bytes()]);
     }
 
-    /// Writes the keys of an export's lines.
+    /// Writes the Redis commands that recreate the keys in `lines`, which are JSON lines of an
+    /// export.
     pub(super) fn write(&mut self, lines: &[u8]) -> io::Result<()> {
         for line in lines.split_inclusive(|byte| *byte == b'\n') {
             self.write_key(&serde_json::from_slice(line)?)?;

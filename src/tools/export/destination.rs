@@ -11,8 +11,8 @@ use tempfile::NamedTempFile;
 /// The number of symbolic links that Linux follows in one path.
 const LINKS_MAX: usize = 40;
 
-/// The stream or file that an export is written to. If it is dropped without a commit, an existing
-/// regular file keeps its old content.
+/// The stream or file that an export is written to. If this value is dropped without a commit, an
+/// existing regular file keeps its old content.
 #[derive(Debug)]
 pub(super) enum Destination {
     /// Standard output, a pipe or a device. Its reader gets each byte as it is written.
@@ -53,7 +53,8 @@ impl Destination {
         Ok(Self::Replacement { file, path })
     }
 
-    /// True if standard error goes to the same place, as under a terminal or after `2>&1`.
+    /// True if standard error goes to the same place as the export, as under a terminal or after
+    /// `2>&1`.
     pub(super) fn is_shared_with_stderr(&self) -> bool {
         let metadata = self.file().metadata();
         metadata.is_ok_and(|own| is_same_file(&own, io::stderr()))
@@ -97,8 +98,8 @@ fn is_same_file(file: &Metadata, stream: impl AsFd) -> bool {
     other.is_ok_and(|other| (other.dev(), other.ino()) == (file.dev(), file.ino()))
 }
 
-/// Returns the file that `path` leads to, even if it does not exist yet. A rename to `path` itself
-/// would replace a symbolic link.
+/// Returns the file that `path` leads to, even if that file does not exist yet. A rename to `path`
+/// itself would replace a symbolic link.
 fn follow_links(path: &Path) -> PathBuf {
     let mut path = path.to_owned();
     for _ in 0..LINKS_MAX {

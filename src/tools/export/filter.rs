@@ -11,7 +11,8 @@ pub(super) struct LineFilter<'a> {
     scope: &'a ExportScope,
     format: OutputFormat,
     pub(super) unused: UnusedPrefixes,
-    /// The number of keys exported for Redis whose long names causet stores only in shortened form.
+    /// The number of keys that were exported for Redis although causet stores their long names only
+    /// in shortened form.
     pub(super) abbreviated: u64,
 }
 

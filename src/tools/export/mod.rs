@@ -1,8 +1,8 @@
 //! Writes all keys of a running cluster as JSON lines, or as [`commands`] for Redis.
 //!
-//! The export first takes a [`survey`] of the writes that the reachable members have. It then
-//! reads each shard from a [`source`] that has them all. The [`output`] says whether it is
-//! complete.
+//! The export first takes a [`survey`] of the writes that the reachable members have. It then reads
+//! each shard from a [`source`] that has all these writes. The [`output`] says whether the export
+//! is complete.
 
 mod archive;
 mod commands;
@@ -41,8 +41,8 @@ pub(crate) struct ExportSummary {
     pub(crate) left_out: u64,
     /// The prefixes of `--prefix` and `--exclude` that matched no key.
     pub(crate) unused_prefixes: UnusedPrefixes,
-    /// True if this export has warnings, has no keys, or has none for one of its prefixes. An
-    /// earlier export may then be the better backup.
+    /// True if this export has warnings, has no keys, or has no keys for one of the requested
+    /// prefixes. An earlier export may then be the better backup.
     pub(crate) is_partial: bool,
 }
 
@@ -74,8 +74,8 @@ pub(crate) async fn export(
     loop {
         let status = client.status(node).await?;
         let mut layout = client.layout(node).await?;
-        // The export records the shard count of `status`, whose shard map it reads by. The count in
-        // `layout` may be from a later map.
+        // The export records the shard count of `status`, because the shards are read according to
+        // the shard map in `status`. The count in `layout` may be from a later map.
         layout.shard_count = status.shard_count;
         let time = time.clone();
         output
@@ -208,8 +208,8 @@ impl Exporter<'_> {
     async fn copy_shards(&mut self, sources: &Sources<'_>) -> Result<(), ExportError> {
         let count = sources.status.shard_count;
         for range in (0..count).filter_map(|shard| ShardRange::new(ShardId(shard), count)) {
-            // A failure after the stream has opened is not retried at another replica, which would
-            // repeat the lines that are already written.
+            // A failure after the stream has opened is not retried at another replica, because a
+            // retry would repeat the lines that are already written.
             let opened = sources.open(range, self.patience()).await;
             self.warn_of_exposure(sources.client.credentials()).await?;
             let (source, mut stream) = opened?;

@@ -4,8 +4,8 @@
 //! latest line is always held back: the output then stops in the middle of a line, which `import`
 //! refuses too.
 //!
-//! The writes run on a thread of their own. A paused reader blocks them, and must not keep the
-//! command from handling a signal.
+//! The writes run on a thread of their own. A paused reader blocks the writes, but must not keep
+//! the command from handling a signal.
 
 use std::io;
 use std::path::Path;
@@ -56,7 +56,7 @@ enum Command {
 
 impl Output {
     /// Opens `path`, the argument of `--output`, or standard output if there is none. Only an
-    /// export with `--output` gets the begin and end markers that prove it complete.
+    /// export with `--output` gets the begin and end markers that prove an export complete.
     pub(crate) fn open(path: Option<&Path>, format: OutputFormat) -> Result<Self, ExportError> {
         let name = path.filter(|path| *path != "-");
         let name = name.map_or("standard output".to_owned(), |it| it.display().to_string());
@@ -84,7 +84,7 @@ impl Output {
     }
 
     /// Prints a warning. If standard error goes to the same place as the export, the warning is
-    /// written as a comment. Call it before the first key.
+    /// written as a comment. Call this method before the first key.
     pub(super) async fn warn(&self, warning: String) -> Result<(), ExportError> {
         if self.is_shared_with_stderr {
             return self.run(Command::Comment(warning)).await;
@@ -99,8 +99,8 @@ impl Output {
         self.warn(warning).await
     }
 
-    /// Sets the time, cluster and scope that the export's first line records. Call it before the
-    /// first key.
+    /// Sets the time, cluster and scope that the export's first line records. Call this method
+    /// before the first key.
     pub(super) async fn begin(&self, origin: Origin) -> Result<(), ExportError> {
         self.run(Command::Begin(origin)).await
     }
@@ -122,7 +122,8 @@ impl Output {
 
     async fn run(&self, command: Command) -> Result<(), ExportError> {
         let (reply, result) = oneshot::channel();
-        // A failed send needs no check: it drops `reply`, so the next line gets an error.
+        // A failed send needs no check: it drops `reply`, so the wait for the reply below gets an
+        // error.
         let _ = self.commands.send((command, reply));
         let result = result.await.unwrap_or_else(|it| Err(io::Error::other(it)));
         result.map_err(|error| ExportError::Output(self.name.clone(), error))

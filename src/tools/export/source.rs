@@ -69,8 +69,8 @@ impl Sources<'_> {
         }
     }
 
-    /// Returns the owners of `shard` that have reported their writes, with the node that the user
-    /// selected first.
+    /// Returns the owners of `shard` that have reported their writes, starting with the node that
+    /// the user selected.
     fn owners(&self, shard: &str) -> Vec<Address> {
         let silent = self.survey.silent();
         let members = self.status.members.iter();
@@ -86,7 +86,8 @@ impl Sources<'_> {
     }
 
     /// Returns the endpoint at which to contact `member`. The selected node keeps the endpoint that
-    /// the user gave, because its own address may be unreachable from here, as in a container.
+    /// the user gave, because the address that the node advertises may be unreachable from here, as
+    /// in a container.
     fn endpoint(&self, member: Address) -> Endpoint {
         if self.is_selected(member) {
             self.node.clone()

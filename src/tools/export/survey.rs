@@ -1,8 +1,8 @@
 //! Finds out which writes an export must hold (protocol §17).
 //!
-//! The selected node asks the other members, so the command works where it reaches only that node.
-//! The command itself asks the members that the node cannot reach, so it also works through a node
-//! that is cut off.
+//! The selected node asks the other members, so the command works even if it can reach only the
+//! selected node. The command itself asks the members that the node cannot reach, so the command
+//! also works through a node that is cut off.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,7 +20,7 @@ use crate::tools::admin::{AdminClient, AdminError, Endpoint, Patience};
 /// its error. These members are not down.
 pub(super) type Denials = BTreeMap<Address, AdminError>;
 
-/// Asks the members of the cluster of `node` which writes they have. Repeats that until each member
+/// Asks the members of the cluster of `node` which writes they have. Asks again until each member
 /// has either responded or is down.
 pub(super) async fn take(
     client: &AdminClient,
@@ -47,7 +47,7 @@ pub(super) async fn take(
     }
 }
 
-/// Returns a line for each reason why the export may lack writes although it succeeds.
+/// Returns a line for each reason why even a successful export may lack writes.
 pub(super) fn warnings(survey: &Survey, denials: &Denials) -> Vec<String> {
     let down = |member| match denials.get(&member) {
         Some(error) => format!("writes that only {member} has are not in this export: {error}"),
@@ -62,8 +62,8 @@ pub(super) fn warnings(survey: &Survey, denials: &Denials) -> Vec<String> {
         .collect()
 }
 
-/// Contacts the members that have not responded to `survey` directly, and merges their own surveys
-/// into it. Repeats that for further members that these surveys name. Skips the members in
+/// Directly contacts the members that have not responded to `survey`, and merges their own surveys
+/// into `survey`. Does the same for further members that these surveys name. Skips the members in
 /// `unreachable`, and adds to that set the members that still do not respond.
 async fn ask_silent_members(
     client: &AdminClient,
@@ -91,7 +91,7 @@ async fn ask_silent_members(
 }
 
 async fn survey_at(client: &AdminClient, node: &Endpoint) -> Result<Survey, AdminError> {
-    // The status is requested first because it has a short timeout, and so detects a frozen node
+    // The status is requested first. That request has a short timeout, and so detects a frozen node
     // sooner than the survey, which may take long.
     let status = client.status(node).await?;
     let survey = client.survey(node).await?;

@@ -126,8 +126,8 @@ async fn run_passes(
     input.check_unchanged()
 }
 
-/// Warns if an owner of a selected shard is down, or fails under `--merge`. The keys that only this
-/// owner has would seem to be missing, and the import would replace them.
+/// Warns if an owner of a selected shard is down. Under `--merge`, returns an error instead. The
+/// keys that only this owner has would seem to be missing, and the import would replace them.
 async fn check_owners(target: &Target, options: &ImportOptions) -> Result<(), String> {
     let status = target
         .client()

@@ -5,10 +5,10 @@ use super::input::records::Place;
 use crate::prose::{and_list, pluralize};
 use crate::terminal::progress::KeyCounter;
 
-/// The maximum number of lines without a key that are listed. Every refused key is listed.
+/// The report lists at most this many refused lines that have no key. Every refused key is listed.
 const LISTED_LINES_MAX: u64 = 10;
 
-/// The outcome of one entry, or of a line that should have been one.
+/// The outcome of one entry, or of a line that is not a valid entry.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum ImportOutcome {
     Written {
@@ -25,12 +25,13 @@ pub(super) enum ImportOutcome {
     /// The key exists, but may be the partial value of an interrupted import. Holds the key.
     KeptInDoubt(String),
     /// The key exists, but patches have created it anew since the export, and it lacks parts of the
-    /// entry. Holds the key and a description of those parts. Nothing was written.
+    /// exported value. Holds the key and a description of those parts. Nothing was written.
     KeptIncomplete(String, String),
     /// The key exists, and could not be compared with the entry for this reason. Nothing was
     /// written.
     KeptUnexamined(String),
-    /// The key exists, and `--merge` has added the parts that it had lost.
+    /// The key exists, and `--merge` has added the fields, members or increments that the key had
+    /// lost.
     Merged,
     /// The key has already expired. Nothing was written.
     Expired,
@@ -67,7 +68,7 @@ pub(super) struct Report {
     refused: u64,
     /// The number of refused lines that have no key.
     unrecognized: u64,
-    /// The number of entries with members that were dropped.
+    /// The number of entries from which JSON members were dropped because causet cannot store them.
     reduced: u64,
     counter: KeyCounter,
 }

@@ -35,7 +35,7 @@ pub struct FinalReads {
     pub reads: u64,
     /// Reads that were served.
     pub served: u64,
-    /// Reads that one node refused although another node served the same client. The first node
+    /// Reads that one node refused although another node served the same client. The refusing node
     /// lacks writes that still exist elsewhere.
     pub behind: u64,
     /// Clients whose reads were refused at every node that responded. These clients depend on
@@ -89,8 +89,8 @@ impl NodeState {
 
 /// Reads all keys at all nodes, repeatedly, until all nodes respond and agree or the plan's
 /// `settle` time is over. Records the last states read, and returns the indexes of the nodes that
-/// could not be read. If credentials were refused, it records no state, because the nodes had no
-/// time to agree.
+/// could not be read. If credentials were refused, this function records no state, because the
+/// nodes had no time to agree.
 pub(super) async fn read_states(run: &Run<'_>) -> Vec<usize> {
     let start = run.uptime.now();
     loop {
@@ -204,8 +204,8 @@ pub(super) async fn read_with_each_session(run: &Run<'_>, unread: &[usize]) -> F
 }
 
 /// Repeats a refused read until its wait is over. Only a refusal after that time shows that the
-/// node lacks writes: an earlier one comes from a node that is overloaded, or cannot reach an owner
-/// for a moment.
+/// node lacks writes: an earlier refusal comes from a node that is overloaded, or cannot reach an
+/// owner for a moment.
 async fn read_patiently(
     run: &Run<'_>,
     history: usize,
@@ -223,7 +223,8 @@ async fn read_patiently(
 }
 
 /// Deletes the run's keys at the first node that is not in `unread`. If credentials were refused
-/// during the run, it uses the first node that accepts the token. Other failures are ignored.
+/// during the run, this function uses the first node that accepts the token. Other failures are
+/// ignored.
 pub(super) async fn delete_keys(run: &Run<'_>, unread: &[usize]) {
     let nodes = run.plan.nodes.iter().enumerate();
     let nodes = nodes.filter(|(number, _)| run.is_denied() || !unread.contains(number));

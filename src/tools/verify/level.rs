@@ -10,7 +10,8 @@ use futures::future::join_all;
 use super::Run;
 use crate::tools::admin::{AdminError, DenialKind};
 
-/// The lowest cluster level that supports PATCH. Below it, a PATCH raises the level.
+/// The lowest cluster level that supports PATCH. In a cluster below this level, a PATCH raises the
+/// level.
 const PATCH_LEVEL: u64 = 2;
 
 /// Selects the clusters in which a run checks counters and sets.
@@ -25,7 +26,7 @@ pub enum PatchMode {
     Never,
 }
 
-/// The reason why a run checked no counters and sets. Its text includes the remedy.
+/// The reason why a run checked no counters and sets. The reason's message includes the remedy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SkipReason {
     /// The plan has [`PatchMode::Never`].

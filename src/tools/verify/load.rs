@@ -16,7 +16,8 @@ use super::recorder::{MetadataSource, PlannedRequest, RequestResult, Verb};
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Clients avoid a node for this long after it fails to respond. Then one client tries it again.
+/// Clients avoid a node for this long after it fails to respond. Then one client tries the node
+/// again.
 const RETRY_NODE_AFTER_MS: u64 = 1_000;
 
 /// The fraction of the requests that go to counters and sets, if the run checks them.
@@ -148,8 +149,8 @@ impl Workload<'_, '_> {
         }
     }
 
-    /// Returns a client's next request and the index of its history. `last` is the history and key
-    /// of the client's previous request.
+    /// Returns a client's next request, and the index of the history that records the request.
+    /// `last` is the history and key of the client's previous request.
     fn plan_request(
         &self,
         rng: &mut ChaCha8Rng,
@@ -160,8 +161,8 @@ impl Workload<'_, '_> {
         let histories = self.run.recorders.len();
         let other = rng.random_range(0..plan.clients);
         let source = match (rng.random_range(0..100), client % 4) {
-            // Every fourth client often starts a new session. With few dependencies it is rarely
-            // refused, so it observes faults that refusals hide from other clients.
+            // Every fourth client often starts a new session. With few dependencies, such a client
+            // is rarely refused, so it observes faults that refusals hide from other clients.
             (70.., 3) => MetadataSource::Fresh,
             (0..70, _) => MetadataSource::Own,
             (70..80, _) => MetadataSource::Borrowed(other),
@@ -224,8 +225,8 @@ impl Workload<'_, '_> {
         node
     }
 
-    /// Awaits a request to `node`, counts it and updates the node's health. `request` also returns
-    /// whether it allowed waiting.
+    /// Awaits a request to `node`, counts the request and updates the node's health. The future
+    /// `request` also returns whether the node was allowed to wait for dependencies.
     async fn track(
         &self,
         node: usize,
@@ -246,7 +247,7 @@ impl Workload<'_, '_> {
         result
     }
 
-    /// Returns the text that lists the unresponsive nodes at the end of a progress line. It is
+    /// Returns the suffix of a progress line, which lists the unresponsive nodes. The suffix is
     /// empty if all nodes respond.
     fn unresponsive(&self) -> String {
         let health = self.nodes.borrow();

@@ -14,8 +14,8 @@
 //! [`checker::merges`] checks their responses as they arrive.
 //!
 //! This module injects no faults. The operator may kill, pause or partition replicas during a run;
-//! a refused request is never a violation. A denial, such as for a token that was removed, is none
-//! either: it ends the run, and only the history up to then is checked.
+//! a refused request is never a violation. A denial, such as for a token that was removed, is no
+//! violation either: it ends the run, and only the history up to then is checked.
 
 mod final_checks;
 mod level;
@@ -48,11 +48,11 @@ use crate::tools::admin::{
 /// release build, less than a second.
 pub const HISTORY_OPERATIONS: u64 = 20_000;
 
-/// The most operations that a run may plan (its rate times its duration). That many take about 500
-/// MB of memory.
+/// The most operations that a run may plan (its rate times its duration). That many operations take
+/// about 500 MB of memory.
 pub const OPERATIONS_MAX: u64 = 500_000;
 
-/// The start of every key of every run. A token needs `read` and `write` on it.
+/// The start of every key of every run. A token needs `read` and `write` on this prefix.
 const KEY_PREFIX: &str = "verify-";
 
 /// A node that does not accept a connection within this time is treated as down. At a round trip of
@@ -117,8 +117,8 @@ struct Run<'a> {
     patches: RefCell<PatchLoad>,
     /// The reason why the run leaves `patches` unused, or `None` if it sends patches.
     skipped_patches: Option<SkipReason>,
-    /// The message for the first request whose token or certificate was refused. Once it is set,
-    /// every phase ends.
+    /// The message for the first request whose token or certificate was refused. Once this message
+    /// is set, every phase ends.
     denial: OnceCell<String>,
 }
 
@@ -126,8 +126,8 @@ struct Run<'a> {
 /// when `stop` completes, whichever comes first. `progress` receives a status line every few
 /// seconds.
 ///
-/// Needs a running `actix_rt::System`. Beyond the plan's duration and settling time, it takes at
-/// most two minutes, plus ten seconds for each node, plus the time to check the histories.
+/// Needs a running `actix_rt::System`. Beyond the plan's duration and settling time, the call takes
+/// at most two minutes, plus ten seconds for each node, plus the time to check the histories.
 ///
 /// # Errors
 /// [`StartError`] if no node responds, or if any node denies the first requests.
@@ -189,7 +189,8 @@ pub async fn verify(
 }
 
 impl Run<'_> {
-    /// Waits until at least one node responds. Returns the other nodes, each with its error.
+    /// Waits until at least one node responds. Returns the nodes that did not respond, each with
+    /// its error.
     async fn wait_for_any_node(&self) -> Result<Vec<String>, StartError> {
         loop {
             let probes = self.plan.nodes.iter().map(async |node| {
@@ -249,7 +250,7 @@ impl Run<'_> {
         }
     }
 
-    /// Returns the keys of the run's counters and sets, or none if it sends no patches.
+    /// Returns the keys of the run's counters and sets, or no keys if the run sends no patches.
     fn patched_keys(&self) -> Vec<String> {
         match self.skipped_patches {
             Some(_) => Vec::new(),

@@ -20,8 +20,8 @@ use crate::tools::admin::{Endpoint, KeyRequest, KeyResponse, Response};
 const COUNTERS: usize = 4;
 const SETS: usize = 4;
 
-/// A client that has read a set with this many members always removes one. With fewer members it
-/// does so less often, so the sets stay small and are rarely empty.
+/// A client that has read a set with this many members always removes one. If the set has fewer
+/// members, the client removes one less often, so the sets stay small and are rarely empty.
 const SET_SIZE: usize = 16;
 
 /// A causal session: its metadata, and the checker's record of what the session has observed.
@@ -57,8 +57,8 @@ pub(super) struct PatchLoad {
     counters: Vec<String>,
     sets: Vec<String>,
     clients: Vec<Client>,
-    /// The number of increment IDs and set members generated so far. Each new name includes it, and
-    /// is thus unique.
+    /// The number of increment IDs and set members generated so far. Each new ID or member includes
+    /// this number, and is thus unique.
     names: u64,
     checker: MergeChecker,
 }
@@ -83,7 +83,7 @@ impl PatchLoad {
         [&self.counters[..], &self.sets].concat()
     }
 
-    /// Checks the final values of each replica, which are in the order of [`Self::key_names`].
+    /// Checks the final values of each replica. The values are in the order of [`Self::key_names`].
     pub(super) fn check_final(&mut self, replicas: &[(String, Vec<MergedValue>)]) {
         for (index, key) in self.key_names().iter().enumerate() {
             let held = replicas.iter();
@@ -239,7 +239,7 @@ fn classify(action: &MergeAction, response: &KeyResponse) -> (MergeOutcome, Requ
     (MergeOutcome::Served(value), RequestResult::Succeeded)
 }
 
-/// Returns the value in a response to a GET or an increment that was served.
+/// Returns the value in a successful response to a GET or to an increment.
 pub(super) fn value_of(response: &Response) -> MergedValue {
     if response.status == 404 {
         return MergedValue::Absent;

@@ -102,7 +102,7 @@ impl PendingRequest {
 pub(super) enum RequestResult {
     /// The replica served the request. This includes a 404 for an absent key.
     Succeeded,
-    /// The replica refused the request with 503 or 507. It had no effect.
+    /// The replica refused the request with 503 or 507. The request had no effect.
     Refused,
     /// The token or a certificate was not accepted. The request had no effect.
     Denied,

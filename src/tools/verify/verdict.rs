@@ -120,8 +120,8 @@ impl Verdict {
         !self.has_faults(allow_lost) && self.is_conclusive() && is_complete
     }
 
-    /// True if the run found a fault. With `allow_lost`, it tolerates lost writes. It then also
-    /// tolerates clients that depend on lost writes and are refused at every node.
+    /// True if the run found a fault. With `allow_lost`, lost writes are not faults, and neither
+    /// are clients that depend on lost writes and are refused at every node.
     pub fn has_faults(&self, allow_lost: bool) -> bool {
         let lost = self.lost() > 0 || self.final_reads.stranded > 0;
         let mut merge_faults = self.merges.iter().flat_map(|it| it.violations.keys());
@@ -156,8 +156,8 @@ impl Verdict {
             .count()
     }
 
-    /// Returns the number of lost-write violations. Each is one key at one replica whose final
-    /// value lacks a write that a client had made or read.
+    /// Returns the number of lost-write violations. Each violation means that the final value of
+    /// one key at one replica lacks a write that a client had made or read.
     fn lost(&self) -> usize {
         self.violations()
             .filter(|v| v.kind == Kind::LostWrite)

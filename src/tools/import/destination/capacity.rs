@@ -16,7 +16,7 @@ pub(crate) const ELEMENT_LEVEL: u64 = 5;
 pub(crate) struct Capacity {
     pub(crate) level: OnceCell<u64>,
     /// True if the node accepts `room` in a delete, which makes the delete fail unless the store
-    /// has that many bytes free. Releases from 0.6.0 on do.
+    /// has that many bytes free. Releases from 0.6.0 on accept `room`.
     pub(crate) checks_room: OnceCell<bool>,
     pub(crate) body_bytes: Mutex<Limit>,
 }

@@ -14,8 +14,8 @@ pub(crate) enum Quantity {
     BodyBytes,
 }
 
-/// What is known so far of a replica's limit on key length or body size: the largest size that it
-/// has allowed, and the smallest that it has refused.
+/// What is known so far of a replica's limit on key length or body size: the largest size that the
+/// replica has allowed, and the smallest that the replica has refused.
 pub(crate) struct Limit {
     quantity: Quantity,
     largest_allowed: usize,
@@ -36,9 +36,9 @@ impl Limit {
         self.smallest_refused = limit + 1;
     }
 
-    /// True if `size` is within the limit. Sends probe requests only if the known bounds leave the
-    /// answer open. The probes use the start of `key`, because the token may not cover any other
-    /// key.
+    /// True if `size` is within the limit. Sends probe requests only if `size` lies between the
+    /// largest size allowed and the smallest size refused so far. The probes use the start of
+    /// `key`, because the token may not cover any other key.
     pub(crate) async fn allows(
         &mut self,
         size: usize,
@@ -60,8 +60,8 @@ impl Limit {
         Ok(size <= self.largest_allowed)
     }
 
-    /// Finds the replica's size limit for request bodies by binary search. Returns that limit, or
-    /// `at_most` if that is less.
+    /// Finds the replica's size limit for request bodies by binary search. Returns the smaller of
+    /// that limit and `at_most`.
     pub(crate) async fn find(
         &mut self,
         at_most: usize,

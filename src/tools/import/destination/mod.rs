@@ -30,7 +30,7 @@ pub(super) struct Destination {
 }
 
 impl Destination {
-    /// Returns the node's size limit for request bodies, or `at_most` if that is less.
+    /// Returns the smaller of `at_most` and the node's size limit for request bodies.
     pub(super) async fn body_limit(&self, key: &str, at_most: usize) -> Result<usize, ProbeError> {
         let prober = Prober::new(&self.node, self.client.credentials());
         let mut limit = self.capacity.body_bytes.lock().await;
@@ -42,9 +42,9 @@ impl Destination {
         level.await.copied().map_err(ProbeError::Failed)
     }
 
-    /// Returns the JSON members for a forced delete of `key` that fails unless the store has room
-    /// for the collection that replaces the key. The collection has `parts` fields or members, and
-    /// `text_bytes` of JSON. An older node gets the forced delete without that check.
+    /// Returns the JSON members for a forced delete of `key`. The delete fails unless the store has
+    /// room for the collection that replaces the key. The collection has `parts` fields or members,
+    /// and `text_bytes` of JSON. An older node gets the forced delete without that check.
     pub(super) async fn room_members(
         &self,
         key: &str,
@@ -81,8 +81,8 @@ impl Destination {
     }
 }
 
-/// Checks that the node is a replica and accepts the token. The import calls this before it
-/// consumes its input, which may be a pipe.
+/// Checks that the node is a replica and accepts the token. The import calls this before consuming
+/// the input, because the input may be a pipe.
 pub(super) async fn check_access(target: &Target) -> Result<(), AdminError> {
     let client = target.client();
     let node = &target.node;

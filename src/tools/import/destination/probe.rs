@@ -2,8 +2,8 @@
 //!
 //! The replica checks the token first, then the size of the body, then the value, and the length of
 //! the key last. A PUT without a value therefore tests the first two, and needs only the grant that
-//! the import itself needs. The length of a key takes a GET, or without the grant for that, a PUT
-//! whose condition cannot hold.
+//! the import itself needs. The length of a key is tested with a GET. If the token may not read, a
+//! PUT whose condition cannot hold is used instead.
 
 use hyper::Method;
 
@@ -83,7 +83,7 @@ impl<'a> Prober<'a> {
             .send(&KeyRequest::new(Method::GET, key), interpret)
             .await
         {
-            // The token may not read, so a PUT with an impossible condition tests the key. It
+            // The token may not read, so a PUT with an impossible condition tests the key. The PUT
             // cannot write: every release that has tokens also checks conditions.
             Err(error) if error.is_not_granted() => {
                 let put = KeyRequest {

@@ -1,7 +1,8 @@
 //! Finds out which keys the token may write, without writing anything.
 //!
-//! A grant covers a prefix. After the first key that it covers, a few probes find that prefix, so
-//! the other keys under it need none. Each key outside all grants costs one probe.
+//! A grant covers a prefix. After the first key that a grant covers, a few probes find the grant's
+//! prefix, so the other keys under that prefix need no probe. Each key outside all grants costs one
+//! probe.
 
 use crate::tools::import::destination::probe::{ProbeError, Prober};
 

@@ -95,7 +95,8 @@ pub(super) async fn predict_all(
     Ok(())
 }
 
-/// Predicts whether the replica would accept an entry, from its limits and the token's grants.
+/// Uses the replica's limits and the token's grants to predict whether the replica would accept an
+/// entry.
 struct Predictor<'a> {
     destination: &'a Destination,
     prober: Prober<'a>,
@@ -140,7 +141,8 @@ impl<'a> Predictor<'a> {
         Ok(reason.map(|reason| ImportOutcome::refused(entry, reason)))
     }
 
-    /// Returns the reason why the replica would refuse `entry`, in the order of its own checks.
+    /// Returns the reason why the replica would refuse `entry`. The checks run in the same order as
+    /// at the replica.
     async fn refusal(
         &mut self,
         entry: &ImportEntry,

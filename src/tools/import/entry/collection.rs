@@ -1,7 +1,7 @@
 //! Recognizes the collections of the Redis port, and cuts them into slices.
 //!
-//! A collection may have millions of parts, so only one slice is parsed at a time, and it borrows
-//! the entry's text. This module does no I/O.
+//! A collection may have millions of parts, so only one slice is parsed at a time, and the slice
+//! borrows the entry's text. This module does no I/O.
 
 use std::collections::HashSet;
 
@@ -14,9 +14,9 @@ use crate::core::write::patch::part_tokens;
 use crate::core::write::score::Score;
 use crate::redis::portable::{self, StreamView};
 
-/// The most fields or members in one patch. That many short ones fit into a push, the message that
-/// replicates a write. The peers would have to fetch a larger write, and both sides would then
-/// handle several such writes without a pause.
+/// The most fields or members in one patch. That many short fields or members fit into a push, the
+/// message that replicates a write. The peers would have to fetch a larger write, and both sides
+/// would then handle several such writes without a pause.
 const SLICE_PARTS_MAX: usize = 500;
 
 /// The type of a key of the Redis port, as HTTP responses name it.
@@ -32,8 +32,8 @@ pub(crate) enum CollectionType {
 }
 
 impl CollectionType {
-    /// True for the types whose parts a replica keeps in order. It orders only parts that were
-    /// written by patches, so a PUT cannot restore these types.
+    /// True for the types whose members or elements a replica keeps in order. The replica orders
+    /// only those that were written by patches, so a PUT cannot restore these types.
     pub(crate) fn is_ranked(self) -> bool {
         matches!(self, Self::SortedSet | Self::List | Self::Stream)
     }
@@ -48,7 +48,7 @@ pub(crate) struct CollectionPart<'a> {
 }
 
 impl CollectionPart<'_> {
-    /// Returns the JSON text of the part in a patch: `name:content`, or only the name.
+    /// Returns the JSON text of this field or member in a patch: `name:content`, or only the name.
     pub(crate) fn text(&self) -> String {
         match self.content {
             Some(content) => [self.name, ":", content].concat(),
@@ -56,7 +56,7 @@ impl CollectionPart<'_> {
         }
     }
 
-    /// Returns the size in a patch, including a comma.
+    /// Returns the bytes that this field or member takes in a patch, including a comma.
     fn bytes(&self) -> usize {
         self.name.len() + self.content.map_or(0, |it| it.len() + 1) + 1
     }
@@ -84,8 +84,9 @@ pub(crate) struct Collection<'a> {
 }
 
 impl<'a> Collection<'a> {
-    /// Returns the entry's value as a collection. Returns `None` if it is not a non-empty
-    /// collection of the Redis port, or if a field is `null`, which no patch can set.
+    /// Returns the entry's value as a collection. Returns `None` if the value is empty or is not a
+    /// collection of the Redis port. Also returns `None` if a field is `null`, because no patch can
+    /// set `null`.
     pub(crate) fn of(entry: &'a ImportEntry) -> Option<Self> {
         let json = &entry.value;
         let kind = match (entry.elements, json.as_bytes()) {
@@ -114,8 +115,9 @@ impl<'a> Collection<'a> {
         })
     }
 
-    /// Returns the parts in slices of at most `bytes_max`; a larger part has a slice of its own.
-    /// A repeated name starts a new slice, because a patch may not name a field twice.
+    /// Returns the fields, members or elements in slices of at most `bytes_max`; a larger one has a
+    /// slice of its own. A repeated name starts a new slice, because a patch may not name a field
+    /// twice.
     pub(crate) fn slices(self, bytes_max: usize) -> impl Iterator<Item = Vec<CollectionPart<'a>>> {
         let mut parts = parts(self.json).peekable();
         std::iter::from_fn(move || {
@@ -212,7 +214,8 @@ pub(super) fn is_summary(key: &str, json: &str) -> bool {
         && serde_json::from_str::<Placeholder>(json).is_ok()
 }
 
-/// Iterates over a valid object or array. Any other value has no parts.
+/// Iterates over the fields of a valid JSON object, or the items of a valid array. Yields nothing
+/// for any other value.
 fn parts(json: &str) -> impl Iterator<Item = CollectionPart<'_>> {
     part_tokens(json).map(|(name, content)| CollectionPart { name, content })
 }

@@ -58,7 +58,7 @@ pub(super) enum Item {
     Refused(ImportRefusal),
     NotUtf8(EncodingError),
     Marker(Result<Marker, serde_json::Error>),
-    /// The members of an etcd response other than its entries.
+    /// The JSON members of an etcd response, apart from the response's list of keys.
     EtcdResponse {
         /// True if etcd left out keys because of `--limit`.
         has_more: bool,
@@ -83,8 +83,8 @@ pub(super) struct ImportEntry {
     pub(super) ttl: Option<f64>,
     /// True if the entry has no `value` member, which is how etcd writes an empty value.
     pub(super) is_value_omitted: bool,
-    /// The members of the record that causet cannot store, such as Consul's `flags`, as text for
-    /// the report.
+    /// The record's JSON members that causet cannot store, such as Consul's `flags`. They are kept
+    /// as text for the report.
     pub(super) dropped: Vec<String>,
     /// For a counter, the amount of each increment that had an `id`, by that ID. `value` includes
     /// these amounts.
@@ -104,7 +104,8 @@ pub(super) struct ImportRefusal {
     pub(super) reason: String,
 }
 
-/// Interprets `record`. Without a `format`, the members of an entry decide its format.
+/// Interprets `record`. If `format` is `None`, the format is guessed from the record's JSON
+/// members.
 pub(super) fn parse(record: &Record, format: Option<Format>) -> Item {
     let text = match check_utf8(&record.bytes) {
         Ok(text) => text,
@@ -192,7 +193,7 @@ fn content(key: &str, members: &Members<'_>, format: Format) -> Result<ImportEnt
     let (mut ttl, mut expires) = lifetime(members, "ttl", "expires")?;
     if format == Format::WorkersKv && ttl.is_none() && expires.is_none() {
         (ttl, expires) = lifetime(members, "expiration_ttl", "expiration")?;
-        // Workers KV ignores the deadline of an entry that has both.
+        // Workers KV ignores an entry's deadline if the entry also has a TTL.
         expires = expires.filter(|_| ttl.is_none());
     }
     let mut value = decode_value(members, format)?;
@@ -229,8 +230,8 @@ fn content(key: &str, members: &Members<'_>, format: Format) -> Result<ImportEnt
         ttl,
         is_value_omitted: members.get("value")?.is_none(),
         dropped: dropped.map(|name| members.describe(name)).collect(),
-        // The reserved ID of a counter's initial value is dropped. An older node exports it, but
-        // its amount would not count once the import's PUT has created the key.
+        // The reserved ID of a counter's initial value is dropped. An older node exports that ID,
+        // but the ID's amount would not count once the import's PUT has created the key.
         ids: ids
             .into_iter()
             .flatten()
@@ -259,7 +260,7 @@ fn lifetime(
 }
 
 /// Guesses an entry's format from its members. An entry of etcd or Consul must have exactly that
-/// store's members. For Workers KV, any one of its special members is enough.
+/// store's members. For Workers KV, any one member that is special to that format is enough.
 fn recognize_format(members: &Members<'_>) -> Format {
     let etcd = ["key", "create_revision", "mod_revision", "version"];
     let is_number = |json: &str| json.trim_matches('"').parse::<f64>().is_ok();
@@ -288,7 +289,7 @@ fn decode_key(members: &Members<'_>, format: Format) -> Result<Vec<u8>, String> 
     }
 }
 
-/// Returns the value as JSON text. The bytes of etcd and Consul become a string even if they
+/// Returns the value as JSON text. A value from etcd or Consul becomes a string even if its bytes
 /// look like JSON, so that a reader gets exactly those bytes.
 fn decode_value(members: &Members<'_>, format: Format) -> Result<String, String> {
     let json = members.get("value")?;

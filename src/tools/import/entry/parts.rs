@@ -1,7 +1,7 @@
 //! Divides a value that one PUT cannot restore into a PUT and patches. It does no I/O.
 //!
-//! That is a counter with the IDs of its increments, or an object or set that patches have grown
-//! beyond the limit on bodies. Each patch is safe to repeat.
+//! Such a value is a counter with the IDs of its increments, or an object or set that patches have
+//! grown beyond the limit on bodies. Each patch is safe to repeat.
 
 use std::collections::HashSet;
 
@@ -9,8 +9,8 @@ use super::ImportEntry;
 use crate::core::write::cell::CellName;
 use crate::core::write::patch::{KEY_BYTES_MAX, array_strings, object_fields};
 
-/// A replica admits an increment only if its key has this many bytes of room besides the increment
-/// itself.
+/// A replica admits an increment only if the counter's key has this many bytes of room besides the
+/// increment itself.
 const INCREMENT_MARGIN_BYTES: usize = 48;
 
 /// The writes that restore one value.
@@ -24,10 +24,10 @@ pub(crate) struct Steps {
 
 /// A field of an object, or a member of a set.
 struct Part {
-    /// The JSON text of the part within the value.
+    /// The JSON text of the field or member within the value.
     text: String,
-    /// The bytes that the part counts towards [`KEY_BYTES_MAX`] if a patch adds it. `None` for a
-    /// `null` field, which no patch can add.
+    /// The bytes that the field or member counts towards [`KEY_BYTES_MAX`] if a patch adds it.
+    /// `None` for a `null` field, which no patch can add.
     cell_bytes: Option<usize>,
 }
 
@@ -49,8 +49,8 @@ fn running_totals(entry: &ImportEntry) -> Option<Vec<i64>> {
 
 /// Returns the writes that restore a counter: a PUT, and one increment for each ID. Each ID keeps
 /// its original amount. Otherwise a client that repeats the increment at a replica that lacks the
-/// import would change the sum. Returns `None` if the entry has no IDs, or if they do not all fit
-/// into the key.
+/// import would change the sum. Returns `None` if the entry has no IDs, or if the IDs do not all
+/// fit into the key.
 pub(crate) fn of_counter(entry: &ImportEntry) -> Option<Steps> {
     let first = running_totals(entry)?.first()?.to_string();
     let cell_bytes = |id: &String| CellName::Increment(id.as_str().into()).bytes();
@@ -88,8 +88,8 @@ fn parts_of(json: &str) -> Option<Vec<Part>> {
 pub(crate) fn of_large(json: &str, room: usize) -> Option<Steps> {
     let parts = parts_of(json)?;
     let mut is_in_put = vec![false; parts.len()];
-    // A part takes more space in the key if a patch adds it. The PUT therefore takes the parts for
-    // which that overhead is largest, relative to their text.
+    // A field or member takes more space in the key if a patch adds it than if the PUT does. The
+    // PUT therefore takes the fields or members whose overhead is largest relative to their text.
     let mut order: Vec<usize> = (0..parts.len()).collect();
     order.sort_by_cached_key(|&at| {
         let Part { text, cell_bytes } = &parts[at];

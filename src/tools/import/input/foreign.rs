@@ -4,8 +4,8 @@ use std::path::Path;
 
 const TO_JSON_LINES: &str = r#"convert it to one {"key": KEY, "value": VALUE} on each line"#;
 
-/// The advice for an RDB file. It loads a copy, so that Redis cannot change the user's file, and
-/// uses a Unix socket that only the user can reach.
+/// The advice for an RDB file. The suggested command loads a copy, so that Redis cannot change the
+/// user's file, and uses a Unix socket that only the user can reach.
 const LOAD_RDB: &str = "copy it, unpacked, into an empty directory as dump.rdb, and there run \
     `redis-server --port 0 --unixsocket r.sock --save '' --daemonize yes`, \
     `causet import unix://$PWD/r.sock` and `redis-cli -s r.sock shutdown`";
@@ -52,8 +52,8 @@ pub(super) fn check_signature(start: &[u8]) -> Result<(), String> {
             .get(offset..)
             .is_some_and(|it: &[u8]| it.starts_with(bytes))
     };
-    // An AOF may begin with an RDB section. It needs the advice for an AOF, because loading it as
-    // an RDB file would lose the commands after that section.
+    // An AOF may begin with an RDB section. Such a file needs the advice for an AOF, because
+    // loading it as an RDB file would lose the commands after that section.
     let marks: [&[u8]; 2] = [b"aof-base\xC0\x01", b"aof-preamble\xC0\x01"];
     let is_marked = |mark: &&[u8]| start.windows(mark.len()).any(|it| it == *mark);
     match SIGNATURES.iter().find(|it| matches(it.0, it.1)) {
@@ -82,8 +82,9 @@ pub(super) fn check_start_of_text(start: &[u8]) -> Result<(), String> {
     Ok(())
 }
 
-/// Returns an error message that names the format of an input without any entry, if one of its
-/// first `records` reveals the format. Several are tried, because the first may be a title.
+/// For an input that has no entry, returns an error message that names the input's format, if one
+/// of the first `records` reveals that format. Several records are tried, because the first may be
+/// a title.
 pub(crate) fn describe(records: &[String]) -> Option<String> {
     let (format, remedy) = records.iter().find_map(|record| format_of(record))?;
     Some(refusal(format, remedy))

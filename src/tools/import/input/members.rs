@@ -1,4 +1,4 @@
-//! The members of a JSON object, whose values stay unparsed text.
+//! The members of a JSON object. Their values stay unparsed text.
 
 use std::fmt;
 
@@ -9,8 +9,8 @@ use serde_json::value::RawValue;
 /// The number of characters of a faulty line or member that a message quotes.
 const QUOTED_CHARS_MAX: usize = 40;
 
-/// The members of a JSON object, in their order. They are not kept in a map, which would hide a
-/// repeated name.
+/// The members of a JSON object, in their order. They are not kept in a map, because a map would
+/// hide a repeated name.
 pub(crate) struct Members<'a>(Vec<(String, &'a RawValue)>);
 
 impl<'a> Members<'a> {

@@ -4,8 +4,8 @@
 //! several lines, or be the elements of an array. That array may be the `kvs` member of an etcd
 //! response; the rest of the response then follows its elements as a record of its own.
 //!
-//! The splitter only matches brackets and quotes; `serde_json` parses each record. It could not do
-//! the splitting too, because it cannot resume after a faulty line or skip a comment.
+//! The splitter only matches brackets and quotes; `serde_json` parses each record. `serde_json`
+//! could not do the splitting too, because it cannot resume after a faulty line or skip a comment.
 
 use std::fmt;
 use std::io::{self, BufRead};
@@ -14,7 +14,7 @@ use super::members::is_etcd_response;
 use crate::core::accounting::databases::REDIS_KEY_ROOT;
 
 /// No replica accepts a request of more than 1 GiB, so a longer record cannot be an entry, unless
-/// it is a collection of the Redis port.
+/// the record holds a collection of the Redis port.
 const RECORD_MAX_BYTES: usize = (1 << 30) + (64 << 10);
 const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
@@ -148,7 +148,7 @@ impl<'a> Records<'a> {
     fn match_brackets(&mut self, bytes: &mut Vec<u8>, mut depth: usize) -> io::Result<Stop> {
         // Outside an array, an unclosed object ends at the next line that starts with `{` and is
         // indented no further. Objects nested in a pretty-printed object are indented further, so
-        // they do not end it.
+        // they do not end the outer object.
         let indent = self.indent;
         let is_top_level = self.array.is_none();
         let is_sibling = |records: &Self| records.is_in_indent && records.indent <= indent;
@@ -172,7 +172,7 @@ impl<'a> Records<'a> {
         }
     }
 
-    /// Reads a string with its quotes. Returns false if its line ends first.
+    /// Reads a string with its quotes. Returns false if the line ends before the closing quote.
     fn take_string(&mut self, bytes: &mut Vec<u8>) -> io::Result<bool> {
         self.take_one(bytes)?;
         let mut is_escaped = false;
@@ -227,7 +227,7 @@ impl<'a> Records<'a> {
         });
     }
 
-    /// Leaves an array, and reads the rest of the etcd response around it, if any.
+    /// Leaves an array, and reads the rest of the enclosing etcd response, if there is one.
     fn close_array(&mut self, bytes: &mut Vec<u8>) -> io::Result<()> {
         let Some(response) = self.array.take().and_then(|array| array.response) else {
             return self.take_one(&mut Vec::new());

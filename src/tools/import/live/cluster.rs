@@ -127,13 +127,13 @@ impl ClusterSession {
         list.ok_or_else(|| TOO_LARGE.to_owned())
     }
 
-    /// Returns the version of each key under `redis/`, or `None` if it is absent.
+    /// Returns the version of each key under `redis/`, or `None` for a key that is absent.
     pub(super) async fn versions(
         &mut self,
         keys: &[&str],
     ) -> Result<Vec<Option<KeyVersion>>, String> {
         // Asking for `parts` leaves out a collection's value, which may have any size. Only a read
-        // of a single key can do so.
+        // of a single key can ask for `parts`.
         let results = self.read::<IgnoredAny>(keys, r#","parts":[""]"#).await?;
         Ok(results
             .iter()

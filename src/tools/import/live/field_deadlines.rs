@@ -1,4 +1,4 @@
-//! Names the hashes whose fields have deadlines of their own, which causet lacks.
+//! Names the hashes whose fields have deadlines of their own. causet has no deadlines for fields.
 //!
 //! INFO counts such hashes, but no command lists them. The search asks for the deadlines of some
 //! fields of each hash, and ends when it has enough names for the report.
@@ -19,7 +19,7 @@ const FIELDS_PER_HASH: usize = 20;
 const WITHOUT_FIELD_TTLS: Omission<'_> =
     Omission::Inexact("copied without the TTLs of single fields, which causet lacks");
 
-/// Adds the hashes of `database` whose fields have TTLs to `omissions`, if `filter` selects them.
+/// Adds to `omissions` each hash in `database` that has fields with TTLs and that `filter` selects.
 /// `count` is the number of all such hashes in the database, according to INFO.
 pub(super) async fn report(
     source: &Source,
@@ -30,8 +30,9 @@ pub(super) async fn report(
 ) -> Result<(), String> {
     let mut named = 0;
     let mut scan = NameScan::new(source, filter).of_type(RedisType::Hash, HASHES_AT_ONCE);
-    // With a filter, the search must find all such hashes, because `count` also includes those that
-    // the filter leaves out. Without one, it needs only enough names for the report.
+    // With a filter, the search must find all such hashes, because `count` also includes hashes
+    // that the filter leaves out. Without a filter, the search needs only enough names for the
+    // report.
     let sought = if filter.has_patterns() {
         count
     } else {

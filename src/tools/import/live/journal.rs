@@ -1,8 +1,9 @@
 //! Keeps the records of one database in the cluster, so that any machine can run the next pass.
 //!
-//! Each group of writes has a page, `redis-import/DATABASE/NUMBER-RANDOM`. It is saved with claims
-//! before the writes, and again with their results. A record in a later page replaces one in an
-//! earlier page. The random part keeps two imports from overwriting each other's pages.
+//! Each group of writes has a page, `redis-import/DATABASE/NUMBER-RANDOM`. The page is saved with
+//! claims before the writes, and again with the results of the writes. A record in a later page
+//! replaces one in an earlier page. The random part keeps two imports from overwriting each other's
+//! pages.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -36,7 +37,7 @@ struct StoredPage {
     records: String,
 }
 
-/// The Redis server and the database from which the current run copies.
+/// The Redis server and the database from which the current import copies.
 pub(super) struct Origin {
     pub(super) address: String,
     pub(super) database: u32,
@@ -44,8 +45,8 @@ pub(super) struct Origin {
 }
 
 impl Origin {
-    /// True if `page` was written by a copy from this same database, either of this server or of
-    /// its master or one of its replicas.
+    /// True if the import that wrote `page` copied from the same database number, on this server or
+    /// on this server's master or replicas.
     fn has_filled(&self, page: &StoredPage) -> bool {
         let Lineage { addresses, ids } = &self.lineage;
         let address = page.source.strip_suffix(&format!("/{}", self.database));
@@ -53,8 +54,8 @@ impl Origin {
     }
 }
 
-/// The records of what the import has done to each key of one database. They are stored in the
-/// cluster, in pages; changes go to the one open page.
+/// The records of what the import has done to each key of one database. The records are stored in
+/// the cluster, in pages; changes go to the one open page.
 pub(super) struct Journal {
     prefix: String,
     origin: Origin,
@@ -143,8 +144,8 @@ impl Journal {
         self.open.remove(&name);
     }
 
-    /// Stores the open page in the cluster, with retries. Its `Claimed` records get the time of
-    /// this save.
+    /// Stores the open page in the cluster, with retries. The page's `Claimed` records get the time
+    /// of this save.
     pub(super) async fn save(&mut self, cluster: &mut ClusterSession) -> Result<(), String> {
         let attempt = async || self.save_once(cluster).await;
         Patience::for_step().retry(attempt).await
@@ -184,7 +185,7 @@ impl Journal {
         Ok(())
     }
 
-    /// Begins a new page. The open one must have been saved.
+    /// Begins a new page. The open page must have been saved.
     pub(super) fn close_page(&mut self) {
         self.open_number += 1;
         for (name, record) in std::mem::take(&mut self.open) {

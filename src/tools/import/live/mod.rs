@@ -1,7 +1,8 @@
-//! Copies the keys of a running Redis or Valkey into the cluster, and only reads from it (ADR 50).
+//! Copies the keys of a running Redis or Valkey into the cluster, and never writes to the source
+//! (ADR 50).
 //!
 //! One run is a *pass*. A journal in the cluster lets a later pass tell the import's copies from
-//! the keys that clients of causet have written, which it leaves alone.
+//! the keys that clients of causet have written. The pass leaves the clients' keys alone.
 //!
 //! | module | job |
 //! |---|---|

@@ -26,17 +26,17 @@ pub(crate) enum Deletion {
 /// The user's choices for one run of copying a Redis.
 pub(crate) struct CopyOptions {
     pub(crate) address: SourceAddress,
-    /// The database of the cluster that receives the keys of the database in `address`. `None`
-    /// keeps the same number.
+    /// The number of the causet database into which the Redis database in `address` is copied.
+    /// `None` keeps the source's number.
     pub(crate) into: Option<u32>,
-    /// The keys that the pass may copy and delete.
+    /// The keys that the import may copy and delete.
     pub(crate) filter: KeyFilter,
     pub(crate) deletion: Deletion,
     /// True if the copy also overwrites what clients of causet have written.
     pub(crate) overwrites: bool,
 }
 
-/// A database of the source, and the one of the cluster that takes its keys.
+/// A database of the source Redis, and the causet database into which it is copied.
 pub(super) struct DatabasePair {
     pub(super) from: u32,
     pub(super) to: u32,
@@ -107,8 +107,8 @@ impl CopyOptions {
         Ok(pairs)
     }
 
-    /// Sets the size of each database in `sizes` to its number of keys that match `--match`. Warns
-    /// of each pattern that matches no key.
+    /// Sets the size of each database in `sizes` to the number of its keys that match `--match`.
+    /// Warns of each pattern that matches no key.
     async fn count_matches(&self, sizes: &mut BTreeMap<u32, u64>) -> Result<(), String> {
         let patterns = self.filter.patterns();
         let mut unmatched: BTreeSet<_> = (0..patterns.len()).collect();

@@ -8,12 +8,12 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use crate::core::id::timestamp::Timestamp;
 
-/// The time for which a `Claimed` record is valid after it was saved. A write to the key within
-/// this time is assumed to be the import's own.
+/// The time for which a `Claimed` record is valid after it was saved. A write to the claimed key
+/// within this time is assumed to be the import's own.
 pub(super) const CLAIM_MS: u64 = 30_000;
 
 /// Deadlines that differ by at most this much count as equal. Two readings of the same deadline
-/// differ by the time that their requests took.
+/// differ by the time that the requests for these readings took.
 const DEADLINE_TOLERANCE_MS: u64 = 1_000;
 
 /// The encoded size of a key's hash with its record. All records have the same size, so that even a
@@ -43,7 +43,7 @@ impl KeyVersion {
     }
 }
 
-/// The checksum of a key's value, and its deadline, as read from the source Redis.
+/// The checksum of a key's value, and the key's deadline, as read from the source Redis.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct SourceState {
     checksum: u64,
@@ -79,8 +79,8 @@ pub(super) enum CopyRecord {
     },
 }
 
-/// Whether the import or a client last changed a key, judged by the key's version and its journal
-/// record.
+/// Whether the import or a client last changed a key, judged by the key's version and the journal's
+/// record of the key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Ownership {
     /// The key is still the import's copy of this state of the source.
@@ -100,7 +100,7 @@ impl CopyRecord {
     }
 
     /// Decides whether the import or a client last changed the key. `found` is the key's version in
-    /// the cluster, or `None` if it is absent.
+    /// the cluster, or `None` if the key is absent.
     pub(super) fn ownership(self, found: Option<KeyVersion>, now_ms: u64) -> Ownership {
         match (self, found) {
             (
@@ -124,7 +124,8 @@ impl CopyRecord {
     }
 
     /// Appends the record to `bytes`, as a tag and four little-endian words. The time of a
-    /// `Claimed` record is not stored; it is the time at which the journal page is saved.
+    /// `Claimed` record is not stored, because it equals the time at which the journal page is
+    /// saved.
     pub(super) fn encode(self, name: NameHash, bytes: &mut Vec<u8>) {
         let (tag, words) = match self {
             Self::Blank => (0, [name.0, 0, 0, 0]),

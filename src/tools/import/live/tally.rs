@@ -26,7 +26,8 @@ pub(super) struct Omissions {
     left_out: u64,
 }
 
-/// The number of keys that were not copied exactly for one reason, and some of their names.
+/// The keys that share one reason why they were not copied exactly: their number, and some of their
+/// names.
 #[derive(Debug, Default)]
 struct Omitted {
     count: u64,
@@ -80,7 +81,7 @@ impl Omissions {
     }
 }
 
-/// The numbers of keys of one run, by their outcome.
+/// The number of keys with each outcome in one run of the import.
 #[derive(Debug, Default)]
 pub(super) struct Tally {
     pub(super) copied: u64,

@@ -27,17 +27,19 @@ pub(crate) struct Plan {
     /// The number of records that the second pass reads. With `--allow-incomplete`, unreadable
     /// input may follow them.
     pub(crate) records: usize,
-    /// The numbers of the records, from 0, whose key occurs again in a later record.
+    /// The indexes of the records whose key occurs again in a later record. The first index is 0.
     pub(crate) superseded: FixedBitSet,
     /// True if the input has no record, not even one that describes an export without keys.
     pub(crate) is_blank: bool,
-    /// The time, cluster and scope of each export in the input that records them.
+    /// The time, cluster and scope of each export in the input. An export that does not record them
+    /// is left out.
     pub(crate) origins: Vec<Origin>,
-    /// The Unix time at which the latest export ended, or else began. 0 if the input does not tell.
+    /// The Unix time at which the latest export ended, or its start time if the end is not
+    /// recorded. 0 if the input has neither.
     pub(crate) exported_ms: u64,
 }
 
-/// Reads the whole input. Fails if no key of it should be written.
+/// Reads the whole input. Fails if the input must be refused as a whole, so that no key is written.
 pub(crate) fn check(input: &mut Input, options: &ImportOptions) -> Result<Plan, String> {
     let mut survey = Survey::default();
     let mut repeats = RepeatFinder::new();
@@ -108,7 +110,7 @@ struct Survey {
 }
 
 impl Survey {
-    /// Adds one record to the findings. Fails if the record shows that this version cannot read the
+    /// Adds one record to the findings. Fails if the record shows that this release cannot read the
     /// input.
     fn add(&mut self, record: &Record, item: Item) -> Result<(), String> {
         let place = record.place;

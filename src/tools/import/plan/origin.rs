@@ -1,12 +1,13 @@
-//! Tells where an export comes from, and how the cluster differs from that one.
+//! Tells where an export comes from, and how the target cluster differs from the exported cluster.
 
 use crate::prose::pluralize;
 use crate::terminal::progress::KeyCounter;
 use crate::tools::admin::ClusterLayout;
 use crate::tools::export_format::Origin;
 
-/// Prints where each export comes from, and warns if its shard count or cluster name differs from
-/// `cluster`. `cluster` is `None` if the node did not report them.
+/// Prints where each export comes from, and warns if the export's shard count or cluster name
+/// differs from `cluster`. `cluster` is `None` if the node did not report its shard count and
+/// cluster name.
 pub(crate) fn print_comparison(origins: &[Origin], cluster: Option<&ClusterLayout>) {
     for line in origins.iter().flat_map(|it| comparison(it, cluster)) {
         KeyCounter::overwrite(&line.replace(char::is_control, " "));

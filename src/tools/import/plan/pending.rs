@@ -98,8 +98,9 @@ pub(crate) fn has_expired(entry: &ImportEntry) -> bool {
     remaining_s(entry).is_some_and(|it| it <= 0.0)
 }
 
-/// Returns the time to live of `entry` if it is written now, in seconds. That is the shorter of its
-/// `ttl` and the time until it `expires`, and is 0 or less if it has expired.
+/// Returns the time to live, in seconds, that `entry` would get if it were written now. The result
+/// is the shorter of `entry.ttl` and the time until `entry.expires`. It is 0 or less for an entry
+/// that has expired.
 pub(crate) fn remaining_s(entry: &ImportEntry) -> Option<f64> {
     let until_deadline = entry.expires.map(|expires| {
         let milliseconds = ((expires - now_s()) * 1_000.0).round();

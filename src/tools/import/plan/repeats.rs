@@ -4,9 +4,10 @@
 //! enough: a node may forward them to different replicas, and a write that was retried may still
 //! take effect after its successor.
 //!
-//! The search is an external hash partition. Each entry is noted as a 128-bit hash of its key and
-//! its number, in one of 256 partitions of a temporary file. Each partition is then searched on its
-//! own. That takes 24 bytes of disk and less than one byte of memory for each entry.
+//! The search is an external hash partition. Each entry is noted as a pair (128-bit hash of the
+//! key, record number), in one of 256 partitions of a temporary file. Each partition is then
+//! searched on its own. That takes 24 bytes of disk and less than one byte of memory for each
+//! entry.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
@@ -26,7 +27,7 @@ const BLOCK_BYTES: usize = 128 * NOTE_BYTES;
 
 /// Finds the records whose key occurs again later. It keeps the keys' hashes in a temporary file.
 pub(super) struct RepeatFinder {
-    /// The hash has a random key, so no choice of keys makes collisions likely.
+    /// The hash has a random seed, so no choice of keys makes collisions likely.
     hasher: RandomState,
     partitions: Vec<Partition>,
     file: SpooledTempFile,
@@ -81,7 +82,7 @@ impl RepeatFinder {
 }
 
 /// Inserts the (key hash, record number) pairs of `notes` into `latest`, and yields the earlier
-/// record numbers that they replace.
+/// record numbers that these pairs replace.
 fn replace_all(
     latest: &mut HashMap<[u8; HASH_BYTES], usize>,
     notes: &[u8],

@@ -49,12 +49,14 @@ pub(super) struct Written {
     pub(super) outcomes: Vec<(Place, ImportOutcome)>,
     /// The entries that the batch did not write, and that need a PUT of their own.
     pub(super) left: Vec<(Place, ImportEntry)>,
-    /// The entries whose keys exist, and which have no outcome yet.
+    /// The entries that have no outcome yet because their keys already exist.
     pub(super) kept: Vec<(Place, ImportEntry)>,
-    /// Set if the single entry in `kept` may be left from an interrupted import. It becomes that
-    /// entry's outcome, unless the comparison with the key finds lost parts.
+    /// Set if the single entry in `kept` has a stored value that may be left from an interrupted
+    /// import. `doubt` becomes that entry's outcome, unless the comparison with the stored value
+    /// finds lost parts.
     pub(super) doubt: Option<ImportOutcome>,
-    /// The causal metadata of the response, as JSON text. A read with it sees the keys in `kept`.
+    /// The causal metadata of the response, as JSON text. A read with this metadata sees the keys
+    /// in `kept`.
     pub(super) metadata: Option<Box<RawValue>>,
 }
 

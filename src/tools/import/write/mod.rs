@@ -1,8 +1,8 @@
 //! The second pass over the input: several batches at a time.
 //!
-//! An entry that is large, has IDs or ranked parts, or that its batch has not written, gets
-//! requests of its own. That path has the retries and the exact refusals, and works with nodes that
-//! have no batches.
+//! An entry gets requests of its own if it is large, has increment IDs or ordered members, or was
+//! not written by its batch. That path has the retries and the exact refusals, and works with nodes
+//! that have no batches.
 
 mod batches;
 pub(super) mod kept;
@@ -109,7 +109,7 @@ type Stop = (Place, String);
 /// The requests in flight.
 struct Writes {
     destination: Destination,
-    /// The treatment of keys that already exist. `None` if they are overwritten.
+    /// The treatment of keys that already exist. `None` if such keys are overwritten.
     kept: Option<KeptKeys>,
     tasks: JoinSet<(Load, Result<Written, Stop>)>,
     load: Load,

@@ -1,4 +1,4 @@
-//! Writes one entry with a PUT of its own, and tells exactly why a replica refuses it.
+//! Writes one entry with a PUT of its own, and tells exactly why a replica refuses the entry.
 
 use hyper::Method;
 use serde::Deserialize;
@@ -40,7 +40,7 @@ impl PutResult {
 }
 
 /// Writes `value` with the key and the deadline of `entry`, with retries. Fails if the cluster has
-/// not accepted or refused it in time.
+/// neither accepted nor refused the write in time.
 pub(crate) async fn write(
     to: &Destination,
     entry: &ImportEntry,
@@ -106,9 +106,10 @@ pub(crate) async fn write(
     }
 }
 
-/// Finds out by probes whether `put` got no response because it is too large or the token does not
-/// cover its key. The replica refuses such a request without reading its body, and closes the
-/// connection if the body is large. Fails if the credentials are refused for all entries.
+/// Finds out by probes whether `put` got no response because the request is too large or because
+/// the token does not cover the key. The replica refuses such a request without reading its body,
+/// and closes the connection if the body is large. Fails if the credentials are refused for all
+/// entries.
 async fn unread_refusal(
     prober: &Prober<'_>,
     entry: &ImportEntry,

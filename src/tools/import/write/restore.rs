@@ -23,7 +23,8 @@ use crate::tools::import::report::ImportOutcome;
 
 const PATCH_LEVEL: u64 = 2;
 
-/// Writes one entry, with retries. Fails if the cluster has not accepted or refused it in time.
+/// Writes one entry, with retries. Fails if the cluster has neither accepted nor refused the entry
+/// in time.
 pub(crate) async fn write(to: &Destination, entry: &ImportEntry) -> Result<ImportOutcome, String> {
     if let Some(steps) = parts::of_counter(entry) {
         return write_steps(to, entry, &steps).await;
@@ -63,7 +64,8 @@ async fn await_method(
 }
 
 /// Splits a value that is too large for one PUT into a PUT and patches. Returns `None` below level
-/// 2: such a cluster has no patches, and an import does not raise its level for them.
+/// 2: such a cluster has no patches, and an import does not raise the cluster's level to enable
+/// patches.
 pub(crate) async fn divide(to: &Destination, entry: &ImportEntry) -> Result<Option<Steps>, String> {
     if !entry.value.starts_with(['[', '{'])
         || (to.client.level(&to.node).await).is_ok_and(|level| level < PATCH_LEVEL)
@@ -136,7 +138,8 @@ pub(super) async fn send_patches(
     Ok(())
 }
 
-/// Returns the body of a batch with the first patches, and their number, which is at least 1.
+/// Returns the body of a batch that holds the first patches, and the number of patches in that
+/// batch (at least 1).
 fn batch_of(
     entry: &ImportEntry,
     patches: &[String],
@@ -162,7 +165,8 @@ fn batch_of(
     (body + "]}", count)
 }
 
-/// Returns the status and the text of the batch's own error, or of its first write that has failed.
+/// Returns the status and the text of the error for the whole batch, or else of the batch's first
+/// failed write.
 fn first_failure(response: &Response) -> Option<(u16, String)> {
     #[derive(Deserialize)]
     struct Body {

@@ -1,9 +1,9 @@
 //! Writes a collection by patches alone, one slice after another.
 //!
-//! The first request deletes the key if the store has room for the whole collection, and creates it
-//! with its deadline. The others apply only while the key exists, so a key that ends meanwhile does
-//! not return with a part of its value. Each request depends on the one before, and is safe to
-//! repeat.
+//! The first request deletes the key if the store has room for the whole collection, and creates
+//! the key with its deadline. The later requests apply only while the key exists, so a key that
+//! ends meanwhile does not return with a part of its value. Each request depends on the one before,
+//! and is safe to repeat.
 
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -46,7 +46,8 @@ enum SliceOutcome {
     Refused(String),
 }
 
-/// Writes `collection`, with retries. Fails if the cluster has not accepted or refused it in time.
+/// Writes `collection`, with retries. Fails if the cluster has neither accepted nor refused the
+/// collection in time.
 pub(super) async fn write(
     to: &Destination,
     entry: &ImportEntry,
@@ -112,8 +113,9 @@ fn body(
             format!(r#"{{"writes":[{{"key":{key},"delete":true,{room}}},{{{create}}}]}}"#)
         };
     };
-    // Under `--merge`, a slice is written only if the key is unchanged, so that it cannot replace a
-    // client's newer field. After a conflict, the rest is compared with the key instead.
+    // Under `--merge`, a slice is written only if the key is unchanged, so that the slice cannot
+    // replace a client's newer field. After a conflict, the remaining slices are compared with the
+    // stored value instead.
     let condition = match previous.results.last().and_then(|it| it.version.as_ref()) {
         Some(version) if to.merges => format!(r#""if-unchanged":{version}"#),
         _ => r#""if-exists":true"#.to_owned(),
@@ -166,7 +168,8 @@ async fn send(
 
 impl SliceOutcome {
     /// Returns the response if the next slice may be sent, and otherwise the final outcome of the
-    /// whole entry. `written` is the number of parts that have been written so far.
+    /// whole entry. `written` is the number of fields, members or elements that have been written
+    /// so far.
     fn into_receipt(
         self,
         to: &Destination,

@@ -14,26 +14,26 @@ use crate::tools::import::entry::parts::{self, quoted};
 pub(super) const PUT_OVERHEAD_BYTES: usize = 64;
 /// A batch of patches ends at this size, or at a smaller one after a 413.
 pub(crate) const BATCH_BYTES: usize = 256 << 10;
-/// The bytes that the request for one slice needs besides its parts and keys. This includes the
-/// causal metadata of a few writers.
+/// The bytes that the request for one slice needs besides the slice itself and the key names. This
+/// includes the causal metadata of a few writers.
 const SLICE_OVERHEAD_BYTES: usize = 512;
 /// The most fields or members that are written by one PUT. The first Redis command on such a key
-/// parses all of them at once, and more would block the node for too long.
+/// parses all fields or members at once, and more would block the node for too long.
 const PUT_PARTS_MAX: usize = 50_000;
 
 /// The way in which a collection is written.
 pub(crate) enum WriteMethod {
     /// By a PUT, like any other value.
     Put,
-    /// By patches alone, each with at most this many bytes of parts.
+    /// By patches alone, each with at most this many bytes of fields, members or elements.
     Slices(usize),
     /// Not at all, for this reason.
     Refused(String),
 }
 
 impl Destination {
-    /// Returns the most bytes of `entry` to send in one patch. The other half of the body limit is
-    /// reserved, because the causal metadata may grow.
+    /// Returns the most bytes of `entry` to send in one patch. The result is at most half of the
+    /// body limit. The other half is reserved, because the causal metadata may grow.
     pub(super) async fn slice_bytes(&self, entry: &ImportEntry) -> Result<usize, ProbeError> {
         let overhead = slice_overhead(entry);
         let wanted = 2 * entry.value.len().min(BATCH_BYTES) + overhead;
@@ -90,8 +90,8 @@ impl Destination {
     }
 }
 
-/// Returns the bytes that the request for one slice needs besides its parts. The key counts twice,
-/// because the first request both deletes and creates it.
+/// Returns the bytes that the request for one slice needs besides the slice itself. The key counts
+/// twice, because the first request both deletes and creates it.
 fn slice_overhead(entry: &ImportEntry) -> usize {
     2 * quoted(&entry.key).len() + SLICE_OVERHEAD_BYTES
 }

@@ -1,7 +1,7 @@
 //! The flags with which nodes serve the applications of a Redis.
 //!
-//! The flags are complete: nodes start with them as they stand. Where the source does not show
-//! what a database holds, the advice is the one that loses no session and no job.
+//! The flags are complete: nodes start with them as they stand. Where the source does not show what
+//! a database holds, the advice has the flags that lose no session and no job.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +12,7 @@ use crate::tools::import::live::source::ServerInfo;
 
 const MIB: u64 = 1 << 20;
 
-/// The bytes that a write request needs besides its value: for its key, its condition and the
+/// The bytes that a write request needs besides the value: for the key, the condition and the
 /// causal metadata.
 const WRITE_OVERHEAD_BYTES: usize = 16 << 10;
 
@@ -65,7 +65,7 @@ impl Advice {
         advice
     }
 
-    /// Returns one line with all flags, and then their reasons.
+    /// Returns one line with all flags, followed by lines with the reasons for the flags.
     pub(super) fn lines(&self) -> Vec<String> {
         let mut lines = vec![self.flags.join(" "), String::new()];
         lines.extend(self.reasons.iter().cloned());
@@ -108,7 +108,7 @@ impl Advice {
         self.add("redis-home", &homes, reason);
     }
 
-    /// Warns of lists and streams that may be job queues, although Redis has counted no pop. Redis
+    /// Warns that lists and streams may be job queues even though Redis has counted no pop. Redis
     /// may have restarted since the workers last ran.
     fn warn_of_lists(&mut self, keys: &KeySurvey) {
         let found = keys.databases.iter().filter(|(_, it)| it.has_elements);

@@ -8,8 +8,8 @@ use crate::prose::{and_list, format_bytes, format_duration, pluralize};
 use crate::redis::CommandSupport;
 use crate::tools::import::live::source::ServerInfo;
 
-/// Warnings about command patterns that fail across two regions. Every report has them, because the
-/// source's statistics do not show how commands are combined.
+/// Warnings about command patterns that fail across two regions. Every report has these warnings,
+/// because the source's statistics do not show how commands are combined.
 const SINGLE_REDIS_HABITS: [&str; 5] = [
     "these patterns are safe with one Redis, but go wrong in two regions without an error:",
     "  workers of both regions take jobs from a sorted set by ZREM, as arq does: some run twice",
@@ -25,7 +25,7 @@ pub(super) struct SourceFacts {
     pub(super) info: ServerInfo,
     /// The reply to `INFO commandstats`.
     pub(super) statistics: ServerInfo,
-    /// True if the server sends keyspace notifications. `None` if it refuses to tell.
+    /// True if the server sends keyspace notifications. `None` if the server refuses to tell.
     pub(super) has_keyspace_events: Option<bool>,
     /// True if `--match` selects the keys.
     pub(super) is_filtered: bool,

@@ -32,11 +32,11 @@ pub(super) struct DatabaseSize {
 /// What a dry run has learned about the keys of the source Redis.
 #[derive(Debug, Default)]
 pub(super) struct KeySurvey {
-    /// The size of each database, by the number that it will have in causet.
+    /// The size of each database, keyed by the database's future number in causet.
     pub(super) databases: BTreeMap<u32, DatabaseSize>,
     /// The number of the target database in causet, if the URL names a single database.
     pub(super) only_database: Option<u32>,
-    /// The databases in which a connected client has last taken or awaited a job.
+    /// The databases of the connected clients whose last command took or awaited a job.
     pub(super) with_workers: BTreeSet<u32>,
     /// True if the server refuses to name the consumer groups of a stream.
     pub(super) are_groups_hidden: bool,
@@ -102,8 +102,8 @@ impl KeySurvey {
 
     async fn measure_large(&mut self, source: &Source, key: &SourceKey) -> Result<usize, String> {
         let length = key.shape.length;
-        // A string this long is estimated without being read, because it may not fit into this
-        // machine's memory.
+        // The size of a string this long is estimated without reading the string, because the
+        // string may not fit into this machine's memory.
         if key.shape.kind == RedisType::String && length > Limits::default().body_max_bytes {
             self.largest_bytes = self.largest_bytes.max(JsonForm::size_max(length));
             return Ok(length);

@@ -22,8 +22,8 @@ use crate::tools::import::live::source::Source;
 use crate::tools::import::live::source::keys::{GROUP_KEYS, KeyScan, NameScan, Scanned};
 use crate::tools::import::live::tally::{Omission, Tally};
 
-/// The source is suspected of data loss if the copied keys that it lacks outnumber those that it
-/// still has by this factor.
+/// The source is suspected of data loss if, among the keys that were copied earlier, the keys
+/// missing from the source outnumber the remaining keys by this factor.
 const SUSPECT_RATIO: u64 = 10;
 
 const KEPT: &str = "written or deleted at causet, and left so; if no application uses causet yet, \
@@ -37,7 +37,7 @@ pub(super) struct Pass {
     pub(super) tally: Tally,
     /// The cluster may delete the keys under these prefixes by itself.
     pub(super) evictable_prefixes: Vec<String>,
-    /// The keys that the pass may copy and delete.
+    /// The keys that the import may copy and delete.
     pub(super) filter: KeyFilter,
     /// True if the copy also overwrites what clients of causet have written.
     pub(super) overwrites: bool,
@@ -75,8 +75,8 @@ impl Mirror {
         }
     }
 
-    /// Scans the key names of the source, without values, to find which of the earlier copied keys
-    /// it still has.
+    /// Scans the key names of the source, without values, to find which of the keys copied earlier
+    /// the source still has.
     pub(super) async fn compare_names(
         &mut self,
         source: &Source,
@@ -103,7 +103,8 @@ impl Mirror {
         self.surviving = 0;
     }
 
-    /// Copies the keys that are new or have changed. Reads the next group while it writes one.
+    /// Copies the keys that are new or have changed. Reads the next group of keys while writing the
+    /// current group.
     pub(super) async fn copy(&mut self, pass: &mut Pass, source: &Source) -> Result<(), String> {
         let (sender, mut receiver) = mpsc::channel(1);
         let takes_elements = pass.cluster.destination().may_have_elements().await;
@@ -122,8 +123,8 @@ impl Mirror {
             }
             Ok(())
         };
-        // Both halves run to their end, so the writes in progress finish even if reading the source
-        // fails.
+        // Both futures run to their end, so the writes in progress finish even if reading the
+        // source fails.
         let (read, written) = tokio::join!(read, write);
         written.and(read)
     }
@@ -161,7 +162,7 @@ impl Mirror {
     }
 
     /// Counts the selected keys that earlier runs copied, and that the cluster still has but the
-    /// source lacks. Deletes them if `deletes` is true.
+    /// source lacks. Deletes these keys from the cluster if `deletes` is true.
     pub(super) async fn sweep(&mut self, pass: &mut Pass, deletes: bool) -> Result<u64, String> {
         self.absent.clone_from(&self.missing);
         let mut count = 0;
@@ -210,7 +211,7 @@ impl Mirror {
     }
 
     /// Returns a warning if earlier runs copied into this database from another source. A database
-    /// whose keys are evictable gets none.
+    /// whose keys are evictable gets no warning.
     pub(super) fn doubt_about_address(&self, pass: &Pass) -> Option<String> {
         let database = self.database;
         let others = self.journal.other_sources();
@@ -223,7 +224,7 @@ impl Mirror {
     }
 
     /// Returns a warning if the source lacks so many copied keys (`count`) that it has probably
-    /// lost them instead of deleting them. A database whose keys are evictable gets none.
+    /// lost them instead of deleting them. A database whose keys are evictable gets no warning.
     pub(super) fn doubt_about_deleting(&self, pass: &Pass, count: u64) -> Option<String> {
         let database = self.database;
         (count >= SUSPECT_RATIO * self.surviving.max(1) && !self.is_cache(pass))
@@ -264,8 +265,8 @@ impl Mirror {
     }
 
     /// Records in the journal that the import is about to write the keys in `due`. If all writes
-    /// are deletes, they go ahead even if the journal cannot be saved, because they make room in a
-    /// full store.
+    /// are deletes, they go ahead even if the journal cannot be saved, because deletes make room in
+    /// a full store.
     async fn claim(
         &mut self,
         cluster: &mut ClusterSession,

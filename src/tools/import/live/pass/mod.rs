@@ -40,7 +40,7 @@ pub(crate) async fn copy(target: &Target, options: &CopyOptions) -> Result<(), S
         overwrites: options.overwrites,
     };
     // The selected node must first have all writes of the other nodes. Otherwise the copy could
-    // bring back a key that a client has deleted there, such as a session after a logout.
+    // bring back a key that a client has deleted at another node, such as a session after a logout.
     readiness::await_replicas(target)
         .await
         .map_err(|reason| format!("{reason}; nothing was copied"))?;
@@ -71,9 +71,9 @@ pub(crate) async fn copy(target: &Target, options: &CopyOptions) -> Result<(), S
     }
 }
 
-/// Returns the source's INFO, its identity, and the warnings that the user must confirm. A run that
-/// deletes is the last one before the switch, so it waits until a source that is a replica has
-/// caught up with its master.
+/// Returns the source's INFO, its identity, and the warnings that the user must confirm. If the
+/// import may delete keys and the source is a replica, waits until the source has caught up with
+/// its master. Such an import is the last one before the applications switch to causet.
 async fn examine_source(
     options: &CopyOptions,
 ) -> Result<(ServerInfo, Lineage, Vec<String>), String> {
@@ -136,7 +136,8 @@ async fn run_pass(
     delete_stale(pass, mirrors, options, Vec::new()).await
 }
 
-/// Deletes the copies of the keys that the last scan has not found, if the user allows it.
+/// If the user allows it, deletes the cluster's copies of the keys that the last scan did not find
+/// at the source.
 async fn delete_stale(
     pass: &mut Pass,
     mirrors: &mut [(Mirror, DatabasePair)],
@@ -163,7 +164,7 @@ async fn delete_stale(
         }
     }
     // Under `--match`, the journal keeps its records of absent keys. A record holds only a hash of
-    // its key, so it cannot be compared with a pattern.
+    // its key, and a hash cannot be compared with a pattern.
     if options.overwrites && !options.filter.has_patterns() {
         for (mirror, _) in mirrors {
             mirror.forget_absent(&mut pass.cluster).await?;
@@ -172,8 +173,8 @@ async fn delete_stale(
     Ok(())
 }
 
-/// Fails unless the run may continue and delete `count` keys. Asks the user, except under `--yes`.
-/// `doubts` are the signs that the source is the wrong one, or has lost data.
+/// Fails unless the import may continue and delete `count` keys. Asks the user, except under
+/// `--yes`. `doubts` are the signs that the source is the wrong one, or has lost data.
 fn confirm(options: &CopyOptions, count: u64, doubts: &[String]) -> Result<(), String> {
     if options.deletion == Deletion::Confirmed {
         if doubts.is_empty() || options.overwrites {

@@ -62,7 +62,7 @@ impl<'a> Update<'a> {
 /// The result of one attempt to write a key.
 pub(super) enum Attempt {
     Done(CopyRecord),
-    /// Someone else has changed the key, or it has expired.
+    /// Someone else has changed the key, or the key has expired.
     Conflict,
     /// The key may have been written in part.
     Failed(String),
@@ -76,8 +76,8 @@ pub(super) enum Attempt {
     Vanished,
 }
 
-/// Makes one attempt to write each key. A large key is the only one in `updates`; while it is
-/// written, `journal` is saved regularly so that its `Claimed` record stays valid.
+/// Makes one attempt to write each key. A large key is always alone in `updates`. While a large key
+/// is written, `journal` is saved regularly so that the key's `Claimed` record stays valid.
 pub(super) async fn attempt(
     cluster: &mut ClusterSession,
     journal: &mut Journal,

@@ -1,4 +1,5 @@
-//! The entries of a batch write, as JSON text. Each applies only to the version that was read.
+//! The entries of a batch write, as JSON text. Each write applies only if its key still has the
+//! version that was read.
 
 use crate::core::request::RedisType;
 use crate::redis::portable;
@@ -15,8 +16,8 @@ pub(super) fn delete(key: &str, found: KeyVersion) -> String {
     conditional(key, Some(found), r#""delete":true"#)
 }
 
-/// Returns the writes that replace `key` with the first page of the source's value, and set its
-/// deadline. An existing value is deleted only if the store has room for the whole new value.
+/// Returns the writes that replace `key` with the first page of the source's value, and set the
+/// key's deadline. An existing value is deleted only if the store has room for the whole new value.
 pub(super) async fn replace(
     to: &Destination,
     key: &str,

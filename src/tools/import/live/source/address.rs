@@ -21,7 +21,7 @@ use super::url::{self, SourceUrl};
 use crate::terminal::eprint_line;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-/// The time limit for a reply. A string of 8 MiB takes half of this on the slowest supported
+/// The time limit for a reply. A string of 8 MiB takes half of this time on the slowest supported
 /// network.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(70);
 
@@ -36,7 +36,7 @@ pub(crate) struct SourceCredentials {
 pub(crate) enum SourceTls {
     /// The system's certificates are trusted.
     System {
-        /// The files of the client's certificate and of its key.
+        /// The files of the client's certificate and private key.
         identity: Option<(PathBuf, PathBuf)>,
     },
     /// A TLS configuration with the certificate checks that the user has chosen.
@@ -46,8 +46,8 @@ pub(crate) enum SourceTls {
 /// A Redis server. It is displayed without its credentials.
 pub(crate) struct SourceAddress {
     client: Client,
-    /// A TLS configuration to use instead of that of `client`, whose library does not accept custom
-    /// certificate checks.
+    /// A TLS configuration to use instead of the one in `client`, because the Redis client library
+    /// does not accept custom certificate checks.
     custom_tls: Option<Arc<ClientConfig>>,
     /// The database to copy. `None` stands for all databases.
     pub(crate) database: Option<u32>,

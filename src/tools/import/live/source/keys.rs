@@ -15,14 +15,15 @@ use crate::redis::portable;
 use crate::time::{SystemClock, WallClock};
 use crate::tools::import::live::filter::KeyFilter;
 
-/// The most keys that are copied together. Each may need two writes, and a batch holds 1,000.
+/// The most keys that are copied together. Each key may need two writes, and a batch holds 1,000
+/// writes.
 pub(crate) const GROUP_KEYS: usize = 500;
 /// A group of keys that are read together ends at this estimated size.
 const GROUP_BYTES: usize = 1 << 20;
 /// The most fields or members in one write; a key with more is copied in pages. That many short
-/// ones fit into one replication message.
+/// fields or members fit into one replication message.
 const PAGE_PARTS: usize = 500;
-/// The most bytes of a page, unless it has only one part.
+/// The most bytes of a page, unless the page has only one field, member or element.
 pub(super) const PAGE_BYTES: usize = 64 << 10;
 /// The size that is assumed for each field or member if the server refuses MEMORY USAGE.
 const ASSUMED_PART_BYTES: usize = 1 << 10;
@@ -54,7 +55,8 @@ pub(crate) enum Page {
 }
 
 impl Page {
-    /// Returns a hash whose sum over all pages does not depend on the order of the parts.
+    /// Returns a hash of this page. The sum of the hashes of all pages does not depend on the order
+    /// of the fields or members.
     pub(crate) fn checksum(&self) -> u64 {
         match self {
             Self::String(bytes) => xxh3_64_with_seed(bytes, 0),
@@ -82,8 +84,8 @@ pub(crate) enum Scanned {
     Uncopyable { name: Vec<u8>, reason: String },
 }
 
-/// A SCAN of the key names in one database. It may return a name twice, but not in the same call of
-/// `next`.
+/// A SCAN of the key names in one database. The scan may return a name twice, but not in the same
+/// call of `next`.
 pub(crate) struct NameScan<'a> {
     source: &'a Source,
     filter: &'a KeyFilter,
@@ -132,8 +134,8 @@ impl<'a> NameScan<'a> {
     }
 }
 
-/// A scan of the keys of one database, with the values of the small ones. It may return a key
-/// twice, but not within one group of small keys.
+/// A scan of the keys of one database, which also reads the values of small keys. The scan may
+/// return a key twice, but not within one group of small keys.
 pub(crate) struct KeyScan<'a> {
     source: &'a Source,
     names: NameScan<'a>,
@@ -317,8 +319,8 @@ fn take_shape(replies: &mut Replies, kind: RedisType) -> Result<(Shape, i64), St
     ))
 }
 
-/// Takes the reply with a key's value, and cuts it into pages. Returns no page if the key was
-/// deleted or has expired since the scan.
+/// Takes the reply with a key's value, and cuts the value into pages. Returns no page if the key
+/// was deleted or has expired since the scan.
 fn take_value(replies: &mut Replies, kind: RedisType) -> Result<Vec<Page>, String> {
     if kind == RedisType::String {
         let bytes: Option<Vec<u8>> = replies.take()?;
@@ -368,7 +370,8 @@ fn paginate(parts: impl IntoIterator<Item = String>) -> Vec<Page> {
 pub(crate) struct Pages<'a> {
     source: &'a Source,
     key: &'a SourceKey,
-    /// The cursor of a scan, or the next index of a list; `None` once the server has returned all.
+    /// The cursor of a scan, or the next index of a list; `None` once the server has returned the
+    /// whole value.
     cursor: Option<u64>,
     /// The ID of the last stream entry that has been read.
     latest: Option<StreamId>,

@@ -49,7 +49,7 @@ impl Source {
         reply.map_err(|error| describe(&self.name, &error))
     }
 
-    /// Returns the reply to each command, which may be an error.
+    /// Returns the reply to each command. A reply may be an error.
     pub(super) async fn query_all(&self, commands: &Pipeline) -> Result<Replies, String> {
         let mut replies = Vec::new();
         if !commands.is_empty() {
@@ -123,7 +123,7 @@ fn describe_certificate(address: &SourceAddress, error: &RedisError) -> Option<S
     ))
 }
 
-/// The replies to a pipeline that have not been taken yet.
+/// The remaining replies to a pipeline of commands. Callers take them one by one.
 pub(super) struct Replies(std::vec::IntoIter<Value>);
 
 impl Replies {
@@ -148,7 +148,7 @@ impl ServerInfo {
         )
     }
 
-    /// Returns the value of the field `name`, or an empty text if it is missing.
+    /// Returns the value of the field `name`, or an empty text if the field is missing.
     pub(super) fn text(&self, name: &str) -> &str {
         self.0.get(name).map_or("", String::as_str)
     }
@@ -165,7 +165,7 @@ impl ServerInfo {
         parts.find(|it| it.0 == name).map(|it| it.1)
     }
 
-    /// Returns the part `name` of `field` as a number, or 0 if it is missing.
+    /// Returns the number after `name=` in the INFO field `field`, or 0 if there is none.
     fn figure(&self, field: &str, name: &str) -> u64 {
         let part = self.part(field, name);
         part.and_then(|it| it.parse().ok()).unwrap_or(0)

@@ -1,7 +1,7 @@
 //! A master and its replicas are one source. A replica is current once it has its master's writes.
 //!
 //! A replica cannot tell that it is behind: its link counts as up for a minute after the last byte.
-//! Only a comparison with the master's offset in the replication stream shows it.
+//! Only a comparison with the master's offset in the replication stream shows the lag.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -18,8 +18,8 @@ use crate::tools::admin::Patience;
 const MASTER_TIMEOUT: Duration = Duration::from_secs(5);
 /// A replica that is behind, and applies nothing for this long, has stalled.
 const STALL_TIMEOUT: Duration = Duration::from_secs(3);
-/// The longest chain of replicas that is followed to its master. A longer one is assumed to be a
-/// cycle.
+/// The longest chain of replicas that the import follows to find the master. A longer chain is
+/// assumed to be a cycle.
 const CHAIN_MAX: usize = 8;
 
 /// The addresses and IDs by which the import recognizes the source of an earlier run.
@@ -28,7 +28,7 @@ const CHAIN_MAX: usize = 8;
 /// and a detached replica have that ID too, and both lack the latest deletes, such as logouts.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Lineage {
-    /// The addresses of the source, and of the master and replicas that it reports.
+    /// The addresses of the source, and of the master and replicas that the source reports.
     pub(crate) addresses: BTreeSet<String>,
     /// The `run_id` and `master_replid` values of the servers. A master gets a new `master_replid`
     /// when its first replica connects.
@@ -37,7 +37,7 @@ pub(crate) struct Lineage {
 
 /// Whether the source Redis is known to be up to date with its master.
 pub(crate) enum Currency {
-    /// The source is a master, or has all that its master had.
+    /// The source is a master, or is a replica that has caught up with its master.
     Current,
     /// The master cannot be asked, for this reason.
     Unknown(String),

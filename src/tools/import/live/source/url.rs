@@ -6,7 +6,7 @@ use std::path::Path;
 
 use redis_client::{ConnectionAddr, ConnectionInfo, IntoConnectionInfo, parse_redis_url};
 
-/// Text that begins with one of these means a server, even if its `://` is mistyped.
+/// Text that begins with one of these schemes names a server, even if the `://` is mistyped.
 const SCHEMES: &[&str] = &[
     "redis",
     "rediss",
@@ -30,13 +30,13 @@ const MALFORMED: &str = "the URL is malformed";
 
 /// The contents of a URL. It has no `Debug`, because it holds a password.
 pub(super) struct SourceUrl {
-    /// The server, with the credentials that precede its host.
+    /// The server, with the credentials that precede the host in the URL.
     pub(super) info: ConnectionInfo,
     /// `None` stands for all databases.
     pub(super) database: Option<u32>,
-    /// The user in the query.
+    /// The user name in the URL's query string.
     pub(super) user: Option<String>,
-    /// The password in the query.
+    /// The password in the URL's query string.
     pub(super) password: Option<String>,
     /// A warning for each part of the URL that is ignored.
     pub(super) warnings: Vec<String>,
@@ -57,8 +57,8 @@ pub(super) fn is_url(text: &str) -> bool {
     (has_scheme || has_port || has_password || text.contains("://")) && !Path::new(text).exists()
 }
 
-/// Strips the quotes around `text`, but only if it starts with one. An unquoted URL may end with a
-/// password whose last character is a quote.
+/// Strips the quotes around `text`, but only if `text` starts with a quote. An unquoted URL may end
+/// with a password whose last character is a quote.
 fn unquoted(text: &str) -> &str {
     let text = text.trim();
     if text.starts_with(QUOTES) {
@@ -150,13 +150,13 @@ fn why_unreadable(text: &str) -> &'static str {
     }
 }
 
-/// The parameters of a URL, whose names differ between libraries.
+/// The query parameters of a URL. Their names differ between client libraries.
 #[derive(Default)]
 struct Query {
     /// The parameter `db` or `database`. It takes precedence over a database in the URL's path.
     database: Option<String>,
     /// The parameter `dbindex` (Symfony's name) or `dbnum`. A database in the URL's path takes
-    /// precedence over it.
+    /// precedence over this parameter.
     index: Option<String>,
     user: Option<String>,
     password: Option<String>,

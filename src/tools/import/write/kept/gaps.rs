@@ -1,8 +1,8 @@
 //! Finds the parts of an entry that an existing key has lost. It does no I/O.
 //!
-//! A patch creates its key if that was lost. The aim is the value that the key would have without
-//! the loss: the entry, with the newer patches on top. A key from a PUT has replaced the entry, and
-//! one that is older than the export has never lost it.
+//! A patch to a lost key creates the key again. The aim is the value that the key would have
+//! without the loss: the entry, with the newer patches on top. A key from a PUT has replaced the
+//! entry, and a key that is older than the export has never lost the entry.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -14,8 +14,8 @@ use crate::tools::import::entry::ImportEntry;
 use crate::tools::import::entry::collection::{CollectionPart, CollectionType, is_sorted_set};
 use crate::tools::import::entry::parts::quoted;
 
-/// What a batch read reports about a key that patches have changed: the member `patched` of its
-/// result.
+/// What a batch read reports about a key that patches have changed: the member `patched` of the
+/// read's result.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(super) struct ReportedForm {
@@ -34,12 +34,13 @@ impl ReportedForm {
     }
 }
 
-/// What a batch read reports about a Redis collection: the member `collection` of its result.
+/// What a batch read reports about a Redis collection: the member `collection` of the read's
+/// result.
 #[derive(Debug, Deserialize)]
 pub(super) struct ReportedCollection {
     #[serde(rename = "type")]
     kind: CollectionType,
-    /// Tells for each part that the read has named whether the key has it.
+    /// For each field or member that the read has named, true if the collection contains it.
     has: Vec<bool>,
 }
 
@@ -50,7 +51,7 @@ pub(super) enum Gap {
     Increments(Vec<String>),
     Fields(Vec<String>),
     Members(Vec<String>),
-    /// The key has all parts, but it has a TTL and the entry has none, or the reverse.
+    /// The stored key has the entry's whole value, but only one of the two has a TTL.
     Deadline,
     /// The key lacks something that no patch can add. The text describes it.
     Unfillable(&'static str),
@@ -114,9 +115,9 @@ impl Gap {
     }
 
     /// Returns the increments that add the exported `total` to a counter that was created anew.
-    /// Each has an ID, so it counts once even if a client or an import repeats it. The new
-    /// counter's initial value is subtracted, because it would not have counted if the key had
-    /// still existed.
+    /// Each increment has an ID, so it counts once even if a client or an import repeats it. The
+    /// new counter's initial value is subtracted, because that value would not have counted if the
+    /// key had still existed.
     fn of_counter(entry: &ImportEntry, total: i128, form: &ReportedForm) -> Option<Self> {
         let named = entry
             .ids

@@ -22,8 +22,8 @@ use crate::tools::import::plan::pending::remaining_s;
 use crate::tools::import::report::ImportOutcome;
 
 const TOUCH_LEVEL: u64 = 3;
-/// A collection with more bytes than this is compared with its key in slices, so that the replica
-/// need not build the whole value.
+/// A collection with more bytes than this is compared with the stored value in slices, so that the
+/// replica need not build the whole value.
 const WHOLE_MAX_BYTES: usize = 8 << 10;
 
 /// The treatment of existing keys under `--missing` or `--merge`.
@@ -71,8 +71,9 @@ enum ReadFailure {
 }
 
 impl KeptKeys {
-    /// Compares `entries` with their keys, which already exist, and returns their outcomes.
-    /// `metadata` is the causal metadata of the response that showed the keys to exist.
+    /// Compares each of `entries` with the stored value of its key, which already exists. Returns
+    /// each entry's outcome. `metadata` is the causal metadata of the response that showed the keys
+    /// to exist.
     pub(crate) async fn examine(
         self,
         at: &Destination,
@@ -83,8 +84,8 @@ impl KeptKeys {
         let mut small = Vec::new();
         for (place, entry) in entries {
             if entry.elements.is_some() {
-                // A list or a stream is never merged: the elements that it lacks may be jobs that
-                // have run since the export.
+                // A list or a stream is never merged: the elements that the stored key lacks may be
+                // jobs that have run since the export.
                 outcomes.push((*place, ImportOutcome::Kept));
             } else if entry.value.len() > WHOLE_MAX_BYTES
                 && let Some(outcome) = self.examine_in_slices(at, entry, metadata).await
@@ -306,8 +307,9 @@ impl KeptKeys {
 }
 
 /// Returns the `expire` member of a patch that restores the entry's deadline. Returns `None` below
-/// level 3, because an import does not raise the level for this. A key that expires later than the
-/// entry also gets `None`, because it does not show whether its own patch had `ttl` or `expire`.
+/// level 3, because an import does not raise the cluster's level to restore a deadline. Also
+/// returns `None` if the stored key expires later than the entry, because the stored key does not
+/// show whether the patch that set its deadline had `ttl` or `expire`.
 async fn lost_deadline(
     at: &Destination,
     entry: &ImportEntry,

@@ -1,4 +1,4 @@
-//! Examines a collection one slice at a time, because its key may be too large to read.
+//! Examines a collection one slice at a time, because the stored value may be too large to read.
 
 use super::gaps::{Gap, describe_parts};
 use super::{Extent, KeptKeys, unfillable};
@@ -9,8 +9,9 @@ use crate::tools::import::entry::collection::Collection;
 use crate::tools::import::report::ImportOutcome;
 
 impl KeptKeys {
-    /// Compares a collection with its existing key, one slice at a time. Returns `None` if the
-    /// entry is no collection, or if the cluster cannot read single parts.
+    /// Compares an imported collection with the stored value of its key, one slice at a time.
+    /// Returns `None` if the entry is no collection, or if the cluster cannot read single fields or
+    /// members.
     pub(super) async fn examine_in_slices(
         self,
         at: &Destination,
@@ -29,8 +30,8 @@ impl KeptKeys {
         )
     }
 
-    /// Compares each slice with the key, and adds the missing parts under `--merge`. Fails if the
-    /// key cannot be read.
+    /// Compares each slice with the stored value, and adds the missing fields or members under
+    /// `--merge`. Fails if the key cannot be read.
     async fn settle_slices(
         self,
         at: &Destination,
