@@ -339,8 +339,8 @@ impl Node {
         embedded
     }
 
-    /// Takes over a connection that a peer has opened for a link. No byte must have been read from
-    /// it. Call this on the node's own thread.
+    /// Takes over a connection that a peer has opened for a link. The caller must not have read
+    /// from the connection. Call this on the node's own thread.
     pub fn accept_link(&self, stream: Box<dyn LinkStream>) {
         self.links.accept(stream);
     }
@@ -354,8 +354,8 @@ impl Node {
     }
 
     /// Shuts the node down gracefully. It refuses new and waiting client requests, waits up to
-    /// `flush_ms` for its writes to reach its peers, tells them that it is leaving, and syncs its
-    /// disk.
+    /// `flush_ms` for its writes to reach its peers, tells the peers that it is leaving, and syncs
+    /// its disk.
     pub async fn stop(&self) {
         log::info!("draining");
         self.handle.begin_shutdown();

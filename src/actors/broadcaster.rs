@@ -66,7 +66,8 @@ pub struct LinkEdges {
     pub halt: Edge<Halt>,
 }
 
-/// Starts the `PeerLink` actor for a peer with its first heartbeat, and returns the channels to it.
+/// Starts the `PeerLink` actor for a peer, given the first heartbeat to send. Returns the channels
+/// to that actor.
 pub type LinkStarter = Rc<dyn Fn(Address, Announcement) -> LinkEdges>;
 
 /// The arguments of [`Broadcaster::new`].
@@ -186,8 +187,8 @@ impl Broadcaster {
         let is_for_all = self.cadence.includes_slow_links(self.parts.uptime.now());
         for (peer, link) in &mut self.links {
             let stride = self.cadence.stride(*peer);
-            // A link may skip heartbeats only after it has told its peer to expect fewer of them,
-            // by announcing a stride (intervals per heartbeat) above 1.
+            // A link may skip heartbeats only after telling its peer to expect fewer heartbeats.
+            // The link does so by announcing a stride (intervals per heartbeat) above 1.
             if std::mem::replace(&mut link.stride, stride) == 1 || stride == 1 || is_for_all {
                 let announcement = Announcement {
                     heartbeat: encoded.clone(),

@@ -136,14 +136,14 @@ pub struct CausalityEdges {
     pub read_summary: Edge<ReadSummary>,
     /// Has `Store` remove expired values and old tombstones.
     pub collect_garbage: Edge<CollectGarbage>,
-    /// Has `Store` drop the slots (parts of the key space) that have moved to other nodes. It is
-    /// sent once the new owners have the data.
+    /// Has `Store` drop the slots (parts of the key space) that have moved to other nodes. The
+    /// message is sent once the new owners have the data.
     pub release_slots: Edge<ReleaseSlots>,
     /// Has `Store` compute the digest, a hash of its values that replicas compare.
     pub compute_digest: Edge<ComputeDigest>,
     /// Has `Store` write its changes and a checkpoint to disk.
     pub persist: Edge<Persist>,
-    /// Has `Store` report the tombstones that it dropped before the restart.
+    /// Has `Store` report which kinds of tombstone were dropped early before the restart.
     pub restore_dropped: Edge<RestoreDropped>,
     /// Has `Store` clear its warning that it has dropped tombstones, and answer the operator.
     pub dismiss_losses: Edge<DismissLosses>,
@@ -157,8 +157,8 @@ pub struct CausalityEdges {
     pub push_span: Edge<PushSpan>,
     /// Tells the journal of recent writes in `Store` which writes form an atomic set (a span).
     pub record_spans: Edge<RecordSpans>,
-    /// A channel to this actor itself. A Redis transaction or script uses it to report that it has
-    /// left its span (an atomic set of writes), or is blocked.
+    /// A channel to this actor itself. A Redis transaction or script reports here after leaving its
+    /// span (an atomic set of writes), or when it is blocked.
     pub group_changed: Edge<GroupChanged>,
     /// Has `Broadcaster` ask the other replicas to acknowledge this node's writes at once.
     pub expedite_pushes: Edge<ExpeditePushes>,
@@ -172,8 +172,8 @@ pub struct CausalityEdges {
     /// Notifies `View` that a reshard has finished copying data, so the new shard map can become
     /// active.
     pub map_ready: Edge<MapReady>,
-    /// Asks `View` to stop waiting for the members that are down. It is sent while the tombstones
-    /// are over their budget and such a member blocks garbage collection.
+    /// Asks `View` to stop waiting for the members that are down. The message is sent while the
+    /// tombstones are over their budget and a down member blocks garbage collection.
     pub forget_down_members: Edge<ForgetDownMembers>,
     /// Notifies `View` and `Broadcaster` when the disk hangs, and when it works again.
     pub disk_state_changed: [Edge<DiskStateChanged>; 2],
@@ -194,8 +194,8 @@ pub struct CausalityParts {
     pub sync: Option<SyncPolicy>,
     /// The actor's limits and intervals.
     pub config: CausalityConfig,
-    /// The roles that the settings give to key prefixes. They determine which keys the node may
-    /// evict.
+    /// The roles that the settings give to key prefixes. These roles determine which keys the node
+    /// may evict.
     pub roles: KeyRoles,
     /// The edges to the other actors.
     pub edges: CausalityEdges,
@@ -236,12 +236,12 @@ pub struct Causality {
     /// scripts that write in it. `None` while no span is open.
     span_handle: Option<Arc<SpanHandle>>,
     has_span_timer: bool,
-    /// Follow-up work for the events that are queued until the open span ends. It runs once the
-    /// replica has processed those events.
+    /// Follow-up work for the events that are queued until the open span ends. The work runs once
+    /// the replica has processed those events.
     sequels: Vec<Sequel>,
     /// The number of Redis commands that wait for the keys of the latest transaction or script. If
-    /// there are many, a deferred checkpoint waits longer to include their writes. Deferring a
-    /// checkpoint resets the number.
+    /// there are many, a deferred checkpoint waits longer to include those commands' writes.
+    /// Deferring a checkpoint resets the number.
     followers: usize,
     /// The effects that the replica has requested and the actor has yet to perform. The queue is
     /// empty between messages; it is a field only to reuse its allocation.

@@ -66,8 +66,8 @@ use crate::transport::sealed::Sender;
 /// The limits and timeouts that all links share.
 #[derive(Debug, Clone, Copy)]
 pub struct PeerLinkConfig {
-    /// How long the peer may be silent before the link breaks, and how long the link must work
-    /// again before it carries writes.
+    /// How long the peer may be silent before the link breaks, and how long a restored link must
+    /// work before it carries writes.
     pub link: LinkRules,
     /// The limits on queued writes and on the size of a batch.
     pub outbox: OutboxLimits,
@@ -93,7 +93,7 @@ pub struct PeerLinkEdges {
     pub reads_shared: Edge<ReadsShared>,
     /// To `View`: the peer's heartbeat.
     pub receive_heartbeat: Edge<ReceiveHeartbeat>,
-    /// To `View`: the peer's report on which members it has a working link to.
+    /// To `View`: the peer's report on the members to which that peer has a working link.
     pub liveness_reported: Edge<LivenessReported>,
     /// To `View` and to `Causality`: the link's status has changed.
     pub link_changed: [Edge<LinkChanged>; 2],
@@ -143,8 +143,8 @@ pub struct PeerLink {
     /// True once this node has begun to tell the peer that it is shutting down. The link then
     /// neither opens nor accepts connections.
     has_left: bool,
-    /// The pending request to tell the peer of this node's shutdown. It is dropped once the goodbye
-    /// frame has been written to the socket, which signals the requester.
+    /// The pending request to tell the peer of this node's shutdown. The request is dropped once
+    /// the goodbye frame has been written to the socket. Dropping it signals the requester.
     goodbye: Option<SayGoodbye>,
     reporter: Reporter,
     parts: PeerLinkParts,
@@ -215,9 +215,9 @@ impl PeerLink {
         }
     }
 
-    /// Makes `established` the link's connection. It either continues the current session or begins
-    /// a new one. If this node dialled although it had a connection, the purpose was to continue
-    /// the session.
+    /// Makes `established` the link's connection. The new connection either continues the current
+    /// session or begins a new session. If this node dialled while already connected, it did so to
+    /// continue the session.
     fn adopt(&mut self, established: Established) {
         let is_move = established.has_dialled || established.is_continuation;
         match self.connection.as_mut().map(|it| &mut it.carrier) {
@@ -244,7 +244,8 @@ impl PeerLink {
         self.link.record_version(established.version);
         self.reporter.report_connection(change);
         self.reporter.set_round_trip(round_trip_us);
-        // The other actors must know that the link is up before they get its first heartbeat.
+        // The other actors must know that the link is up before they get the peer's first heartbeat
+        // on it.
         self.reporter.report_status(self.link.status(now));
         let peer = Member::new(self.peer);
         let limits = self.parts.config.outbox;
@@ -316,7 +317,7 @@ impl PeerLink {
     }
 
     /// Stops offering the protocol versions that do not support the node's level (the set of write
-    /// kinds in use). Closes the connection if it uses such a version.
+    /// kinds in use). Closes the connection if the connection uses such a version.
     fn follow_level(&mut self) {
         let versions = self.parts.versions.at(self.announcement.heartbeat.level);
         let version = self.link.status(self.now()).version;
@@ -326,8 +327,8 @@ impl PeerLink {
     }
 
     /// Sends the latest heartbeat, and dials again if the connection uses an outdated cluster
-    /// secret. Without a connection, dials the peer if it is a member, and otherwise reports the
-    /// link as idle.
+    /// secret. Without a connection, dials a peer that is a member, and reports the link to any
+    /// other peer as idle.
     fn tick(&mut self) {
         self.count_call_progress();
         self.update_call_timeout();
@@ -350,8 +351,8 @@ impl PeerLink {
     }
 }
 
-/// A future that never completes. Each time the actor is polled, it runs [`PeerLink::drive`], which
-/// does the socket I/O.
+/// A future that never completes. Each time the actor is polled, this future runs
+/// [`PeerLink::drive`], which does the socket I/O.
 struct Driver;
 
 impl ActorFuture<PeerLink> for Driver {

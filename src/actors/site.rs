@@ -51,8 +51,8 @@ const TICK: Duration = Duration::from_millis(TICK_MS);
 /// The parts from which a [`Site`] is built.
 #[derive(Debug)]
 pub struct SiteParts {
-    /// The shared value in which the actor publishes snapshots of its state. Its value at the start
-    /// is the actor's initial state.
+    /// The shared value in which the actor publishes snapshots of its state. The actor takes its
+    /// initial state from this value.
     pub view: SharedValue<SiteView>,
     /// The members, as `View` publishes them.
     pub topology: SharedValue<Topology>,
@@ -76,9 +76,9 @@ pub struct Site {
     handovers: Handovers,
     detours: Detours,
     gauges: HomeGauges,
-    /// The channel on which the links announce new connections. The actor starts to read it, and
-    /// leaves `None` here, when the first `ReplicaHealth` arrives. Its reports to peers need the
-    /// wall time from that message.
+    /// The channel on which the links announce new connections. The actor starts to read the
+    /// channel, and leaves `None` here, when the first `ReplicaHealth` arrives. It waits until then
+    /// because reports to peers need the wall time from that message.
     unopened: Option<mpsc::UnboundedReceiver<RelayOpened>>,
 }
 
@@ -215,8 +215,8 @@ impl Site {
         });
     }
 
-    /// Returns the peer's state if `channel` is its current connection. Returns `None` if that
-    /// connection has ended, or a later one has replaced it.
+    /// Returns the peer's state if `channel` is the current connection to that peer. Returns `None`
+    /// if `channel` has ended, or a later connection has replaced it.
     fn current(&mut self, channel: &Arc<RelayChannel>) -> Option<&mut Peer> {
         self.peers
             .get_mut(&channel.peer)
@@ -294,15 +294,16 @@ impl StreamHandler<(Arc<RelayChannel>, ConnectionEvent)> for Site {
                         site.homes.disconnect(channel.peer, now);
                     });
                 }
-                // Closing the channel fails the commands that wait on it. It is closed only after
-                // the new view is published, so that those commands see a view without this
-                // connection.
+                // Closing the channel fails the commands that wait on it. The channel is closed
+                // only after the new `SiteView` is published, so that those commands see a
+                // `SiteView` without this connection.
                 channel.close();
             }
         }
     }
 
-    /// Keeps the actor running when a connection's stream ends. By default, actix would stop it.
+    /// Keeps the actor running when a connection's stream ends. By default, actix would stop the
+    /// actor.
     fn finished(&mut self, _: &mut Context<Self>) {}
 }
 

@@ -49,8 +49,8 @@ use crate::messages::turn;
 use crate::messages::write_tap::WriteTap;
 use crate::metrics::{Metrics, as_gauge};
 
-/// With more keys, tombstones and cells than this, the store indexes or frees them on a separate
-/// thread, so that the work does not block the actors.
+/// With more keys, tombstones and cells than this, the store builds its index or frees its entries
+/// on a separate thread, so that the work does not block the actors.
 const INLINE_ENTRIES_MAX: u64 = 1_000;
 
 /// The total [weight](Write::weight) of peers' writes after which the store yields the thread. It
@@ -81,7 +81,7 @@ pub struct StoreParts {
     /// The limits on feeds, the streams of changes that serve clients' watches.
     pub feed_limits: FeedLimits,
     /// The first ID for watch feeds, their readers and partly sent repair pages; later IDs count up
-    /// from it. It must be far from the IDs of the node's earlier runs.
+    /// from it. The first ID must be far from the IDs of the node's earlier runs.
     pub first_feed_id: u64,
     /// To `Causality`: the result of the check of a write.
     pub write_checked: Edge<WriteChecked>,
@@ -95,7 +95,7 @@ pub struct StoreParts {
     pub evict_keys: Edge<EvictKeys>,
     /// To `Causality`: a checkpoint has been persisted.
     pub persisted: Edge<Persisted>,
-    /// To `Causality`: the hash of the stored values that it has requested.
+    /// To `Causality`: the requested hash of the stored values.
     pub digest_computed: Edge<DigestComputed>,
     /// To `Broadcaster`: the evictable keys that were read.
     pub share_reads: Edge<ShareReads>,
@@ -118,7 +118,8 @@ pub struct Store {
     counts: VecDeque<PendingCount>,
     awaiting_persist: AwaitingPersist,
     /// The kinds of tombstone that the store has dropped although a long-absent member may still
-    /// need them. They are reported to the operator, and saved in every checkpoint.
+    /// need such tombstones. These kinds are reported to the operator, and saved in every
+    /// checkpoint.
     dropped: DroppedTombstones,
     watching: Watching,
     served_pages: ServedPages,
@@ -176,9 +177,9 @@ impl Store {
         ctx.spawn(install);
     }
 
-    /// Applies peers' writes. If there are many, it yields the thread in between, so that the links
-    /// can run. The store handles no other message meanwhile, so no reader sees only a part of an
-    /// atomic set of writes.
+    /// Applies peers' writes. If there are many, the store yields the thread between steps, so that
+    /// the links can run. The store handles no other message meanwhile, so no reader sees only a
+    /// part of an atomic set of writes.
     fn apply_in_steps(&mut self, writes: Vec<Write>, ctx: &mut Context<Self>) {
         if step_length(&writes) == writes.len() {
             self.versions.apply_pushed(writes);
@@ -218,7 +219,7 @@ impl Store {
     }
 
     /// Updates the size gauges. Notifies `Causality` if the store has crossed its byte limit or its
-    /// tombstone limit in either direction, or if its free space has changed notably.
+    /// tombstone limit in either direction, or if the store's free space has changed notably.
     fn report_sizes(&mut self) {
         let free_bytes = self.versions.usage().free_bytes(self.parts.limits);
         if self.room.is_due(free_bytes) {

@@ -6,9 +6,9 @@
 //! actor.
 //!
 //! Every heartbeat from a peer arrives here first. `View` merges the heartbeat's cluster state into
-//! its own. It forwards the heartbeat to `Causality` only if it comes from the current generation
-//! (run) of a member. A heartbeat from an earlier run, or from a node that the cluster has stopped
-//! waiting for, therefore never advances a watermark.
+//! its own. `View` forwards the heartbeat to `Causality` only if the heartbeat comes from the
+//! current generation (run) of a member. A heartbeat from an earlier run, or from a node that the
+//! cluster has stopped waiting for, therefore never advances a watermark.
 //!
 //! `View` sends the list of peers and this node's own report to `Broadcaster`, and every membership
 //! change to `Causality`. It publishes the [`SharedTopology`] that request routing reads.

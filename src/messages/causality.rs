@@ -81,15 +81,16 @@ pub struct ReadRepair {
 /// Service → `Causality` → `Store`: requests a summary of the replica's data, for tests and tools.
 #[derive(Debug)]
 pub struct ReadDigest {
-    /// Receives the report. Its clocks and its summary describe the same set of writes.
+    /// Receives the report. The report's vector clocks and its summary of the stored data describe
+    /// the same set of writes.
     pub reply: Reply<DigestReport>,
 }
 
 /// The response to [`ReadDigest`].
 #[derive(Debug, Clone)]
 pub struct DigestReport {
-    /// The writer that this node puts in the IDs of its writes: its address, run and shard range.
-    /// `None` if the node owns no shard.
+    /// The writer that this node puts in the IDs of its writes: the node's address, generation (run
+    /// ID) and shard range. `None` if the node owns no shard.
     pub writer: Option<Writer>,
     /// The replication progress (vector clock and watermark) of every slot that this node holds.
     /// This includes the slots that a reshard is moving to or from this node.
@@ -98,13 +99,13 @@ pub struct DigestReport {
     pub owned_slots: SlotSet,
     /// The slots that this node keeps only until their new owners have them.
     pub handoff_slots: SlotSet,
-    /// The time at which it became necessary for the owners to merge, that is, to compare all their
-    /// data. `None` if no merge is pending.
+    /// The time since which the owners have needed a merge, a comparison of all their data. `None`
+    /// if no merge is pending.
     pub merge_mark: Option<Timestamp>,
     /// The node makes no more writes at or below this timestamp.
     pub closed_timestamp: Timestamp,
     /// The former members that the cluster has stopped waiting for, but still tries to contact.
-    /// They may have writes that this node lacks.
+    /// These members may have writes that this node lacks.
     pub probed_members: Vec<Member>,
     /// The key counts, total size and hash of the data that this node owns.
     pub summary: StoreSummary,
@@ -185,8 +186,8 @@ pub struct ReadWaiver {
 /// repair to get them.
 #[derive(Debug)]
 pub struct ReadBacklog {
-    /// The members outside this node's site. They are not considered as alternatives to the site's
-    /// own replicas of a key.
+    /// The members outside this node's site. These members are not considered as alternatives to
+    /// the site's own replicas of a key.
     pub outsiders: BTreeSet<Member>,
     /// Receives the writes that Redis commands should not wait for.
     pub reply: Reply<Backlog>,
@@ -196,7 +197,7 @@ pub struct ReadBacklog {
 /// expiry as of the same moment.
 #[derive(Debug)]
 pub struct PinTime {
-    /// The client's metadata. The pinned time is no earlier than its timestamp.
+    /// The client's metadata. The pinned time is no earlier than the metadata's timestamp.
     pub metadata: Metadata,
     /// Receives the pinned time, or `None` while the node is still checking its wall clock.
     pub reply: Reply<Option<TimePin>>,
@@ -271,17 +272,18 @@ pub struct PushAcknowledged {
     pub upto: Timestamp,
 }
 
-/// Service → `Causality`: subscribes to the number of replicas that have the given writes, which
-/// this node has made.
+/// Service → `Causality`: subscribes to the number of replicas that have certain writes made by
+/// this node.
 #[derive(Debug)]
 pub struct AwaitCopies {
-    /// The key and ID of each write. The reported count is that of the write with the fewest copies
-    /// among its key's owners.
+    /// The key and ID of each write. Each write's copies are counted among the owners of its key,
+    /// and the lowest count is reported.
     pub writes: Vec<(Key, WriteId)>,
     /// The number of copies to wait for, including this node's.
     pub wanted: usize,
-    /// Receives the number of replicas that have the write, whenever it changes. `Causality` drops
-    /// this sender once `wanted` replicas, or all of the key's owners, have the write.
+    /// Receives the number of replicas that have the write, whenever that number changes.
+    /// `Causality` drops this sender once `wanted` replicas, or all of the key's owners, have the
+    /// write.
     pub copies: watch::Sender<usize>,
 }
 

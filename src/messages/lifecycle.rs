@@ -12,8 +12,8 @@ pub struct MemoryMeasured(pub MemoryUse);
 #[derive(Debug, Clone, Copy)]
 pub struct Halt;
 
-/// `Causality` → `View` and `Broadcaster`: the disk has begun to hang, or works again. While it
-/// hangs, the node closes its links, and does not decide to stop waiting for any member.
+/// `Causality` → `View` and `Broadcaster`: the disk has begun to hang, or works again. While the
+/// disk hangs, the node closes its links, and does not decide to stop waiting for any member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DiskStateChanged {
     /// True if the disk hangs.

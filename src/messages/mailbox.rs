@@ -61,8 +61,8 @@ impl MailboxDepth {
     }
 }
 
-/// A message on its way to an actor. It counts as waiting in the actor's mailbox until the actor
-/// opens or drops it.
+/// A message on its way to an actor. The message counts as waiting in the actor's mailbox until the
+/// actor opens or drops it.
 #[derive(Debug)]
 pub struct Mail<M> {
     message: M,
@@ -105,7 +105,8 @@ pub enum MailboxError {
     /// The mailbox is full. The message was not sent, and a retry may succeed.
     #[error("overloaded")]
     Full,
-    /// The actor has stopped or has dropped the reply. It may have carried out the request first.
+    /// The actor has stopped or has dropped the reply. The actor may have carried out the request
+    /// first.
     #[error("stopped")]
     Stopped,
 }

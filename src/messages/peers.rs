@@ -33,8 +33,8 @@ pub struct PushWrite {
 }
 
 /// `Causality` → `Broadcaster` → `PeerLink`: sends the writes of a span (an atomic set of writes),
-/// which all have the same recipients. They travel in one message, so that a large span does not
-/// fill a mailbox.
+/// which all have the same recipients. The writes travel in one message, so that a large span does
+/// not fill a mailbox.
 #[derive(Debug, Clone)]
 pub struct PushSpan(pub Arc<[PushWrite]>);
 
@@ -121,12 +121,13 @@ pub struct RelayOpened {
     /// accepts data.
     pub outgoing: mpsc::Sender<RelayFrame>,
     /// The frames from the peer. The channel is unbounded, so the receiver must drain it on the
-    /// actors' thread. It then holds only the frames of a few socket reads.
+    /// actors' thread. The channel then holds only the frames of a few socket reads.
     pub incoming: mpsc::UnboundedReceiver<RelayFrame>,
 }
 
 /// Node → `Broadcaster` → every `PeerLink`: tells the peers that this node is shutting down, so
-/// that they drop it from their views at once. The links make no new connections afterwards.
+/// that the peers drop this node from their views at once. The links make no new connections
+/// afterwards.
 #[derive(Debug, Clone)]
 pub struct SayGoodbye {
     /// Signals completion by closing. Each link holds a clone of this sender until it has written
@@ -146,13 +147,13 @@ pub struct LinksChanged {
 /// `View` sends it at startup and whenever the report changes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AnnounceLiveness {
-    /// This node's zone, the members to which it has a working link, and those that it considers
-    /// down.
+    /// This node's zone, the members to which this node has a working link, and the members that
+    /// this node considers down.
     pub report: Arc<LivenessReport>,
 }
 
-/// `View` → `Broadcaster`: dials a node that the cluster has stopped waiting for, in case it is
-/// running again. It is dialled once, and only if the address has no link.
+/// `View` → `Broadcaster`: dials a node that the cluster has stopped waiting for, in case that node
+/// is running again. The node is dialled once, and only if its address has no link.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ProbePeer {
     /// The address to dial.
@@ -169,8 +170,8 @@ pub struct LinkChanged {
     pub status: Option<LinkStatus>,
 }
 
-/// `PeerLink` → `View`: a peer's report on which members are up or down has changed. A new
-/// connection delivers the report again, after its first heartbeat.
+/// `PeerLink` → `View`: a peer's report on which members are up or down has changed. The report is
+/// delivered again after the first heartbeat on each new connection.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LivenessReported {
     /// The peer that reports.
@@ -198,7 +199,7 @@ pub struct SetRole {
 }
 
 /// `PeerLink` → `Broadcaster`: the link to a guest (a node that is not a member) has no connection
-/// and is not making one.
+/// and is not opening one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LinkIdle {
     /// The guest's address.

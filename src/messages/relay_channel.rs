@@ -1,7 +1,7 @@
 //! Sends relayed Redis commands and other requests on one connection to a peer, and matches the
 //! responses to them. Any thread may send requests.
 //!
-//! A request has no timeout. The peer answers it in bounded time, or else its link breaks.
+//! A request has no timeout. The peer answers in bounded time, or else the link to the peer breaks.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -33,8 +33,8 @@ pub enum RelayFailure {
 }
 
 /// A callback request, with the connection and the request ID for its response. A home (the node
-/// that runs a site's Redis commands) can delegate commands to an owner of their keys. A callback
-/// is a request from that owner back to the home.
+/// that runs a site's Redis commands) can delegate commands to an owner of the commands' keys. A
+/// callback is a request from that owner back to the home.
 pub(crate) type CallbackRequest = (Arc<RelayChannel>, RelayId, RelayMessage);
 
 type RelayResult = Result<RelayMessage, RelayFailure>;
@@ -65,7 +65,8 @@ pub struct RelayChannel {
     pub(crate) scripts_sent: tokio::sync::Mutex<u64>,
 }
 
-/// A guard for a request in progress. Dropping it stops waiting for the response and for callbacks.
+/// A guard for a request in progress. Dropping the guard stops waiting for the response and for
+/// callbacks.
 pub(crate) struct Registration<'a>(&'a RelayChannel, pub(crate) RelayId);
 
 impl Drop for Registration<'_> {
@@ -107,8 +108,8 @@ impl RelayChannel {
     }
 
     /// Like [`RelayChannel::relay`], but for commands that this node, as their home, delegates to
-    /// an owner of their keys. Requests that the owner sends back while it runs them arrive on
-    /// `callbacks`.
+    /// an owner of the commands' keys. While the owner runs the commands, it may send requests
+    /// back. Those requests arrive on `callbacks`.
     pub(crate) async fn delegate(
         &self,
         request: Bytes,
@@ -130,8 +131,8 @@ impl RelayChannel {
         .await
     }
 
-    /// Passes a callback to the task that waits for `delegation`. Declines the callback if its
-    /// bytes were discarded (`message` is `None`), or if the delegation has ended.
+    /// Passes a callback to the task that waits for `delegation`. Declines the callback if the
+    /// callback's bytes were discarded (`message` is `None`), or if the delegation has ended.
     pub(crate) fn receive_callback(
         self: &Arc<Self>,
         delegation: RelayId,
@@ -162,8 +163,8 @@ impl RelayChannel {
             .await;
     }
 
-    /// Tells the peer that its request `id` was declined and no command of it has run. The frame is
-    /// sent from a background task.
+    /// Tells the peer that its request `id` was declined and that none of the request's commands
+    /// has run. The frame is sent from a background task.
     pub(crate) fn decline(self: Arc<Self>, id: RelayId) {
         actix_rt::spawn(async move { self.send([RelayFrame::Busy(id)]).await });
     }

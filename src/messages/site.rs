@@ -18,8 +18,8 @@ use crate::core::redis::home::{Homes, NextHop, TakeoverRefusal};
 use crate::core::wire::relay::{RelayId, RelayedHistory, WaiterMessage};
 
 /// Service → `Site`: stops sending plain commands (those that cannot grant a lock) to a home (the
-/// node that runs a site's Redis commands) for a while. The cause is that the home has refused a
-/// command that this node could run.
+/// node that runs a site's Redis commands) for a while. The message is sent after the home has
+/// refused a command that this node could run.
 #[derive(Debug)]
 pub struct AvoidHome {
     /// The scope of the refused command: site, global or assigned keys.
@@ -48,8 +48,8 @@ pub struct TakeOver {
     pub reply: Reply<Result<(), TakeoverRefusal>>,
 }
 
-/// A permit that a Redis command holds while this node runs it as its site's home. A handover of
-/// that role to another node waits until all clones of the permit are dropped.
+/// A permit that a Redis command holds while this node, as the home of its site, runs the command.
+/// A handover of that role to another node waits until all clones of the permit are dropped.
 #[derive(Debug, Clone)]
 pub struct HomePermit {
     _in_use: Arc<oneshot::Sender<Infallible>>,
@@ -68,8 +68,9 @@ impl HomePermit {
     }
 }
 
-/// A snapshot of the `Site` actor's state, published after each event. A reader must not keep it
-/// across a wait, because it holds permits, and a handover to another node waits for them.
+/// A snapshot of the `Site` actor's state, published after each event. A reader must not keep the
+/// snapshot across a wait. The snapshot holds permits, and a handover to another node waits until
+/// those permits are dropped.
 #[derive(Debug)]
 pub struct SiteView {
     /// The state machine that chooses the homes: the nodes that run this node's Redis commands.
@@ -78,13 +79,13 @@ pub struct SiteView {
     pub(crate) carries_detours: bool,
     /// The present connection to each peer.
     pub channels: BTreeMap<Address, Arc<RelayChannel>>,
-    /// For each scope (a class of keys), the permit to run its Redis commands. `None` unless this
-    /// node considers itself the scope's home.
+    /// For each scope (a class of keys), the permit to run that scope's Redis commands. `None`
+    /// unless this node considers itself the scope's home.
     pub(crate) permits: [Option<HomePermit>; Scope::ALL.len()],
 }
 
 impl SiteView {
-    /// Returns the view of an actor that has not started.
+    /// Returns the state to publish before the `Site` actor has started.
     pub fn initial(homes: Homes) -> Self {
         Self {
             homes,
@@ -131,18 +132,18 @@ impl SiteView {
     }
 }
 
-/// The `Site` actor's channel to the Redis port, and the port's limits on incoming messages.
+/// The `Site` actor's channel to the Redis port, and the Redis port's limits on incoming messages.
 #[derive(Debug, Clone)]
 pub struct SitePort {
-    /// The events for the port. The channel is unbounded, but the port empties it on the actors'
-    /// thread, so it holds only the events of a few socket reads.
+    /// The events for the Redis port. The channel is unbounded, but the Redis port empties it on
+    /// the actors' thread, so the channel holds only the events of a few socket reads.
     pub events: mpsc::UnboundedSender<SiteEvent>,
     /// The memory budget for incoming messages while they are reassembled from chunks.
     pub budget: ResponseBudget,
     /// The size limit for a relayed request or response, in bytes.
     pub relay_max_bytes: usize,
-    /// A response up to this size is accepted even beyond the budget, because dropping it would
-    /// leave the outcome of its writes unknown.
+    /// A response up to this size is accepted even beyond the budget, because dropping the response
+    /// would leave the outcome of the request's writes unknown.
     pub assured_response_bytes: usize,
     /// The size limit for a script from a peer, in bytes.
     pub script_max_bytes: usize,
@@ -161,11 +162,11 @@ impl SitePort {
 /// the order of its frames.
 #[derive(Debug)]
 pub enum SiteEvent {
-    /// The first report on a new connection has arrived. It names the peer's site.
+    /// The first report on a new connection has arrived. The report names the peer's site.
     PeerLinked(Arc<RelayChannel>, Zone),
     /// A peer has closed its connection during a graceful shutdown.
     PeerStopped(Address),
-    /// A peer has relayed commands. The port must run them, and respond.
+    /// A peer has relayed commands. The Redis port must run them, and respond.
     CommandsRelayed(RelayedCommands),
     /// A peer has sent a script.
     ScriptShared(RelayMessage),
@@ -175,14 +176,16 @@ pub enum SiteEvent {
     MessagePublished(Arc<RelayChannel>, RelayId, Bytes),
     /// A peer has sent a message about a blocked command, such as BLPOP.
     WaiterSignalled(Address, WaiterMessage),
-    /// A peer of this site has reported the writes that this site made while it ran commands on
+    /// A peer of this site has reported the writes that this site made while running commands on
     /// behalf of another site.
     StandInsShared(Clock),
     /// A peer has asked to take over the Redis commands of a scope (a class of keys), and this node
-    /// is ready to give them up. The port must respond with its causal history.
+    /// is ready to give those commands up. The Redis port must respond with this node's causal
+    /// history.
     HomeReleased(Arc<RelayChannel>, RelayId, Scope),
     /// A peer has handed over the Redis commands of a scope (a class of keys), and has sent its
-    /// causal history. The handover is complete once the port has adopted that history and replied.
+    /// causal history. The handover is complete once this node's Redis port has adopted that
+    /// history and replied.
     HistoryReceived(Scope, RelayedHistory, Reply<()>),
 }
 
@@ -197,7 +200,7 @@ pub struct RelayedCommands {
     pub message: RelayMessage,
     /// When the request arrived. The commands are dropped if the process is paused after this time.
     pub received_at: Millis,
-    /// True if the peer, as the home that is responsible for the commands, has delegated them to
-    /// this node because this node owns their keys.
+    /// True if the peer, as the home that is responsible for the commands, has delegated the
+    /// commands to this node because this node owns the commands' keys.
     pub is_delegated: bool,
 }

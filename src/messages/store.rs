@@ -43,8 +43,8 @@ pub struct ApplyEvictions {
     pub writes: Vec<Write>,
 }
 
-/// Responds to a peer that has sent a batch of writes. If `Store` has a disk, it delays the
-/// response until the next [`Persist`] has completed, so it acknowledges only persisted writes.
+/// Responds to a peer that has sent a batch of writes. With a disk, `Store` delays the response
+/// until the next [`Persist`] has completed, so only persisted writes are acknowledged.
 #[derive(Debug)]
 pub struct AcknowledgePush {
     /// The response to send.
@@ -55,7 +55,8 @@ pub struct AcknowledgePush {
 
 /// Applies one page of the writes that a repair has fetched from a peer. In a full repair, which
 /// copies whole slots, `Store` also removes the keys that the peer has deleted. A key counts as
-/// deleted if the peer has applied the key's version but no longer has the key.
+/// deleted if the peer has applied the write that this node holds for the key, but no longer has
+/// the key.
 #[derive(Debug)]
 pub struct ApplyPage {
     /// The page, without the writes that this replica had already applied.
@@ -72,8 +73,9 @@ pub struct ApplyLocalWrite {
     pub outcome: Option<KeyOutcome>,
     /// The space in the store that `Causality` has reserved for the write.
     pub reserved_bytes: u64,
-    /// True if the write belongs to a span (an atomic set of writes) and is not its first. Only the
-    /// first write counts towards the mailbox's limit until it is persisted.
+    /// True if the write belongs to a span (an atomic set of writes) and is not the span's first
+    /// write. Of a span's writes, only the first counts towards the mailbox's limit while waiting
+    /// for the disk.
     pub continues_span: bool,
     /// Delivers the outcome to the client.
     pub reply: ClientReply,
@@ -90,7 +92,8 @@ pub struct RecordSpans(pub Vec<SpanBounds>);
 pub struct ReadKey {
     /// The key to look up.
     pub key: Key,
-    /// If set, the response has the answer to this query instead of the key's value.
+    /// If set, `Store` evaluates this query on the key, and returns the result instead of the key's
+    /// value.
     pub query: Option<Arc<KeyQuery>>,
     /// The time of the request. A value that expires at or before this time counts as absent.
     pub now: Timestamp,
@@ -119,13 +122,13 @@ pub struct WriteChecked {
 pub struct ReadPart {
     /// The keys to read, and the replica's state.
     pub read: Box<AdmittedQuery>,
-    /// Delivers the part. Its `admitted` field also supplies the time of the read and the stable
-    /// watermark.
+    /// Delivers this shard's part of the snapshot. `reply.admitted` also supplies the time of the
+    /// read and the stable watermark.
     pub reply: ClientReply,
 }
 
 /// Opens a feed (one shard's stream of changes) for a watch whose cursor `Causality` has admitted.
-/// `Store` drops the feed unless a [`PollFeeds`] asks for its updates within ten seconds.
+/// `Store` drops the feed unless a [`PollFeeds`] asks for the feed's updates within ten seconds.
 #[derive(Debug)]
 pub struct OpenFeed {
     /// The keys to follow.
@@ -162,8 +165,8 @@ pub struct AwaitChanges {
     pub changes: mpsc::UnboundedSender<Key>,
 }
 
-/// Service → `Store`: asks which keys [may exist](crate::core::store::Store::may_have). The answer
-/// is a hint, which waits for no dependency.
+/// Service → `Store`: asks which keys [may exist](crate::core::store::Store::may_have). The result
+/// is only a hint, because the request waits for no causal dependency.
 #[derive(Debug)]
 pub struct FindKeys {
     /// At most [`BATCH_MAX`](crate::core::request::batch::BATCH_MAX) keys.
@@ -173,8 +176,8 @@ pub struct FindKeys {
 }
 
 /// Service → `Store`: asks for the [contributors](crate::core::store::Store::contributors) of a
-/// key: the members that have written its counts or list elements. The answer is a hint, which
-/// waits for no dependency.
+/// key: the members that have written the key's counts or list elements. The result is only a hint,
+/// because the request waits for no causal dependency.
 #[derive(Debug)]
 pub struct ReadContributors {
     /// The key.
@@ -196,7 +199,7 @@ pub struct ReadWatchStamp {
 }
 
 /// Service → `Store`: asks for statistics on how keys are stored. `Store` does only a bounded
-/// amount of work for each request, so the answer may be partial.
+/// amount of work for each request, so the statistics may be partial.
 #[derive(Debug)]
 pub struct Examine {
     /// The statistics to gather.
@@ -205,7 +208,7 @@ pub struct Examine {
     pub range: ShardRange,
     /// The time by which expiry is judged.
     pub now: Timestamp,
-    /// Receives the answer.
+    /// Receives the statistics.
     pub reply: Reply<Examined>,
 }
 
@@ -233,11 +236,12 @@ pub struct AdvanceFeeds {
 /// Reads one page of the writes that a peer lacks, in response to its repair request.
 #[derive(Debug)]
 pub struct ReadPage {
-    /// The sets of slots to read. Each entry has the peer's vector clock for those slots. It also
-    /// has this replica's vector clock and watermark, as of the time when the message was sent.
+    /// The sets of slots to read. Each entry has the peer's vector clock for those slots. Each
+    /// entry also has this replica's vector clock and watermark, as of the time when the message
+    /// was sent.
     pub ranges: Vec<PageQuery>,
-    /// The time at which it became necessary for the owners to merge, that is, to compare all their
-    /// data. Zero if no merge is pending. `Store` passes this time on to the peer.
+    /// The time since which the owners have needed a merge, a comparison of all their data. Zero if
+    /// no merge is pending. `Store` passes this time on to the peer.
     pub merge_mark: Timestamp,
     /// The page size that the peer wants; `None` for the default.
     pub page_bytes: Option<usize>,
@@ -297,11 +301,11 @@ pub struct ReadSummary {
 }
 
 /// Replaces expired values by tombstones, and removes the tombstones that no member needs any more.
-/// `Store` does that in steps, between which it handles other messages.
+/// `Store` does this work in steps, and between steps handles other messages.
 pub type CollectGarbage = GarbageBounds;
 
 /// Removes all keys in the given slots. `Causality` sends it for slots that this node no longer
-/// owns, once the new owners have copied them.
+/// owns, once the new owners have copied those slots.
 #[derive(Debug)]
 pub struct ReleaseSlots {
     /// The slots to empty.
@@ -314,8 +318,8 @@ pub struct ReleaseSlots {
 /// arrive between the steps. `Causality` asks again at each tick.
 #[derive(Debug)]
 pub struct ComputeDigest {
-    /// Identifies the state to hash. It holds a hash of the replica's current vector clocks, and a
-    /// cutoff time. The digest omits values that expire before the cutoff.
+    /// Identifies the state to hash. The scope holds a hash of the replica's current vector clocks,
+    /// and a cutoff time. The digest omits values that expire before the cutoff.
     pub scope: DigestScope,
     /// The slots to include.
     pub slots: SlotSet,

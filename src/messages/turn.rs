@@ -51,8 +51,9 @@ pub fn begin_step(name: &'static str) {
     }
 }
 
-/// Runs `turn`, one uninterrupted run of an actor that starts at `began`. Returns its result, the
-/// name of its longest step (a message or job), and the time at which it ended.
+/// Runs `turn`, one uninterrupted run of an actor. `began` is the turn's start time. Returns the
+/// turn's result, the name of its longest step (a message or job), and the time at which the turn
+/// ended.
 pub fn measure<T>(began: Instant, turn: impl FnOnce() -> T) -> (T, &'static str, Instant) {
     STEPS.set(Some(Steps {
         current: UNNAMED,

@@ -11,7 +11,7 @@ use crate::core::sharding::routing::Topology;
 use crate::core::wire::Heartbeat;
 
 /// Service → `View`: returns the view, which is the sorted addresses of the members believed to be
-/// up. It includes this node unless an operator has removed it.
+/// up. The view includes this node unless an operator has removed this node.
 #[derive(Debug)]
 pub struct ReadView {
     /// Receives the view.
@@ -34,16 +34,16 @@ pub struct AddMember {
 pub struct RemoveMember {
     /// The address of the node to remove.
     pub address: Address,
-    /// True to also forget the node: the members then stop waiting for it to receive or send
+    /// True to also forget the node: the members then stop waiting for that node to receive or send
     /// writes. This works even for a node that is down and therefore not in the view.
     pub forget: bool,
     /// Receives the outcome.
     pub reply: Reply<RemoveOutcome>,
 }
 
-/// `PeerLink` → `View`: delivers a heartbeat. `View` merges the heartbeat's cluster state into
-/// its own. If the heartbeat comes from the current run of a member, `View` then forwards it to
-/// `Causality`.
+/// `PeerLink` → `View`: delivers a heartbeat. `View` merges the heartbeat's cluster state into its
+/// own. If the heartbeat comes from the current run of a member, `View` then forwards the heartbeat
+/// to `Causality`.
 #[derive(Debug)]
 pub struct ReceiveHeartbeat {
     /// The peer's heartbeat.
@@ -69,7 +69,7 @@ pub struct BootstrapChanged {
 }
 
 /// `Causality` → `View`: the pending shard map can become active. Every member that is up has
-/// copied the data that this map assigns to it.
+/// copied its share of the data under this map.
 #[derive(Debug, Clone, Copy)]
 pub struct MapReady {
     /// The ID of the shard map that can become active. The message is ignored if a newer map is
@@ -96,7 +96,8 @@ pub struct ViewChanged {
 /// response to a request that this node had forwarded.
 #[derive(Debug)]
 pub struct MapLearned {
-    /// The peer's shard map. This node prepares to switch to it, unless it knows a newer map.
+    /// The peer's shard map. This node prepares to switch to that map, unless this node knows a
+    /// newer map.
     pub map: ShardMap,
 }
 

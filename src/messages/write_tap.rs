@@ -19,15 +19,15 @@ use crate::core::write::patch::Patch;
 /// An event that a node reports to the simulator.
 #[derive(Debug, Clone, Copy)]
 pub enum TapEvent<'a> {
-    /// A new write, with the metadata and the patch of its request.
+    /// A new write, with the metadata and the patch of the request that caused the write.
     Write(&'a Write, &'a Metadata, Option<&'a Arc<Patch>>),
     /// A request reads the store at this wall time. The key is `None` for a multi-key snapshot
     /// read.
     Read(Option<&'a Key>, WallTime),
     /// A repair has evicted a key, without a write.
     LateEviction(&'a LateEviction),
-    /// Garbage collection has removed a tombstone of this key, which dates from this time. The
-    /// event may be repeated.
+    /// Garbage collection has removed a tombstone of this key. The timestamp is the time from which
+    /// the tombstone dates. The event may be repeated.
     Collected(&'a Key, Timestamp),
 }
 

@@ -69,11 +69,11 @@ pub(super) fn connect_timeout_ms(replication: &ReplicationSettings) -> u64 {
 const MARGIN_MS: u64 = 2_000;
 
 /// The longest time for which an empty node delays its start while a member's name is being
-/// resolved or a connection to it is being opened (contract §3), in milliseconds.
+/// resolved or a connection to a member is being opened (contract §3), in milliseconds.
 const PENDING_MAX_MS: u64 = 3_000;
 
 /// The lower bound of `disk_backlog_bytes`, the bytes of values that may wait to be written to
-/// disk. It applies however small the limit on request bodies is.
+/// disk. The bound applies however small the limit on request bodies is.
 const DISK_BACKLOG_MIN_BYTES: usize = 16 << 20;
 
 /// The lower bound of `page_removals_max`, the most entries that one repair page may remove. With a
@@ -113,8 +113,8 @@ pub(super) fn causality_config(settings: &Settings, may_found: bool) -> Causalit
     }
 }
 
-/// The ratio of a node's limit on feeds (per-shard change streams) to its limit on watches. It is
-/// above 1 because a node also holds feeds for the watches that other nodes serve.
+/// The ratio of a node's limit on feeds (per-shard change streams) to the node's limit on watches.
+/// The ratio is above 1 because a node also holds feeds for the watches that other nodes serve.
 const FEEDS_PER_WATCHER: usize = 8;
 
 /// For every this many bytes of the store limit, the watch feeds may queue one changed key. A
@@ -133,8 +133,8 @@ pub(super) fn feed_limits(limits: &Limits) -> FeedLimits {
     }
 }
 
-/// Returns the size limit for a peer message, in bytes. It allows for one write beyond
-/// `batch_max_bytes`. That write's value and its metadata can each reach `body_max_bytes`.
+/// Returns the size limit for a peer message, in bytes. The limit allows for one write beyond
+/// `batch_max_bytes`. That write's value and metadata can each reach `body_max_bytes`.
 pub(super) fn peer_message_max(settings: &Settings) -> usize {
     settings.replication.batch_max_bytes + 2 * settings.limits.body_max_bytes + FRAMING_BYTES
 }
@@ -142,7 +142,7 @@ pub(super) fn peer_message_max(settings: &Settings) -> usize {
 /// Returns the size limit for a page of a repair, or for a large write. Before protocol 10, a page
 /// has whole keys, and only the store's limit bounds the tombstones of one key. In a message,
 /// tombstones take up to three times as many bytes as in memory. A touch (a change of the TTL) adds
-/// a copy of the value to its patch.
+/// a copy of the key's value to the touch's patch.
 pub(super) fn repair_response_max(settings: &Settings) -> usize {
     let store = usize::try_from(settings.limits.store_max_bytes).unwrap_or(usize::MAX);
     (store.saturating_mul(3)).saturating_add(2 * peer_message_max(settings))

@@ -10,8 +10,8 @@ use socket2::{Domain, Socket, Type};
 const ACCEPT_BACKLOG: i32 = 2_048;
 
 /// The most unsent bytes that the kernel buffers for one connection (`TCP_NOTSENT_LOWAT`). Without
-/// this limit, it would buffer megabytes for each client that does not read, and those buffers
-/// count against a container's memory.
+/// this limit, the kernel would buffer megabytes for each client that does not read, and those
+/// buffers count against a container's memory.
 #[cfg(target_os = "linux")]
 const UNSENT_MAX_BYTES: u32 = 128 << 10;
 

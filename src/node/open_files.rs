@@ -13,8 +13,8 @@ use crate::server::ConnectionLimits;
 /// metrics.
 const FIXED_FILES: usize = 20;
 
-/// The file descriptors reserved for each HTTP worker's runtime. One of them allows for rounding up
-/// when connections are divided among the workers.
+/// The file descriptors reserved for each HTTP worker's runtime. One of these descriptors allows
+/// for rounding up when connections are divided among the workers.
 const WORKER_FILES: usize = 8;
 
 /// The node starts at most one HTTP worker for every this many file descriptors, however many cores
@@ -121,7 +121,7 @@ impl FileBudget {
             inline: settings.limits.inline_connections,
         };
         // Leftover descriptors go to the pools of outbound connections, so that a node in a large
-        // cluster can keep more of them open.
+        // cluster can keep more connections open.
         let surplus = limit - reserved - SHARES - available;
         Ok(Self {
             inbound,

@@ -20,17 +20,18 @@ use crate::transport::dial::Dialer;
 use crate::transport::http::{DIRECTORY_HEADER, HEALTH_BODY};
 
 /// How long to wait for another node to respond. After a timeout, this node assumes that no other
-/// node exists, because it cannot tell a silent node from a broken network.
+/// node exists, because a silent node cannot be told from a broken network.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The most bytes of a response that a probe reads. The longest response is the digest of a large
 /// cluster.
 const RESPONSE_MAX_BYTES: u64 = 64 << 20;
 
-/// True if another node responds at `address`, which should lead to this node's `listener`.
+/// True if another node responds at `address`. That address should lead to this node's `listener`.
 ///
 /// Sends a request with a random nonce to `address`. Then waits until the request arrives at
-/// `listener` or another node responds. Meanwhile, it closes all other connections to `listener`.
+/// `listener` or another node responds. Meanwhile, this function closes all other connections to
+/// `listener`.
 ///
 /// # Errors
 /// If the listener cannot be used.
@@ -72,8 +73,8 @@ pub(super) async fn serves_directory(dialer: &Dialer, address: Address, director
     if let Some((_, answer)) = health.split_once(&format!("{DIRECTORY_HEADER}: ")) {
         return answer.starts_with("true");
     }
-    // An older release without authentication ignores the header. It shows its digest to any
-    // client, though, and the digest includes the directory's ID.
+    // An older release without authentication ignores the header. Such a release shows its digest
+    // to any client, though, and the digest includes the directory's ID.
     let digest = get(dialer, address, "/internal/v1/digest", "").await;
     digest.is_some_and(|digest| digest.contains(&format!(r#""directory":"{directory}""#)))
 }
@@ -113,7 +114,8 @@ async fn read_prefix(mut stream: TcpStream, count: usize) -> Vec<u8> {
 }
 
 /// Sends the health `request` to `address`, and returns true if a node responds. If the other side
-/// closes the connection, tries again: it may be a node that is running this same startup check.
+/// closes the connection, tries again, because the other side may be a node that is running this
+/// same startup check.
 async fn responds_as_node(dialer: &Dialer, address: Address, request: &[u8]) -> bool {
     loop {
         let Ok(mut stream) = dialer.dial(address).await else {

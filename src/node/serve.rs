@@ -46,19 +46,19 @@ use crate::transport::stream::Stream;
 /// How long a shutdown waits for the HTTP server to finish sending its responses.
 const LAST_RESPONSES: Duration = Duration::from_millis(300);
 
-/// After announcing its shutdown, a node keeps its port open for this long plus a round trip, and
-/// refuses forwarded requests. If a forwarded write arrived just as the port closed, its outcome
-/// would be unknown to the sender.
+/// After announcing its shutdown, a node keeps its HTTP port open for this long plus a round trip,
+/// and refuses forwarded requests. If a forwarded write arrived just as that port closed, the
+/// write's outcome would be unknown to the sender.
 const PEER_NOTICE: Duration = Duration::from_millis(100);
 const ROUND_TRIP_MAX_MS: u64 = 500;
 
 /// How long a node with `--redis-site` keeps failing health probes after it has closed its Redis
-/// port. A load balancer thus marks the node down while it has no connections. Otherwise that could
-/// happen after a quick restart, when the node has new connections.
+/// port. A load balancer thus marks the node down while the node has no connections. Otherwise the
+/// balancer could mark it down after a quick restart, when the node has new connections.
 const BALANCER_NOTICE: Duration = Duration::from_millis(600);
 
-/// The stall timeout of a Redis connection, as a multiple of the client timeout. It is longer
-/// because a Redis client may send a whole pipeline before it reads any reply.
+/// The stall timeout of a Redis connection, as a multiple of the client timeout. The stall timeout
+/// is longer because a Redis client may send a whole pipeline before it reads any reply.
 const PIPELINE_TIMEOUTS: u32 = 6;
 
 /// The most inbound link connections that may wait for the actors' thread to take them over.
@@ -68,7 +68,7 @@ const NEW_LINKS_MAX: usize = 256;
 /// The reason why a node could not start, or had to stop.
 #[derive(Debug, thiserror::Error)]
 pub enum ServeError {
-    /// The port is in use, or the address is not one of this machine's. The node did not start.
+    /// The TCP port is in use, or the address is not one of this machine's. The node did not start.
     #[error("cannot listen on {address} (TCP): {error}")]
     Listen {
         /// The address that could not be bound.
@@ -215,7 +215,7 @@ pub async fn serve(
     }
 }
 
-/// Binds the node's ports, and checks that its address leads to no other node.
+/// Binds the node's ports, and checks that the node's address leads to no other node.
 async fn listen(
     settings: &Settings,
     dialer: &Dialer,
@@ -341,8 +341,8 @@ fn connect_timeout(handle: NodeHandle, base_ms: u64) -> impl Fn(Address) -> Dura
     move |owner| Duration::from_millis(handle.topology().distance_to(owner).extend(base_ms))
 }
 
-/// Keeps inbound link connections open in `held` while the data directory loads. Each is kept until
-/// the time at which its peer gives up on the handshake.
+/// Keeps inbound link connections open in `held` while the data directory loads. Each connection is
+/// kept until the dialling peer gives up on the handshake.
 ///
 /// Closing a link at once would tell its peer that no node is here. An empty peer would then start
 /// without this node's data, although loading usually ends within the time that the peer waits.

@@ -1,5 +1,6 @@
-//! Wires the `Site` actor. Its address is created first, because the Redis port needs it before the
-//! node's other actors exist. The actor starts last, because it needs the port's response budget.
+//! Wires the `Site` actor. The actor's address is created first, because the Redis port needs that
+//! address before the node's other actors exist. The actor starts last, because it needs the Redis
+//! port's response budget.
 
 use std::sync::Arc;
 

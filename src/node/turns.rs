@@ -18,8 +18,9 @@ use crate::metrics::Metrics;
 const SLOW_TURN: Duration = Duration::from_millis(100);
 /// The least time between two warnings about one actor.
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);
-/// The most by which the recorded time of an actor's turn may exceed its CPU time. Shorter turns
-/// are timed with the monotonic clock, because reading the CPU clock takes a costly system call.
+/// The most by which the recorded time of an actor's turn may exceed the turn's CPU time. Shorter
+/// turns are timed with the monotonic clock, because reading the CPU clock takes a costly system
+/// call.
 const PRECISION: Duration = Duration::from_millis(1);
 
 /// Starts `actor` on the current thread, with `name` as its label in the metrics and the log.
@@ -52,8 +53,8 @@ fn cpu_time() -> Duration {
 }
 
 fn warning(actor: &str, step: &str, duration: Duration) -> String {
-    // The step is a Rust type path. Its generic parameters are cut off first, because they contain
-    // `::` too.
+    // The step is a Rust type path. The path's generic parameters are cut off first, because they
+    // contain `::` too.
     let path = step.split('<').next().unwrap_or_default();
     let step = path.rsplit("::").next().unwrap_or_default();
     let ms = duration.as_millis();

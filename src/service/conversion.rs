@@ -1,8 +1,8 @@
 //! Converts Redis strings between their raw and JSON forms, and builds long answers to queries,
 //! without holding up the actors (ADR 46).
 //!
-//! Connections may share the actors' thread, so large values are converted on another. Only a few
-//! conversions run at a time, which bounds the memory of results that no budget counts yet.
+//! Connections may share the actors' thread, so large values are converted on another thread. Only
+//! a few conversions run at a time, which bounds the memory of results that no budget counts yet.
 
 use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
@@ -14,7 +14,8 @@ use crate::core::request::{Change, ClientRefusal, ClientWrite};
 use crate::core::wire::Level;
 use crate::core::write::Value;
 
-/// The most bytes that are converted on the caller's thread, which takes less than a millisecond.
+/// The most bytes that are converted on the caller's thread. Converting this many takes less than a
+/// millisecond.
 pub(crate) const INLINE_BYTES_MAX: usize = 256 << 10;
 
 static THREADS: Semaphore = Semaphore::const_new(2);
@@ -28,7 +29,7 @@ pub(crate) async fn to_json(values: impl IntoIterator<Item = &mut Value>) {
 }
 
 /// Reverses [`to_json`] for the PUTs of Redis keys. The raw form is smaller, so an imported export
-/// then fits into a store of the same size as its source.
+/// then fits into a store of the same size as the exported store.
 pub(crate) async fn to_raw(
     handle: &NodeHandle,
     writes: &mut [ClientWrite],

@@ -58,7 +58,8 @@ pub enum ServiceError {
     /// Too few nodes are up for the requested number of shards. Each shard needs at least two.
     #[error("too few nodes for the shard count")]
     TooFewNodes,
-    /// No owner of this shard is up, so a reshard could not copy its keys. Nothing was changed.
+    /// No owner of this shard is up, so a reshard could not copy the shard's keys. Nothing was
+    /// changed.
     #[error("no owner of {0} is up")]
     ShardDown(ShardId),
     /// A reshard would fill a node's store or memory. Nothing was changed.

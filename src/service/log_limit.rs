@@ -7,8 +7,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use crate::core::Millis;
 use crate::time::Uptime;
 
-/// The maximum number of senders that a limiter remembers. At this number it forgets them all, so
-/// it may repeat a warning early.
+/// The maximum number of senders that a limiter remembers. At this number the limiter forgets all
+/// senders, so it may repeat a warning early.
 const SENDERS_MAX: usize = 1_024;
 const INTERVAL_MS: Millis = 60_000;
 

@@ -69,8 +69,8 @@ impl SiteHandle {
 }
 
 /// Lets this node's site take over the queues of the site `lost`, and returns the name of this
-/// node's site. Waits up to `SHARING_TIME` for the site's other nodes to learn of the take-over,
-/// which then survives a restart of this node.
+/// node's site. Waits up to `SHARING_TIME` for the site's other nodes to learn of the take-over.
+/// Once they know of it, the take-over survives a restart of this node.
 pub(crate) async fn take_over(
     site: Option<&SiteHandle>,
     lost: &Zone,

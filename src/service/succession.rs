@@ -1,5 +1,5 @@
-//! Delays the graceful shutdown of a node with `--redis-site` until another owner of its shard has
-//! its writes (protocol §27).
+//! Delays the graceful shutdown of a node with `--redis-site` until another owner of the shard has
+//! this node's writes (protocol §27).
 //!
 //! Redis clients skip the writes of a node that is down. If the link to the next owner has a
 //! backlog, an immediate stop would hide the site's own writes from its clients. Counters could
@@ -74,8 +74,9 @@ impl Succession {
         }
     }
 
-    /// Waits until another owner has this node's writes up to `time`. Returns false if they cannot
-    /// be passed on, or need not be because all linked peers are stopping too.
+    /// Waits until another owner has this node's writes up to `time`. Returns false if the writes
+    /// cannot be passed on. Also returns false if all linked peers are stopping too, so that
+    /// passing the writes on is pointless.
     async fn await_writes(&self, time: Timestamp) -> bool {
         let passed_on = self
             .node

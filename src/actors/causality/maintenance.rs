@@ -109,8 +109,8 @@ impl Causality {
         );
     }
 
-    /// Updates the gauges that show how many of its assigned slots this node has yet to copy. Logs
-    /// a warning when the copying, or a pending shard map, begins to wait for an unresponsive
+    /// Updates the gauges that show how many slots this node has been assigned but has yet to copy.
+    /// Logs a warning when the copying, or a pending shard map, begins to wait for an unresponsive
     /// member.
     pub(super) fn update_copy_gauges(&mut self) {
         let metrics = &self.parts.metrics;

@@ -29,7 +29,7 @@ impl Causality {
     }
 
     /// Reports the peers that have applied the same writes as this node but hold different values.
-    /// Logs each new such peer, and updates the gauge that lists them.
+    /// Logs each peer that newly differs, and updates the gauge that lists the differing peers.
     pub(super) fn report_differences(&mut self) {
         let metrics = &self.parts.metrics;
         let differing = self.replica.differing_peers();

@@ -11,14 +11,15 @@ use crate::messages::causality::{DeliverBatch, PeerReported};
 use crate::messages::peers::{LinkChanged, PushesDelayed};
 use crate::metrics::as_gauge;
 
-/// The facts that the actor has already logged or exported as metrics. It compares the current
-/// state with them to report only changes.
+/// The facts that the actor has already logged or exported as metrics. The actor compares the
+/// current state with these facts, to report only changes.
 #[derive(Debug, Default)]
 pub(super) struct Reported {
     /// The peers that have applied the same writes as this node but hold different values.
     pub(super) differing: BTreeSet<Member>,
     pub(super) down: BTreeSet<Member>,
-    /// For each peer, the most that its wall clock has been ahead, in milliseconds.
+    /// For each peer, the most that the peer's wall clock has been ahead of this node's, in
+    /// milliseconds.
     pub(super) clock_ahead_ms: BTreeMap<Member, u64>,
     /// The peers that have a time series in the replication lag gauge.
     pub(super) lag_series: BTreeSet<Member>,

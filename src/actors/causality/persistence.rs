@@ -59,8 +59,8 @@ impl Causality {
         self.submit_when_ready(others_served.map(|()| ReplicaEvent::CheckpointTick), ctx);
     }
 
-    /// Starts a periodic timer if the sync policy has an interval. It ensures that the latest
-    /// writes are synced to disk even if no further write arrives.
+    /// Starts a periodic timer if the sync policy has an interval. The timer ensures that the
+    /// latest writes are synced to disk even if no further write arrives.
     pub(super) fn start_sync_timer(&self, ctx: &mut Context<Self>) {
         if let Some(SyncPolicy::Interval(interval_ms) | SyncPolicy::Background(interval_ms)) =
             self.parts.sync

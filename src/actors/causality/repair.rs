@@ -16,8 +16,8 @@ use crate::messages::mailbox::Reply;
 use crate::messages::store::{ReadSnapshot, ReadSummary};
 
 impl Causality {
-    /// Logs a warning for each member that newly blocks this node's start, because the member may
-    /// have the node's data but is incompatible or has another secret.
+    /// Logs a warning for each member that newly blocks this node's start. Such a member may have
+    /// this node's data, but is incompatible or has another cluster secret.
     pub(super) fn log_bootstrap_blockers(&mut self) {
         let blockers = self.replica.bootstrap_blockers();
         for peer in blockers.difference(&self.reported.bootstrap_blockers) {

@@ -38,8 +38,8 @@ impl Causality {
         }
     }
 
-    /// Ends the open span (an atomic set of writes) if it is complete. Then sends its writes to the
-    /// peers, and runs the events and requests that waited for it.
+    /// Ends the open span (an atomic set of writes) if it is complete. Then sends the span's writes
+    /// to the peers, and runs the events and requests that waited for the span to end.
     pub(super) fn review_span(&mut self, ctx: &mut Context<Self>) {
         if self.spans.is_over()
             && let Some(span) = self.spans.end(self.parts.uptime.now_us())
@@ -73,8 +73,8 @@ impl Causality {
         self.publish_long_spans();
     }
 
-    /// Returns the request if it may run now. If it must wait until the open span (an atomic set of
-    /// writes) ends, queues or refuses the request, and returns `None`.
+    /// Returns the request if it may run now. If the request must wait until the open span (an
+    /// atomic set of writes) ends, queues or refuses the request, and returns `None`.
     pub(super) fn hold_for_span(
         &mut self,
         request: ClientRequest,
@@ -184,8 +184,8 @@ impl Causality {
         }
     }
 
-    /// Does the periodic work that must continue while an open span (an atomic set of writes)
-    /// delays the replica's tick, such as sending heartbeats and refusing overdue writes.
+    /// Does the periodic work that must continue, such as sending heartbeats and refusing overdue
+    /// writes, while an open span (an atomic set of writes) delays the replica's tick.
     fn tick_span(&mut self, ctx: &mut Context<Self>) {
         let now_us = self.parts.uptime.now_us();
         self.spans.tick(now_us);

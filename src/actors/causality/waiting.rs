@@ -17,8 +17,8 @@ const WAITERS_MAX: usize = 64;
 pub(super) struct Waiters(Vec<(ClusterCondition, Millis, Reply<()>)>);
 
 impl Causality {
-    /// Answers the waiting requests whose condition now holds, and drops those whose caller has
-    /// stopped waiting.
+    /// Answers the waiting requests whose condition now holds, and drops the requests whose caller
+    /// has stopped waiting.
     pub(super) fn answer_waiters(&mut self) {
         let waiting = std::mem::take(&mut self.waiters.0);
         for (condition, since, reply) in waiting {

@@ -24,7 +24,7 @@ pub(super) struct Carrier {
     has_dialled: bool,
 }
 
-/// A connection, with counts of the session's bytes that were read from it and written to it.
+/// A connection, with counts of the session bytes read from and written to that connection.
 #[derive(Debug)]
 struct CountedStream {
     stream: Box<dyn LinkStream>,
@@ -62,14 +62,15 @@ impl Carrier {
         }
     }
 
-    /// True if this node should open a new connection for the session, because it opened the
-    /// current one with a cluster secret that is outdated.
+    /// True if this node should open a new connection for the session, because this node opened the
+    /// current connection with a cluster secret that is outdated.
     pub(super) fn is_outdated(&self) -> bool {
         self.can_move(true) && self.current.stream.is_outdated()
     }
 
     /// True if the session can move to a new connection; `has_dialled` says whether this node
-    /// opened it. The same node must have opened both connections, and no move may be in progress.
+    /// opened the new connection. The same node must have opened both connections, and no move may
+    /// be in progress.
     pub(super) fn can_move(&self, has_dialled: bool) -> bool {
         self.has_dialled == has_dialled && self.handover.is_none()
     }

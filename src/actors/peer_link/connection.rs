@@ -128,9 +128,9 @@ impl LinkConnection {
         })
     }
 
-    /// Passes the session the responses that are ready for the peer, and the next large write that
-    /// has been fetched. Returns true if a fetch has finished, since the session may then have new
-    /// effects.
+    /// Gives the session two kinds of result: the responses that are ready for the peer, and the
+    /// next fetched large write. Returns true if a fetch has finished, since the session may then
+    /// have new effects.
     pub(super) fn collect_results(&mut self, context: &mut Context<'_>) -> bool {
         while let Some((writer, response)) = self.responses.front_mut()
             && let Poll::Ready(response) = response.poll_unpin(context)

@@ -35,7 +35,7 @@ use crate::transport::{LinkStream, PeerTransport};
 /// The shortest time between two dials. It is just below the default heartbeat interval.
 const DIAL_GAP_MS: Millis = 200;
 
-/// The pause in dialling after the peer has refused the cluster secret. It doubles with each
+/// The pause in dialling after the peer has refused the cluster secret. The pause doubles with each
 /// further refusal, up to `PAUSE_MAX_MS`.
 const PAUSE_MIN_MS: Millis = 1_000;
 const PAUSE_MAX_MS: Millis = 4_000;
@@ -69,7 +69,7 @@ impl ConnectFailure {
     }
 
     /// Classifies a failed handshake. An unrelated server could cause some of the same errors, so
-    /// in those cases `is_node` asks the peer whether it is a causet node.
+    /// in those cases `is_node` checks whether the peer is a causet node.
     async fn diagnose(error: HandshakeError, is_node: impl AsyncFn() -> bool) -> Self {
         match error {
             HandshakeError::Secret(it) if it.identifies_node() || is_node().await => {
@@ -83,7 +83,7 @@ impl ConnectFailure {
         }
     }
 
-    /// Returns the peer's rejection if the attempt failed because it reached the wrong node or
+    /// Returns the peer's rejection if the attempt to connect has reached the wrong node or
     /// cluster.
     pub(super) fn rejection(&self) -> Option<&Rejection> {
         match self {
@@ -246,7 +246,7 @@ impl Connector {
     }
 }
 
-/// Polls the future in `slot`, if there is one. Once it has ended, empties the slot.
+/// Polls the future in `slot`, if there is one. Once the future has ended, empties the slot.
 fn take_ready<T>(
     slot: &mut Option<LocalBoxFuture<'static, T>>,
     context: &mut Context<'_>,

@@ -93,8 +93,8 @@ impl Handler<Mail<ForwardOnLink>> for PeerLink {
             self.parts.metrics.link_forwards.inc();
         } else {
             // A peer that has announced its shutdown is reported as not serving, so the caller does
-            // not fall back to HTTP. An HTTP call could reach the peer just as it closes its port,
-            // which would leave the outcome unknown.
+            // not fall back to HTTP. An HTTP call could reach the peer just as the peer closes its
+            // TCP port, which would leave the request's outcome unknown.
             let has_left = self.link.status(self.now()).contact == Contact::Left;
             let _ = reply.send(has_left.then_some(ForwardResponse::NotServing));
         }

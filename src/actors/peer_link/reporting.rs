@@ -114,7 +114,7 @@ impl Reporter {
         }
     }
 
-    /// Tells `View` and `Causality` the link's status, if it has changed noticeably.
+    /// Tells `View` and `Causality` the link's status, if the status has changed noticeably.
     pub(super) fn report_status(&mut self, status: LinkStatus) {
         if status.resembles(&self.reported) {
             return;

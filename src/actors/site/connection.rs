@@ -36,7 +36,7 @@ pub(super) struct Connection {
     view: SharedValue<SiteView>,
     uptime: Uptime,
     /// The peer's last reported fitness to be a home (the node that runs a site's Redis commands).
-    /// `None` before its first report.
+    /// `None` before the peer's first report.
     condition: Option<Condition>,
     sentinel_port: Option<u16>,
     assigns_keys: bool,
@@ -48,7 +48,8 @@ pub(super) struct Connection {
 }
 
 impl Connection {
-    /// Starts the connection's task, and returns its events for the actor.
+    /// Starts the connection's task, and returns the connection's events, which the `Site` actor
+    /// handles.
     pub(super) fn start(
         channel: Arc<RelayChannel>,
         incoming: mpsc::UnboundedReceiver<RelayFrame>,
@@ -57,7 +58,7 @@ impl Connection {
         let (actor, events) = mpsc::unbounded_channel();
         let port = &parts.port;
         // Scripts and published messages are accepted even beyond the memory budget. Their memory
-        // stays bounded, because a peer sends only one of each at a time.
+        // stays bounded, because a peer sends only one script and one published message at a time.
         let assured = |bytes| Assembly::new(&port.budget, bytes, bytes);
         let connection = Self {
             channel,

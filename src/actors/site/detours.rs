@@ -32,12 +32,12 @@ const QUEUED_FRAMES_MAX: usize = 16;
 const DRAIN_MS: Millis = 15_000;
 
 /// How long a replaced detour stays open once its replacement has ended too. The time is short
-/// because the peer may never have seen the replacement. It would then decline new detours until
-/// the old one closes.
+/// because the peer may never have seen the replacement. The peer would then decline new detours
+/// until the replaced detour closes.
 const SHORT_DRAIN_MS: Millis = 1_000;
 
-/// This node's end of a detour (a connection to a peer through a third node). Dropping it closes
-/// the detour at both ends.
+/// This node's end of a detour (a connection to a peer through a third node). Dropping this value
+/// closes the detour at both ends.
 #[derive(Debug)]
 struct DetourEnd {
     peer: Address,
@@ -48,8 +48,9 @@ struct DetourEnd {
     _open: oneshot::Sender<Infallible>,
 }
 
-/// All detours (connections through a third node) that involve this node: its own, its attempts to
-/// open new ones, and those that it relays for other nodes.
+/// All detours (connections through a third node) that involve this node: the detours that end
+/// here, this node's attempts to open new ones, and the detours that this node relays for other
+/// nodes.
 #[derive(Debug)]
 pub(super) struct Detours {
     topology: SharedValue<Topology>,
@@ -235,8 +236,8 @@ impl Detours {
         self.links.contains_key(&peer) || self.ends.values().any(|it| it.peer == peer && lasts(it))
     }
 
-    /// Returns `peer` as a candidate for the third node of a detour, or `None` if its link cannot
-    /// carry one.
+    /// Returns `peer` as a candidate for the third node of a detour, or `None` if the link to
+    /// `peer` cannot carry a detour.
     fn carrier(&self, peer: Address, homes: &Homes, now: Millis) -> Option<DetourPeer> {
         let (_, began_at) = self.links.get(&peer)?;
         let topology = self.topology.get();
@@ -250,7 +251,8 @@ impl Detours {
     }
 }
 
-/// True if `peer` has sent a report, and its latest report does not say that it is shutting down.
+/// True if `peer` has sent a report, and the latest report does not say that `peer` is shutting
+/// down.
 fn stays(peer: Address, homes: &Homes) -> bool {
     homes
         .condition_of(peer)

@@ -14,11 +14,12 @@ use crate::metrics::Metrics;
 pub(super) struct HomeGauges {
     metrics: Metrics,
     shown: [Option<Address>; 2],
-    /// The last known home of each scope. Unlike `shown`, it keeps its value while the scope has no
-    /// home.
+    /// The last known home of each scope. Unlike in `shown`, an entry keeps its value while its
+    /// scope has no home.
     latest: [Option<Address>; 2],
     detours: Vec<Address>,
-    /// The other sites whose job queues are "out of reach" or "taken over", each with that label.
+    /// The other sites whose job queues are "out of reach" or "taken over", each with the one of
+    /// these two labels that applies.
     lost_queues: BTreeMap<Zone, &'static str>,
 }
 

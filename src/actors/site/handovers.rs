@@ -52,9 +52,10 @@ struct Departure {
 }
 
 impl Handovers {
-    /// Issues or withdraws this node's permit to run the Redis commands of `scope`, as its `role`
-    /// requires. For a new permit, returns a channel that closes once all clones of the permit are
-    /// dropped. The caller must then call [`permit_returned`](Self::permit_returned).
+    /// Issues or withdraws this node's permit to run the Redis commands of `scope`, as this node's
+    /// `role` in that scope requires. For a new permit, returns a channel that closes once all
+    /// clones of the permit are dropped. The caller must then call
+    /// [`permit_returned`](Self::permit_returned).
     pub(super) fn update_permit(
         &mut self,
         scope: Scope,
@@ -87,9 +88,9 @@ impl Handovers {
         scope: Scope,
         now: Millis,
     ) {
-        // This node goes on running the commands for the keys that are assigned to its own site.
-        // Its permit is therefore replaced, and the handover waits only for holders of the old
-        // permit.
+        // This node goes on running the commands for the keys that are assigned to this node's
+        // site. This node's permit is therefore replaced, and the handover waits only for holders
+        // of the old permit.
         if scope == Scope::Assigned {
             self.permits[scope as usize] = None;
         }
@@ -115,8 +116,9 @@ impl Handovers {
     }
 
     /// Answers each handover request once the commands under earlier permits have ended, and a
-    /// pending shutdown once the new homes are ready. Both are also answered at their deadline, but
-    /// a long span postpones the deadline of a handover.
+    /// pending shutdown once the new homes are ready. Either kind of request is also answered at
+    /// its deadline. A long-running Redis transaction or script postpones the deadline of a
+    /// handover.
     pub(super) fn answer_due(&mut self, homes: &Homes, port: &SitePort, now: Millis) {
         let is_released = |scope: Scope| {
             let is_kept = scope == Scope::Assigned && self.permits[scope as usize].is_some();

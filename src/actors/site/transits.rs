@@ -18,7 +18,7 @@ use crate::messages::relay_channel::RelayChannel;
 const STEP_BYTES: usize = 64;
 
 /// The queue of messages to one of the two peers between which this node relays a detour. Dropping
-/// it sends that peer the queued messages, and then `Close`.
+/// the queue sends that peer the queued messages, and then `Close`.
 #[derive(Debug)]
 struct Leg {
     link: Arc<RelayChannel>,

@@ -20,8 +20,8 @@ use crate::messages::turn;
 use crate::messages::write_tap::TapEvent;
 use crate::metrics::as_gauge;
 
-/// A [`ReadSummary`] request whose keys are still being counted. Until it is answered, it counts
-/// towards the limit of the store's mailbox.
+/// A [`ReadSummary`] request whose keys are still being counted. Until the request is answered, it
+/// counts towards the limit of the store's mailbox.
 #[derive(Debug)]
 pub(super) struct PendingCount {
     census: KeyCensus,
@@ -32,8 +32,8 @@ pub(super) struct PendingCount {
 
 impl Store {
     /// Schedules the next step of the background jobs. If messages have used up their work budget
-    /// since the last step, yields the thread and runs that step before any further message. Call
-    /// it at the end of each handler that works on keys.
+    /// since the last step, yields the thread and runs the next step before any further message.
+    /// Call this function at the end of each handler that works on keys.
     pub(super) fn end_message(&mut self, ctx: &mut Context<Self>) {
         if self.jobs.is_step_overdue(self.versions.meter()) {
             let others_served = turn::pause(0).into_actor(self);

@@ -18,8 +18,8 @@ use crate::messages::store::{AcknowledgePush, Persist, RestoreDropped};
 #[derive(Debug, Default)]
 pub(super) struct AwaitingPersist {
     client_responses: Vec<(ClientReply, ClientOutcome)>,
-    /// The channels to signal once the changes are on disk. They belong to client writes that were
-    /// answered before being persisted, and to operators' requests to clear loss reports.
+    /// The channels to signal once the changes are on disk. The channels belong to client writes
+    /// that were answered before being persisted, and to operators' requests to clear loss reports.
     batch_signals: Vec<Reply<()>>,
     push_acknowledgements: Vec<AcknowledgePush>,
     /// One guard for each message whose changes are not yet on disk. A guard makes its message
@@ -93,7 +93,7 @@ impl Store {
     }
 
     /// Writes the changes since the previous batch to disk, then sends the responses that waited
-    /// for them and notifies `Causality`.
+    /// for those changes, and notifies `Causality`.
     fn persist(&mut self, message: Persist, ctx: &mut Context<Self>) {
         let Persist {
             mut checkpoint,

@@ -49,7 +49,7 @@ impl Watching {
 impl Store {
     /// Reports changed keys to blocked Redis commands, and runs
     /// [`update_feeds`](Self::update_feeds) within one work budget. A background job does any
-    /// remaining work. Call it after every change.
+    /// remaining work. Call this function after every change.
     pub(super) fn serve_feeds(&mut self) {
         while let Some(key) = self.versions.changed_keys_mut().pop_awaited() {
             if let Some(changes) = &self.watching.changes {
@@ -88,8 +88,8 @@ impl Store {
     }
 
     /// Starts the feeds' periodic timer and the tracking of changed keys, if there are feeds or
-    /// readers. Only the timer's own callback, `pulse`, stops them, so two timers never run at
-    /// once.
+    /// readers. Only the timer's own callback, `pulse`, stops the timer and the tracking, so two
+    /// timers never run at once.
     fn start_pulse(&mut self, ctx: &mut Context<Self>) {
         if !self.watching.is_active && !self.watching.feeds.is_idle() {
             self.watching.is_active = true;
@@ -127,7 +127,7 @@ impl Store {
     }
 
     fn hold_poll(&mut self, PollFeeds { poll, reply }: PollFeeds) {
-        // The new poll replaces the reader's previous one, which gets an empty response. Had there
+        // The new poll replaces the reader's previous poll, which gets an empty response. Had there
         // been updates, the previous poll would already have been answered.
         if let Some(reader) = poll.reader {
             self.answer_poll(reader);

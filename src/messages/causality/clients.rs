@@ -16,7 +16,8 @@ pub type ClientReply = ReplyTo<ClientChannel>;
 #[derive(Debug)]
 pub struct ClientChannel {
     response: Reply<ClientResponse>,
-    /// If set, a write is answered before it is on disk, and this channel is signalled once it is.
+    /// If set, a write is answered before it is on disk, and this channel is signalled once the
+    /// write is on disk.
     persisted: Option<Reply<()>>,
 }
 

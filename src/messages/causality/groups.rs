@@ -19,7 +19,8 @@ use crate::messages::mailbox::{Edge, Reply};
 /// writes) begins.
 #[derive(Debug)]
 pub struct OpenGroup {
-    /// The group's causal dependencies, and whether it writes and wants its writes to be atomic.
+    /// The group's causal dependencies, and whether the group writes and wants its writes to be
+    /// atomic.
     pub request: GroupRequest,
     /// The expected size of the group's writes.
     pub size: SpanSize,
@@ -34,10 +35,11 @@ pub struct OpenedGroup {
     pub pin: TimePin,
     /// The free space in this node's store.
     pub room: GroupRoom,
-    /// True if all members are up, and this node has applied every write that they have reported.
+    /// True if all members are up, and this node has applied every write that the members have
+    /// reported.
     pub has_all_writes: bool,
     /// The guard that keeps the transaction or script in its span (an atomic set of writes). `None`
-    /// if its writes are applied one by one instead.
+    /// if the transaction's or script's writes are applied one by one instead.
     pub place: Option<SpanPlace>,
 }
 
@@ -59,8 +61,8 @@ pub struct SpanHandle {
     number: SpanNumber,
     /// The shard range whose keys the node can write in this span.
     pub range: ShardRange,
-    /// Signals the end of the span. The semaphore has no permits, so tasks wait on it until it is
-    /// closed.
+    /// Signals the end of the span. The semaphore has no permits, so tasks wait until the semaphore
+    /// is closed.
     end: Semaphore,
     has_long_groups: AtomicBool,
     actor: Edge<GroupChanged>,
@@ -85,8 +87,8 @@ impl SpanHandle {
         self.has_long_groups.store(true, Ordering::Relaxed);
     }
 
-    /// True if the span's own transactions or scripts, and not a pause of the process, have kept it
-    /// open for long. See
+    /// True if the span's own transactions or scripts, and not a pause of the process, have kept
+    /// the span open for long. See
     /// [`Spans::has_long_groups`](crate::core::redis::span::Spans::has_long_groups).
     pub fn has_long_groups(&self) -> bool {
         self.has_long_groups.load(Ordering::Relaxed)
@@ -110,7 +112,7 @@ impl SpanHandle {
 }
 
 /// A guard that keeps a Redis transaction or script in a span (an atomic set of writes). Dropping
-/// it sends [`GroupChanged::Left`].
+/// the guard sends [`GroupChanged::Left`].
 #[derive(Debug)]
 pub struct SpanPlace(pub(crate) Arc<SpanHandle>);
 

@@ -45,7 +45,8 @@ impl IdentityCheck {
         }
     }
 
-    /// Checks that a peer's call is addressed to this node and cluster, and returns its payload.
+    /// Checks that a peer's call is addressed to this node and cluster, and returns the call's
+    /// payload.
     pub(in crate::service) fn open_call<'a>(&self, body: &'a [u8]) -> Result<&'a [u8], PeerError> {
         match self.identity.open(body)? {
             OpenedPacket::Accepted(payload) => Ok(payload),

@@ -1,5 +1,5 @@
-//! Shares among a node's threads the result of its last probe, a test of whether it can forward
-//! requests to every other shard.
+//! Shares among a node's threads the result of its last probe, a test of whether the node can
+//! forward requests to every other shard.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;

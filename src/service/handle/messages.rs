@@ -47,8 +47,8 @@ use crate::service::error::ServiceError;
     reason = "all methods fail in the same two ways, which the type's comment lists"
 )]
 impl NodeHandle {
-    /// Executes a client's operation on this node, waiting for its dependencies as `wait` allows.
-    /// `None` selects the default wait.
+    /// Executes a client's operation on this node, waiting for the operation's dependencies as
+    /// `wait` allows. `None` selects the default wait.
     pub async fn execute(
         &self,
         operation: Operation,
@@ -65,8 +65,8 @@ impl NodeHandle {
     }
 
     /// Submits one write of a batch, without waiting. Returns two channels. The first receives the
-    /// response, before the write is on disk. The second is signalled once the write is on disk, if
-    /// it was made.
+    /// response, before the write is on disk. The second is signalled once the write is on disk,
+    /// but only if the write was made.
     pub(in crate::service) fn start_write(
         &self,
         write: ClientWrite,
@@ -86,7 +86,7 @@ impl NodeHandle {
     }
 
     /// Asks the store for the statistics that `examination` names. The store does a bounded amount
-    /// of work, so the answer may be partial.
+    /// of work, so the statistics may be partial.
     pub(in crate::service) async fn examine(
         &self,
         examination: Examination,
@@ -256,9 +256,9 @@ impl NodeHandle {
     }
 
     /// Waits until `writes`, which this node has made, have reached as many replicas as `concern`
-    /// requests. Stops early if no more replicas can confirm them, or if the timeout in `concern`
-    /// expires. Returns the least number of replicas known to have any one of them, including this
-    /// node.
+    /// requests. Stops early if no more replicas can confirm the writes, or if the timeout in
+    /// `concern` expires. Counts the known replicas of each write, including this node, and returns
+    /// the lowest count.
     pub(in crate::service) async fn await_copies(
         &self,
         writes: Vec<(Key, WriteId)>,
@@ -279,9 +279,9 @@ impl NodeHandle {
         *confirmed.borrow()
     }
 
-    /// Returns a snapshot of the keys that this node owns, and the set of writes that it has
-    /// applied in all its slots. Fails with [`ClientRefusal::Starting`] while the node is not
-    /// serving or is in the middle of a repair.
+    /// Returns a snapshot of the keys that this node owns, and the set of writes that this node has
+    /// applied in every one of its slots. Fails with [`ClientRefusal::Starting`] while the node is
+    /// not serving or is in the middle of a repair.
     pub async fn export(&self) -> Result<(StoreSnapshot, Dependencies), ServiceError> {
         let message = |reply| ExportSnapshot { reply };
         match self.ask(&self.parts.edges.export_snapshot, message).await {
@@ -319,7 +319,7 @@ impl NodeHandle {
     }
 
     /// Asks the store which of `keys` may exist; see [`FindKeys`]. The request is sent even if the
-    /// mailbox is full, because it belongs to a read that the node has already admitted.
+    /// mailbox is full, because the request belongs to a read that the node has already admitted.
     pub(crate) async fn find_keys(&self, keys: Vec<Key>) -> Result<Vec<bool>, ServiceError> {
         let (reply, found) = oneshot::channel();
         self.parts.edges.find_keys.tell(FindKeys { keys, reply });

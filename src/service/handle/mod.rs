@@ -113,7 +113,8 @@ pub(crate) struct HandleParts {
     pub(crate) directory_id: Option<Arc<str>>,
     pub(crate) limits: Limits,
     /// The base timeout of a forwarded request, in milliseconds. The time that the owner may wait
-    /// for dependencies or replicas is added to it, and so is an allowance for the round trip.
+    /// for dependencies or replicas is added to this timeout, and so is an allowance for the round
+    /// trip.
     pub(crate) forward_timeout_ms: u64,
     /// The timeout for connecting to a node on a fast network, in milliseconds.
     pub(crate) connect_timeout_ms: u64,
@@ -244,8 +245,8 @@ impl NodeHandle {
         Rc::new(self.identity.clone())
     }
 
-    /// Reads the first handshake message of an inbound link, and checks that it is meant for this
-    /// node and cluster. If the check fails, closes the connection and returns `None`.
+    /// Reads the first handshake message of an inbound link, and checks that the message is meant
+    /// for this node and cluster. If the check fails, closes the connection and returns `None`.
     pub(crate) async fn open_link(&self, stream: Box<dyn LinkStream>) -> Option<OfferedLink> {
         self.identity.open_link(stream).await
     }

@@ -15,7 +15,7 @@ type Remaining = Mutex<Option<Box<dyn Iterator<Item = String> + Send>>>;
 #[derive(Default)]
 struct Registry {
     resident: u64,
-    /// Each export, with the lowest resident memory that was measured since it started.
+    /// Each export, with the lowest resident memory that was measured since the export started.
     exports: Vec<(Weak<Remaining>, u64)>,
 }
 
@@ -62,8 +62,8 @@ impl RunningExports {
             log::warn!(
                 "ended an export for lack of memory; read it faster, or while fewer keys change"
             );
-            // The snapshot is freed on a separate thread, because that would block the actors for
-            // too long.
+            // The snapshot is freed on a separate thread, because freeing it here would block the
+            // actors for too long.
             std::thread::spawn(move || {
                 let chunks = lock(&export).take();
                 drop(chunks);

@@ -44,7 +44,8 @@ pub(super) async fn submit(
     submit_up_to(handle, request, handle.limits().whole_read_max_bytes()).await
 }
 
-/// Like [`submit`]. The answer to a query is cut after `answer_bytes_max` bytes.
+/// Like [`submit`]. If the request is a query on a key, the query's result is cut after
+/// `answer_bytes_max` bytes.
 async fn submit_up_to(
     handle: &NodeHandle,
     request: &KvsRequest,
@@ -95,7 +96,7 @@ fn actor_operation(request: &KvsRequest) -> Result<Operation, ServiceError> {
 /// Builds the client's response from the actors' reply. If the client asked for its write to reach
 /// several replicas, waits for those replicas first.
 ///
-/// Takes the request by value, so that it can update the metadata without copying it.
+/// Takes the request by value, so that the request's metadata can be updated without a copy.
 pub(super) async fn complete(
     handle: &NodeHandle,
     request: KvsRequest,
@@ -212,7 +213,8 @@ async fn examine(handle: &NodeHandle, request: ExamineRequest) -> Result<Examine
         }
         tokio::task::yield_now().await;
     }
-    // The empty read is repeated, because it fails if a reshard has moved slots away meanwhile.
+    // The empty read is repeated, because that read fails if a reshard has moved slots away
+    // meanwhile.
     read_part(handle, admission).await?;
     Ok(Examined::Usage(tally, slots.start))
 }
@@ -261,7 +263,7 @@ pub(super) async fn respond(
 ) -> Result<ForwardResponse, ServiceError> {
     match operation {
         ForwardedOperation::Kvs(request) => {
-            // The sender's size limit is unknown, but every release accepts an answer of
+            // The sender's size limit is unknown, but every release accepts a query result of up to
             // `WHOLE_BYTES_MAX`.
             let response = submit_up_to(handle, &request, WHOLE_BYTES_MAX).await?;
             complete(handle, request, response)

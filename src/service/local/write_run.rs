@@ -66,7 +66,7 @@ pub(in crate::service) struct RunExecution<'a> {
 
 impl RunExecution<'_> {
     /// Executes the writes at the indexes in `wave`, which may run concurrently. Returns false if
-    /// the run must stop: after a refusal, or after a conflict in an ordered batch.
+    /// no further wave may be executed: after a refusal, or after a conflict in an ordered batch.
     async fn run_wave(&mut self, wave: &[usize]) -> Result<bool, ServiceError> {
         let writes = &self.run.writes;
         let mut strict = wave.to_vec();

@@ -1,7 +1,7 @@
 //! Adopts writes that the node session (the causal session that all Redis clients share) learns of
 //! from a peer or from a client's token. To adopt a write is to add it to the session's
-//! dependencies. That happens only once the nearest owners have the write, so that only the client
-//! that brought it has to wait.
+//! dependencies. A write is adopted only once the nearest owners have it, so that only the client
+//! that brought the write has to wait.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,7 +32,7 @@ const PAUSE: Duration = Duration::from_millis(5);
 impl NodeSession {
     /// Waits for the writes on which the session `other` depends, and adds them to this session's
     /// dependencies. Skips the writes that only down members have. After a wait has timed out,
-    /// later calls do not wait while its writes are still missing.
+    /// later calls do not wait as long as the awaited writes are still missing.
     pub(crate) async fn catch_up_with(&self, other: &SharedMetadata) {
         let mut news = other.lock().metadata.clone();
         let own = self.metadata();
@@ -112,7 +112,7 @@ impl NodeSession {
                         return;
                     }
                 }
-                // The writes are lost, or their shard has no owner. They can be added to the
+                // The writes are lost, or their shard has no owner. The writes can be added to the
                 // session at once, because no command waits for such writes.
                 Ok(false) | Err(_) => return self.shared.lock().metadata.merge(&news),
             }
@@ -146,8 +146,8 @@ impl NodeSession {
     /// Waits up to `wait_ms` until every shard has the writes of `token`, and then adds them to the
     /// session's dependencies. Returns false, and adds nothing, if some of the writes are lost.
     ///
-    /// A token may be forged, so its timestamp is capped at `now`, or at its latest write if that
-    /// is later.
+    /// A token may be forged, so the token's timestamp is capped at `now` or at the token's latest
+    /// write, whichever is later.
     pub(crate) async fn adopt(
         &self,
         token: Metadata,
@@ -158,8 +158,8 @@ impl NodeSession {
     }
 
     /// Like [`Self::adopt`], but also waits until `home`, the node that runs the caller's commands,
-    /// has the writes. The home would not always wait by itself: while it merges the data of a
-    /// member that it had forgotten, it does not wait for that member's writes.
+    /// has the writes. The home would not always wait by itself: while the home merges the data of
+    /// a previously forgotten member, it does not wait for that member's writes.
     pub(crate) async fn adopt_for(
         &self,
         home: Option<Address>,
@@ -185,8 +185,8 @@ impl NodeSession {
     }
 
     /// Waits until the node `home` has the writes of `token`. Returns false if `home` reports some
-    /// of them as lost. Returns true if `home` does not answer, because it will then not run the
-    /// caller's commands either.
+    /// of them as lost. Returns true if `home` does not answer, because `home` will then not run
+    /// the caller's commands either.
     async fn await_at_home(
         &self,
         home: Address,
@@ -235,7 +235,8 @@ impl NodeSession {
             self.refresh_backlog().await?;
             let forwarder = &self.router.forwarder;
             // During a replication backlog, commands use only their preferred owner and skip the
-            // writes that it lacks. That owner must therefore be the one that has the writes.
+            // writes that this owner lacks. That owner must therefore be the one that has the
+            // writes.
             let has_backlog = self.shared.lock().has_backlog();
             if has_backlog {
                 Box::pin(forwarder.to_preferred_owner(&operation, deadline)).await?

@@ -42,7 +42,7 @@ impl StepCause {
 }
 
 /// A shared flag that is true once a Redis transaction or script has written, or may have. From
-/// then on it must not be cancelled.
+/// then on the transaction or script must not be cancelled.
 pub(crate) type MustFinish = Rc<Cell<bool>>;
 
 /// The facts about a group (a Redis transaction, script or command of several writes) that are
@@ -70,15 +70,16 @@ pub(crate) struct Group {
     pub(crate) plan: GroupPlan,
     /// The store's free space when the group was last opened.
     pub(crate) room: GroupRoom,
-    /// True if the space that the group needs is checked before it runs. Even its first write may
-    /// then use the store's reserve, a margin that lets a group finish in a full store.
+    /// True if the space that the group needs is checked before the group runs. Even the group's
+    /// first write may then use the store's reserve, a margin that lets a group finish in a full
+    /// store.
     pub(crate) is_admitted: bool,
     /// True once the group has tried to add data.
     pub(crate) has_added: bool,
     /// True once the group has sent a reply or published a message.
     pub(crate) has_sent: bool,
-    /// True if the running command's reply may be wrong, because one of its writes got no response
-    /// and was sent again.
+    /// True if the running command's reply may be wrong, because one of the command's writes got no
+    /// response and was sent again.
     pub(crate) has_doubt: bool,
     /// Set during a trial run, in which the owners check the group's writes but do not make them.
     pub(crate) trial: Option<Trial>,
@@ -89,8 +90,8 @@ pub(crate) struct Group {
     /// True if, when the group was last opened, the node had all writes that the members had
     /// reported.
     pub(crate) has_all_writes: bool,
-    /// The causal context for the group's requests. It is copied from the session when the group
-    /// opens, and then updated with the group's own responses.
+    /// The causal context for the group's requests. The context is copied from the node session
+    /// when the group opens, and then updated with the group's own responses.
     pub(super) context: RefCell<RequestContext>,
     writes: usize,
     /// The reason why the group's writes are not atomic. `None` as long as all are known to be in
@@ -141,8 +142,8 @@ impl Group {
 
     /// Returns the causal context for a request in the group's span (an atomic set of writes), or
     /// `None` outside a span. The context omits the dependencies that other clients have added
-    /// since the group opened. Waiting for those would force the node to apply peers' writes in the
-    /// middle of the span.
+    /// since the group opened. Waiting for those dependencies would force the node to apply peers'
+    /// writes in the middle of the span.
     pub(super) fn span_context(&self) -> Option<RequestContext> {
         let mut context = self.span().map(|_| self.context.borrow().clone())?;
         context.metadata.is_in_span = true;
@@ -213,7 +214,7 @@ impl Group {
 }
 
 /// A dry run of a Redis transaction or script, which adds up the space that its writes need. Each
-/// write is checked against the state from before the first one.
+/// write is checked against the state from before the first write.
 #[derive(Debug)]
 pub(crate) struct Trial {
     evictable: KeyPrefixes,
@@ -235,8 +236,8 @@ impl Trial {
     }
 
     /// Adds a checked write to the totals. If the dry run has already removed data, the check may
-    /// understate the space that the write needs, because it does not see the removal. Such a write
-    /// is refused unless half of the store's reserve for transactions and scripts is left.
+    /// understate the space that the write needs, because the check does not see the removal. Such
+    /// a write is refused unless half of the store's reserve for transactions and scripts is left.
     pub(super) fn add(
         &mut self,
         write: &ClientWrite,
@@ -262,9 +263,9 @@ impl Trial {
         Ok(())
     }
 
-    /// Adds an estimate of `bytes` for a command that the dry run cannot check, because it writes
-    /// only after an earlier command has changed one of its `keys`. The command is refused unless
-    /// half of the store's reserve for transactions and scripts is left.
+    /// Adds an estimate of `bytes` for a command that the dry run cannot check, because the command
+    /// writes only after an earlier command has changed one of `keys`. The command is refused
+    /// unless half of the store's reserve for transactions and scripts is left.
     pub(crate) fn assume(
         &mut self,
         keys: &[Key],

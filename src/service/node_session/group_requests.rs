@@ -26,12 +26,12 @@ use crate::service::routing::scatter;
 use crate::service::writes::batch::Batch;
 
 /// How long Redis transactions and scripts wait for this node to catch up with another owner. A
-/// short repair takes less. After this time they give up atomicity, so that the other owner can
-/// serve their requests.
+/// short repair takes less. After this time the transactions and scripts give up atomicity, so that
+/// the other owner can serve their requests.
 const LAG_MAX_MS: Millis = 1_000;
 
-/// After an owner has refused a write for lack of space, its store is assumed to be full for this
-/// long.
+/// After an owner has refused a write for lack of space, that owner's store is assumed to be full
+/// for this long.
 const FULL_MS: Millis = 600_000;
 
 /// Methods that open a group.
@@ -335,7 +335,8 @@ pub(super) fn must_repeat(
 }
 
 /// After a refusal, makes the caller's transaction or script leave its span (an atomic set of
-/// writes), unless it has written. It then does not keep the span open while it waits to retry.
+/// writes), unless it has already written. The span then need not stay open while the caller waits
+/// to retry.
 fn step_aside(caller: &mut Caller) {
     if let Some(group) = caller.group.as_mut().filter(|it| !it.has_written()) {
         group.leave_span();

@@ -3,18 +3,19 @@
 //!
 //! A dependency that one caller adds binds all others, so the session prefers availability:
 //!
-//! - Every request skips the writes that only members which are down have, even if it has a
-//!   condition.
+//! - Every request skips the writes that only down members have, even if the request is
+//!   conditional.
 //! - Any owner may execute any request, and another stands in while this node lacks a dependency.
 //! - No request waits for the repair of a shard whose nearest owners are all far behind.
-//! - A link that withholds writes holds up only requests for global keys, and those of its peer.
+//! - A link that withholds writes holds up only requests for global keys, and requests from that
+//!   link's peer.
 //! - A refusal that ends by itself is retried for a limited time. The request then skips the writes
 //!   that are still missing, and further requests do not wait for those writers again.
-//! - A long span is waited out, however long it takes, and makes no request skip a write.
+//! - A long span is waited out, however long the span lasts, and makes no request skip a write.
 //! - A site's decision skips the write of an earlier decision only by the first rule.
 //!
-//! Invariant: the metadata names only writes that an owner has reported, or their dependencies. It
-//! includes a response before the caller gets that response.
+//! Invariant: the metadata names only writes that an owner has reported, or their dependencies.
+//! Each response is merged into the metadata before the caller gets that response.
 
 mod adoption;
 pub(super) mod group;
@@ -69,18 +70,19 @@ type BatchResults = Vec<Result<KeyOutcome, ServiceError>>;
 /// The state of one of a [`NodeSession`]'s callers.
 #[derive(Debug, Default)]
 pub(crate) struct Caller {
-    /// The pinned time of a transaction. While it is set, no key expires for the caller, and the
-    /// caller's TTLs count from that time.
+    /// The pinned time of a transaction. While the pin is set, no key expires for the caller, and
+    /// the caller's TTLs count from that time.
     pub(crate) pin: Option<TimePin>,
-    /// The caller's last write at each writer.
+    /// For each writer, the last write that the writer made for this caller.
     pub(crate) written: Clock,
     /// The scope of the running command, if the command is a decision (one that can grant a lock)
-    /// and this node is its home.
+    /// and this node is the home chosen to run the command.
     pub(crate) decides: Option<Scope>,
     /// The caller's running transaction, script or command of several writes, if any.
     pub(crate) group: Option<Box<Group>>,
     pub(crate) must_finish: MustFinish,
-    /// True while the running command could start again. Its first write resets this.
+    /// True while the running command could be restarted. The command's first write clears this
+    /// flag.
     pub(crate) may_start_again: bool,
     unconfirmed: Unconfirmed,
 }
@@ -99,24 +101,26 @@ impl Caller {
         self.group.as_ref().is_some_and(|it| it.trial.is_some())
     }
 
-    /// Returns the context of the caller's group, if that is in a span.
+    /// Returns the causal context of the caller's group (its transaction or script), if the group
+    /// is in a span (an atomic set of writes).
     fn span_context(&self) -> Option<RequestContext> {
         let mut context = self.group.as_ref()?.span_context()?;
         context.metadata.as_of = self.as_of();
         Some(context)
     }
 
-    /// Adds a response to the dependencies of the caller's group, if the request was `sent` in the
-    /// group's span.
+    /// Adds the `response` metadata to the dependencies of the caller's transaction or script. Does
+    /// so only if the request, which had the metadata `sent`, was part of the caller's span (an
+    /// atomic set of writes).
     fn observe_in_span(&self, sent: &Metadata, response: &Metadata) {
         if let Some(group) = self.group.as_ref().filter(|_| sent.is_in_span) {
             group.observe(response);
         }
     }
 
-    /// True if a request that a long-running transaction or script holds up should fail with
-    /// [`ClientRefusal::LongSpan`] instead of waiting. The command then starts again later, so it
-    /// must have had no effect yet.
+    /// True if the caller's request should fail with [`ClientRefusal::LongSpan`], and not wait,
+    /// when a long-running transaction or script blocks it. The caller's command is then restarted
+    /// later, so the command must have had no effect yet.
     fn yields_to_spans(&self) -> bool {
         self.may_start_again && self.group.as_ref().is_none_or(|it| !it.has_had_effect())
     }
@@ -130,7 +134,8 @@ pub(crate) struct NodeSession {
     /// The handle to the `Site` actor. `None` if the node has no site.
     site: Option<Rc<SiteHandle>>,
     pause_refusals: Rc<Cell<u64>>,
-    /// The highest level that this node has been seen to have. A node's level never falls.
+    /// The highest level (the set of write kinds in use) that this node has reported so far. A
+    /// node's level never falls.
     known_level: Rc<Cell<Level>>,
 }
 
@@ -160,14 +165,15 @@ impl NodeSession {
         &self.shared
     }
 
-    /// Adapts the routing to a node with a site.
+    /// Adapts the routing of requests for a node that runs with `--redis-site`.
     pub(crate) fn serve_site(&mut self, site: SiteHandle) {
         self.site = Some(Rc::new(site));
         self.router.forwarder.policy = self.router.forwarder.policy.in_site();
     }
 
-    /// Returns the number of writes that were refused after a pause of their owner's process. They
-    /// are retried, so a caller whose own client has given up meanwhile must drop its request.
+    /// Returns the number of writes that were refused because the process of the key's owner had
+    /// been paused. Such writes are retried, so a caller must drop the request if the caller's
+    /// client has given up meanwhile.
     pub(crate) fn pause_refusals(&self) -> u64 {
         self.pause_refusals.get()
     }
@@ -184,7 +190,7 @@ impl NodeSession {
         self.shared.lock().metadata.clone()
     }
 
-    /// Returns `metadata` without the writes that only members which are down have.
+    /// Returns `metadata` without the writes that only down members have.
     pub(crate) async fn available_part(
         &self,
         mut metadata: Metadata,
@@ -195,7 +201,7 @@ impl NodeSession {
         Ok(metadata)
     }
 
-    /// Succeeds once the node serves clients. Waits for a limited time if it is starting.
+    /// Succeeds once the node serves clients. Waits for a limited time if the node is starting.
     pub(crate) async fn check_ready(&self) -> Result<(), ServiceError> {
         until_served(async |_| admin::check_ready(self.handle()).await).await
     }
@@ -225,7 +231,7 @@ impl NodeSession {
         until_served(async |_| {
             let status = self.handle().node_status().await?;
             match status.serving {
-                // The node may not have heard the level of its cluster yet.
+                // A starting node might not have learned the cluster's level yet.
                 ServingStatus::Starting => Err(ServiceError::Refused(ClientRefusal::Starting)),
                 _ => Ok(status.level),
             }
@@ -233,13 +239,14 @@ impl NodeSession {
         .await
     }
 
-    /// Returns a pin of the present time, for [`Caller::pin`].
+    /// Pins the current time, so that a transaction judges expiry as of one moment; see
+    /// [`Caller::pin`].
     pub(crate) async fn pin_time(&self) -> Result<TimePin, ServiceError> {
         until_served(async |_| self.handle().pin_time(self.metadata()).await).await
     }
 
-    /// Reads or writes one key. The caller must [confirm](Self::confirm) a write before it
-    /// acknowledges it.
+    /// Reads or writes one key. The caller must [confirm](Self::confirm) a write before
+    /// acknowledging the write to the client.
     pub(crate) async fn kvs(
         &self,
         operation: &KvsOperation,
@@ -355,8 +362,8 @@ impl NodeSession {
         Ok(response)
     }
 
-    /// Executes a request at an owner of its key. A write tries this node first, because here it
-    /// need not wait for the disk while it holds the key's lock.
+    /// Executes a request at an owner of its key. A write tries this node first, because a local
+    /// write need not wait for the disk while the caller holds the key's lock.
     async fn route(
         &self,
         mut request: KvsRequest,
@@ -390,7 +397,8 @@ impl NodeSession {
         }
     }
 
-    /// Waits for the disk and for other replicas. After an error, the writes may be lost.
+    /// Waits until the caller's writes are on disk and at the required number of replicas. After an
+    /// error, the writes may be lost.
     pub(crate) async fn confirm(&self, caller: &mut Caller) -> Result<(), ServiceError> {
         let concern = self.router.write_concern(None, None);
         caller.unconfirmed.confirm(self.handle(), concern).await
@@ -428,7 +436,7 @@ impl NodeSession {
         .await
     }
 
-    /// Reads a snapshot of the answers to [`Selection::Queries`].
+    /// Evaluates the per-key queries of a [`Selection::Queries`] on one snapshot.
     pub(crate) async fn answers(
         &self,
         queries: &Selection,
@@ -546,7 +554,7 @@ impl NodeSession {
     }
 
     /// Makes unconditional writes in order, each after the one before. Returns a result for each
-    /// write that was or may have been executed, and retries none of the others.
+    /// write that was or may have been executed, and does not retry the remaining writes.
     pub(crate) async fn write_in_order(
         &self,
         writes: Vec<ClientWrite>,
@@ -590,8 +598,8 @@ impl NodeSession {
             .collect())
     }
 
-    /// Runs `attempt` with the present metadata and its waiver, and again after a transient
-    /// refusal.
+    /// Runs `attempt` with the session's current metadata and the waiver (the dependencies to
+    /// skip). Runs `attempt` again after a transient refusal.
     async fn retry<C: Borrow<Caller>, T>(
         &self,
         mut caller: C,
@@ -639,7 +647,8 @@ impl NodeSession {
             }
             ServiceError::Refused(ClientRefusal::Paused) => {
                 self.count_pause_refusal();
-                // The site may have got another home since the command was admitted.
+                // Another node may have become the site's home, which runs its Redis commands,
+                // since this command was admitted.
                 if self.site.is_some() && caller.yields_to_spans() {
                     return AttemptFailure::LongSpan { is_final: true };
                 }
@@ -649,8 +658,9 @@ impl NodeSession {
         }
     }
 
-    /// True if `error` will last until another group's long span ends. That includes missing
-    /// dependencies, because a span also holds back incoming writes.
+    /// True if `error` will last until another caller's long-running transaction or script ends.
+    /// Missing dependencies count as such an error, because an open span (an atomic set of writes)
+    /// also holds back peers' writes.
     fn is_held_by_span(&self, error: &ServiceError, caller: &Caller) -> bool {
         match error {
             ServiceError::Refused(ClientRefusal::LongSpan) => true,
@@ -675,7 +685,7 @@ impl NodeSession {
         Ok(())
     }
 
-    /// Returns the metadata and the waiver for the next attempt.
+    /// Returns the metadata and the waiver (the dependencies to skip) for the next attempt.
     async fn context(
         &self,
         caller: &Caller,
@@ -695,8 +705,8 @@ impl NodeSession {
                 ..self.metadata()
             },
         };
-        // The first attempt checks only the listed writers. Only a refusal can show that the
-        // metadata's `base` must be waived too.
+        // The first attempt checks only whether the writers that the metadata lists are up. Only a
+        // refusal can show that the unlisted writes, which `base` stands for, must be skipped too.
         let mut waiver = if retries.is_first() && are_writers_up(&metadata, &topology) {
             Waiver::default()
         } else {
@@ -718,8 +728,9 @@ impl NodeSession {
         })
     }
 
-    /// Adds the writers of `missing` to `given_up` if they are overdue, or if the request's time is
-    /// up. Returns true if that adds a writer, whose writes the next attempt then skips.
+    /// Adds the writers of `missing` to `given_up` if their writes are overdue, or if the request's
+    /// time is up. Returns true if a writer was added. The next attempt then skips that writer's
+    /// missing writes.
     fn give_up(
         &self,
         missing: &Dependencies,

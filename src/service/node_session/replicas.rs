@@ -82,7 +82,8 @@ impl<'a> ReplicaCount<'a> {
         }
     }
 
-    /// Waits until each nearby owner has received the writes that are already on their way to it.
+    /// Waits until each nearby owner has received the writes that are already on their way to that
+    /// owner.
     pub(super) async fn flush(mut self) {
         self.asks_far_owners = false;
         self.round(usize::MAX, Wait::Short(ROUND_WAIT.limit_ms()))
@@ -117,8 +118,8 @@ impl<'a> ReplicaCount<'a> {
         self.replicas = replicas;
     }
 
-    /// True if one of the writes may belong to `range`, or if there are none. The key of a write
-    /// from before a reshard may be in any shard.
+    /// True if one of the writes may belong to `range`, or if there are no writes. The key of a
+    /// write from before a reshard may be in any shard.
     fn concerns(&self, range: ShardRange) -> bool {
         let writes = &self.metadata.deps.clock;
         let mut ranges = writes.iter().map(|(writer, _)| writer.range);
@@ -126,8 +127,8 @@ impl<'a> ReplicaCount<'a> {
     }
 }
 
-/// Returns true if `owner` has the request's dependencies, false if they are lost, and `None` if it
-/// cannot tell yet.
+/// Returns true if `owner` has the request's dependencies, false if the dependencies are lost, and
+/// `None` if `owner` cannot tell yet.
 async fn ask(router: &Router, owner: Address, request: PartRequest, wait: Wait) -> Option<bool> {
     let operation = ForwardedOperation::ReadPart(request);
     match scatter::at_owner(router.handle(), &router.forwarder, &operation, owner, wait).await {

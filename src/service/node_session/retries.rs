@@ -36,8 +36,8 @@ pub(super) enum AttemptFailure {
     Error(ServiceError),
     /// All owners are up, but none serves yet. The request is retried for `RETRY_TIME`.
     OwnersStarting,
-    /// The request has stopped waiting for some missing writes. The next attempt skips them, so it
-    /// follows at once, even if the time for retries is up.
+    /// The request has stopped waiting for some missing writes. The next attempt skips those
+    /// writes, and therefore starts at once, even if the time for retries is up.
     WritesGivenUp,
     /// A long-running Redis transaction or script blocks the request. The wait does not count
     /// towards the time for retries.

@@ -34,8 +34,8 @@ impl SharedMetadata {
     }
 
     /// Returns the causal history to send with a relayed command. `decides` is set for a command
-    /// that can grant a lock, and names its scope. The history then includes the writes of the
-    /// earlier such commands in that scope.
+    /// that can grant a lock, and names that command's scope. The history then includes the writes
+    /// of the earlier such commands in that scope.
     pub(crate) fn export(&self, decides: Option<Scope>) -> RelayedHistory {
         let history = self.lock();
         RelayedHistory {
@@ -44,13 +44,14 @@ impl SharedMetadata {
         }
     }
 
-    /// Returns the session's metadata, reduced to the writes that its own clients have made.
+    /// Returns the session's metadata, reduced to the writes that the session's own clients have
+    /// made.
     pub(crate) fn written(&self) -> Metadata {
         let history = self.lock();
         let mut written = Metadata::default();
         for (writer, timestamp) in history.written.iter() {
             // A write that the metadata has stopped listing is either on all replicas or lost, so
-            // it is omitted.
+            // the write is omitted.
             let timestamp = timestamp.min(history.metadata.deps.clock.get(&writer));
             if timestamp > Timestamp::ZERO {
                 written.timestamp = written.timestamp.max(timestamp);

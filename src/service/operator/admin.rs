@@ -19,8 +19,8 @@ use crate::service::error::ServiceError;
 use crate::service::handle::NodeHandle;
 use crate::status::slot_clocks::SlotClocks;
 
-/// The maximum number of attempts that [`add_to_shard`] makes. It needs several, because a
-/// concurrent change of the shard map can remove the node from the shard again.
+/// The maximum number of attempts that [`add_to_shard`] makes. Several attempts may be needed,
+/// because a concurrent change of the shard map can remove the node from the shard again.
 const ADD_ROUNDS_MAX: u32 = 8;
 
 /// The effect of [`add_to_view`].
@@ -36,7 +36,8 @@ pub enum ViewAddition {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ViewRemoval {
     /// The node is no longer in the view (the list of live nodes), but it is still a cluster
-    /// member. The other members keep their tombstones until the removed node has received them.
+    /// member. The other members keep their tombstones until the removed node has received those
+    /// tombstones.
     Removed,
     /// The node is no longer in the view (the list of live nodes). The other members have also
     /// stopped waiting for it to receive or send writes.
@@ -76,7 +77,7 @@ pub async fn remove_from_view(
 }
 
 /// Raises the cluster's level (the set of write kinds in use) to at least `level`, and waits until
-/// every node that is up has persisted it. Returns the previous level.
+/// every node that is up has persisted the level. Returns the previous level.
 ///
 /// # Errors
 /// [`ClientRefusal::LevelBlocked`], or the reason why this node does not serve.
@@ -96,7 +97,7 @@ pub async fn raise_level(handle: &NodeHandle, level: Level) -> Result<Level, Ser
 /// this assignment.
 ///
 /// If several nodes change the map at once, only one change takes effect. This function therefore
-/// repeats its change until the active map contains it.
+/// repeats the change until the active map contains the assignment.
 ///
 /// # Errors
 /// The reason why the map cannot be changed, or [`ClientRefusal::Overloaded`] if concurrent changes
@@ -204,7 +205,7 @@ pub struct ReshardStatus {
     pub map: ShardMap,
     /// True if no map is pending, and every member that is up uses `map` and has copied its keys.
     pub is_settled: bool,
-    /// True if a member that is up knows of a map that it has not activated.
+    /// True if a member that is up knows of a shard map but has not activated that map.
     pub is_pending: bool,
     /// The zone that each member last reported.
     pub zones: BTreeMap<Address, Zone>,
@@ -278,7 +279,7 @@ pub struct ReplicaDigest {
     /// For each writer, the latest write that this node has applied. Omits a writer if all members
     /// are known to have that write.
     pub unstable_writes: Clock,
-    /// For each member, its latest write that this node has applied.
+    /// For each member, that member's latest write that this node has applied.
     pub latest_writes: Vec<WriteId>,
     /// For each member, a timestamp: this node expects no more writes from that member at or below
     /// it. The timestamps are the least over all slots that this node owns.
@@ -291,8 +292,8 @@ pub struct ReplicaDigest {
     pub directory_id: Option<Arc<str>>,
 }
 
-/// Returns a summary of the data that this node owns. It leaves out handoff copies (keys kept only
-/// until their new owners have them).
+/// Returns a summary of the data that this node owns. The summary leaves out handoff copies (keys
+/// kept only until their new owners have them).
 ///
 /// # Errors
 /// If the actors are overloaded or have stopped.

@@ -24,8 +24,9 @@ use crate::status::poll::{MEMBER_TIMEOUT, ReportSource};
 
 const SHRINK_POLL: Duration = Duration::from_millis(100);
 
-/// How long a reshard waits for the caches to shrink by another 1% of their excess. Without such
-/// progress, the reshard begins anyway. The time is long enough for tombstones to be collected.
+/// How long a reshard waits for the caches to shrink by another 1% of their excess size. Without
+/// such progress, the reshard begins anyway. The time is long enough for tombstones to be
+/// collected.
 const SHRINK_PATIENCE: Duration = Duration::from_secs(10);
 
 /// Checks that the data will fit after a reshard to `shards` shards, and shrinks the caches if
@@ -74,8 +75,8 @@ pub(in crate::service) async fn prepare(
     Ok(())
 }
 
-/// Has one owner of each shard evict cached keys until its store fills only `share` of its limit.
-/// Waits for as long as the eviction makes progress.
+/// Has one owner of each shard evict cached keys until that owner's store fills only `share` of the
+/// store limit. Waits for as long as the eviction makes progress.
 async fn shrink_caches(source: &PeerSource<'_>, map: &ShardMap, share: CacheShare) {
     let excess_of = async |range| {
         let operation = ForwardedOperation::ShrinkCache(range, share);

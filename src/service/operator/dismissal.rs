@@ -30,7 +30,7 @@ pub(crate) struct Dismissal {
     dismissed: Vec<Address>,
     /// The members that did not confirm, and may still have their reports.
     unreached: Vec<Address>,
-    /// The members whose older release keeps its reports until it restarts.
+    /// The members that run an older release, and therefore keep their reports until they restart.
     outdated: Vec<Address>,
 }
 

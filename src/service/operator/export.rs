@@ -32,7 +32,7 @@ pub struct ShardExport {
     pub keys: u64,
     /// False if a key depends on a write in this shard that the node has not applied.
     pub is_consistent: bool,
-    /// Reserves the snapshot's memory. It must be kept for as long as the snapshot.
+    /// Reserves the snapshot's memory. The permit must be kept for as long as the snapshot exists.
     pub permit: OwnedSemaphorePermit,
 }
 
@@ -75,7 +75,7 @@ pub async fn snapshot(handle: &NodeHandle) -> Result<ShardExport, ServiceError> 
 }
 
 /// Returns this node's report for an export: the members that it knows, its slots, and the writes
-/// that it has applied. These include every write that it has acknowledged.
+/// that it has applied. The applied writes include every write that this node has acknowledged.
 pub(in crate::service) async fn report(handle: &NodeHandle) -> Result<NodeReport, ServiceError> {
     let progress = handle.member_progress().await?;
     let digest = handle.digest().await?;
@@ -97,8 +97,9 @@ pub(in crate::service) async fn report(handle: &NodeHandle) -> Result<NodeReport
     })
 }
 
-/// Asks every member for its report. The calls also go to members that seem to be down, because all
-/// members seem down to a node that has just resumed or reconnected.
+/// Asks every member for a summary of the writes that it has applied, so that an export can check
+/// that its snapshots include those writes. The calls also go to members that seem to be down,
+/// because all members seem down to a node that has just resumed or reconnected.
 pub(in crate::service) async fn survey(
     handle: &NodeHandle,
     transport: &dyn PeerTransport,

@@ -13,8 +13,8 @@ use crate::core::wire::forward::{ForwardResponse, ForwardedOperation};
 use crate::service::handle::NodeHandle;
 use crate::service::routing::forward::Forwarder;
 
-/// How long a probe waits for a shard's response on a fast network. The time is shorter than the
-/// time for which the requester waits for this node's status report.
+/// How long a probe waits for a shard's response on a fast network. The probe thus ends before the
+/// requester stops waiting for this node's status report.
 const TIMEOUT_MS: u64 = 2_000;
 
 /// Asks each other shard for its key count, unless all have answered recently.

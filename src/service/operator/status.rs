@@ -27,8 +27,8 @@ use crate::transport::{Call, CallError, PeerTransport};
 const UNREACHABLE_TIMEOUT_MS: u64 = 500;
 
 /// Lets one poll of the cluster run at a time, and shares its result among all requests that
-/// arrived before it began. The load on the members therefore does not grow with the number of
-/// open consoles, and no response describes a time before its request.
+/// arrived before the poll began. The load on the members therefore does not grow with the number
+/// of open consoles, and no response describes a time before its request.
 #[derive(Debug, Clone, Default)]
 pub struct SharedPoll(Arc<Mutex<Option<FinishedPoll>>>);
 

@@ -25,7 +25,7 @@ use crate::transport::Call;
 
 /// The longest time, in milliseconds, that a forwarded request waits for this node to get the
 /// sender's shard map or to see the sender as reachable. The wait can be short, because all nodes
-/// get a new map at about the same time. It grows with the round trip to the sender.
+/// get a new map at about the same time. The limit grows with the round trip to the sender.
 const CATCH_UP_MS: u64 = 500;
 
 /// Handles one call from a peer and returns the parts of the encoded response. `packet` is the
@@ -171,8 +171,8 @@ async fn handle_forward(handle: &NodeHandle, request: ForwardRequest) -> Forward
 /// Returns the refusal to send if this node cannot execute the request, for example because it is
 /// not serving or uses a different shard map than the sender.
 async fn find_refusal(handle: &NodeHandle, request: &ForwardRequest) -> Option<ForwardResponse> {
-    // A stopping node refuses at once. If it waited below, the link could close before the refusal
-    // was sent, and the sender would not know the outcome.
+    // A stopping node refuses at once. If the node waited in the code below, the link could close
+    // before the refusal was sent, and the sender would not know the outcome.
     if handle.is_stopping() {
         return Some(ForwardResponse::NotServing);
     }
@@ -184,9 +184,10 @@ async fn find_refusal(handle: &NodeHandle, request: &ForwardRequest) -> Option<F
         .min(handle.forward_timeout_ms(distance) / 2);
     let has_map = |topology: &Topology| topology.map.id() >= request.map;
     handle.await_topology_within(timeout_ms, has_map).await;
-    // A write from an unreachable sender may have been held up by a partition. Its client may have
-    // seen it fail and written a newer value since, so it must not be applied late. If the sender
-    // has given up, its connection closes before the link recovers, which cancels this future.
+    // A write from an unreachable sender may have been held up by a partition. The client may have
+    // seen the write fail and written a newer value since, so the old write must not be applied
+    // late. If the sender has given up, its connection closes before the link recovers. That close
+    // cancels this future.
     let reaches_sender = |topology: &Topology| topology.is_reachable(request.from);
     if !operation.is_repeatable()
         && !handle
@@ -204,7 +205,7 @@ async fn find_refusal(handle: &NodeHandle, request: &ForwardRequest) -> Option<F
         return Some(ForwardResponse::NotOwner);
     }
     // `Causality` refuses clients' requests while the node is not serving, but it does not refuse
-    // key counts, so those are checked here.
+    // key counts, so requests for key counts are checked here.
     let is_count = matches!(operation, ForwardedOperation::KeyCount(_));
     let is_refused = is_count && handle.status().await != Ok(ServingStatus::Serving);
     is_refused.then_some(ForwardResponse::NotServing)

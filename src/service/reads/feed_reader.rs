@@ -56,7 +56,7 @@ impl State {
 
 impl FeedReader {
     /// Starts the task that polls `node`. The task ends as soon as it has no feeds, so the caller
-    /// must add a feed before it yields.
+    /// must add a feed before yielding the thread.
     pub(super) fn start(
         handle: NodeHandle,
         transport: Rc<dyn PeerTransport>,
@@ -157,7 +157,8 @@ impl FeedReader {
     }
 }
 
-/// A handle to a feed, one shard's stream of changes for a watch. Dropping it closes the feed.
+/// A handle to a feed, one shard's stream of changes for a watch. Dropping the handle closes the
+/// feed.
 #[derive(Debug)]
 pub(super) struct OpenFeed {
     id: FeedId,

@@ -40,8 +40,8 @@ pub struct RequestContext {
     /// The dependencies in `metadata` that the request may skip, if the client prefers
     /// availability.
     pub waiver: Option<Waiver>,
-    /// The writers whose missing writes are skipped even though the writers are up. This also
-    /// applies to the later rounds of a snapshot read.
+    /// The writers whose missing writes are skipped even though the writers are up. These writes
+    /// are also skipped in the later rounds of a snapshot read.
     pub skipped: WriterCaps,
 }
 
@@ -99,7 +99,7 @@ impl<'a> Reader<'a> {
         Ok(served)
     }
 
-    /// Reads a selection of keys, or the answers to queries. Fails unless the results form a
+    /// Reads a selection of keys, or evaluates per-key queries. Fails unless the results form a
     /// snapshot.
     pub(in crate::service) async fn selected(
         &self,

@@ -34,7 +34,8 @@ pub struct WatchRequest {
     pub query: WatchQuery,
     /// The position from which to resume.
     pub cursor: Cursor,
-    /// The client's causal metadata. The watch starts only at replicas that satisfy it.
+    /// The client's causal metadata. The watch starts only at replicas that have the metadata's
+    /// dependencies.
     pub metadata: Metadata,
     /// How long the client wants to wait for missing dependencies; `None` for the default.
     pub wait_ms: Option<u64>,
@@ -98,7 +99,7 @@ impl FeedSource {
     }
 }
 
-/// The next update of a feed, together with the feed and its index.
+/// The next update of a feed, together with the feed and the feed's index.
 type NextUpdate = LocalBoxFuture<'static, (usize, OpenFeed, FeedUpdate)>;
 
 /// An open watch. Dropping it closes its feeds.

@@ -12,9 +12,9 @@ pub use crate::service::routing::waiver::{Served, waiver};
 
 /// Like [`Router::kvs`], but skips the dependencies in `waiver`, for `Prefer: available`.
 ///
-/// A write skips them only if it [may waive](KvsRequest::may_waive) them. It runs again with all
-/// its dependencies if a skipped write could change its outcome, as for a DELETE that found
-/// nothing.
+/// A write skips those dependencies only if it [may waive](KvsRequest::may_waive) them. The write
+/// runs again with all its dependencies if a skipped write could change its outcome, as for a
+/// DELETE that found nothing.
 ///
 /// # Errors
 /// Those of [`Router::kvs`].

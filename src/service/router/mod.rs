@@ -73,8 +73,8 @@ impl Router {
     }
 
     /// Turns each `Change::Copy` of an HTTP batch into a plain delete, if the cluster's level or a
-    /// peer's release does not support it. In such a batch, `Change::Copy` is a delete that also
-    /// checks whether the key's replacement will fit into the store.
+    /// peer's release does not support `Change::Copy`. In such a batch, `Change::Copy` is a delete
+    /// that also checks whether the key's replacement will fit into the store.
     pub(crate) async fn adapt_room_checks(
         &self,
         writes: &mut [ClientWrite],
@@ -97,7 +97,8 @@ impl Router {
         &self.handle
     }
 
-    /// Asks every member which writes it has, for an export.
+    /// Asks every member for a summary of the writes that it has applied. An export uses the
+    /// summaries to check that its snapshots include all those writes.
     ///
     /// # Errors
     /// If this node's actors are overloaded or have stopped.
@@ -142,8 +143,8 @@ impl Router {
         }
     }
 
-    /// Tests whether this node can forward requests to every other shard. The result appears in its
-    /// next status report.
+    /// Tests whether this node can forward requests to every other shard. The result appears in
+    /// this node's next status report.
     pub(crate) async fn probe_shards(&self) {
         probe::probe_shards(&self.handle, &self.forwarder).await;
     }
@@ -157,8 +158,8 @@ impl Router {
         admin::reshard_after(&self.handle, shards, capacity::prepare(&source, shards)).await
     }
 
-    /// Returns how many replicas a write must reach, and how long to wait for them. The arguments
-    /// are the client's preferences. This node fills in its defaults and caps the wait.
+    /// Returns how many replicas a write must reach, and how long to wait for those replicas. The
+    /// arguments are the client's preferences. This node fills in its defaults and caps the wait.
     pub fn write_concern(&self, replicas: Option<usize>, wait_ms: Option<u64>) -> WriteConcern {
         let limits = self.handle.limits();
         let replicas = replicas.unwrap_or(limits.replicas);
@@ -242,8 +243,8 @@ impl Router {
         } else {
             self.forwarder.to_any_owner(&operation, deadline).await
         };
-        // No owner was available. If the client has asked to wait for its dependencies, it also
-        // waits for an owner to become available, as a batch does.
+        // No owner was available. If the client has asked to wait for its dependencies, the request
+        // also waits for an owner to become available, as a batch does.
         let result = match (result, deadline.remaining()) {
             (Err(ServiceError::NoOwnerAvailable), Wait::Stated(1..)) => {
                 Box::pin(scatter::at_one_owner(
@@ -274,7 +275,8 @@ impl Router {
         distance.extend(CONDITIONAL_WAIT_MS).min(limit_ms)
     }
 
-    /// Returns the number of existing keys in a shard, counted by one of its serving owners.
+    /// Returns the number of existing keys in a shard, counted by one of the shard's serving
+    /// owners.
     ///
     /// # Errors
     /// [`ServiceError::NoSuchShard`], or the reason why no owner returned a count.

@@ -139,8 +139,9 @@ impl Forwarder {
     /// Forwards an operation that any owner may execute.
     ///
     /// First looks for an owner that can execute the operation at once. If all owners refuse, sends
-    /// it to one owner again, and lets that owner wait for missing dependencies until `deadline`.
-    /// With `Wait::Short`, that owner is the nearest one that expects the missing writes soon.
+    /// the operation to one owner again, and lets that owner wait for missing dependencies until
+    /// `deadline`. With `Wait::Short`, that owner is the nearest one that expects the missing
+    /// writes soon.
     pub(in crate::service) async fn to_any_owner(
         &self,
         operation: &ForwardedOperation,
@@ -293,8 +294,8 @@ impl Forwarder {
     }
 
     /// Tries the owners in turn until one returns a result. If they all refuse, returns the first
-    /// refusal. Before each attempt, it calls `wait` to learn how long that owner may wait for
-    /// missing dependencies.
+    /// refusal. Before each attempt, calls `wait` to learn how long that owner may wait for missing
+    /// dependencies.
     async fn try_owners(
         &self,
         operation: &ForwardedOperation,

@@ -24,15 +24,15 @@ pub(in crate::service) struct RoutingPolicy {
     /// cluster. If the node that runs a site's Redis commands refused instead, the site's other
     /// nodes would run their commands themselves.
     pub(in crate::service) awaits_starting_owners: bool,
-    /// True if a request waits for an owner that a long Redis transaction or script blocks, and
-    /// does not fail over. The other owners lack that owner's latest writes.
+    /// True if a request waits, and does not fail over, when a long Redis transaction or script
+    /// blocks the owner. The other owners lack that owner's latest writes.
     pub(super) awaits_long_spans: bool,
 }
 
 impl RoutingPolicy {
     /// The policy for HTTP clients, which carry their own causal metadata. Conditional writes to a
-    /// key can arrive through different nodes, so all go to the same owner. Each client chooses
-    /// whether to wait for missing dependencies or be refused.
+    /// key can arrive through different nodes, so all such writes go to the same owner. Each client
+    /// chooses whether to wait for missing dependencies or be refused.
     pub(super) const OWN_METADATA: Self = Self {
         conditions_at: OwnerChoice::First,
         stand_ins_within: None,
@@ -41,9 +41,9 @@ impl RoutingPolicy {
         awaits_starting_owners: false,
     };
 
-    /// The policy for a node's Redis clients, which share one causal session. They lock a key while
-    /// they use it, so any owner that has their dependencies can check a condition. Failover is
-    /// preferred to waiting, because a missing dependency would delay all clients.
+    /// The policy for a node's Redis clients, which share one causal session. These clients lock a
+    /// key while using it, so any owner that has the session's dependencies can check a condition.
+    /// Failover is preferred to waiting, because a missing dependency would delay all clients.
     pub(in crate::service) const SHARED_METADATA: Self = Self {
         conditions_at: OwnerChoice::Nearest,
         stand_ins_within: Some(Distance::ANY),
@@ -53,8 +53,8 @@ impl RoutingPolicy {
     };
 
     /// Adapts the policy to a node with `--redis-site`. Only nearby owners may serve in place of
-    /// this node. If the site wrote at a distant owner, it would not see those writes during a long
-    /// repair.
+    /// this node. If the site wrote at a distant owner, the site would not see those writes during
+    /// a long repair.
     pub(in crate::service) fn in_site(self) -> Self {
         Self {
             stand_ins_within: Some(Distance::LOCAL),
@@ -88,7 +88,7 @@ impl SlowOwners {
 }
 
 /// For each shard, the owner that answered the Redis port's latest request. That owner is known to
-/// have the port's dependencies, which another owner may lack while one of its links is broken.
+/// have the Redis clients' causal dependencies. Another owner that has a broken link may lack them.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct LatestOwners(Arc<Mutex<BTreeMap<ShardId, Address>>>);
 

@@ -95,8 +95,8 @@ pub(in crate::service) async fn at_one_owner(
                     (forwarder.to_first_owner(operation, || deadline.remaining())).await
                 }
                 // The owner that checks conditions may be one whose release lacks this operation.
-                // Competing conditional writes may still go there, so no other owner may check this
-                // write.
+                // Competing conditional writes may still go to that owner, so no other owner may
+                // check this write.
                 (OwnerChoice::First, false) => Err(ServiceError::NoOwnerAvailable),
             };
             match result {

@@ -42,8 +42,8 @@ pub struct BatchResponse {
     pub results: Vec<Result<WriteReceipt, ServiceError>>,
     /// The client's new metadata.
     pub metadata: Metadata,
-    /// The number of replicas that have the least replicated write. `None` if the batch did not
-    /// wait for other replicas.
+    /// The lowest number of replicas that any of the batch's writes has reached. `None` if the
+    /// batch did not wait for other replicas.
     pub replicas: Option<usize>,
     /// The writes that the client depends on but that no replica has any more.
     pub lost: LossReport,

@@ -13,20 +13,20 @@ use crate::service::handle::NodeHandle;
 use crate::service::local;
 use crate::service::local::write_run;
 
-/// The writes that this node has applied for a caller but must not acknowledge yet, because they
-/// have yet to reach the disk or other replicas.
+/// The writes that this node has applied for a caller but must not acknowledge yet, because the
+/// writes have yet to reach the disk or other replicas.
 #[derive(Debug, Default)]
 pub(in crate::service) struct Unconfirmed {
-    /// Signalled once the latest write is on disk. The log is written in order, so this covers the
-    /// earlier writes too.
+    /// Signalled once the latest write is on disk. The log is written in order, so the signal
+    /// covers the earlier writes too.
     persisted: Option<oneshot::Receiver<()>>,
     /// The writes that must still reach other replicas. Empty unless the write concern asks for
-    /// that.
+    /// more than one copy.
     uncopied: Vec<(Key, WriteId)>,
 }
 
 impl Unconfirmed {
-    /// Executes a request on this node. For a write, returns once it is applied in memory;
+    /// Executes a request on this node. For a write, returns once the write is applied in memory;
     /// `confirm` then waits for the disk and for other replicas.
     pub(in crate::service) async fn execute(
         &mut self,
@@ -39,8 +39,8 @@ impl Unconfirmed {
             return local::execute(handle, request).await;
         };
         // Waiting for the replicas here keeps `uncopied` short. Inside a span (an atomic set of
-        // writes) that is impossible, because writes reach the peers only when the span ends. The
-        // span has its own size limit.
+        // writes) such a wait is impossible, because writes reach the peers only when the span
+        // ends. The span has its own size limit.
         if self.uncopied.len() >= BATCH_MAX && request.metadata.role != GroupRole::InSpan {
             self.await_copies(handle, concern).await;
         }
@@ -74,7 +74,7 @@ impl Unconfirmed {
         Ok((execution.response, execution.refusal))
     }
 
-    /// Waits until the writes may be acknowledged. After an error, they may be lost.
+    /// Waits until the writes may be acknowledged. After an error, the writes may be lost.
     pub(in crate::service) async fn confirm(
         &mut self,
         handle: &NodeHandle,
