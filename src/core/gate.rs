@@ -137,9 +137,9 @@ impl<C: ReplyChannel> Gate<C> {
         }
     }
 
-    /// Opens a *group*, such as a Redis transaction or script: fixes the time that its requests
-    /// will use, and returns the room that it has. Other open groups expect to add
-    /// `promised_bytes`.
+    /// Opens a *group*, such as a Redis transaction or script: fixes the time that the group's
+    /// requests will use, and returns the store's free capacity for the group. Other open groups
+    /// expect to add `promised_bytes`.
     ///
     /// # Errors
     /// A refusal, after which the group must wait and try again. A group that wants atomic writes
@@ -172,7 +172,7 @@ impl<C: ReplyChannel> Gate<C> {
         Ok((pin.ok_or(ClientRefusal::Starting)?, room))
     }
 
-    /// Returns the event for a notice of the replica, or `None` if it concerns no request.
+    /// Returns the event for a notice of the replica, or `None` if the notice concerns no request.
     pub fn event_for(&self, notice: GateNotice) -> Option<GateEvent<C>> {
         match notice {
             GateNotice::Delivered(writes) => Some(GateEvent::Delivered(writes)),
@@ -239,7 +239,7 @@ impl<C: ReplyChannel> Gate<C> {
     }
 
     /// Retries each waiting request whose deadline has passed. Once the wall time is known, also
-    /// retries the requests that waited for it.
+    /// retries the requests that waited for the wall time.
     fn end_waits(&mut self, node: &mut NodeState<'_>) {
         let expired = self.waiting.take_expired(node.now);
         self.admit_all(expired, node);
@@ -291,9 +291,9 @@ impl<C: ReplyChannel> Gate<C> {
     ) -> Option<ClientRefusal> {
         let role = request.metadata.role;
         let is_write = matches!(request.operation, Operation::Write(_));
-        // After a pause of the process, a write is refused if the pause outlasted its `wait`.
-        // Forwarded and parked requests always have a `wait`. A request without one is not refused,
-        // because its client's timeout is unknown.
+        // After a pause of the process, a write is refused if the pause outlasted the request's
+        // `wait`. Forwarded and parked requests always have a `wait`. A request without a `wait` is
+        // not refused, because its client's timeout is unknown.
         let has_expired = |wait: Wait| self.pauses.was_paused(wait.limit_ms(), node.now);
         if let Some(refusal) = node.status_refusal() {
             Some(refusal)
@@ -301,8 +301,8 @@ impl<C: ReplyChannel> Gate<C> {
             Some(ClientRefusal::DiskHung)
         } else if request.metadata.is_in_span {
             // The request belongs to a running transaction or script, which was checked for
-            // overload when it began. Its timestamps date from that moment, so even after a pause
-            // of the process it cannot overwrite newer writes.
+            // overload when it began. The request's timestamps date from that moment, so even after
+            // a pause of the process the request cannot overwrite newer writes.
             None
         } else if node.room == 0 || is_write && node.replica.is_disk_behind() {
             Some(ClientRefusal::Overloaded)
@@ -328,8 +328,8 @@ impl<C: ReplyChannel> Gate<C> {
             ..
         } = request;
         node.room = node.room.saturating_sub(1);
-        // A request to open a watch's feed is not counted: lost writes reset the watch, and its
-        // client gets no loss report.
+        // A request to open a watch's feed is not counted: lost writes reset the watch, and the
+        // watch's client gets no loss report.
         if admission.has_losses() && !matches!(operation, Operation::OpenFeed(_)) {
             self.effects.push(GateEffect::Count(GateMetric::LostWrites));
         }
@@ -407,8 +407,8 @@ fn read_part<C>(
     GateEffect::ReadPart(Box::new(read), reply)
 }
 
-/// Opens a feed (one shard's part of a watch) whose dependencies are met. Rejects the watch's
-/// cursor instead if this replica cannot continue from it.
+/// Opens a feed (one shard's part of a watch). The request's dependencies must be met. Rejects the
+/// watch's cursor instead if this replica cannot continue from that cursor.
 fn open_feed<C>(
     start: Box<FeedStart>,
     reply: ReplyTo<C>,

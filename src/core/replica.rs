@@ -311,8 +311,8 @@ impl Replica {
     }
 
     /// Updates the membership state and the set of members that are up. If the node loses slots, it
-    /// keeps their data until the new owners have it. If it gains slots, it starts to copy them
-    /// from the peers.
+    /// keeps their data until the new owners have that data. If the node gains slots, it starts to
+    /// copy them from the peers.
     fn set_cluster(&mut self, cluster: Arc<ClusterState>, up: BTreeSet<Member>, now: Millis) {
         self.peers.set_up(up);
         let before = self.peers.cluster();
@@ -365,8 +365,8 @@ impl Replica {
         self.peers.set_arriving(peer, arriving);
     }
 
-    /// Processes a peer's heartbeat. The caller must have checked that it comes from the sender's
-    /// current generation (run).
+    /// Processes a peer's heartbeat. The caller must have checked that the heartbeat comes from the
+    /// sender's current generation (run).
     fn receive_heartbeat(&mut self, mut heartbeat: Arc<Heartbeat>, now: Millis) {
         let is_readable = self
             .stable_clocks
@@ -429,8 +429,8 @@ impl Replica {
         self.raise_level(level)
     }
 
-    /// Raises the level to `level`, which the node that forwarded a client's write is known to
-    /// have.
+    /// Raises this node's level to `level`. The node that forwarded a client's write is known to
+    /// have that level already.
     pub(in crate::core) fn adopt_level(&mut self, level: Level) {
         self.levels.adopt(level);
     }
@@ -491,9 +491,10 @@ impl Replica {
         self.span_credit = 0;
     }
 
-    /// Lets the running transaction add more data to a full store, because it has removed fields or
-    /// members of `weight` bytes. Their tombstones occupy that space for a while. Without this
-    /// credit, a transaction that moves data to another key could not finish in a full store.
+    /// Lets the running transaction add more data to a full store, because the transaction has
+    /// removed `weight` bytes of fields or members. Their tombstones occupy that space for a while.
+    /// Without this credit, a transaction that moves data to another key could not finish in a full
+    /// store.
     pub(in crate::core) fn credit_span(&mut self, weight: usize) {
         // A factor above 1 allows a few small extra writes for each removed field or member. The
         // size limit on a transaction's writes bounds the total credit.
@@ -532,7 +533,7 @@ impl Replica {
         let has_memory = !self.is_out_of_memory() || sizes.len() == 0 || role == GroupRole::InSpan;
         let disk = self.disk.as_mut();
         // The disk keeps extra room for peers' writes. An admitted transaction or script may use
-        // that room too, so that it does not fail halfway.
+        // that room too, so that the transaction or script does not fail halfway.
         let source = if role.may_use_reserve() {
             ValueSource::Peer
         } else {
@@ -665,8 +666,9 @@ impl Replica {
     /// whose writes are still arriving.
     ///
     /// The limit lies just before the oldest buffered write whose writer has further pushes delayed
-    /// on its link. That write may begin a transaction. Closing its timestamp would drop the
-    /// transaction, and a repair would then bring it slot by slot instead of atomically.
+    /// on its link. That write may begin a transaction. Closing that write's timestamp would drop
+    /// the transaction, and a repair would then bring the transaction slot by slot instead of
+    /// atomically.
     fn arriving_spans_ms(&self) -> u64 {
         let arriving = self.peers.arriving().values();
         let heads = arriving.filter_map(|it| self.buffer.first_of(it.first.writer));
@@ -717,7 +719,8 @@ impl Replica {
         Some((scope, self.slots.assigned().slots()))
     }
 
-    /// Records the digest that the store has computed, unless it has become outdated meanwhile.
+    /// Records the digest that the store has computed, unless the digest has become outdated
+    /// meanwhile.
     fn set_digest(&mut self, digest: Digest) {
         self.digests.set_own(digest);
     }

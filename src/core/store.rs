@@ -108,8 +108,8 @@ use crate::core::write::{Version, Write};
 pub enum ApplyOutcome {
     /// The write is now the key's current version.
     Stored {
-        /// The expiry deadline of the value that the write replaced. It is zero if the key had no
-        /// value, and [`Timestamp::MAX`] if the value had no deadline.
+        /// The expiry deadline of the value that the write replaced. The deadline is zero if the
+        /// key had no value, and [`Timestamp::MAX`] if the value had no deadline.
         previous_until: Timestamp,
     },
     /// The write has changed cells of the key.
@@ -140,8 +140,8 @@ impl Store {
         clients::read_key(self.contents(), key, now)
     }
 
-    /// Answers a query of the Redis port. The result has the [answer](crate::core::request::Answer)
-    /// in place of the key's value.
+    /// Answers a Redis query about one key. Returns the key's state, with the query's
+    /// [answer](crate::core::request::Answer) in place of the key's value.
     ///
     /// # Errors
     /// A [`LongQuery`] for the caller to finish, if the answer takes too much work for the store's
@@ -156,7 +156,7 @@ impl Store {
     }
 
     /// If `write` patches a key that is stored in compact form, unpacks that key. Checking and
-    /// applying the write would otherwise each unpack it.
+    /// applying the write would otherwise each unpack the key.
     pub fn prepare_for(&mut self, write: &ClientWrite) {
         let is_packed = |it: &PatchedKey| it.packed_len() > 0 && it.as_lone_string().is_none();
         if write.change.writes_cells() && self.contents().patched(&write.key).is_some_and(is_packed)
@@ -165,8 +165,8 @@ impl Store {
         }
     }
 
-    /// Ages the cache of unpacked keys, and gives it a part of the store's `free_bytes`. Returns
-    /// true if some keys are due for [`Store::pack_busy_keys`].
+    /// Ages the cache of unpacked keys, and lets that cache use a fraction of the store's
+    /// `free_bytes`. Returns true if some keys are due for [`Store::pack_busy_keys`].
     pub fn tick_busy_keys(&mut self, free_bytes: u64) -> bool {
         self.keyspace.tick_busy_keys(free_bytes)
     }
@@ -205,8 +205,8 @@ impl Store {
     }
 
     /// Applies a write that a client has made at this replica. `decided` is the outcome for the
-    /// client, if the earlier check of the write has determined it. Otherwise the outcome depends
-    /// on whether the key had a value at `now`.
+    /// client, if the earlier check of the write has determined the outcome. Otherwise the outcome
+    /// depends on whether the key had a value at `now`.
     pub fn apply_local(
         &mut self,
         write: Write,
@@ -219,8 +219,8 @@ impl Store {
 
 /// Replication.
 impl Store {
-    /// Makes `write` the current version of its key, unless the key has that version or a later
-    /// one. A patch changes the key's cells instead.
+    /// Makes `write` the current version of its key, unless the key already has this write or a
+    /// later version. A patch changes the key's cells instead.
     pub fn apply(&mut self, write: Write) -> ApplyOutcome {
         self.keyspace.apply(write)
     }
@@ -281,7 +281,8 @@ impl Store {
         self.keyspace.staging().cell_count()
     }
 
-    /// Protects from eviction the keys with these hashes, which another owner has read.
+    /// Protects the keys with these hashes from eviction, because another owner has read those
+    /// keys.
     pub fn note_shared_reads(&self, hashes: &[u32]) {
         if let Some(recent_use) = &self.contents().recent_use {
             self.meter().count_scan(4 * hashes.len());
@@ -294,21 +295,21 @@ impl Store {
     /// [adapt](RepairPage::adapt) the page to this replica's clock.
     ///
     /// Returns the evictable keys that were removed because one replica had missed a write below
-    /// its GC horizon. Such a write could otherwise bring back a deleted value.
+    /// that replica's GC horizon. Such a write could otherwise bring back a deleted value.
     pub fn apply_page(&mut self, page: RepairPage) -> Vec<LateEviction> {
         self.conflicts.inspect_page(self.keyspace.contents(), &page);
         page::apply(&mut self.keyspace, page)
     }
 
-    /// Removes all keys of `slots` from the store, and returns them.
+    /// Removes all keys of `slots` from the store, and returns the removed contents.
     pub fn release(&mut self, slots: &SlotSet) -> ReleasedSlots {
         self.kept.release(slots);
         self.keyspace.release(slots)
     }
 
     /// Returns a hash of the values and cells in `slots`, without those whose deadline is before
-    /// `cutoff`. The store maintains this hash for one cutoff. For any other, the call takes time
-    /// in proportion to the number of expiring values.
+    /// `cutoff`. The store maintains this hash for one cutoff. For any other cutoff, the call takes
+    /// time in proportion to the number of expiring values.
     pub fn digest(&self, slots: &SlotSet, cutoff: Timestamp) -> u64 {
         digest::of(self.contents(), slots, cutoff)
     }
@@ -392,9 +393,9 @@ impl Store {
         cache.fit_to(limits.bytes)
     }
 
-    /// Returns the cells of large keys that a PUT or DELETE has erased since the last call, so that
-    /// the caller can free them on another thread. Until the first call, the store frees them
-    /// itself.
+    /// Returns the cells that PUTs and DELETEs have erased from large keys since the last call, so
+    /// that the caller can free the cells on another thread. Until the first call, the store frees
+    /// them itself.
     pub fn take_erased(&mut self) -> Option<ErasedCells> {
         self.keyspace.take_erased()
     }
@@ -437,14 +438,14 @@ impl Store {
 
     /// Drops the record of garbage-collected tombstones for all writers except `recent_writers`.
     /// The other writers have ended. A repair assumes that any of their writes may have been a
-    /// collected tombstone, so it needs no record for them.
+    /// collected tombstone, so the repair needs no record for those writers.
     pub fn retain_collected(&mut self, recent_writers: &BTreeSet<Writer>) {
         self.keyspace.retain_collected(recent_writers);
     }
 
-    /// Frees the dependency lists of the versions up to `gc_horizon` whose dependencies are all at
-    /// or below the `stable` watermark. One timestamp, the `base`, replaces each list. A call stops
-    /// when the work budget is spent, and the next call continues.
+    /// Frees the dependency list of each version up to `gc_horizon`, if all of that version's
+    /// dependencies are at or below the `stable` watermark. One timestamp, the `base`, replaces
+    /// each list. A call stops when the work budget is spent, and the next call continues.
     pub fn prune_dependencies(&mut self, gc_horizon: Timestamp, stable: &Watermark) {
         self.pruning.advance(&mut self.keyspace, gc_horizon, stable);
     }
@@ -460,7 +461,7 @@ impl Store {
     }
 
     /// Adopts the index that was built from the snapshot of [`Store::begin_index`], and begins to
-    /// bring it up to date.
+    /// bring the index up to date.
     pub fn install_index(&mut self, keys: SortedKeys) {
         self.keyspace.install_index(keys);
     }
@@ -471,7 +472,7 @@ impl Store {
     }
 
     /// Iterates in byte order over the keys that start with `prefix` and sort after `after`. These
-    /// include keys with a tombstone. There are none until the store has its index.
+    /// include keys with a tombstone. The iterator is empty until the store has its index.
     pub fn keys_after<'a>(
         &'a self,
         prefix: &'a str,
@@ -513,7 +514,7 @@ impl Store {
 /// The records of recent changes, for watches and snapshot reads.
 impl Store {
     /// False if the store has neither a value nor a field, member or element for `key`. Expired
-    /// data counts until it is removed. The key is not unpacked.
+    /// data counts until it is removed. This check does not unpack the key.
     pub fn may_have(&self, key: &Key) -> bool {
         let contents = self.keyspace.contents();
         match contents.patched(key) {
@@ -523,7 +524,7 @@ impl Store {
     }
 
     /// Returns the cluster members that have incremented `key` or added list elements to it. For a
-    /// large key, some may be missing.
+    /// large key, the result may omit some of these members.
     pub fn contributors(&self, key: &Key) -> BTreeSet<Member> {
         let contents = self.keyspace.contents();
         let cells = contents.patched(key).map(|it| contents.cells_of(it));

@@ -9,8 +9,8 @@ use super::key_map::KeyMap;
 use crate::core::id::Key;
 use crate::core::write::Write;
 
-/// A key's counts of new versions and patches at the start of a check. If they differ at its end,
-/// the key has changed.
+/// A key's counts of new versions and patches at the start of a check. If the counts differ at the
+/// end of the check, the key has changed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct CheckStamp {
     versions: u64,
@@ -43,7 +43,7 @@ pub(super) struct OpenChecks {
 }
 
 impl OpenChecks {
-    /// Records a new check. The caller must pass its stamp to [`OpenChecks::end`].
+    /// Records a new check. The caller must pass the returned stamp to [`OpenChecks::end`].
     pub(super) fn begin(&mut self, key: &Key) -> CheckStamp {
         let checked = self.keys.get_or_insert_default(key);
         checked.open += 1;
@@ -72,7 +72,7 @@ impl OpenChecks {
         }
     }
 
-    /// Ends the check that began with `stamp`, and returns how its key has changed since then.
+    /// Ends the check that began with `stamp`, and returns how `key` has changed since then.
     pub(super) fn end(&mut self, key: &Key, stamp: CheckStamp) -> Interference {
         let Some(checked) = self.keys.get_mut(key) else {
             return Interference::Version;

@@ -57,15 +57,17 @@ pub enum GateEffect<C> {
     Respond(ReplyTo<C>, ClientOutcome),
     /// Has the store answer a GET.
     ReadKey(Key, ReplyTo<C>),
-    /// Has the store answer a query of the Redis port.
+    /// Has the store answer a Redis query about one key.
     QueryKey(Key, Arc<KeyQuery>, ReplyTo<C>),
     /// Has the store answer with this shard's part of a snapshot read.
     ReadPart(Box<AdmittedQuery>, ReplyTo<C>),
-    /// Has the store open a feed, which is one shard's part of a watch, and answer with its ID.
+    /// Has the store open a feed, which is one shard's part of a watch, and answer with the feed's
+    /// ID.
     OpenFeed(Box<FeedStart>, Box<FeedProgress>, ReplyTo<C>),
-    /// Has the store check a write. Its verdict must come back as [`GateEvent::Checked`].
+    /// Has the store check a write. The store's verdict must come back as [`GateEvent::Checked`].
     Check(WriteCheck<C>),
-    /// Has the store apply a client's write and answer, and pushes the write to the other owners.
+    /// Has the store apply a client's write and respond to the client. Also pushes the write to the
+    /// other owners.
     Commit(Commit<C>),
     /// Has the store apply this node's evictions, and pushes them to the other owners. If the node
     /// is overloaded or cannot write, the list lacks some or all of the keys that the store has
@@ -109,8 +111,8 @@ pub struct PendingWrite<C> {
     pub reply: ReplyTo<C>,
 }
 
-/// A write that the gate sends to the store for a check against its key's state. The store sends it
-/// back with the verdict.
+/// A write that the gate sends to the store for a check against its key's state. The store sends
+/// the write back with the verdict.
 #[derive(Debug)]
 pub struct WriteCheck<C> {
     /// The write to check.

@@ -18,7 +18,8 @@ use crate::core::id::Key;
 /// would delay the requests for other keys.
 const FOLLOWERS_MAX: usize = 64;
 
-/// The keys that have a patch in progress, each with the patches that wait for it.
+/// The keys that have a patch in progress, each with the later patches that are queued behind that
+/// patch.
 #[derive(Debug)]
 pub(super) struct PatchQueues<T> {
     keys: KeyMap<VecDeque<T>>,

@@ -53,8 +53,8 @@ pub(super) struct WriteContext<'a, 'n, C> {
 }
 
 impl<C> WriteContext<'_, '_, C> {
-    /// Refuses a client whose timestamp is too far ahead of the wall time. Its write would drag the
-    /// node's hybrid logical clock along, and win over later writes at other nodes.
+    /// Refuses a client whose timestamp is too far ahead of the wall time. The client's write would
+    /// drag the node's hybrid logical clock along, and win over later writes at other nodes.
     fn skew_refusal(&self, metadata: &Metadata, max_drift_ms: u64) -> Option<ClientRefusal> {
         let ahead_ms = self.node.replica.skew_ms(metadata, self.wall.ms);
         (ahead_ms > max_drift_ms).then_some(ClientRefusal::ClockSkew { ahead_ms })
@@ -206,7 +206,7 @@ impl<C: ReplyChannel> WritePipeline<C> {
         self.check_next(next, context);
     }
 
-    /// Deletes those of `keys` that the node owns, by writes without dependencies.
+    /// Deletes each of `keys` that the node owns. The deletes have no dependencies.
     ///
     /// An eviction writes the same kind of tombstone as an expiry. It therefore never displaces the
     /// tombstones of clients' DELETEs, which are kept for members that may return from an outage.
@@ -330,8 +330,8 @@ impl<C: ReplyChannel> WritePipeline<C> {
         }
     }
 
-    /// Gives a client's write its ID and emits it, or refuses it. Updates `plan` to include the
-    /// write, so that the next patch of the key can build on it.
+    /// Assigns an ID to a client's write and emits the write, or refuses the write. Updates `plan`
+    /// to include the write, so that the next patch of the key can build on it.
     fn commit(
         &mut self,
         mut pending: PendingWrite<C>,

@@ -17,8 +17,8 @@ use crate::core::write::Version;
 /// The channel on which a client gets its response. The gate only passes the channel on, and asks
 /// it whether the client still waits.
 pub trait ReplyChannel {
-    /// True if the client has disconnected or has stopped waiting. It may have written again since,
-    /// so its request must not be carried out any more.
+    /// True if the client has disconnected or has stopped waiting. The client may have written
+    /// again since, so its request must not be carried out any more.
     fn is_closed(&self) -> bool;
 }
 
@@ -96,7 +96,7 @@ pub enum Operation {
         /// The key to read.
         key: Key,
     },
-    /// Reads the answer to a query, in place of the key's value.
+    /// Runs a Redis query on a key, and returns the query's result instead of the key's value.
     Query(Key, Arc<KeyQuery>),
     /// Reads this replica's part of a snapshot. If the replica owns another shard range than the
     /// query names, the request is refused with [`ClientRefusal::Moved`].
@@ -109,15 +109,15 @@ pub enum Operation {
     CheckDependencies,
 }
 
-/// The keys that a new feed follows, and the position at which it starts.
+/// The keys that a new feed follows, and the position at which the feed starts.
 #[derive(Debug, Clone)]
 pub struct FeedStart {
     /// The keys to follow.
     pub query: WatchQuery,
     /// The cursor from which the watch resumes.
     pub cursor: Cursor,
-    /// The shard range that the caller expects this replica to own. If it owns another one, the
-    /// request is refused with [`ClientRefusal::Moved`].
+    /// The shard range that the caller expects this replica to own. If the replica owns another
+    /// range, the request is refused with [`ClientRefusal::Moved`].
     pub shard_range: ShardRange,
 }
 
@@ -184,9 +184,9 @@ pub struct ClientResponse {
 }
 
 impl ClientResponse {
-    /// Returns the causal metadata for the response. It starts from `sent`, the request's metadata,
-    /// and adds the versions that the client has just read or written. It omits lost writes and the
-    /// writes that all members already have.
+    /// Returns the causal metadata for the response. The result starts from `sent`, the request's
+    /// metadata, and adds the versions that the client has just read or written. It omits lost
+    /// writes and the writes that all members already have.
     #[must_use]
     pub fn updated_metadata(&self, sent: Metadata) -> Metadata {
         let observed = self.outcome.observed_version().map(AsRef::as_ref);

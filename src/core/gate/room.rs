@@ -72,7 +72,7 @@ impl SpaceReservations {
         }
     }
 
-    /// Returns the refusal for a write that may add `bytes` to `key`, unless there is room for it.
+    /// Returns a refusal unless the store has room for a write that may add `bytes` to `key`.
     pub(super) fn refusal(&self, key: &Key, bytes: u64) -> Option<ClientRefusal> {
         let free = self.free_bytes;
         if bytes == 0 {
@@ -121,8 +121,8 @@ impl SpaceReservations {
     }
 
     /// Returns the free capacity for a new transaction or script, given that the running ones
-    /// expect to add `promised_bytes`. If it `writes_cache`, it is refused while the evictions are
-    /// far behind.
+    /// expect to add `promised_bytes`. If `writes_cache` is set, the new one is refused while the
+    /// evictions are far behind.
     pub(super) fn for_group(
         &self,
         writes_cache: bool,

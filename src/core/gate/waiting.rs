@@ -14,7 +14,7 @@ use crate::core::request::ClientRefusal;
 use crate::core::wire::forward::Wait;
 use crate::core::write::Dependencies;
 
-/// A request that waits for a dependency, and the time at which its wait ends.
+/// A request that waits for a dependency, and the time at which the request's wait ends.
 #[derive(Debug)]
 struct ParkedRequest<C> {
     request: GateRequest<C>,
@@ -101,8 +101,9 @@ impl<C: ReplyChannel> ParkedRequests<C> {
 
     /// Holds a request until the wall time is known, unless too many are already waiting.
     ///
-    /// Refuses at once a request that may not wait and needs a repair first. Its sender, such as a
-    /// peer that tries each owner in turn, would otherwise wait only to get the same refusal.
+    /// Refuses at once a request that may not wait and needs a repair first. The request's sender,
+    /// such as a peer that tries each owner in turn, would otherwise wait only to get the same
+    /// refusal.
     pub(super) fn await_time(
         &mut self,
         request: GateRequest<C>,

@@ -60,19 +60,19 @@ pub enum AdmitError {
     Unmet(Dependencies),
 }
 
-/// The result of a successful check of a request's dependencies. It holds the information needed to
-/// build the response's metadata.
+/// The result of a successful check of a request's dependencies. The result holds the information
+/// needed to build the response's metadata.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Admission {
     /// The stable watermark. All owners have the writes at or below it, so the response's metadata
     /// need not list those writes.
     pub stable: Arc<Watermark>,
-    /// The part of `stable` that also holds for the members which the cluster has stopped waiting
-    /// for, and which may return.
+    /// The part of `stable` that also holds for absent members: those that the cluster has stopped
+    /// waiting for, but that may return.
     pub shared: Arc<Watermark>,
     /// The entries that must stay in the client's metadata although they are stable, so that a loss
-    /// can still be reported. They are writes of ended writers that this replica cannot confirm,
-    /// and placeholders for writes up to the client's `base` that another shard has lost.
+    /// can still be reported. They are ended writers' writes that this replica cannot confirm, and
+    /// placeholders for the writes that another shard has lost up to the client's `base`.
     pub unchecked: Clock,
     /// The writes in the request's metadata that are lost: the replica lacks them and no longer
     /// waits for them.
@@ -81,7 +81,7 @@ pub struct Admission {
     /// slots started again without data after the client received its metadata.
     pub base_is_lost: bool,
     /// Tombstones up to this timestamp may have been collected. A client that finds a key without
-    /// any version depends on them.
+    /// any version depends on those tombstones.
     pub gc_horizon: Timestamp,
     /// The time that decides whether a value has expired for this request. The check
     /// leaves it at zero, and the gate sets it.
@@ -126,7 +126,7 @@ impl Admission {
     }
 
     /// Removes the lost writes from a request's metadata. Otherwise the request's own write would
-    /// depend on them, and so would every client that reads it.
+    /// depend on the lost writes, and so would every client that reads the new write.
     #[must_use]
     pub fn without_losses(&self, sent: Metadata) -> Metadata {
         if self.has_losses() {
@@ -137,8 +137,8 @@ impl Admission {
     }
 
     /// Returns the metadata for the response. Starts from the request's metadata `sent`, and adds
-    /// `seen`, the version that the request read or wrote. Leaves out writes that are lost or that
-    /// all owners already have.
+    /// `seen`, which is the version that the request read or wrote. Leaves out writes that are lost
+    /// or that all owners already have.
     #[must_use]
     pub fn response_metadata(&self, sent: Metadata, seen: Option<&Version>) -> Metadata {
         let mut metadata = sent;
@@ -200,7 +200,8 @@ pub enum RequestScope<'a> {
     Key(&'a Key),
     /// All keys that this replica owns, as in a list request.
     All,
-    /// No particular key. The metadata is checked against the replica's first slot, if it has any.
+    /// No particular key. The metadata is checked against the replica's first slot, if the replica
+    /// has slots.
     Any,
 }
 
@@ -303,8 +304,8 @@ impl<'a> DependencyCheck<'a> {
     }
 
     /// Returns the writes that all owned slots have: the pointwise minimum of their vector clocks,
-    /// and their lowest watermark as the `base`. It omits the writers that have ended and whose
-    /// writes all members have.
+    /// and their lowest watermark as the `base`. The result omits the writers that have ended and
+    /// whose writes all members have.
     pub(super) fn coverage(&self) -> Dependencies {
         let states = || (self.states_in_scope(RequestScope::All)).map(|(it, _)| &it.coverage);
         let writers = states().flat_map(|it| it.clock.recent().iter());
@@ -317,8 +318,8 @@ impl<'a> DependencyCheck<'a> {
     }
 
     /// Returns the replication states of the slots that a request accesses. Each state is paired
-    /// with `Some(slot)` if the request accesses only that slot, and with `None` if it accesses all
-    /// slots.
+    /// with `Some(slot)` if the request accesses only that slot, and with `None` if the request
+    /// accesses all slots.
     fn states_in_scope(
         &self,
         scope: RequestScope,
@@ -388,10 +389,10 @@ impl<'a> DependencyCheck<'a> {
     }
 
     /// True if a request need not wait for this write: the replica has applied it, or has stopped
-    /// waiting for it and may remove its entry from the client's metadata.
+    /// waiting for it and may remove the write's entry from the client's metadata.
     ///
-    /// A metadata entry stands for all earlier writes of its writer too. It may be removed only
-    /// once all owners have the surviving ones, which the GC horizon proves.
+    /// A metadata entry stands for all earlier writes of its writer too. The entry may be removed
+    /// only once all owners have those of the writes that survive, which the GC horizon proves.
     fn is_write_met(&self, range_state: &RangeState, id: &WriteId) -> bool {
         let applied = range_state.coverage.clock.get(&id.writer);
         if id.timestamp <= applied {

@@ -55,18 +55,20 @@ pub enum ReplicaEffect<R: Replies> {
         /// Receives the page.
         reply: R::Repair,
     },
-    /// Has the store answer with the next fragment of a key that was too large for its repair page,
-    /// in the size that the peer wants.
+    /// Has the store answer with the next fragment of a key that was too large for its repair page.
+    /// The second field is the fragment size that the peer wants.
     ReadFragment(Box<FragmentQuery>, Option<usize>, R::Repair),
     /// Answers a request to raise the level (the set of write kinds in use): with the previous
     /// level, or with the members that block the rise.
     AnswerLevel(Result<Level, Vec<Member>>, R::Level),
-    /// Has the store answer an export, without the values that have expired by this time.
+    /// Has the store answer an export request with a snapshot. The snapshot omits the values that
+    /// have expired by this time.
     ReadSnapshot(Timestamp, R::Export),
-    /// Has the store answer with a summary, without the values that have expired by this time.
+    /// Has the store answer with a summary of its data. The summary omits the values that have
+    /// expired by this time.
     ReadSummary(Timestamp, R::Summary),
-    /// Tells the store's change feeds, which serve watches, of the replica's progress at this
-    /// monotonic time.
+    /// Passes the replica's progress and the monotonic time to the store's change feeds, which
+    /// serve watches.
     AdvanceFeeds(Box<FeedProgress>, Millis),
     /// Has the store remove expired values and old tombstones.
     CollectGarbage(Box<GarbageBounds>),
@@ -96,10 +98,11 @@ pub enum ReplicaEffect<R: Replies> {
     /// Tells the membership that the bootstrap has ended (true), or has begun again.
     AnnounceBootstrapped(bool),
     /// Has the membership activate a shard map, because all members that are up have copied the
-    /// slots that it assigns to them.
+    /// slots that the map assigns to them.
     ActivateMap(MapId),
-    /// Asks the membership to stop waiting for (forget) the members that are down. Their absence
-    /// has blocked collection, and kept the tombstones over their budget, for this long.
+    /// Asks the membership to stop waiting for (forget) the members that are down. For this long,
+    /// the absence of those members has blocked garbage collection and kept the tombstones over
+    /// budget.
     ForgetDownMembers(Millis),
     /// Answers the requests whose [`ClusterCondition`](super::ClusterCondition) now holds.
     ReviewConditions,
@@ -161,8 +164,8 @@ pub enum Observation {
     },
     /// A repair from this peer has failed for this reason.
     RepairFailed(Member, String),
-    /// The replica has looked for peers to copy from. The set of members that block its bootstrap
-    /// may have changed.
+    /// The replica has looked for peers to copy from. The set of members that block the replica's
+    /// bootstrap may have changed.
     SourcesReviewed,
 }
 
@@ -180,11 +183,11 @@ pub struct TickReport {
     pub gc_horizon: Timestamp,
     /// The member that delays tombstone collection the most, among those that are down.
     pub held_back_by: Option<Member>,
-    /// True if the tombstones are over their budget while a member that is down blocks their
-    /// collection.
+    /// True if the tombstones are over budget while a member that is down keeps them from being
+    /// collected.
     pub is_at_tombstone_limit: bool,
     /// For how long each recipient of this node's pushes has lacked a write.
     pub lags_ms: BTreeMap<Member, Millis>,
-    /// Each shard's latest loss of data, while it is reported.
+    /// Each shard's latest loss of data, for as long as that loss is still reported.
     pub data_losses: BTreeMap<ShardId, ShardLoss>,
 }

@@ -49,7 +49,8 @@ pub enum ReplicaEvent<R: Replies> {
     Stopping,
     /// The link to a peer has a new status. `None` means that the link has stopped.
     LinkChanged(Member, Option<LinkStatus>),
-    /// A peer's pushes are delayed on its link, starting with this write. `None` means no delay.
+    /// A peer's pushes are delayed on the link from that peer, starting with this write. `None`
+    /// means no delay.
     PushesDelayed(Member, Option<ArrivingWrites>),
     /// A heartbeat has arrived from the current generation of a member.
     PeerReported(Arc<Heartbeat>),
@@ -62,7 +63,8 @@ pub enum ReplicaEvent<R: Replies> {
         /// Receives the acknowledgement or the refusal.
         reply: R::Push,
     },
-    /// A peer has acknowledged the writes of one of this node's writers, up to a timestamp.
+    /// A peer has acknowledged all writes up to a timestamp that this node made under the given
+    /// writer identity.
     PushAcknowledged(Member, Writer, Timestamp),
     /// A peer asks for the writes that it lacks.
     RepairRequested(Box<RepairRequest>, R::Repair),
@@ -71,13 +73,14 @@ pub enum ReplicaEvent<R: Replies> {
     /// An operator asks to raise the cluster's level (set of write kinds in use) to at least this
     /// value.
     LevelRequested(Level, R::Level),
-    /// Clients' writes have raised the level, and the gate has passed them on. The replica must
-    /// still persist and announce the new level.
+    /// Clients' writes have raised the level, and the gate has passed those writes on. The replica
+    /// must still persist and announce the new level.
     LevelRaised,
     /// An operator has dismissed the reports of losses. With a disk, a checkpoint always follows.
     LossesDismissed,
     /// An export asks for all owned keys. The reply channel is dropped without an answer if the
-    /// node is not serving, or if a repair may have left its slots inconsistent with each other.
+    /// node is not serving, or if a repair may have left the node's slots inconsistent with each
+    /// other.
     ExportRequested(R::Export),
     /// A tool asks for a summary of the data.
     SummaryRequested(R::Summary),

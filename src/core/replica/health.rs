@@ -22,7 +22,8 @@ pub struct ReplicaHealth {
     pub disk_wait_ms: Millis,
     /// True if the disk has no room for a client's value.
     pub is_disk_full: bool,
-    /// The timestamp of the node's latest write; zero if its current writer identity has made none.
+    /// The timestamp of the node's latest write; zero if the node's current writer identity has
+    /// made none.
     pub last_written: Timestamp,
     /// True while a long transaction or script holds back the node's writes.
     pub is_in_long_span: bool,

@@ -78,8 +78,8 @@ impl Peers {
         self.unreached = unreached;
     }
 
-    /// Adopts a membership state. If the state disagrees with the previous one, or this node gains
-    /// slots, the peers' earlier reports no longer raise the watermarks.
+    /// Adopts a membership state. If the state disagrees with the previous state, or this node
+    /// gains slots, the peers' earlier reports no longer raise the watermarks.
     pub(super) fn set_cluster(&mut self, cluster: Arc<ClusterState>) {
         let agreed = self.cluster.agrees_with(&cluster);
         let held = self.cluster.slots_of(self.own());
@@ -110,8 +110,8 @@ impl Peers {
         };
     }
 
-    /// Records a heartbeat. Its report can advance the watermarks only if it `is_readable`, which
-    /// means that this replica knows all entries of its vector clocks.
+    /// Records a heartbeat. The heartbeat's report can advance the watermarks only if `is_readable`
+    /// is true, which means that this replica knows all entries of the report's vector clocks.
     pub(super) fn record_heartbeat(
         &mut self,
         heartbeat: Arc<Heartbeat>,
@@ -198,8 +198,8 @@ impl Peers {
         self.up.contains(&member)
     }
 
-    /// True if `member` is up and may be reachable. False also if it counts as up only because this
-    /// node has just started, and a connection attempt to it has failed.
+    /// True if `member` is up and may be reachable. False also if the member counts as up only
+    /// because this node has just started, and a connection attempt to the member has failed.
     pub(super) fn may_exchange_writes(&self, member: Member) -> bool {
         self.is_up(member) && !self.unreached.contains(&member)
     }
@@ -254,7 +254,8 @@ impl Peers {
     }
 
     /// Returns the latest time such that this replica has every write that the other owners had
-    /// reported by then. Returns `None` if it has not caught up with any report of some owner.
+    /// reported by then. Returns `None` if, for some owner, this replica has not caught up with any
+    /// report yet.
     pub(super) fn heard_owners_at(&self, now: Millis) -> Option<Millis> {
         let mut times = self.other_owners().map(|it| self.reports(it)?.covered_at());
         times.try_fold(now, |earliest, time| Some(earliest.min(time?)))
@@ -272,7 +273,7 @@ impl Peers {
     }
 
     /// Like [`Peers::all_up`], but skips the peers whose links are broken. Such a peer counts as up
-    /// while any other node hears it, but its heartbeats do not reach this node.
+    /// while any other node hears it, but the peer's heartbeats do not reach this node.
     pub(super) fn all_up_and_linked(&self, predicate: impl Fn(&PeerReports) -> bool) -> bool {
         let is_linked =
             |it: &Member| *it != self.own() && self.link(*it).contact != Contact::Absent;

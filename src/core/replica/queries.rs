@@ -49,8 +49,8 @@ impl Replica {
     }
 
     /// Returns the writes that all owned slots have: the pointwise minimum of their vector clocks,
-    /// and their lowest watermark as the `base`. It omits the writers that have ended and whose
-    /// writes all members have.
+    /// and their lowest watermark as the `base`. The result omits the writers that have ended and
+    /// whose writes all members have.
     pub fn coverage(&self) -> Dependencies {
         self.dependency_check().coverage()
     }
@@ -77,7 +77,7 @@ impl Replica {
     }
 
     /// Returns the dependencies in `deps` that a request with `Prefer: available` may skip, because
-    /// their writers are down and no reachable owner has them.
+    /// the writers are down and no reachable owner has the writes.
     pub fn waiver(&self, deps: &Dependencies, now: Millis) -> Waiver {
         availability::waiver(
             &self.peers,
@@ -152,8 +152,8 @@ impl Replica {
     }
 
     /// Returns the time at which to evaluate a request. Values that expire by then are hidden, and
-    /// new TTLs count from then. It is normally no earlier than the client's timestamp or the
-    /// replica's closed timestamp. A client that saw a value expire therefore does not see it
+    /// new TTLs count from then. The result is normally no earlier than the client's timestamp or
+    /// the replica's closed timestamp. A client that saw a value expire therefore does not see it
     /// again. A transaction states its own time.
     pub(in crate::core) fn time_for(&self, metadata: &Metadata, wall: WallTime) -> Timestamp {
         let closed = self.watermarks.closed_timestamp();
@@ -165,8 +165,8 @@ impl Replica {
         })
     }
 
-    /// Returns the time that decides which values have expired, for a read without metadata. It is
-    /// zero while the wall time is pending, so that no value counts as expired.
+    /// Returns the time that decides which values have expired, for a read without metadata. The
+    /// result is zero while the wall time is pending, so that no value counts as expired.
     pub(super) fn expiry_time(&self, wall: WallTime) -> Timestamp {
         match wall.support {
             TimeSupport::Pending => Timestamp::ZERO,
@@ -219,8 +219,8 @@ impl Replica {
         }
     }
 
-    /// True if this node has a steady link to every member, none is away, and the replica has all
-    /// writes that the other owners had reported three heartbeat periods ago.
+    /// True if this node has a steady link to every member, no member is away, and the replica has
+    /// all writes that the other owners had reported three heartbeat periods ago.
     pub fn has_all_reported_writes(&self, now: Millis) -> bool {
         let is_steady = |peer| self.link(peer).contact == Contact::Steady;
         let heard_at = self.peers.heard_owners_at(now);
@@ -341,8 +341,9 @@ impl Replica {
         self.slots.uncopied()
     }
 
-    /// Returns the members that keep this replica from starting. They may have its data, but share
-    /// no protocol version or no secret with it, and no other peer can supply the data.
+    /// Returns the members that keep this replica from starting. These members may have the
+    /// replica's data, but share no protocol version or no secret with this node, and no other peer
+    /// can supply the data.
     pub fn bootstrap_blockers(&self) -> &BTreeSet<Member> {
         self.bootstrap.blockers()
     }
@@ -359,8 +360,8 @@ impl Replica {
         self.levels.current()
     }
 
-    /// Returns the level (set of write kinds) that clients can use. It exceeds [`Replica::level`]
-    /// only at a new node that has no peers and has had no write.
+    /// Returns the level (set of write kinds) that clients can use. The result exceeds
+    /// [`Replica::level`] only at a new node that has no peers and has had no write.
     pub fn offered_level(&self) -> Level {
         self.levels.offered(&self.peers)
     }
@@ -386,7 +387,8 @@ impl Replica {
 
     /// True if the sender of `report` holds slots that this node holds too. Only such a report can
     /// lead to a repair request. Slots that this node keeps only for their new owners count too:
-    /// before it drops them, it may have to fetch old entries of the peer's vector clock.
+    /// before this node drops such slots, it may have to fetch old entries of the peer's vector
+    /// clock.
     pub(super) fn shares_slots(&self, report: &ProgressReport) -> bool {
         self.slots.overlaps(&report.range_states)
     }
@@ -428,7 +430,7 @@ impl Replica {
     }
 
     /// Returns how far each member is in switching to the newest shard map, sorted by address. The
-    /// list includes the members that are away, and this node even if it was forgotten.
+    /// list includes the members that are away, and this node even if this node was forgotten.
     pub fn member_progress(&self) -> Vec<MemberProgress> {
         member_progress::of_all(&self.peers, &self.slots, &self.bootstrap)
     }

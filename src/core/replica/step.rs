@@ -21,8 +21,8 @@ use super::event::{Clocks, Continuation, Remainder, ReplicaEvent, Replies};
 use crate::core::clock::wall_time::WallTime;
 
 impl Replica {
-    /// Processes an event, and appends its effects to `effects`. The caller performs them in their
-    /// order, before it passes another event to the replica or the gate.
+    /// Processes an event, and appends its effects to `effects`. The caller performs the effects in
+    /// order, before passing another event to the replica or the gate.
     pub fn handle<R: Replies>(
         &mut self,
         event: ReplicaEvent<R>,

@@ -38,8 +38,8 @@ pub(super) struct Timekeeper {
     last_wall: WallTime,
     /// The latest reading of the hybrid logical clock.
     hlc: Timestamp,
-    /// The latest timestamp of any applied write that was not implausibly far ahead of the wall
-    /// time. `hlc` cannot supply this value once a write from the far future has raised it.
+    /// The latest timestamp of any applied write, ignoring timestamps implausibly far ahead of the
+    /// wall time. `hlc` cannot supply this value once a write from the far future has raised `hlc`.
     plausible_write: Timestamp,
     /// The limit for `plausible_write`, from the latest reading of the wall time.
     plausible_upto: Timestamp,
@@ -89,7 +89,7 @@ impl Timekeeper {
         self.vote
             .record(heartbeat.from.member, heartbeat.raw_wall_ms, now);
         // Later local writes must be above the peer's closed timestamp, even if this node's wall
-        // clock is slow, or the peer would drop their pushes.
+        // clock is slow, or the peer would drop those writes when they are pushed.
         self.hlc = self.hlc.max(heartbeat.report.closed_timestamp);
     }
 
@@ -124,7 +124,7 @@ impl Timekeeper {
         self.last_wall
     }
 
-    /// Returns the lead of the hybrid logical clock over `wall_ms`, if it exceeds the allowed
+    /// Returns the lead of the hybrid logical clock over `wall_ms`, if the lead exceeds the allowed
     /// drift. Such timestamps stem from a clock that was wrong, and make values expire early.
     pub(super) fn excessive_lead_ms(&self, wall_ms: u64) -> Option<u64> {
         let lead_ms = self.hlc.ms().saturating_sub(wall_ms);
@@ -181,8 +181,8 @@ impl Timekeeper {
     /// Returns the latest of the wall time, the applied writes and `seen`.
     ///
     /// If a majority confirms `wall`, this function ignores timestamps more than twice
-    /// `max_drift_ms` ahead of it. Any two majorities overlap, so such a timestamp must come from a
-    /// wrong clock.
+    /// `max_drift_ms` ahead of `wall`. Any two majorities overlap, so such a timestamp must come
+    /// from a wrong clock.
     pub(super) fn latest_plausible(&self, seen: [Timestamp; 2], wall: WallTime) -> Timestamp {
         let limit = self.time_limit(wall);
         let seen = seen.into_iter().chain([self.hlc, self.plausible_write]);
@@ -210,8 +210,8 @@ impl Timekeeper {
     }
 
     /// Returns the time up to which this node may remove all expired values. If no majority has
-    /// checked a later time, it also returns the rule for removing values with later deadlines.
-    /// Neither result passes the wall clock of a reachable member.
+    /// checked a later time, the function also returns the rule for removing values with later
+    /// deadlines. Neither result passes the wall clock of a reachable member.
     pub(super) fn expired_upto(
         &mut self,
         peers: &Peers,

@@ -31,8 +31,8 @@ pub(super) fn read_key(
 }
 
 /// Applies a write that a client has made at this replica. `decided` is the outcome for the client,
-/// if the earlier check of the write has determined it. Otherwise the outcome depends on whether
-/// the key had a value at `now`.
+/// if the earlier check of the write has determined the outcome. Otherwise the outcome depends on
+/// whether the key had a value at `now`.
 pub(super) fn apply_local(
     keyspace: &mut Keyspace,
     write: Write,
@@ -65,8 +65,8 @@ pub(super) fn apply_local(
     }
 }
 
-/// Applies a patch that a client has made at this replica. Returns the key's new state, with its
-/// value only if that is cheap to get ([`Detail::Outline`]).
+/// Applies a patch that a client has made at this replica. Returns the key's new state. The state
+/// includes the value only if the value is cheap to get ([`Detail::Outline`]).
 fn apply_local_patch(keyspace: &mut Keyspace, write: Write, now: Timestamp) -> Version {
     let key = write.key.clone();
     let id = write.id();

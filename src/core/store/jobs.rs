@@ -25,7 +25,7 @@ use crate::core::id::writer::Writer;
 use crate::core::id::{Address, Key};
 use crate::core::sharding::slots::SlotSet;
 
-/// A write causes up to this multiple of its own work in later background jobs.
+/// The background work that a write causes later is at most this multiple of the write's own work.
 const JOB_WORK_PER_WRITE: u64 = 4;
 
 /// A request to shrink the cache before a reshard expires after this many ticks, in case the
@@ -85,8 +85,9 @@ pub struct GarbageBounds {
     pub gc_horizon: Timestamp,
     /// Whether the tombstones of DELETEs are exempt from `gc_horizon`.
     pub delete_retention: DeleteRetention,
-    /// Expired values that were created by this time are kept as long as the tombstones of DELETEs,
-    /// because an absent member may have extended their TTL. `None` if no member can have done so.
+    /// Expired values that were created by this time are kept for as long as the tombstones of
+    /// DELETEs are, because an absent member may have extended the values' TTLs. `None` if no
+    /// member can have done so.
     pub cut: Option<Timestamp>,
     /// True while a member that is down keeps `gc_horizon` from advancing.
     pub is_held_back: bool,
@@ -99,23 +100,24 @@ pub struct GarbageBounds {
     /// The numbers of the repair requests in flight. The store drops the partly fetched large keys
     /// of all other requests.
     pub repair_numbers: Vec<u64>,
-    /// The other owners, whose evictions must spare the keys that are read here.
+    /// The shard's other owners. Their evictions must spare the keys that clients read at this
+    /// node.
     pub co_owners: Arc<BTreeSet<Address>>,
     /// The longest round trip to the `co_owners`. Concurrent SETs of a cache entry that are closer
-    /// in time do not count as a conflict. `None` below level 4, where a SET does not tell which
-    /// version it replaces.
+    /// in time than this do not count as a conflict. `None` below level 4, where a SET does not
+    /// tell which version it replaces.
     pub race_ms: Option<Millis>,
-    /// The fraction of its limit down to which the store must evict. `None` unless a pending shard
-    /// map has fewer shards.
+    /// The fraction of the store's limit down to which the store must evict. `None` unless a
+    /// pending shard map has fewer shards.
     pub cache_share: Option<CacheShare>,
 }
 
-/// Work that a background job hands to the caller. The caller performs it before it runs the next
-/// job.
+/// Work that a background job hands to the caller. The caller performs this work before running the
+/// next job.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum JobEffect {
     ReportCollection(CollectionResult, DeleteRetention),
-    /// The gate must delete these keys. [`Jobs::note_evicted`] reports its response.
+    /// The gate must delete these keys. [`Jobs::note_evicted`] reports the gate's response.
     Evict(Vec<Key>),
     CountKeys,
     UpdateFeeds,
@@ -272,7 +274,7 @@ impl Jobs {
         self.awaits_evictions = false;
     }
 
-    /// Schedules log compaction if it is still behind after the batch of changes that was just
+    /// Schedules log compaction if compaction is still behind, now that a batch of changes has been
     /// taken.
     pub(crate) fn note_batch(&mut self, store: &Store) {
         if store.keyspace.has_compaction_backlog() {

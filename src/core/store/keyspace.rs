@@ -59,8 +59,8 @@ use crate::core::write::{Content, Write};
 /// The most cells that [`Keyspace::evict_upto`] removes at a time, because the list of their names
 /// takes more memory than the cells do.
 const REMOVED_AT_ONCE: usize = 1_000;
-/// If a write erases more cells than this, the caller frees them on another thread. Freeing them
-/// here would block the store for too long.
+/// If a write erases more cells than this, the caller frees the cells on another thread. Freeing
+/// them here would block the store for too long.
 const FREED_AT_ONCE: usize = 10_000;
 
 /// The work of updating a large key's internal totals after cells were removed. The unit is the
@@ -84,8 +84,8 @@ pub(super) struct Keyspace {
 
 /// Changes of keys.
 impl Keyspace {
-    /// Makes `write` the current version of its key, unless the key has that version or a later
-    /// one. A patch changes the key's cells instead.
+    /// Makes `write` the current version of its key, unless the key already has this write or a
+    /// later version. A patch changes the key's cells instead.
     pub(super) fn apply(&mut self, write: Write) -> ApplyOutcome {
         self.apply_hashed(KeyHash::of(&write.key), write)
     }
@@ -144,7 +144,7 @@ impl Keyspace {
         }
     }
 
-    /// Removes the values of a key whose deadline is at most `upto`.
+    /// Removes from a key each value whose deadline is at most `upto`.
     ///
     /// All cells that share a deadline (an incarnation) expire in one call. A key with many
     /// incarnations may need further calls.
@@ -188,7 +188,7 @@ impl Keyspace {
         Some(self.discard(key.clone(), &sweep.found, false, due_at))
     }
 
-    /// Removes `garbage` from a key, and records it as collected. Returns the number of its
+    /// Removes `garbage` from a key, and records it as collected. Returns the number of removed
     /// versions and cells.
     pub(super) fn collect(&mut self, key: Key, garbage: &Garbage, due_at: Timestamp) -> usize {
         let cells = self.contents.patched(&key).map(PatchedKey::cells);
@@ -225,8 +225,8 @@ impl Keyspace {
         self.change_cells(key, KeyCells::refresh_collection_times);
     }
 
-    /// Removes `cells` of a key, or its version if `cells` is `None`, because a peer has deleted
-    /// them by `deleted_at`. Watches learn of the removal.
+    /// Removes `cells` of a key, or the key's version if `cells` is `None`. A peer has deleted that
+    /// data by the time `deleted_at`. Watches learn of the removal.
     pub(super) fn remove_deleted(
         &mut self,
         key: Key,
@@ -241,8 +241,9 @@ impl Keyspace {
         self.contents.recent_deletes.record(key, deleted_at);
     }
 
-    /// Removes the version and the cells of a key whose first write is at or before `horizon`. The
-    /// result is that of an eviction at that time whose tombstone was collected.
+    /// Removes a key's version and each of the key's cells, if first written at or before
+    /// `horizon`. The result is as if the key had been evicted at that time and the eviction's
+    /// tombstone collected.
     pub(super) fn evict_upto(&mut self, key: &Key, horizon: Timestamp) {
         let mut after = None;
         while let Some(patched) = self.contents.patched(key) {
@@ -264,7 +265,8 @@ impl Keyspace {
         self.journal.invalidate();
     }
 
-    /// Removes one cell of a key, or else its version, without leaving a tombstone.
+    /// Removes one cell of a key, or the key's version if `cell` is `None`, without leaving a
+    /// tombstone.
     pub(super) fn remove(&mut self, key: &Key, cell: Option<&CellName>) {
         match cell {
             Some(name) => self.remove_cells(key, [name].into_iter()),
@@ -360,7 +362,8 @@ impl Keyspace {
         ApplyOutcome::Patched
     }
 
-    /// Removes a key's version without leaving a tombstone, and returns its ID. Its cells stay.
+    /// Removes a key's version without leaving a tombstone, and returns the version's write ID. The
+    /// key's cells stay.
     fn remove_version(&mut self, key: &Key) -> Option<WriteId> {
         let hash = KeyHash::of(key);
         let data = Arc::make_mut(&mut self.contents.slots[usize::from(hash.slot())]);
@@ -584,7 +587,7 @@ impl Keyspace {
         self.contents.ledger.absorb(&other.contents.ledger);
     }
 
-    /// Drops the dependencies of a slot's versions for which `is_stable` returns true.
+    /// Drops the dependencies of each version in a slot, if `is_stable` returns true for them.
     pub(super) fn prune_versions(
         &mut self,
         slot: Slot,
@@ -649,8 +652,8 @@ impl Keyspace {
         }
     }
 
-    /// Raises the timestamp that versions report as their dependencies once their own lists are
-    /// pruned.
+    /// Raises the `base` timestamp. A version whose dependency list has been pruned reports that
+    /// timestamp in place of the list.
     pub(super) fn raise_base(&mut self, base: Timestamp) {
         self.contents.shared.raise_base(base);
     }
@@ -673,8 +676,8 @@ impl Keyspace {
         self.schedule(slot, cleanup, time);
     }
 
-    /// Queues a slot for `cleanup` at `time`. Unlike [`Keyspace::reschedule`], it does not scan the
-    /// slot, so the caller must keep track of anything that is due earlier.
+    /// Queues a slot for `cleanup` at `time`. Unlike [`Keyspace::reschedule`], this method does not
+    /// scan the slot, so the caller must keep track of anything that is due earlier.
     pub(super) fn schedule(&mut self, slot: Slot, cleanup: Cleanup, time: Timestamp) {
         self.contents.ledger.queues[cleanup].set(slot, time);
     }
@@ -708,8 +711,8 @@ impl Keyspace {
         self.contents.assigned = prefixes;
     }
 
-    /// Updates the slots' digest hashes, so that they omit the values that expire before `cutoff`.
-    /// Stops when the work budget is spent. Returns true once all slots are done.
+    /// Updates the slots' digest hashes, so that the hashes omit the values that expire before
+    /// `cutoff`. Stops when the work budget is spent. Returns true once all slots are done.
     pub(super) fn move_digest_cutoff(&mut self, cutoff: Timestamp) -> bool {
         let contents = &mut self.contents;
         while !contents.ledger.cutoff.is_at(cutoff) && !contents.meter.is_spent() {

@@ -24,15 +24,15 @@ use crate::core::write::plan::PatchPlan;
 /// the write.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct WritePlan {
-    /// The key's state on which a patch builds: its incarnation (the creation that its cells belong
-    /// to), its deadline, and a counter's running total.
+    /// The state on which a patch builds: the key's incarnation (the creation that the key's cells
+    /// belong to), the key's deadline, and a counter's running total.
     pub patch: PatchPlan,
-    /// The outcome to report for a patch or a DELETE. It is fixed during the check, together with
-    /// whether the `ttl` applies. Otherwise another replica's patch could arrive before the write
-    /// is applied, and make the two disagree.
+    /// The outcome to report for a patch or a DELETE. The check fixes both this outcome and whether
+    /// the `ttl` applies. Otherwise another replica's patch could arrive before the write is
+    /// applied, and make the two disagree.
     pub outcome: Option<KeyOutcome>,
-    /// The most bytes that a patch or a DELETE adds to the store. Zero if it only removes what
-    /// exists.
+    /// The most bytes that a patch or a DELETE adds to the store. Zero if the write only removes
+    /// what exists.
     pub added_bytes: usize,
     /// True if the key does not grow, apart from its dependencies. A full store takes such a write.
     pub fits_in_place: bool,
@@ -98,8 +98,8 @@ pub(super) fn check_write(
     }
 }
 
-/// Returns the result for a write that was rejected with `outcome`. It includes the key's state,
-/// because the client now depends on that state.
+/// Returns the result for a write that was rejected with `outcome`. The result includes the key's
+/// state, because the client now depends on that state.
 fn failure(contents: &Contents, key: &Key, now: Timestamp, outcome: KeyOutcome) -> KeyResult {
     KeyResult {
         outcome,
@@ -111,7 +111,7 @@ fn plan_put(contents: &Contents, key: &Key, value: &Value, context: PatchContext
     let old = contents.row(key);
     let mut patch = PatchPlan::default();
     // The PUT of a cache entry depends on the version that it replaces. The other owners can then
-    // tell whether it was written concurrently with their own version.
+    // tell whether the PUT was made concurrently with their own version.
     if context.has_strings && is_cache_entry(key, &contents.ledger.evictable) {
         match old.map(Row::id) {
             Some(id) if id.writer == context.writer => {}

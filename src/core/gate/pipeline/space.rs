@@ -38,7 +38,7 @@ pub(super) fn claim<C>(
 }
 
 /// If the write is a patch of a running Redis transaction or script and only removes data, credits
-/// the freed bytes to that transaction. It can then move data even in a full store.
+/// the freed bytes to that transaction. The transaction can then move data even in a full store.
 pub(super) fn credit_span<C>(commit: &Commit<C>, replica: &mut Replica) {
     if commit.sent.is_in_span && commit.patch.is_some() && commit.reserved_bytes == 0 {
         replica.credit_span(commit.pushed.write.weight());
@@ -64,7 +64,7 @@ fn added_bytes_max(
     bytes as u64
 }
 
-/// Returns the refusal for a write that may add `bytes`, unless the store has room for it.
+/// Returns the refusal for a write that may add `bytes`, unless the store has room for the write.
 fn store_refusal(
     room: &mut SpaceReservations,
     key: &Key,

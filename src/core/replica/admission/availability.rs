@@ -13,8 +13,8 @@ use crate::core::replica::peers::Peers;
 use crate::core::replica::progress::stable_clocks::StableClocks;
 use crate::core::write::Dependencies;
 
-/// Returns the dependencies in `deps` that a request with `Prefer: available` may skip, because
-/// their writers are down and no reachable owner has them.
+/// Returns the dependencies in `deps` that a request with `Prefer: available` may skip, because the
+/// writers are down and no reachable owner has the writes.
 pub(crate) fn waiver(
     peers: &Peers,
     slots: &HeldSlots,
@@ -43,9 +43,10 @@ pub(crate) fn waiver(
     waiver
 }
 
-/// True if waiting for the client's `base` timestamp is futile, because it comes from the other
-/// side of a partition, which has stopped waiting for this side. Some reachable owner's watermark
-/// is then below `base`, and no repair among the reachable owners can raise it.
+/// True if waiting for the client's `base` timestamp is futile, because that timestamp comes from
+/// the other side of a partition, which has stopped waiting for this side. Some reachable owner's
+/// watermark is then below `base`, and no repair among the reachable owners can raise that
+/// watermark.
 fn is_base_out_of_reach(peers: &Peers, slots: &HeldSlots, base: Timestamp, now: Millis) -> bool {
     let states = || {
         let up = peers

@@ -52,7 +52,7 @@ struct OwnerState<'a> {
     member: Member,
     states: Vec<&'a RangeState>,
     /// When `states` were current. `None` during and just after a long transaction or script at the
-    /// owner, which delays its reports and its incoming writes.
+    /// owner, because that delays the owner's reports and incoming writes.
     known_at: Option<Millis>,
 }
 
@@ -133,8 +133,8 @@ impl Backlogs {
         backlog
     }
 
-    /// Returns this node's replication lag: the age of the latest sample whose writes it has.
-    /// Returns `None` if it lacks writes of every sample.
+    /// Returns this node's replication lag: the age of the latest sample whose writes this node
+    /// has. Returns `None` if this node lacks some write from each sample.
     pub(crate) fn own_lag_ms(
         &self,
         peers: &Peers,
@@ -233,8 +233,8 @@ fn nearest_owners<'a>(
     owners
 }
 
-/// For each writer in `writes`, lowers its entry in `caps` to the last write that all `owners`
-/// have.
+/// For each writer in `writes`, lowers that writer's entry in `caps` to the last write that all
+/// `owners` have.
 fn lower_caps(caps: &mut WriterCaps, writes: &Clock, owners: &[OwnerState]) {
     for (writer, _) in writes.iter() {
         let had = owners.iter().filter_map(|it| it.last_of(writer));
@@ -270,7 +270,7 @@ mod tests {
     use crate::core::testing::{heartbeat, member, wall, writer};
     use crate::core::write::Content;
 
-    /// Returns after how long node 1 stops waiting for a write of node 2 that it does not get.
+    /// Returns how long node 1 waits for a write that node 2 has made but that never arrives.
     fn wait_ms(contact: Contact, round_trip_ms: u64, is_mutual: bool) -> Option<Millis> {
         wait_ms_with(&BTreeSet::new(), contact, round_trip_ms, is_mutual)
     }

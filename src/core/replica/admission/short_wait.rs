@@ -30,8 +30,8 @@ const FLOOR_MS: Millis = 250;
 /// A push needs half a round trip. The rest allows for jitter and for retransmissions.
 const ROUND_TRIPS: u64 = 4;
 
-/// A view of the replica that decides whether a request should wait briefly, because its missing
-/// writes are about to arrive.
+/// A view of the replica that decides whether a request should wait briefly, because the request's
+/// missing writes are about to arrive.
 pub(crate) struct ShortWait<'a> {
     pub(crate) peers: &'a Peers,
     pub(crate) slots: &'a HeldSlots,
@@ -88,8 +88,8 @@ impl ShortWait<'_> {
     }
 
     /// True if the push of a write would have arrived by now. That holds if the writer's
-    /// second-latest heartbeat listed the write or closed its timestamp, unless the link has
-    /// reported a delay. The latest heartbeat proves nothing, because it may overtake a push.
+    /// second-latest heartbeat listed the write or closed the write's timestamp, unless the link
+    /// has reported a delay. The latest heartbeat proves nothing, because it may overtake a push.
     fn is_overdue(&self, id: WriteId) -> bool {
         let member = id.writer.member;
         let is_delayed = self.peers.arriving().get(&member).is_some_and(|arriving| {

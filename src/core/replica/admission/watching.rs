@@ -26,11 +26,11 @@ const ENDED_RUNS_MAX: usize = 1_024;
 /// The history against which a replica checks the cursors of watches. It is not persisted.
 #[derive(Debug, Default)]
 pub(crate) struct WatchHistory {
-    /// The runs that have ended, oldest first, each with this replica's watermark at its end.
+    /// The runs that have ended, oldest first, each with this replica's watermark when the run
+    /// ended.
     ended_runs: VecDeque<(RunId, Timestamp)>,
     /// The latest time at which old data returned to the cluster, according to any peer's
-    /// heartbeat. Watches need this time even if the data belongs to other slots than this
-    /// replica's.
+    /// heartbeat. Watches need this time even if this replica does not hold the data's slots.
     peers_merge_mark: Timestamp,
 }
 

@@ -21,8 +21,8 @@ pub(super) fn has_causes(range_state: &RangeState, write: &Write) -> bool {
 }
 
 /// Returns the slot of `write` if it is a patch and `range_state` holds that slot. A patch must
-/// wait for all its dependencies in that slot, because a read shows it together with the key's
-/// other cells.
+/// wait for all its dependencies in that slot, because a read shows the patch together with the
+/// key's other cells.
 fn patched_slot(range_state: &RangeState, write: &Write) -> Option<Slot> {
     let slot = write.is_patch().then(|| slot_of(&write.key));
     slot.filter(|slot| range_state.slots.contains(*slot))
@@ -47,8 +47,8 @@ pub(crate) fn awaited_causes(
     causes.chain(slot.and_then(|_| missing_origin(range_state, write)))
 }
 
-/// Returns the write that created a cell which `write` updates, if another writer made it and the
-/// replica has not applied it. This concerns the cells of Redis strings and counters.
+/// If `write` updates a cell that another writer created, returns the creating write, unless the
+/// replica has applied that write. This concerns the cells of Redis strings and counters.
 ///
 /// `write` must wait for that creation even below the watermark. Otherwise the replica would
 /// conclude that the cell had been erased.

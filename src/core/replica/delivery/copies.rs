@@ -33,7 +33,7 @@ struct Lag {
 pub(crate) struct Copies {
     /// The peers to which this node pushes its writes.
     recipients: Arc<BTreeSet<Address>>,
-    /// For each peer, the writer and timestamp of the latest write that it has acknowledged.
+    /// For each peer, the writer and timestamp of the latest write that the peer has acknowledged.
     push_acks: BTreeMap<Member, (Writer, Timestamp)>,
     /// The peers that lacked some of this node's writes at the last tick.
     lags: BTreeMap<Member, Lag>,
@@ -117,8 +117,8 @@ impl Copies {
         lags_ms
     }
 
-    /// Returns the timestamp up to which `peer` has this node's writes, or `None` if it has all.
-    /// The writes of this node's earlier generations count too.
+    /// Returns the timestamp up to which `peer` has this node's writes, or `None` if the peer has
+    /// all of them. The writes of this node's earlier generations count too.
     fn confirmed_if_behind(
         &self,
         peers: &Peers,

@@ -82,8 +82,8 @@ impl HeldSlots {
     }
 
     /// Drops the slots that this node kept only for their new owners, and returns them. A slot is
-    /// dropped once all its new owners are reachable and have all its writes. Nothing is dropped
-    /// while a peer's repair request may still be reading from the store.
+    /// dropped once all of the slot's new owners are reachable and have all writes to the slot.
+    /// Nothing is dropped while a peer's repair request may still be reading from the store.
     pub(crate) fn release_handoff_copies(&mut self, peers: &Peers, now: Millis) -> SlotSet {
         let may_be_in_progress = |served_at| now - served_at < self.handoff_hold_ms;
         let mut released = self.handoff.slots();
@@ -135,9 +135,9 @@ impl HeldSlots {
     /// false if the span must still wait.
     ///
     /// Each group of slots (range state) in the writer's shard range records all of the writes in
-    /// its vector clock, or none. It needs the whole span, the writer's previous write, and the
-    /// dependencies of every write. A write is added to `ready` when the group with its key records
-    /// it.
+    /// its vector clock, or none. A group needs the whole span, the writer's previous write, and
+    /// the dependencies of every write. A write is added to `ready` when the group that holds the
+    /// write's key records the write.
     pub(super) fn try_apply(&mut self, span: &[PushedWrite], ready: &mut Vec<Write>) -> bool {
         let Some(last) = span.last() else {
             return true;
@@ -146,8 +146,9 @@ impl HeldSlots {
         let range_slots = self.slots_of(id.writer.range);
         let mut is_done = true;
         for range_state in self.assigned.iter_mut() {
-            // Skip writes that are applied or below the watermark. A repair fetches the latter,
-            // notices that old data has returned, and makes the owners compare their data.
+            // Skip writes that are applied or below the watermark. A repair fetches the writes
+            // below the watermark, notices that old data has returned, and makes the owners compare
+            // their data.
             let start = span
                 .iter()
                 .position(|it| range_state.coverage.awaits(&it.write.id()));
@@ -221,7 +222,7 @@ impl HeldSlots {
         for range_state in self.assigned.iter_mut() {
             let clock = &mut range_state.coverage.clock;
             // If a node leaves a shard range and returns without a restart, it gets a new writer
-            // identity. Its old identity has then ended.
+            // identity. The node's old identity has then ended.
             let writers: Vec<Writer> = clock.recent().iter().map(|(writer, _)| writer).collect();
             let has_successor = |old: &Writer| {
                 let mut later = writers.iter().filter(|new| new.generation > old.generation);
@@ -293,8 +294,8 @@ impl HeldSlots {
     /// Returns the timestamp up to which this replica has applied all writes of `writer`.
     ///
     /// Returns zero if this node owns only a part of the writer's shard range, as in a reshard. The
-    /// writer may have another shard map, so it could not tell for which slots the result holds. It
-    /// then relies on this node's heartbeats, which name the slots.
+    /// writer may have another shard map, so it could not tell for which slots the result holds.
+    /// The writer then relies on this node's heartbeats, which name the slots.
     pub(crate) fn applied_upto(&mut self, writer: Writer) -> Timestamp {
         let range_slots = self.slots_of(writer.range);
         if !range_slots.difference(&self.assigned.slots()).is_empty() {

@@ -17,8 +17,8 @@ pub(crate) struct Delivery {
     /// missing.
     pub(crate) waiting: usize,
     /// The number of writes that were dropped because they arrived too late or the buffer was full.
-    /// A write is too late if it is at or below the closed timestamp. The replica fetches them
-    /// later.
+    /// A write is too late if it is at or below the closed timestamp. The replica fetches the
+    /// dropped writes later.
     pub(crate) dropped: usize,
 }
 
@@ -68,8 +68,8 @@ pub(crate) fn deliver(
     delivery
 }
 
-/// Applies the buffered writes whose predecessors have now arrived. Returns them, so that the
-/// caller can pass them to the store.
+/// Applies the buffered writes whose predecessors have now arrived. Returns the applied writes, so
+/// that the caller can pass them to the store.
 pub(crate) fn release_buffered(slots: &mut HeldSlots, buffer: &mut CausalBuffer) -> Vec<Write> {
     let mut ready = Vec::new();
     buffer.release(|span| slots.try_apply(span, &mut ready));

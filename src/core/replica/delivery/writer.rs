@@ -11,16 +11,16 @@ use crate::core::membership::cluster::NodeIdentity;
 use crate::core::sharding::map::ShardMap;
 use crate::core::wire::Level;
 
-/// Another owner counts as silent once this replica has had no confirmed progress from it for this
-/// long. During the silence, this node starts a new running total for a counter's increments after
-/// a time window. The window is never shorter than this.
+/// Another owner counts as silent once this replica has had no confirmed progress from that owner
+/// for this long. During the silence, this node starts a new running total for a counter's
+/// increments after a time window. The window is never shorter than this.
 const WINDOW_MIN_MS: Millis = 1_000;
 /// While another owner is silent, a counter's running total takes increments for the length of the
 /// silence divided by this number. An hour of silence then creates about a hundred totals.
 const WINDOWS_PER_SILENCE: Millis = 16;
 
-/// The writer identity that this node puts into new write IDs, and the state that its next write
-/// builds on.
+/// The writer identity that this node puts into new write IDs, and the state that the node's next
+/// write builds on.
 #[derive(Debug)]
 pub(crate) struct LocalWriter {
     member: Member,
@@ -97,8 +97,8 @@ impl LocalWriter {
     }
 
     /// Records the replica's progress at a tick. The replica has all writes that the other owners
-    /// had reported by `heard_at`. `None` means that it has not caught up with any report of some
-    /// owner.
+    /// had reported by `heard_at`. `None` means that, for some owner, the replica has not caught up
+    /// with any report yet.
     pub(crate) fn record_progress(&mut self, heard_at: Option<Millis>, gc_horizon: Timestamp) {
         self.heard_at = self.heard_at.max(heard_at.unwrap_or_default());
         self.gc_horizon = gc_horizon;

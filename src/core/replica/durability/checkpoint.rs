@@ -36,21 +36,22 @@ pub struct ReplicaCheckpoint {
     /// The latest reading of the hybrid logical clock.
     pub hlc: Timestamp,
     /// The progress that the replica reports to its peers: which writes it has applied, which it
-    /// still waits for, and up to which timestamp it makes no more writes. Its `wall_ms` is the
-    /// latest time that other members' clocks have confirmed, or zero. Heartbeats carry the current
-    /// time instead.
+    /// still waits for, and up to which timestamp it makes no more writes. The report's `wall_ms`
+    /// is the latest time that other members' clocks have confirmed, or zero. Heartbeats carry the
+    /// current time instead.
     pub report: Arc<ProgressReport>,
     /// The stable watermark: all owners have the writes at or below it.
     pub stable: Arc<Watermark>,
     /// The membership state and the shard maps.
     pub cluster: Arc<ClusterState>,
-    /// Records whether the replica still has to compare all its data with the other owners. It must
-    /// do so after old data returns to the cluster.
+    /// Records whether the replica still has to compare all its data with the other owners. The
+    /// replica must do so after old data returns to the cluster.
     pub merge_marks: MergeMarks,
     /// The kinds of write that the store may hold.
     pub level: Level,
     /// The reports of lost data and dropped tombstones, for the operator. `None` below level 4,
-    /// whose disk format cannot hold them. Also `None` if the recovery from disk found no reports.
+    /// whose disk format cannot hold these reports. Also `None` if the recovery from disk found no
+    /// reports.
     pub losses: Option<LossReports>,
 }
 
@@ -83,9 +84,9 @@ impl Replica {
         replica
             .slots
             .resume(RangeStates::from(report.range_states.clone()));
-        // A node that restarts at the same address can write at once: its peers still wait for its
-        // writes above the persisted closed timestamp, and it writes only above that. A node at a
-        // new address must first be acknowledged by a peer.
+        // A node that restarts at the same address can write at once: the peers still wait for the
+        // node's writes above the persisted closed timestamp, and the node writes only above that
+        // timestamp. A node at a new address must first be acknowledged by a peer.
         if checkpoint.member == own && replica.slots.uncopied().is_empty() {
             replica.bootstrap.acknowledge();
         }
@@ -124,8 +125,8 @@ impl Replica {
         self.levels.enable_persistence();
     }
 
-    /// Returns a checkpoint of the current state. The caller must persist it together with all
-    /// writes that the store has received so far.
+    /// Returns a checkpoint of the current state. The caller must persist the checkpoint together
+    /// with all writes that the store has received so far.
     pub fn checkpoint(&self, status: ServingStatus, wall_ms: u64) -> ReplicaCheckpoint {
         let checked_ms = self.time.checked_ms();
         let own = self.identity();

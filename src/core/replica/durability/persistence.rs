@@ -12,10 +12,10 @@ pub enum SyncPolicy {
     /// Every checkpoint is synced, so an acknowledged write survives a power failure.
     Always,
     /// The log is synced at this interval, in milliseconds. An acknowledged write always survives a
-    /// process crash. It survives a power failure only once the next sync has completed.
+    /// process crash. The write survives a power failure only once the next sync has completed.
     Interval(Millis),
-    /// Like `Interval`, but the sync runs in the background. Later checkpoints do not wait for it,
-    /// unless it takes over 2 s.
+    /// Like `Interval`, but the sync runs in the background. Later checkpoints do not wait for the
+    /// sync, unless the sync takes over 2 s.
     Background(Millis),
     /// Syncing is left to the operating system. An acknowledged write survives a process crash, but
     /// may be lost in a power failure.
@@ -38,8 +38,8 @@ const DEFERRAL_MS: Millis = 2;
 const DEFERRED_WRITES_MAX: usize = 128;
 const DEFERRED_BYTES_MAX: u64 = 256 << 10;
 
-/// Once a background sync has run for this long, new checkpoints wait until it ends. This bounds
-/// the writes that a power failure can lose.
+/// Once a background sync has run for this long, new checkpoints wait until the sync ends. This
+/// bounds the writes that a power failure can lose.
 const PASSING_MAX_MS: Millis = 2_000;
 
 /// A disk that spends this long on one checkpoint counts as hung.
@@ -50,8 +50,8 @@ pub const DISK_HUNG_AFTER_MS: Millis = 10_000;
 const LARGE_BYTES: u64 = 4 << 20;
 const LARGE_BYTES_PER_MS: u64 = 10 << 10;
 
-/// The bytes that a value needs in the log besides its content: for its key, its metadata and a
-/// checkpoint record.
+/// The bytes that a value needs in the log besides the value itself: for the key, the metadata and
+/// a checkpoint record.
 const VALUE_OVERHEAD_BYTES: u64 = 256;
 
 /// A repair requests no further page while this many bytes of its pages wait for the disk.
@@ -204,8 +204,8 @@ impl PersistSchedule {
         }
     }
 
-    /// Makes the disk count as [behind](Self::is_behind) while more than `bytes` of values wait
-    /// for it.
+    /// Makes the disk count as [behind](Self::is_behind) while more than `bytes` of values wait to
+    /// be written.
     #[must_use]
     pub(crate) fn with_backlog_max(self, bytes: usize) -> Self {
         Self {
@@ -318,8 +318,8 @@ impl PersistSchedule {
         self.changes == UnsavedChanges::Gathering && self.mark_dirty()
     }
 
-    /// Begins a checkpoint if one is due and none is in progress. Returns `Some(true)` if it must
-    /// be synced, `Some(false)` if not, and `None` if no checkpoint begins.
+    /// Begins a checkpoint if one is due and none is in progress. Returns `Some(true)` if the
+    /// checkpoint must be synced, `Some(false)` if not, and `None` if no checkpoint begins.
     pub(crate) fn begin(&mut self, now: Millis) -> Option<bool> {
         self.is_requested = false;
         let is_sync_overdue = self.running_sync.is_some() && now - self.synced_at >= PASSING_MAX_MS;
@@ -349,9 +349,9 @@ impl PersistSchedule {
         Some(sync)
     }
 
-    /// Extends the time for which a busy disk counts as healthy, if `bytes` of writes reach it at
-    /// once. A peer's transaction needs a separate call: it reserves its disk space push by push,
-    /// but is written in one checkpoint.
+    /// Extends the time for which a busy disk counts as healthy, if `bytes` of writes reach the
+    /// disk at once. A peer's transaction needs a separate call, because the transaction reserves
+    /// its disk space push by push, but is written in one checkpoint.
     pub(crate) fn expect_writes(&mut self, bytes: u64, now: Millis) {
         if bytes >= LARGE_BYTES {
             let expected_ms = DISK_HUNG_AFTER_MS.min(bytes / LARGE_BYTES_PER_MS);

@@ -103,7 +103,7 @@ impl Levels {
     }
 
     /// Takes the highest level in a new cluster, and otherwise the configured level, if the members
-    /// allow it. The node must be serving, or it may not know all members.
+    /// allow it. The node must be serving, because before that it may not know all members.
     ///
     /// A node without peers takes the highest level only once it `has_writes`, because it may yet
     /// join a cluster that runs an older version.
@@ -133,7 +133,7 @@ impl Levels {
         }
     }
 
-    /// Adopts the level of a peer's heartbeat, if it is higher.
+    /// Adopts the level of a peer's heartbeat, if that level is higher than this node's.
     pub(crate) fn record_heartbeat(&mut self, heartbeat: &Heartbeat) {
         self.level = self.level.max(heartbeat.level);
         self.is_founding &= heartbeat.is_founding;
@@ -150,7 +150,7 @@ impl Levels {
         }
     }
 
-    /// Takes a level that another node is known to have, if it is higher.
+    /// Takes a level that another node is known to have, if that level is higher than this node's.
     pub(crate) fn adopt(&mut self, level: Level) {
         self.level = self.level.max(level);
     }

@@ -37,7 +37,7 @@ pub struct StabilityTracker {
     sharing_peers: BTreeSet<Member>,
 }
 
-/// The reports received from one peer during its current generation (run).
+/// The reports received from one peer during that peer's current generation (run).
 #[derive(Debug)]
 pub struct PeerReports {
     /// The peer's latest heartbeat.
@@ -58,10 +58,10 @@ pub struct PeerReports {
     /// this node has all of those writes. The watermark can therefore advance even if this node
     /// always lags behind the peer's latest report.
     target: Option<TimedReport>,
-    /// The latest report of the peer whose writes this node has in full.
+    /// The peer's latest report for which this node has all the reported writes.
     covered: Option<TimedReport>,
-    /// The latest closed timestamp of the peer that this node has caught up with. The peer makes no
-    /// more writes up to it, and this node has every write that the peer reported with it.
+    /// The peer's latest closed timestamp that this node has caught up with. The peer makes no more
+    /// writes up to that timestamp, and this node has every write in the same report.
     covered_upto: Timestamp,
 }
 
@@ -92,7 +92,7 @@ impl StabilityTracker {
     }
 
     /// Records a peer's heartbeat. `agrees` tells whether the peer has the same membership state as
-    /// this node. If it does not, the heartbeat cannot advance any watermark.
+    /// this node. If the states differ, the heartbeat cannot advance any watermark.
     pub fn record_heartbeat(&mut self, heartbeat: Arc<Heartbeat>, now: Millis, agrees: bool) {
         let from = heartbeat.from;
         let report = heartbeat.report.clone();
@@ -147,7 +147,7 @@ impl StabilityTracker {
     }
 
     /// Returns the peers whose latest report names a slot that this node holds too, in order. In a
-    /// large cluster they are few, and only they can be asked for a repair.
+    /// large cluster these peers are few. Only they can be asked for a repair.
     pub fn sharing_peers(&self) -> impl Iterator<Item = Member> {
         self.sharing_peers.iter().copied()
     }
@@ -164,7 +164,7 @@ impl StabilityTracker {
         }
     }
 
-    /// Returns the reports from `member`. Returns `None` if it has sent none in its current
+    /// Returns the reports from `member`. Returns `None` if the member has sent none in its current
     /// generation (run), as recorded in `cluster`.
     pub fn peer(&self, member: Member, cluster: &ClusterState) -> Option<&PeerReports> {
         let reports = self.peers.get(&member);
@@ -187,8 +187,8 @@ impl StabilityTracker {
     /// timestamp of any member. A member makes no more writes at or below its closed timestamp.
     ///
     /// A peer reports its closed timestamp together with the writes that it has. The timestamp
-    /// counts only once `range_states` includes those writes. `own` is this node, and `closed` its
-    /// closed timestamp.
+    /// counts only once `range_states` includes those writes. `own` is this node, and `closed` is
+    /// this node's closed timestamp.
     pub fn closed_and_covered(
         &mut self,
         own: Member,
@@ -206,16 +206,17 @@ impl StabilityTracker {
         least
     }
 
-    /// Raises the stable watermark to the least watermark of any member, and returns it. `own` is
-    /// this node, and `watermark` its watermark. The result never decreases. That is safe even if a
-    /// member loses its data, because the member copies the data back before it serves again.
+    /// Raises the stable watermark to the least watermark of any member, and returns the stable
+    /// watermark. `own` is this node, and `watermark` is this node's watermark. The result never
+    /// decreases. That is safe even if a member loses its data, because the member copies the data
+    /// back before it serves again.
     ///
     /// A peer's watermark counts only once this node awaits none of the writes in the same report.
     /// One of those writes may extend the TTL of a key that would otherwise be collected.
     ///
     /// The stable watermark also stands still until it can pass the origins of all members' slots,
-    /// the times at which they started empty. A client's `base` comes from the stable watermark,
-    /// and a `base` at or below an origin would be reported as lost.
+    /// the times at which those slots started empty. A client's `base` comes from the stable
+    /// watermark, and a `base` at or below an origin would be reported as lost.
     pub fn stable(
         &mut self,
         own: Member,
@@ -308,8 +309,8 @@ impl PeerReports {
         range_states.any(|it| it.slots.intersects(slots))
     }
 
-    /// Returns the latest closed timestamp of the peer that this node has caught up with. This node
-    /// has caught up once `range_states` includes every write that the peer reported with that
+    /// Returns the peer's latest closed timestamp that this node has caught up with. This node has
+    /// caught up once `range_states` includes every write that the peer reported with that
     /// timestamp.
     fn advance_covered(&mut self, range_states: &RangeStates) -> Timestamp {
         let covers = |it: &TimedReport| includes_all(range_states.iter(), &it.report.range_states);

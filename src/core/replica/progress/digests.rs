@@ -24,7 +24,8 @@ const QUIET_MS: Millis = 1_000;
 /// the same period thus omit the same values, including all that either sees as expired.
 const PERIOD_MS: u64 = 60_000;
 
-/// The minimum interval between full repairs with a peer whose digest differs from this replica's.
+/// The minimum interval between full repairs with one peer, while that peer's digest differs from
+/// this replica's.
 const REPAIR_EVERY_MS: Millis = 60_000;
 
 /// A replica's own digest (a hash of its values) and the results of comparing it with the peers'
@@ -79,7 +80,8 @@ impl Digests {
         (!is_known && now - since >= QUIET_MS).then_some(scope)
     }
 
-    /// Records the digest that the store has computed, unless it has become outdated meanwhile.
+    /// Records the digest that the store has computed, unless the digest has become outdated
+    /// meanwhile.
     pub(crate) fn set_own(&mut self, digest: Digest) {
         let scope = self.scope.map(|(scope, _)| scope);
         if scope == Some(digest.scope) {
@@ -88,10 +90,10 @@ impl Digests {
     }
 
     /// Compares a peer's digest with this replica's, if both cover the same writes and expiry
-    /// cutoff. Returns true if they differ and a full repair with the peer must start.
+    /// cutoff. Returns true if the digests differ and a full repair with the peer must start.
     ///
-    /// `is_running` is true during such a repair. It is then not restarted, because over a slow
-    /// link it may take longer than `REPAIR_EVERY_MS`.
+    /// `is_running` is true during such a repair. The repair is then not restarted, because over a
+    /// slow link it may take longer than `REPAIR_EVERY_MS`.
     pub(crate) fn compare(
         &mut self,
         peer: Member,

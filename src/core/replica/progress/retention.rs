@@ -31,7 +31,8 @@ const CUT_MARGIN_MS: u64 = 1_000;
 pub(crate) struct Retention {
     /// The tombstones of DELETEs stay until the stable watermark has passed this timestamp.
     keep_deletes_until: Timestamp,
-    /// For each member, an upper bound of the timestamps of the writes that it has received.
+    /// For each member, an upper bound of the timestamps of the writes that the member has
+    /// received.
     last_in_view: BTreeMap<Member, Timestamp>,
     /// The latest timestamp that an absent member may have received; `None` if no tombstones are
     /// being kept for such a member.
@@ -91,7 +92,7 @@ impl Retention {
     }
 
     /// Returns a stable watermark that also holds for absent members. While tombstones are kept for
-    /// such a member, this is the stable watermark from before its absence.
+    /// such a member, this is the stable watermark from before that member's absence.
     pub(crate) fn shared<'a>(&'a self, watermarks: &'a Watermarks) -> &'a Arc<Watermark> {
         match self.cut {
             Some(_) => &self.stable_before_cut,
@@ -113,7 +114,7 @@ impl Retention {
             return DeleteRetention::MemberAway;
         }
         // The first tick with no member away sets `keep_deletes_until` to the current time. Later
-        // ticks lower the value if it came from a clock that was ahead.
+        // ticks lower the value if the value came from a clock that was ahead.
         let present = Timestamp::from_ms(peers.slowest_reachable_clock_ms(wall_ms, now));
         self.keep_deletes_until =
             (self.keep_deletes_until).min(present.max(watermarks.closed_timestamp()));

@@ -22,7 +22,7 @@ use crate::core::replica::peers::stability::PeerReports;
 use crate::core::wire::{Heartbeat, RepairQuery, RepairRefusal, RepairResponse};
 
 /// The cache drops the stable part of a vector clock after this long without use. The replica
-/// fetches the part again if it needs it later.
+/// fetches those entries again if they are needed later.
 const UNUSED_MAX_MS: Millis = 10_000;
 
 /// A cache of the stable parts of this replica's and its peers' vector clocks. A stable part holds
@@ -42,8 +42,8 @@ struct Fetch {
     from: Member,
     id: StableId,
     entries: Clock,
-    /// False while the peer has not answered the last request. If it is still false when the next
-    /// request is due, this replica abandons the fetch and can ask another peer.
+    /// False while the peer has not answered the last request. If this flag is still false when the
+    /// next request is due, this replica abandons the fetch and can ask another peer.
     may_continue: bool,
 }
 
@@ -118,9 +118,9 @@ impl StableClocks {
         clock.resolve(|_| found)
     }
 
-    /// Fills in the stable part of each vector clock in a heartbeat, which carries only the part's
-    /// ID. Skips clocks for slots that this replica does not hold. Returns true if it found every
-    /// part that it needs.
+    /// Fills in the stable part of each vector clock in a heartbeat, because a heartbeat carries
+    /// only the ID of a stable part. Skips clocks for slots that this replica does not hold.
+    /// Returns true if every stable part that is needed was found.
     pub(crate) fn resolve_heartbeat(
         &mut self,
         slots: &HeldSlots,
@@ -191,7 +191,7 @@ impl StableClocks {
     }
 
     /// Returns one page of entries from the stable part with this `id`, for a peer that is fetching
-    /// it. The page starts after the first `skip` entries.
+    /// that stable part. The page starts after the first `skip` entries.
     pub(crate) fn page(&mut self, id: StableId, skip: usize, now: Millis) -> RepairResponse {
         let Some(stable) = self.get(id) else {
             return RepairResponse::Refused(RepairRefusal::UnknownClock);

@@ -27,7 +27,7 @@ const MARGIN_ROUND_TRIPS: u64 = 4;
 pub(crate) struct Watermarks {
     closed_timestamp: Timestamp,
     /// The stable watermark: all owners have the writes at or below it. The `Arc` lets each request
-    /// hold it without a copy.
+    /// hold the watermark without a copy.
     stable: Arc<Watermark>,
     margin_ms: u64,
 }
@@ -113,9 +113,10 @@ impl Watermarks {
         self.margin_ms
     }
 
-    /// Returns this node's watermark: the node no longer waits for any write at or below it. This
-    /// is the minimum over the slots that the node owns. A node without slots uses its closed
-    /// timestamp instead, the time up to which it makes no more writes.
+    /// Returns this node's watermark: the node no longer waits for any write at or below that
+    /// watermark. The result is the minimum over the slots that the node owns. A node without slots
+    /// uses its closed timestamp instead, which is the time up to which the node makes no more
+    /// writes.
     pub(crate) fn watermark(&self, peers: &Peers, slots: &HeldSlots) -> Watermark {
         let watermarks = slots
             .assigned()

@@ -22,8 +22,8 @@ use crate::core::replica::peers::stability::PeerReports;
 use crate::core::sharding::slots::SlotSet;
 use crate::core::wire::ServingStatus;
 
-/// If the peer that supplies a slot's data falls silent, the node waits this long before it serves
-/// its incomplete copy.
+/// If the peer that supplies a slot's data falls silent, the node waits this long before serving
+/// its own incomplete copy of the slot.
 const SOURCE_PATIENCE_MS: Millis = 30_000;
 
 /// The state of a replica's search for the data of its slots. It is not persisted.
@@ -31,15 +31,16 @@ const SOURCE_PATIENCE_MS: Millis = 30_000;
 pub(crate) struct Bootstrap {
     /// When the node started or its slots last changed.
     started_at: Millis,
-    /// For each peer, the time of its last heartbeat during the bootstrap, and the slots of which
-    /// it then had a complete copy.
+    /// For each peer, the time of that peer's last heartbeat during this node's bootstrap, and the
+    /// slots of which the peer then had a complete copy.
     offers: BTreeMap<Member, (Millis, SlotSet)>,
     /// The slots of which the replica has received a page, even if the sender's copy is incomplete.
     fetched: SlotSet,
-    /// The slots that the node serves without a complete copy, because it has given up waiting for
-    /// the members that may have their data.
+    /// The slots that the node serves without a complete copy, because the node has given up
+    /// waiting for the members that may have the slots' data.
     provisional: SlotSet,
-    /// The members with another protocol version or secret that keep the node from starting.
+    /// The members that keep the node from starting, because they have another protocol version or
+    /// secret.
     blockers: BTreeSet<Member>,
     /// The silent members that may have data for slots which this node still lacks and no reachable
     /// peer offers.
@@ -71,8 +72,8 @@ impl Bootstrap {
         self.provisional = self.provisional.intersection(assigned);
     }
 
-    /// Records that the peers know this node's current generation, and therefore wait for its
-    /// writes before they raise their watermarks.
+    /// Records that the peers know this node's current generation, and therefore wait for this
+    /// node's writes before they raise their watermarks.
     pub(crate) fn acknowledge(&mut self) {
         self.is_acknowledged = true;
     }
@@ -82,8 +83,8 @@ impl Bootstrap {
     }
 
     /// Once the search for peers has timed out, decides about the slots that no peer offers. Each
-    /// starts empty, or is served incomplete if a silent member may have its data. Call this only
-    /// while no repair request is in flight.
+    /// such slot starts empty, or is served incomplete if a silent member may have the slot's data.
+    /// Call this only while no repair request is in flight.
     pub(crate) fn review(&mut self, peers: &Peers, slots: &mut HeldSlots, now: Millis) {
         self.blockers.clear();
         self.awaited.clear();
@@ -93,7 +94,7 @@ impl Bootstrap {
         }
         let missing = self.unoffered_slots(peers, slots, now);
         // Every slot is copied or offered by a peer. The node then only needs a peer to acknowledge
-        // its generation, and any reachable peer will do so.
+        // the node's generation, and any reachable peer will do so.
         if missing.is_empty() && peers.reachable(now).next().is_some() {
             return;
         }
@@ -145,7 +146,8 @@ impl Bootstrap {
     }
 
     /// Returns the missing slots to fetch from `peer`: those of which the peer has a complete copy,
-    /// and those that it serves from an incomplete copy. An incomplete copy is fetched only once.
+    /// and those that the peer serves from an incomplete copy. An incomplete copy is fetched only
+    /// once.
     pub(super) fn offered_slots(&self, slots: &HeldSlots, peer: &PeerReports) -> SlotSet {
         let uncopied = slots.uncopied();
         if uncopied.is_empty() {
@@ -181,7 +183,8 @@ impl Bootstrap {
         withheld
     }
 
-    /// True if `peer` has sent no recent heartbeat, but its link suggests that one will come.
+    /// True if `peer` has sent no recent heartbeat, but the state of the link suggests that a
+    /// heartbeat will come.
     fn may_report(&self, peers: &Peers, peer: Member, now: Millis) -> bool {
         let is_expected = match peers.link(peer).contact {
             Contact::Pending => now - self.started_at < self.pending_max_ms,

@@ -29,14 +29,15 @@ use crate::core::wire::{ProgressReport, ServingStatus};
 /// refused connection does not prove that a member is down.
 const PATIENCE_MS: Millis = 10_000;
 
-/// If the node has fetched the writes of a peer's report within this time, it counts as caught up
-/// with that peer. Any writes that it still lacks are about to arrive.
+/// If the node has fetched the writes of a peer's report within this time, the node counts as
+/// caught up with that peer. Any writes that the node still lacks are about to arrive.
 const SHORT_ROUND_MS: Millis = 1_000;
 
 /// Whether a node has caught up since its start.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum CatchUpStatus {
-    /// The node is waiting for these members. The set is empty if it waits only for its bootstrap.
+    /// The node is waiting for these members. The set is empty if the node waits only for its
+    /// bootstrap.
     Awaiting(BTreeSet<Member>),
     /// The node has caught up. The status never changes again.
     CaughtUp,
@@ -69,8 +70,8 @@ struct CatchUpTarget {
     acknowledged_at: Millis,
     /// The peer's wall time when this node noticed the acknowledgement.
     wall_ms: u64,
-    /// The first report that includes the writes which the peer had at its acknowledgement; `None`
-    /// until it arrives.
+    /// The first report that includes the writes which the peer had when it acknowledged this
+    /// node's generation; `None` until that report arrives.
     report: Option<Arc<ProgressReport>>,
     /// When `report` was chosen.
     chosen_at: Millis,
@@ -138,8 +139,8 @@ impl CatchUp {
     }
 }
 
-/// True if the last report of `peer` has writes that this replica lacks in its active slots. A
-/// peer that an operator has removed does not count.
+/// True if the last report of `peer` has writes that this replica lacks in the slots that the
+/// active shard map assigns to this node. A peer that an operator has removed does not count.
 fn lacks_writes_of(peers: &Peers, slots: &HeldSlots, peer: Member) -> bool {
     let reports = peers.reports(peer);
     let Some(reports) = reports.filter(|it| it.latest.report.status != ServingStatus::Removed)
@@ -199,9 +200,10 @@ impl CatchUpTarget {
         now - self.acknowledged_at >= PATIENCE_MS
     }
 
-    /// Takes the peer's latest report as the target, if there is none yet and the report is recent.
+    /// Takes the peer's latest report as the target, if there is no target yet and the report is
+    /// recent.
     ///
-    /// A peer reports its last checkpoint, which may be older than its acknowledgement. The
+    /// A peer reports its last checkpoint, which may be older than the peer's acknowledgement. The
     /// report's closed timestamp plus the margin gives the earliest time of that checkpoint. The
     /// closed timestamp stands still while a member is down, so any report is accepted after
     /// `PATIENCE_MS`.
@@ -209,8 +211,8 @@ impl CatchUpTarget {
         let report = &reports.latest.report;
         let made_after_ms = report.closed_timestamp.ms() + replica.watermarks.margin_ms();
         let is_recent = made_after_ms >= self.wall_ms || self.is_overdue(now);
-        // A report is usable only if this replica knows all entries of its vector clocks. Otherwise
-        // the replica could never confirm that it has the report's writes.
+        // A report is usable only if this replica knows all entries of the report's vector clocks.
+        // Otherwise the replica could never confirm that it has the report's writes.
         let is_readable =
             !(report.range_states.iter()).any(|it| needs_resolving(&replica.slots, it));
         if is_recent && is_readable && self.report.is_none() {
@@ -220,7 +222,8 @@ impl CatchUpTarget {
     }
 
     /// Drops the current target report, whose writes the node now has, if another round of catching
-    /// up is worthwhile. That holds while rounds are long but getting shorter. Returns true if so.
+    /// up is worthwhile. That holds while rounds are long but getting shorter. Returns true if the
+    /// target was dropped.
     fn renew(&mut self, now: Millis) -> bool {
         let round_ms = now - self.chosen_at;
         let previous_ms = self.previous_round_ms.replace(round_ms);

@@ -24,7 +24,8 @@ use crate::core::sharding::slots::SlotSet;
 
 /// A loss is reported for three days, which outlasts a weekend.
 const REPORT_MS: Millis = 3 * 86_400_000;
-/// The most reports of peers' ended runs that the node keeps. Beyond this, the oldest is dropped.
+/// The node keeps at most this many final reports from peers whose runs have ended. Beyond this,
+/// the oldest report is dropped.
 const FINAL_REPORTS_MAX: usize = 256;
 
 /// The writes that an ended generation of a peer last reported, and that may be lost.
@@ -33,7 +34,7 @@ struct FinalReport {
     /// The slots in which no member is known to have the writes.
     slots: SlotSet,
     clock: VectorClock,
-    /// When the writes were found to be lost, if they are.
+    /// When the writes were found to be lost, or `None` if they are not known to be lost.
     lost_at: Option<Discovery>,
 }
 
@@ -50,7 +51,7 @@ struct Discovery {
 /// A shard's latest loss of data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ShardLoss {
-    /// The time since the node noticed it.
+    /// The time since the node noticed the loss.
     pub age_ms: Millis,
     /// The monotonic time at which the node noticed the loss; `None` if that was before the start
     /// of this process.
@@ -175,8 +176,8 @@ impl DataLosses {
 }
 
 impl Discovery {
-    /// Returns the loss to report, or `None` once it is older than `REPORT_MS`. The wall clock can
-    /// jump, so it determines the age only across a restart.
+    /// Returns the loss to report, or `None` once the loss is older than `REPORT_MS`. The wall
+    /// clock can jump, so that clock determines the loss's age only across a restart.
     fn report(self, now: Millis, wall_ms: u64) -> Option<ShardLoss> {
         let mut age_ms = now - self.known_since;
         if self.is_restored {
@@ -199,10 +200,10 @@ impl FinalReport {
     fn find_in(&mut self, state: &RangeState) {
         let common = self.slots.intersection(&state.slots);
         let clock = &state.coverage.clock;
-        // If a clock's old entries are known only by their ID, `may_cover` assumes that they cover
-        // all writes up to their largest timestamp. Writers that end after a loss raise that
-        // timestamp. Such a clock is ignored, because it would make the lost writes seem to be
-        // back.
+        // If a clock's old entries are known only by their ID, `may_cover` assumes that those
+        // entries cover all writes up to their largest timestamp. Writers that end after a loss
+        // raise that timestamp. Such a clock is ignored, because it would make the lost writes seem
+        // to be back.
         let is_evidence = self.lost_at.is_none()
             || clock.stable().is_resolved() && self.clock.stable().is_resolved()
             || clock.stable().highest() <= self.clock.highest();

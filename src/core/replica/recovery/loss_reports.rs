@@ -17,7 +17,7 @@ pub struct LossReports {
     /// The losses of data. Checkpoints share the list while it is unchanged.
     pub lost: Arc<[LostWriteReport]>,
     /// The tombstones that the store dropped for lack of room, although an absent member may need
-    /// them.
+    /// those tombstones.
     pub dropped: DroppedTombstones,
 }
 
@@ -33,7 +33,8 @@ impl LossReports {
 pub struct LostWriteReport {
     /// The slots that lack the writes.
     pub slots: SlotSet,
-    /// The clock that names the lost writes. They have returned once a member's clock covers it.
+    /// The clock that names the lost writes. The writes have returned once a member's clock covers
+    /// this clock.
     pub clock: VectorClock,
     /// The wall time at which the node noticed the loss.
     pub found_wall_ms: u64,
@@ -46,8 +47,8 @@ pub struct DroppedTombstones {
     /// True if tombstones of DELETEs were dropped, so the returning member may restore deleted
     /// keys.
     pub deletes: bool,
-    /// True if expired keys were dropped, so a key may end although the member has extended its
-    /// TTL.
+    /// True if expired keys were dropped, so a key may expire although the absent member has
+    /// extended the key's TTL.
     pub expired: bool,
 }
 

@@ -26,8 +26,8 @@ pub enum ClusterCondition {
     /// Another owner of this node's shard has every write that this node has with a timestamp up to
     /// this one.
     WritesPassedOn(Timestamp),
-    /// Every member has at least this level (set of write kinds), and has persisted it if it has a
-    /// disk.
+    /// Every member has at least this level (set of write kinds), and each member with a disk has
+    /// persisted the level.
     LevelReached(Level),
 }
 
@@ -39,18 +39,18 @@ pub struct MemberProgress {
     pub member: Member,
     /// True if the failure detector considers the member up.
     pub up: bool,
-    /// True if the cluster has automatically stopped waiting for the member, and it has not
+    /// True if the cluster has automatically stopped waiting for the member, and the member has not
     /// returned.
     pub is_away: bool,
     /// True if the member is silent, and this node's bootstrap or the pending shard map waits for
-    /// it.
+    /// the member.
     pub is_awaited: bool,
     /// True if this node knows a shard map that the member has not activated yet.
     pub has_pending_map: bool,
     /// The member's active shard map, or `None` if the member has sent no heartbeat in its current
     /// generation (run).
     pub map: Option<MapId>,
-    /// True once the member has copied all slots that the newest shard map assigns to it.
+    /// True once the member has copied all slots that the newest shard map assigns to that member.
     pub ready: bool,
     /// True if this node cannot start because it cannot get a link to the member.
     pub blocks_bootstrap: bool,
@@ -58,9 +58,9 @@ pub struct MemberProgress {
     pub contact: Contact,
 }
 
-/// Returns the ID of the pending shard map if it is ready to become active. It is ready once every
-/// member that is up has copied the slots that the map assigns to that member, and each slot that
-/// changes owners has a new owner that is up.
+/// Returns the ID of the pending shard map if that map is ready to become active. The map is ready
+/// once every member that is up has copied the slots that the map assigns to that member, and each
+/// slot that changes owners has a new owner that is up.
 pub(crate) fn map_to_activate(peers: &Peers, slots: &HeldSlots) -> Option<MapId> {
     let next = peers.cluster().newest_map().id();
     let reports_ready = |reports: &PeerReports| {
@@ -70,9 +70,9 @@ pub(crate) fn map_to_activate(peers: &Peers, slots: &HeldSlots) -> Option<MapId>
     (pending && peers.all_up(reports_ready) && peers.stranded_slots().is_empty()).then_some(next)
 }
 
-/// True once the node has copied all slots that the newest shard map assigns to it. If that map
-/// is not active yet, the node must also have fetched the writes that peers made before they
-/// learned of the map. It does not wait for a peer that only other nodes can reach.
+/// True once the node has copied all slots that the newest shard map assigns to it. If that map is
+/// not active yet, the node must also have fetched the writes that peers made before they learned
+/// of the map. The node does not wait for a peer that only other nodes can reach.
 pub(crate) fn is_ready(peers: &Peers, slots: &HeldSlots) -> bool {
     let next = peers.cluster().newest_map().id();
     let is_caught_up = |reports: &PeerReports| {
@@ -140,8 +140,8 @@ pub(crate) fn awaited_members(peers: &Peers, bootstrap: &Bootstrap) -> BTreeSet<
     owners.chain(bootstrap.awaited().iter().copied()).collect()
 }
 
-/// Returns how far each member is in switching to the newest shard map, sorted by address. The
-/// list includes the members that are away, and this node even if it was forgotten.
+/// Returns how far each member is in switching to the newest shard map, sorted by address. The list
+/// includes the members that are away, and this node even if this node was forgotten.
 pub(crate) fn of_all(
     peers: &Peers,
     slots: &HeldSlots,

@@ -32,8 +32,9 @@ use crate::core::wire::{Heartbeat, RepairPage, RepairPart};
 use crate::core::write::Write;
 use crate::core::write::cell::CellChange;
 
-/// Records whether a replica still has to compare all its data with the other owners. It must do so
-/// after old data returns to the cluster, for example from a disk. Checkpoints store this record.
+/// Records whether a replica still has to compare all its data with the other owners. The replica
+/// must do so after old data returns to the cluster, for example from a disk. Checkpoints store
+/// this record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct MergeMarks {
     /// The latest time at which old data returned, as far as this replica knows; zero if none has.
@@ -48,7 +49,7 @@ pub struct MergeMarks {
 pub(crate) enum MergeStep {
     None,
     /// The full repairs with the other owners begin. Pages that are still in flight must not count
-    /// towards these repairs, because they were read before all owners had the returned data.
+    /// towards these repairs, because the pages were read before all owners had the returned data.
     Began,
     /// The last full repair has ended.
     Completed,
@@ -173,8 +174,8 @@ impl Merging {
     }
 
     /// Schedules a comparison of all data (sets the merge mark) if another owner has stopped
-    /// waiting for a write that only this replica has. That owner would do so itself when it
-    /// fetches the write, but may stop before it tells the others.
+    /// waiting for a write that only this replica has. That owner would set the mark itself when it
+    /// fetches the write, but may stop before it tells the other owners.
     ///
     /// The heartbeat's clocks must have all their entries. `closed` is the latest time that any
     /// watermark may have passed.
@@ -198,7 +199,7 @@ impl Merging {
     /// corrects only the replica that requests it, so every owner must learn the mark.
     ///
     /// Heartbeats keep the mark after the repairs have ended. A mark is therefore ignored if the
-    /// stable watermark has passed it, or if this replica has no stable watermark yet.
+    /// stable watermark has passed the mark, or if this replica has no stable watermark yet.
     pub(crate) fn adopt_mark(
         &mut self,
         slots: &HeldSlots,
@@ -246,8 +247,8 @@ impl Merging {
             let precedes_history = cluster.generation(writer.member) != writer.generation
                 && own.coverage.watermark.highest() < history.origin;
             // A vector clock shows only a writer's last write. If the peer has not waited for this
-            // writer, it may lack earlier writes too, so the test uses the first one that it may
-            // lack.
+            // writer, the peer may lack earlier writes too, so the test uses the first write that
+            // the peer may lack.
             let first =
                 if precedes_history || cluster.was_forgotten(writer.member, writer.generation) {
                     let covered = coverage.clock.get(&writer);
@@ -265,8 +266,8 @@ impl Merging {
     }
 
     /// Schedules a full repair with each other owner if old data has returned, and reports when
-    /// those repairs have ended. They begin once `stable_upto` has reached the time of the return,
-    /// because all owners have then applied the same old writes.
+    /// those repairs have ended. The repairs begin once `stable_upto` has reached the time of the
+    /// return, because all owners have then applied the same old writes.
     pub(crate) fn settle(
         &mut self,
         peers: &Peers,
@@ -338,7 +339,8 @@ fn is_late(slots: &HeldSlots, write: &Write) -> bool {
     match write.version.content.cell_changes() {
         None => is_late(write.id()),
         // Each cell is judged by its first write. For a counter's running total, the first
-        // increment decides whether a PUT or DELETE erases it, however recent the last one is.
+        // increment decides whether a PUT or DELETE erases the total, however recent the last
+        // increment is.
         Some(changes) => (changes.iter())
             .any(|change| matches!(change, CellChange::Set(cell) if is_late(cell.first_id()))),
     }

@@ -69,7 +69,7 @@ pub(crate) enum RepairOutcome {
     /// A piece of a page has arrived, and the rest of its large keys will follow in fragments. The
     /// store must keep the piece hidden from readers until the page is complete.
     Stage(StagingStep),
-    /// The store has to apply the page first. It then applies the listed writes, which were
+    /// The store has to apply the page first. The store then applies the listed writes, which were
     /// buffered until their dependencies arrived.
     Apply(RepairPage, Vec<Write>),
 }
@@ -110,8 +110,9 @@ impl Replica {
         Some((source.peer, request))
     }
 
-    /// Returns the next repair query for writes, with its peer and slots. Returns `None` if no
-    /// repair is due, or if old entries of the peer's vector clock must be fetched first.
+    /// Returns the next repair query that asks for writes, together with the query's peer and
+    /// slots. Returns `None` if no repair is due, or if old entries of the peer's vector clock must
+    /// be fetched first.
     fn next_writes_query(&mut self, now: Millis) -> Option<(DueRepair, RepairQuery)> {
         if self.stable_clocks.is_fetching() {
             return None;
@@ -157,8 +158,8 @@ impl Replica {
             // Most catch-up repairs fit into one page.
             RepairReason::CatchUp => false,
             // A full repair starts with only one request while a reshard is pending. The reshard
-            // needs catch-up repairs, and those cannot begin until all requests in flight have
-            // ended.
+            // needs catch-up repairs, and catch-up repairs cannot begin until all requests in
+            // flight have ended.
             RepairReason::Compare => cluster.newest_map().id() == cluster.active_map().id(),
         }
     }
@@ -381,7 +382,7 @@ impl Replica {
         Some(fragment)
     }
 
-    /// Removes the writes from `page` that this replica already has. Returns false if old entries
+    /// Removes from `page` the writes that this replica already has. Returns false if old entries
     /// of the page's vector clocks must first be fetched from `peer`.
     fn adapt_page(&mut self, page: &mut RepairPage, peer: Member, now: Millis) -> bool {
         for part in &mut page.parts {

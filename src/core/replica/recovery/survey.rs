@@ -90,7 +90,8 @@ pub struct Survey {
     origin: EnvelopeIdentity,
     members: Members,
     responded: BTreeSet<Address>,
-    /// The members whose version is too old to report its writes. They count as having responded.
+    /// The members that run a release of causet too old to report their writes. They count as
+    /// having responded.
     outdated: BTreeSet<Address>,
     writes: AppliedWrites,
 }
@@ -114,14 +115,14 @@ impl Survey {
         self.writes.merge(&report.writes);
     }
 
-    /// Records that `member` runs a version that cannot report its writes.
+    /// Records that `member` cannot report its writes, because it runs an older release of causet.
     pub fn record_outdated(&mut self, member: Address) {
         self.responded.insert(member);
         self.outdated.insert(member);
     }
 
-    /// Adds the survey that was obtained from the address `member`. Ignores it if another node or
-    /// cluster has answered there.
+    /// Adds the survey that was obtained from the address `member`. Ignores that survey if an
+    /// unexpected node or cluster has answered at the address.
     pub fn merge(&mut self, member: Address, other: &Self) {
         if self.is_peer(member, &other.origin) {
             self.members.merge(&other.members);
@@ -132,7 +133,7 @@ impl Survey {
     }
 
     /// True if `found`, the node that has answered, really is `member` of this cluster. The test is
-    /// whether it would accept a message that the survey's origin addresses to `member`.
+    /// whether `found` would accept a message that the survey's origin addresses to `member`.
     pub fn is_peer(&self, member: Address, found: &EnvelopeIdentity) -> bool {
         let packet = self.origin.seal(member, &[]);
         matches!(found.open(&packet), Ok(OpenedPacket::Accepted(_)))
@@ -153,12 +154,13 @@ impl Survey {
         &self.members.up - &self.responded
     }
 
-    /// Returns the members whose version is too old to report its writes.
+    /// Returns the members that run a release of causet too old to report their writes.
     pub fn outdated(&self) -> &BTreeSet<Address> {
         &self.outdated
     }
 
-    /// Returns the members that made the surveyed writes which `node` lacks in the slots it owns.
+    /// Finds the surveyed writes that `node` lacks in its own slots, and returns the members that
+    /// made those writes.
     pub fn missing_at(&self, node: &NodeReport) -> BTreeSet<Member> {
         let mut missing = BTreeSet::new();
         for (held, clock) in &node.writes.0 {

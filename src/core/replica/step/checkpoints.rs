@@ -15,8 +15,8 @@ impl<R: Replies> Step<'_, R> {
         }
     }
 
-    /// Requests a checkpoint for changes that no client waits for. It may be delayed briefly, so
-    /// that further changes share it.
+    /// Requests a checkpoint for changes that no client waits for. The checkpoint may be delayed
+    /// briefly, so that further changes share it.
     pub(super) fn gather_changes(&mut self) {
         let disk = self.replica.disk.as_mut();
         match disk.and_then(|disk| disk.gather(self.clocks.now())) {

@@ -83,8 +83,8 @@ impl<R: Replies> Step<'_, R> {
         self.publish_level();
     }
 
-    /// If the level (the set of write kinds in use) has risen, requests a checkpoint to persist it.
-    /// A node without a disk announces the new level to its peers at once.
+    /// If the level (the set of write kinds in use) has risen, requests a checkpoint to persist the
+    /// level. A node without a disk announces the new level to its peers at once.
     pub(super) fn publish_level(&mut self) {
         let Some(level) = self.replica.levels.take_rise() else {
             return;

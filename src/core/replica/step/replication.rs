@@ -156,7 +156,7 @@ impl<R: Replies> Step<'_, R> {
     }
 
     /// Claims memory and disk room for a repair page, and shortens the page so that the store can
-    /// apply it in one bounded step.
+    /// apply the page in one bounded step.
     fn fit_response(&mut self, mut response: RepairResponse) -> Result<RepairResponse, String> {
         if matches!(response, RepairResponse::Fragment(_))
             && self.replica.memory_pressure >= MemoryPressure::RefuseValues
@@ -223,7 +223,7 @@ impl<R: Replies> Step<'_, R> {
     }
 
     pub(super) fn serve_export(&mut self, reply: R::Export) {
-        // During a repair, one slot may hold a write whose causes in another have not arrived.
+        // During a repair, one slot may hold a write whose causes in another slot have not arrived.
         let is_repairing = self.replica.is_repairing() || self.is_repair_held();
         if self.replica.status() == ServingStatus::Serving && !is_repairing {
             let wall = self.wall_time();

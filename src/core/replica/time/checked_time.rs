@@ -34,8 +34,8 @@ pub(crate) struct CheckedTime {
     /// The time that a majority of the members' clocks has confirmed; `None` until that first
     /// happens.
     checked: Option<Reading>,
-    /// The node's estimate of the time; `None` until it has a wall time. Later jumps of its wall
-    /// clock do not move the estimate.
+    /// The node's estimate of the time; `None` until the node has a wall time. Later jumps of the
+    /// node's wall clock do not move the estimate.
     presumed: Option<Reading>,
 }
 
@@ -68,7 +68,7 @@ impl CheckedTime {
     /// Updates the confirmed time and the estimated (presumed) time from the reachable peers'
     /// clocks.
     pub(crate) fn advance(&mut self, peers: &Peers, now: Millis, wall_ms: u64) {
-        // Add each report's age to the wall time in it. A peer counts as reachable for a while
+        // Add each report's age to the reported wall time. A peer counts as reachable for a while
         // after its last report, so the results would otherwise lag by that age for a whole outage.
         let slowest = |own_ms, clock_of: fn(&PeerReports) -> u64| {
             let aged = |peer: &PeerReports| clock_of(peer).saturating_add(now - peer.received_at);

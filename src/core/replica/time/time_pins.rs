@@ -14,7 +14,7 @@ use crate::core::id::timestamp::Timestamp;
 const HOLD_MAX_MS: Millis = 30_000;
 
 /// A guard that keeps the cluster from removing the values which are still live at the pinned time.
-/// Until it is dropped, a transaction can use that time as its
+/// Until the guard is dropped, a transaction can use the pinned time as its
 /// [`Metadata::as_of`](crate::core::metadata::Metadata::as_of).
 #[derive(Debug)]
 pub struct TimePin(Arc<Timestamp>);

@@ -57,8 +57,8 @@ pub(crate) struct Eviction {
     /// True from when the store reaches three quarters of its eviction threshold, until it has
     /// fallen to half of the threshold.
     is_near_threshold: bool,
-    /// When the current outage of a member was noticed, if there is one. That member does not know
-    /// the keys that were written later.
+    /// When the current outage of a member was noticed, or `None` if there is no outage. The member
+    /// that is down does not know the keys that were written later.
     outage_began: Option<Timestamp>,
     /// The number of ticks since the store was last at or below its eviction threshold.
     ticks_above: u32,
@@ -122,9 +122,9 @@ impl Eviction {
             .usage()
             .bytes_after_collection(limits, self.spare_bytes);
         let threshold = limits.eviction_threshold();
-        // While a store fills, each write sets its key's CLOCK reference bit. Clear the bits once
-        // before evictions begin, or all keys would look recently used and the first victims would
-        // be arbitrary.
+        // While a store fills, each write sets the written key's CLOCK reference bit. Clear the
+        // bits once before evictions begin, or all keys would look recently used and the first
+        // victims would be arbitrary.
         if !self.is_near_threshold && bytes > threshold / 4 * 3 {
             recent_use.clear_bits();
             self.is_near_threshold = true;
@@ -184,8 +184,8 @@ impl Eviction {
         }
     }
 
-    /// Advances the CLOCK hand and adds keys to `victims`, until they have `excess` bytes or the
-    /// pass ends. Returns the new position of the hand.
+    /// Advances the CLOCK hand and adds keys to `victims`, until the victims total `excess` bytes
+    /// or the pass ends. Returns the new position of the hand.
     fn sweep(&mut self, store: &Store, mut excess: u64, victims: &mut Vec<Key>) -> Option<Key> {
         let contents = store.contents();
         let session_bytes_max = store.usage().reclaimable_bytes() / 2;
@@ -223,8 +223,8 @@ impl Eviction {
 }
 
 /// True for a session key that an unreachable member may be using: the key dates from before the
-/// outage, and its TTL has been changed. That member cannot report its reads, so read counts do not
-/// protect the key.
+/// outage, and the key's TTL has been changed. That member cannot report which keys it reads, so
+/// read counts do not protect the key.
 fn is_saved_session(contents: &Contents, key: &Key, outage_began: Timestamp) -> bool {
     contents.sessions.contains(key)
         && contents
@@ -235,12 +235,13 @@ fn is_saved_session(contents: &Contents, key: &Key, outage_began: Timestamp) -> 
             .is_some_and(|it| it.cells().has_ttl_override())
 }
 
-/// True if this node owns the key, and it still has a value that is small enough for a lock.
+/// True if this node owns the key, and the key still has a value that is small enough for a lock.
 fn may_be_lock(contents: &Contents, hash: KeyHash, key: &Key) -> bool {
     owned_size(contents, hash, key).is_some_and(|it| it <= CACHE_LOCK_BYTES_MAX)
 }
 
-/// Returns the bytes of a key; `None` if it has no value, or if this node does not own it.
+/// Returns the bytes of a key; `None` if the key has no value, or if this node does not own the
+/// key.
 fn owned_size(contents: &Contents, hash: KeyHash, key: &Key) -> Option<u64> {
     let sizes = contents
         .ledger

@@ -21,13 +21,13 @@ use crate::core::store::layout::table::KeyHash;
 /// A diagnostic query about how one shard's keys are stored.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Examination {
-    /// Asks for the memory use of the keys with this prefix, in as many of these slots as the work
-    /// budget allows.
+    /// Asks for the memory use of the keys with this prefix. The store scans as many of these slots
+    /// as the work budget allows.
     Usage(Arc<str>, Range<Slot>),
     /// Asks which of these keys have been patched, and in which form their values are stored.
     Forms(Vec<Key>),
-    /// Asks for the sizes of the Redis databases, starting at this slot, in as many slots as the
-    /// work budget allows.
+    /// Asks for the sizes of the Redis databases. The store starts at this slot, and counts as many
+    /// slots as the work budget allows.
     Databases(Slot),
 }
 
@@ -73,8 +73,8 @@ impl Examination {
     }
 }
 
-/// Returns the sizes of the Redis databases from the store's running counts. Scans only the slots
-/// with keys that have expired and are not removed yet, to subtract those keys.
+/// Returns the sizes of the Redis databases from the store's running counts. Keys that have expired
+/// but are not removed yet must be subtracted, so only the slots with such keys are scanned.
 fn count_databases(
     contents: &Contents,
     range: ShardRange,

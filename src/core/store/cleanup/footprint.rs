@@ -13,12 +13,13 @@ use crate::core::store::keyspace::Keyspace;
 #[derive(Debug, Default)]
 pub(crate) struct Footprint {
     /// The size above which the store evicts because the process is short of memory; `None` without
-    /// that pressure. It includes the slots that the store holds only for a reshard.
+    /// that pressure. This size includes the slots that the store holds only for a reshard.
     bytes_max: Option<u64>,
     is_short: bool,
     /// The next slot to defragment; `None` between passes.
     next_slot: Option<Slot>,
-    /// The smallest excess of resident memory over the store's own byte count since the last pass.
+    /// The smallest excess of resident memory over the store's own byte count, among the
+    /// measurements since the last defragmentation pass.
     least_overhead: u64,
 }
 

@@ -26,8 +26,9 @@ pub struct LateEviction {
     pub horizon: Timestamp,
 }
 
-/// Evicts `key` if its version or any cell is at or below the GC horizon of `replica`, but not
-/// covered by that replica's vector clock. Such a write could undo a collected delete.
+/// Evicts `key` if the key's version or any of its cells is at or below the GC horizon of
+/// `replica`, but not covered by that replica's vector clock. Such a write could undo a collected
+/// delete.
 pub(crate) fn evict_if_late(
     keyspace: &mut Keyspace,
     key: Key,

@@ -24,8 +24,8 @@ const SLACK_MAX_BYTES: u64 = 256 << 10;
 /// A cache entry counts as *tiny* if it is smaller than this many tombstones of average size.
 const TINY_TOMBSTONES: u64 = 3;
 
-/// The fraction of its limit down to which a store evicts before a reshard to fewer shards, so that
-/// the cache entries of the merged shards will fit.
+/// A fraction of the store's limit. Before a reshard to fewer shards, the store evicts down to this
+/// fraction, so that the cache entries of the merged shards will fit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct CacheShare {
     thousandths: u32,
@@ -105,8 +105,8 @@ impl StoreLimits {
         self.eviction_threshold() - (self.bytes / 256).min(SLACK_MAX_BYTES)
     }
 
-    /// Returns the size of the non-evictable values above which the store starts to drop the
-    /// expired keys that it keeps for an absent member, oldest first.
+    /// Returns a threshold for the size of the non-evictable values. Above the threshold, the store
+    /// drops the expired keys that it keeps for an absent member, oldest key first.
     pub(super) fn keeping_threshold(self) -> u64 {
         self.bytes - self.bytes / 4
     }
@@ -127,8 +127,8 @@ impl StoreLimits {
 #[derive(Debug)]
 pub struct StoreUsage<'a> {
     pub(crate) ledger: &'a Ledger,
-    /// The expired keys that are kept because an absent member may have extended their TTL. They
-    /// count as values, not as tombstones.
+    /// The expired keys that are kept because an absent member may have extended their TTL. These
+    /// keys count as values, not as tombstones.
     pub(crate) kept: TombstoneSizes,
     pub(crate) is_collection_held_back: bool,
     /// True while the process is too near its memory limit for the store to grow.
@@ -216,8 +216,8 @@ impl StoreUsage<'_> {
         }
         if self.is_memory_short {
             free.evictable = 0;
-            // A quarter of the reserve lets running transactions and scripts finish. It is too
-            // little for a new one to rely on the reserve.
+            // A quarter of the reserve lets running transactions and scripts finish. That quarter
+            // is too little for a new transaction or script to rely on the reserve.
             free.evictable_in_group = free.evictable_in_group.min(free.reserve / 4);
             // Writes to other keys are refused only once the evictable keys are nearly gone.
             if reclaimable < limits.bytes / 16 {
@@ -309,8 +309,8 @@ impl LimitReporter {
         has_changed.then_some(is_full)
     }
 
-    /// Returns `Some(is_crowded)` if the value has changed since the last call. It is true while
-    /// the tombstones have [used up their budget](StoreUsage::is_crowded).
+    /// Returns `Some(is_crowded)` if the value has changed since the last call. `is_crowded` is
+    /// true while the tombstones have [used up their budget](StoreUsage::is_crowded).
     pub fn report_crowded(&mut self, is_crowded: bool) -> Option<bool> {
         (std::mem::replace(&mut self.is_crowded, is_crowded) != is_crowded).then_some(is_crowded)
     }

@@ -21,7 +21,7 @@ use crate::core::store::layout::contents::Contents;
 use crate::core::store::layout::table::VersionTable;
 
 /// Pruning prefetches the dependencies of this many slots into the CPU's cache at once. The total
-/// number of slots is a multiple of it.
+/// number of slots is a multiple of this number.
 const GROUP_SLOTS: Slot = 32;
 /// A pass starts once the GC horizon has advanced this far since the previous pass started. More
 /// frequent passes would mostly examine versions that are not stable yet.

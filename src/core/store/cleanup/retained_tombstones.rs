@@ -38,7 +38,7 @@ impl KeepRule {
     }
 
     /// True if the rule keeps a tombstone. For an expired value, `began` is the time of its
-    /// creation. For any other tombstone it is `None`.
+    /// creation. For any other tombstone `began` is `None`.
     pub(super) fn keeps(self, began: Option<Timestamp>) -> bool {
         match self {
             Self::Nothing => false,
@@ -61,8 +61,8 @@ pub(crate) struct TombstoneSizes {
 pub(crate) struct RetainedTombstones {
     /// For each kind of tombstone, the slots in the order of their oldest kept tombstone.
     queues: ByCleanup<SlotQueue>,
-    /// The slots with kept tombstones in keys that belong to one site, in the order of the oldest
-    /// such DELETE or removal.
+    /// The slots that keep tombstones for keys which are assigned to one site. The slots are
+    /// ordered by their oldest such DELETE or removal.
     assigned: SlotQueue,
     expired_by_slot: BTreeMap<Slot, TombstoneSizes>,
     /// The sum of `expired_by_slot`.
@@ -83,8 +83,8 @@ impl RetainedTombstones {
         }
     }
 
-    /// Scans a slot, and records its tombstones of the kind `cleanup` that `rule` keeps. Returns
-    /// the earliest time at which a tombstone that is not kept can be collected.
+    /// Scans a slot, and records the tombstones that are of the kind `cleanup` and that `rule`
+    /// keeps. Returns the earliest time at which a tombstone that is not kept can be collected.
     pub(crate) fn review(
         &mut self,
         contents: &Contents,

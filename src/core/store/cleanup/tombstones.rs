@@ -34,9 +34,9 @@ pub enum DeleteRetention {
     Unneeded,
     /// The cluster has stopped waiting for a member, which may return with older writes.
     MemberAway,
-    /// A member may have just returned, and its writes may still be spreading. All tombstones of
-    /// DELETEs stay, regardless of their budget. Otherwise the tombstones that the member brings
-    /// would displace the ones that must suppress its old writes.
+    /// A member may have just returned, and that member's writes may still be spreading. All
+    /// tombstones of DELETEs stay, regardless of their budget. Otherwise the tombstones that the
+    /// member brings would displace the tombstones that must suppress the member's old writes.
     AwaitingWatermark,
 }
 
@@ -48,7 +48,8 @@ pub struct CollectionResult {
     /// True if the tombstone of a DELETE was dropped, so a member that is away can undo that
     /// DELETE.
     pub has_dropped_deletes: bool,
-    /// True if an expired key was dropped whose deadline a member that is away may have extended.
+    /// True if an expired key was dropped, although an absent member may have extended the key's
+    /// deadline.
     pub has_dropped_expired: bool,
 }
 
@@ -77,8 +78,8 @@ impl Collector<'_> {
         collected
     }
 
-    /// Like [`Self::collect_unneeded`], but also drops tombstones that are kept for an absent
-    /// member, if they exceed `limits`.
+    /// Like [`Self::collect_unneeded`]. If the tombstones that are kept for an absent member exceed
+    /// `limits`, also drops some of those.
     pub(crate) fn collect(&mut self, limits: StoreLimits) -> CollectionResult {
         let unneeded = self.collect_unneeded();
         let expired = self.drop_oldest(Cleanup::CollectExpired, KeepRule::Nothing, |usage| {
@@ -170,8 +171,8 @@ impl Collector<'_> {
     }
 }
 
-/// Collects the oldest tombstones of `slot` up to `upto` that `rule` does not keep, but
-/// at most `count_max`.
+/// Collects at most `count_max` tombstones of `slot` up to the time `upto`, oldest first. Skips the
+/// tombstones that `rule` keeps.
 fn collect_in(
     keyspace: &mut Keyspace,
     slot: Slot,
@@ -213,7 +214,8 @@ fn collect_in(
     count
 }
 
-/// Iterates over the patched keys that may have garbage up to `upto` which `rule` does not keep.
+/// Iterates over the patched keys that may have garbage up to `upto`. Garbage that `rule` keeps
+/// does not count.
 fn due_patched_keys(
     contents: &Contents,
     slot: Slot,

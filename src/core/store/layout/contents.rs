@@ -60,7 +60,8 @@ pub(crate) struct Contents {
     /// instead of replacing the key, so a concurrent DEL wins over the SET.
     pub(crate) sessions: KeyPrefixes,
     /// The prefixes of the keys that belong to one site, such as its job queues. If the tombstones
-    /// kept for an absent member exceed their budget, those of these keys are dropped first.
+    /// kept for an absent member exceed their budget, the tombstones of these keys are dropped
+    /// first.
     pub(crate) assigned: KeyPrefixes,
     pub(crate) merge_cache: RefCell<MergeCache>,
     /// The number of times that an object or a set was merged for a reader.
@@ -246,8 +247,8 @@ impl Contents {
         cells
     }
 
-    /// Returns the version in one of this store's rows, with its content as originally written.
-    /// Later TTL changes are not reflected.
+    /// Returns the version in one of this store's rows. The version has its content as originally
+    /// written. Later TTL changes are not reflected.
     pub(crate) fn version_of(&self, row: Row<'_>) -> Version {
         self.meter.count_keys(1);
         let hash = KeyHash::of(row.key());
@@ -323,8 +324,8 @@ impl Contents {
         &self.slots[usize::from(slot)]
     }
 
-    /// Returns a slot's data, and counts the work of scanning its deadlines and tombstone times,
-    /// which the caller is about to do.
+    /// Returns a slot's data. The caller is about to scan the slot's deadlines and tombstone times,
+    /// so this method counts the work of that scan.
     pub(crate) fn scan(&self, slot: Slot) -> &SlotData {
         let data = self.slot(slot);
         self.meter
@@ -341,7 +342,8 @@ impl Contents {
         self.table(hash).find(hash, key)
     }
 
-    /// Returns the slot with the earliest `cleanup`, if that may be due at or before `upto`.
+    /// Returns the slot with the earliest `cleanup`, if that cleanup may be due at or before
+    /// `upto`.
     pub(crate) fn first_due(&self, cleanup: Cleanup, upto: Timestamp) -> Option<Slot> {
         let first = self.ledger.queues[cleanup].due(upto).next();
         first.map(|(_, slot)| slot)

@@ -16,8 +16,8 @@ use crate::core::sharding::slots::SlotSet;
 use crate::core::write::fingerprint;
 
 /// The expiry cutoff of the store's digest: a value counts in its slot's
-/// [`expiring_hash`](StoreSummary::expiring_hash) only if its deadline is at least the cutoff. A
-/// new cutoff takes effect slot by slot.
+/// [`expiring_hash`](StoreSummary::expiring_hash) only if the value's deadline is at least the
+/// cutoff. A new cutoff takes effect slot by slot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct DigestCutoff {
     /// The cutoff of the slots below `next_slot`.
@@ -100,8 +100,8 @@ impl Ledger {
         }
     }
 
-    /// Runs `change` on a patched key, and updates the store's totals and `summary`, the totals of
-    /// `slot`, by the difference.
+    /// Runs `change` on a patched key, and updates the store's totals and `summary` by the
+    /// difference. `summary` holds the totals of `slot`.
     pub(crate) fn change_cells<T>(
         &mut self,
         slot: Slot,
@@ -150,7 +150,7 @@ impl Ledger {
         summary
     }
 
-    /// Adds a new current version to the summaries and queues. `hash` is that of its key, whose
+    /// Adds a new current version to the summaries and queues. `hash` is the key's hash. The key's
     /// previous version must have been untracked.
     fn track(&mut self, hash: KeyHash, data: &mut SlotData, position: RecordIndex) {
         let row = data.versions.row(position);
@@ -243,14 +243,15 @@ impl Ledger {
         self.evictable = prefixes;
     }
 
-    /// Queues `slot` for each kind of cleanup at the given time, unless it is due earlier.
+    /// Queues `slot` for each kind of cleanup at the given time, unless the slot is already due
+    /// earlier.
     pub(crate) fn schedule(&mut self, slot: Slot, times: ByCleanup<Timestamp>) {
         for cleanup in Cleanup::ALL {
             self.queues[cleanup].lower(slot, times[cleanup]);
         }
     }
 
-    /// Adds `sizes` to the totals of the store, and to `summary`, which is that of `slot`.
+    /// Adds `sizes` to the totals of the store, and to `summary`, which holds the totals of `slot`.
     pub(crate) fn add(&mut self, slot: Slot, summary: &mut StoreSummary, sizes: StoreSummary) {
         summary.add(sizes);
         self.summary.add(sizes);

@@ -41,7 +41,8 @@ pub enum KeyOrder {
     /// From the greatest key to the least.
     Descending,
     /// Slot by slot, and ascending within each slot. This follows the keys' layout in memory, but
-    /// examines all keys of the store, whatever the prefix. Only a node at level 4 may ask for it.
+    /// examines all keys of the store, whatever the prefix. Only a node at level 4 may ask for this
+    /// order.
     BySlot,
 }
 
@@ -65,8 +66,8 @@ pub(crate) struct KeyIndex {
     keys: Option<SortedKeys>,
     /// The keys that were added or removed during the build, and that `keys` does not reflect yet.
     changed: Vec<Key>,
-    /// The key at which the pass continues that removes the index entries of released slots; `None`
-    /// if no pass is needed.
+    /// The next key for the pass that removes released slots' entries from the index; `None` if no
+    /// pass is needed.
     sweep_from: Option<Key>,
 }
 
@@ -139,7 +140,8 @@ impl<'a> IndexView<'a> {
         later.take_while(move |key| key.as_bytes().starts_with(prefix.as_bytes()))
     }
 
-    /// Like [`IndexView::after`], but backwards from `before`, or from the end if that is empty.
+    /// Like [`IndexView::after`], but backwards from `before`, or from the end if `before` is
+    /// empty.
     fn before(self, prefix: &'a str, before: &'a str) -> impl Iterator<Item = &'a Key> {
         let given = Some(before.to_owned()).filter(|it| !it.is_empty());
         let end = given.into_iter().chain(first_text_beyond(prefix)).min();

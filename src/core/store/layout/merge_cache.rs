@@ -14,7 +14,8 @@ use crate::core::write::Value;
 
 /// The memory of an entry, apart from its key and its value.
 const ENTRY_BYTES: usize = 192;
-/// The cache's minimum capacity. It fits the largest possible value, even in a small store.
+/// The cache's minimum capacity. The largest possible value then fits into the cache, even in a
+/// small store.
 const BYTES_MIN: usize = 9 << 20;
 const BYTES_MAX: usize = 64 << 20;
 
@@ -69,7 +70,8 @@ impl MergeCache {
         self.bytes
     }
 
-    /// Returns the key's value with this fingerprint. Calls `merge` unless the cache has it.
+    /// Returns the key's merged value. Calls `merge` unless the cache has a value with this
+    /// fingerprint.
     pub(crate) fn get(
         &mut self,
         key: &Key,

@@ -27,7 +27,7 @@ enum Form {
     String(LoneString),
 }
 
-/// A key with its cells, and the times of their next cleanups.
+/// A key, its cells, and the times at which the cells are next due for cleanup.
 #[derive(Debug, Clone)]
 pub(crate) struct PatchedKey {
     key: Key,
@@ -175,7 +175,7 @@ impl PatchedKey {
         &self.key
     }
 
-    /// Returns the times of the next cleanups, including that of the key's version.
+    /// Returns the times of the next cleanups, including the cleanup of the key's version.
     pub(crate) fn due(&self) -> &ByCleanup<Timestamp> {
         &self.due
     }
@@ -207,7 +207,7 @@ impl PatchedKey {
         }
     }
 
-    /// Returns the version's content as its PUT wrote it, if a later TTL change or Redis SET has
+    /// Returns the content that the key's last PUT wrote, if a later TTL change or Redis SET has
     /// overridden that content.
     pub(crate) fn original_content(&self) -> Option<Content> {
         match &self.form {

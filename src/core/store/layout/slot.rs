@@ -44,7 +44,7 @@ impl SlotData {
     }
 
     /// Returns the earliest time at which `cleanup` is due. For a key with cells, the cells' times
-    /// include that of its version.
+    /// include the cleanup time of the key's version.
     pub(crate) fn next_due(&self, cleanup: Cleanup) -> Timestamp {
         let plain = self.versions.next_due(cleanup, |key| self.is_plain(key));
         plain.min(self.cells.next_due(cleanup))
@@ -84,6 +84,6 @@ impl ReleasedSlots {
     }
 }
 
-/// The erased cells of large keys. The caller may drop them on another thread.
+/// The cells that were erased from large keys. The caller may drop the cells on another thread.
 #[derive(Debug, Default)]
 pub struct ErasedCells(pub(crate) Vec<KeyCells>);

@@ -18,8 +18,8 @@ use crate::core::id::Key;
 
 /// A run (the hashes of one range of keys) is split in two once it has this many hashes.
 const RUN_LENGTH_MAX: usize = 64;
-/// A run with fewer hashes than this is merged into the previous run. Its boundary key would
-/// otherwise take more memory than its hashes.
+/// A run with fewer hashes than this is merged into the previous run. The short run's boundary key
+/// would otherwise take more memory than the run's hashes.
 const RUN_LENGTH_MIN: usize = 8;
 /// When a run's vector is full, its capacity grows by this many hashes.
 const RUN_GROWTH: usize = 8;
@@ -155,7 +155,7 @@ impl SortedKeys {
         }
     }
 
-    /// Drops the hashes that belong to empty slots from the key range (run) that contains `key`.
+    /// In the key range (run) that contains `key`, drops the hashes that belong to empty slots.
     /// Returns the first key of the next range.
     pub(crate) fn sweep(&mut self, key: &Key, source: KeySource<'_>) -> Option<Key> {
         let next = self.bound_after(key).cloned();
@@ -197,7 +197,8 @@ impl SortedKeys {
         keys.skip_while(move |key| key.as_bytes() < first.as_bytes())
     }
 
-    /// Iterates backwards over the keys that sort before `end`, or over all keys without one.
+    /// Iterates backwards over the keys that sort before `end`, or over all keys if `end` is
+    /// `None`.
     pub(super) fn descending_below<'a>(
         &'a self,
         end: Option<String>,

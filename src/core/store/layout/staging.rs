@@ -22,7 +22,7 @@ use crate::core::write::{Content, Write};
 /// names.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fragment {
-    /// The cells, as one patch; `None` if the requester needs none of this range.
+    /// The cells, as one patch; `None` if the requester needs no cell in this range of names.
     pub write: Option<Write>,
     /// The last name of the range; `None` in the key's last fragment.
     pub upto: Option<CellName>,
@@ -190,7 +190,7 @@ impl Staging {
                         has_removals: false,
                     };
                     // Apply the page's writes before the fragments. A new version that came after
-                    // them would make the copy recount all its cells.
+                    // the fragments would make the copy recount all its cells.
                     for write in writes.iter().filter(|it| it.key == key) {
                         staged.follow(write);
                     }
@@ -208,15 +208,16 @@ impl Staging {
         }
     }
 
-    /// Applies `write` to the hidden copies of its key too, so that they stay up to date.
+    /// Applies `write` to the hidden copies of the written key too, so that the copies stay up to
+    /// date.
     pub(crate) fn follow(&mut self, write: &Write) {
         for staged in self.0.iter_mut().filter(|it| it.key == write.key) {
             staged.follow(write);
         }
     }
 
-    /// Removes a cell from the key's hidden copies, because the store is about to remove it from
-    /// the key. A copy keeps the cell if a fragment has replaced it.
+    /// Removes a cell from the key's hidden copies, because the store is about to remove that cell
+    /// from the key itself. A copy keeps the cell if the copy got it from a fragment.
     pub(crate) fn follow_removal(&mut self, key: &Key, name: &CellName, contents: &Contents) {
         for staged in self.0.iter_mut().filter(|it| it.key == *key) {
             let first_id = |cells: &KeyCells| cells.get(name).map(|it| it.first_id());
@@ -240,8 +241,8 @@ impl Staging {
         staged.map(|it| it.key.clone()).collect()
     }
 
-    /// Removes and returns the hidden copies of the repair request `number`. All its fragments must
-    /// have arrived.
+    /// Removes and returns the hidden copies of the repair request `number`. All of the request's
+    /// fragments must have arrived.
     pub(crate) fn take(&mut self, number: u64) -> Vec<StagedKey> {
         let staged: Vec<_> = self.0.extract_if(.., |it| it.number == number).collect();
         debug_assert!(

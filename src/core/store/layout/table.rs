@@ -87,13 +87,14 @@ pub(crate) struct SharedParts {
     /// The writers that [`StoredDeps`] and packed strings name.
     writers: BTreeSet<Arc<Writer>>,
     no_deps: Arc<Dependencies>,
-    /// The dependencies that every version reports once its own were pruned: a `base` timestamp and
-    /// an empty clock.
+    /// The dependencies that a version reports once its own dependency list has been pruned: a
+    /// `base` timestamp and an empty clock.
     pruned_deps: Arc<Dependencies>,
 }
 
 impl SharedParts {
-    /// Returns the timestamp that versions report as their dependencies once their own were pruned.
+    /// Returns the `base` timestamp. A version whose dependency list has been pruned reports that
+    /// timestamp in place of the list.
     pub(crate) fn base(&self) -> Timestamp {
         self.pruned_deps.base
     }
@@ -186,7 +187,7 @@ impl<'a> Row<'a> {
         }
     }
 
-    /// Returns the bytes that the version counts against the store's limit, without its
+    /// Returns the bytes that the version counts against the store's limit, excluding the version's
     /// dependencies.
     pub(crate) fn weight(self) -> usize {
         weights::record(self.key(), self.value()) + usize::from(self.mark.is_set()) * weights::MARK
@@ -213,7 +214,7 @@ struct UnprunedDeps {
     deps: StoredDeps,
 }
 
-/// The index of a record in a [`VersionTable`]. It is valid until a record is removed.
+/// The index of a record in a [`VersionTable`]. The index is valid until any record is removed.
 pub(crate) type RecordIndex = u32;
 
 /// A map from the keys of one slot to their versions.
@@ -317,7 +318,7 @@ impl VersionTable {
         positions.map(|position| self.row(*position))
     }
 
-    /// Returns the version of one of this table's rows. `hash` is the hash of its key.
+    /// Returns the version of one of this table's rows. `hash` is the hash of the row's key.
     pub(crate) fn version(&self, hash: KeyHash, row: Row<'_>, shared: &SharedParts) -> Version {
         let deps = match self.unpruned_deps(hash, row) {
             Some(deps) => deps.restore(),
@@ -331,7 +332,8 @@ impl VersionTable {
         }
     }
 
-    /// Returns the bytes that a row counts against the store's limit, including its dependencies.
+    /// Returns the bytes that a row counts against the store's limit, including the row's
+    /// dependencies.
     pub(crate) fn weight(&self, hash: KeyHash, row: Row<'_>) -> usize {
         let deps = self.unpruned_deps(hash, row);
         row.weight() + deps.map_or(0, |deps| weights::dependencies(deps.len()))
@@ -342,8 +344,8 @@ impl VersionTable {
         entry.map(|it| &it.deps)
     }
 
-    /// Sets the version of a key, and returns the position of its record. `position` is that of
-    /// the key's old record, if it has one.
+    /// Sets the version of a key, and returns the position of the key's record. `position` is the
+    /// position of the key's old record, if there is one.
     pub(crate) fn set(
         &mut self,
         hash: KeyHash,
@@ -496,8 +498,8 @@ impl VersionTable {
         self.unpruned.iter().map(|it| &it.deps)
     }
 
-    /// Drops the dependencies for which `is_stable` returns true, given the timestamp of their
-    /// version. Returns the bytes that they took.
+    /// Drops each version's dependencies if `is_stable` returns true for them and that version's
+    /// timestamp. Returns the bytes that the dropped dependencies took.
     pub(crate) fn prune(
         &mut self,
         is_stable: impl Fn(Timestamp, &StoredDeps) -> bool,
@@ -514,7 +516,8 @@ impl VersionTable {
                 tombstone_bytes: if is_tombstone { bytes } else { 0 },
                 ..StoreSummary::default()
             };
-            // Testing for evictable prefixes first avoids loading the record if there are none.
+            // Testing for evictable prefixes first avoids loading the record if no prefix is
+            // evictable.
             if !evictable.is_empty() && evictable.contains(&self.records[position].key) {
                 freed.add(sizes.as_evictable());
             } else {

@@ -52,7 +52,7 @@ pub(super) const CLEAR_TAG: u32 = 2;
 pub(super) const LENGTH_BYTES: usize = 4;
 
 /// When compaction rewrites a key with more cells than this, the thread that writes to disk encodes
-/// it from a snapshot.
+/// that key from a snapshot.
 const ENCODED_CELLS_MAX: usize = 1_000;
 
 /// A snapshot of a large key's cells, which the disk thread encodes later and inserts at `offset`
@@ -76,8 +76,8 @@ pub struct StoreChanges {
     /// For each writer, the timestamp of its latest garbage-collected tombstone at the end of this
     /// batch.
     pub collected: Clock,
-    /// If the log grows beyond this size, it is far larger than the store's data, and must report
-    /// its [`LogUsage`] so that compaction catches up.
+    /// If the log grows beyond this size, the log is far larger than the store's data. The log must
+    /// then report its [`LogUsage`] so that compaction catches up.
     pub log_bytes_max: u64,
 }
 
@@ -177,7 +177,8 @@ impl ChangeLog {
         }
     }
 
-    /// Ends the batch with full copies of the slots that compaction rewrites next, and returns it.
+    /// Ends the batch with full copies of the slots that compaction rewrites next, and returns the
+    /// batch.
     pub(crate) fn take(&mut self, contents: &Contents) -> StoreChanges {
         self.flush_increment();
         let slots = self.compaction.take_slots(contents);

@@ -1,4 +1,4 @@
-//! Plans the writes of the Redis port: saves, edits and copies (ADR 46, ADR 47).
+//! Plans the writes that Redis commands make: saves, edits and copies (ADR 46, ADR 47).
 //!
 //! Such a write states an intention, such as "add these members". The key's owner chooses the PUT,
 //! DELETE, patch or touch that carries it out.
@@ -109,7 +109,7 @@ fn plan_addition(
     })
 }
 
-/// Plans a Redis SET. It becomes a TTL change, an update of the key's string cell, or a PUT.
+/// Plans a Redis SET. The SET becomes a TTL change, an update of the key's string cell, or a PUT.
 pub(super) fn plan_save(
     contents: &Contents,
     key: &Key,

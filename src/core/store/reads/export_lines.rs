@@ -140,8 +140,8 @@ fn push_lines(lines: &mut String, data: &SlotData, now: Timestamp) -> Vec<LongLi
     long_lines
 }
 
-/// Prints the line of one key. `ids` lists the increments in the value that carry a client's `id`,
-/// each with its amount.
+/// Prints the line of one key. `ids` lists each of the value's increments that carries a client's
+/// `id`, with the increment's amount.
 fn push_line(lines: &mut String, key: &Key, value: &Value, until: Timestamp, ids: &[(&str, i128)]) {
     /// Reserve space for the deadline too. Otherwise appending it could double the buffer after a
     /// large value.

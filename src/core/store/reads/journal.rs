@@ -37,7 +37,8 @@ const JOURNAL_MAX_BYTES: usize = 16 << 20;
 /// The journal stops recording and drops its writes this long after its last use.
 const IDLE_MAX_MS: Millis = 5_000;
 
-/// A position in a replica's journal of recent writes. It is valid for only one run of the replica.
+/// A position in a replica's journal of recent writes. The position is valid for only one run of
+/// the replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JournalPosition {
     /// The replica's writer identity when the position was taken. The position is invalid once that
@@ -61,7 +62,7 @@ pub struct Resume {
 struct Applied {
     write: Write,
     /// For a patch, the previous cell under each changed name, so that the patch can be undone. For
-    /// a version, the list is empty if the key has cells, and `None` if it has none.
+    /// a version, the list is empty if the key has cells, and `None` if the key has no cells.
     replaced: Option<Box<[Option<Arc<Cell>>]>>,
 }
 
@@ -80,10 +81,10 @@ impl Applied {
 #[derive(Debug, Default)]
 pub struct Journal {
     writes: VecDeque<Applied>,
-    /// The recent atomic batches of writes (spans), each with the journal's end index at the time
-    /// of its recording. Any position from before the batch's writes is at most that index.
+    /// The recent atomic batches of writes (spans), each with the journal's end index when that
+    /// batch was recorded. Any position from before the batch's writes is at most that index.
     spans: VecDeque<(u64, SpanBounds)>,
-    /// The index of the first write. A position before it is invalid.
+    /// The index of the first write. A position before this index is invalid.
     start: u64,
     bytes: usize,
     /// When a snapshot read last used the journal; `None` while the journal is not recording.
@@ -259,8 +260,8 @@ impl Resume {
 /// writes to the key since the earlier read, and `newest` is the last included one.
 ///
 /// The function undoes all the patches, and reapplies the included ones. The result depends only on
-/// these, because the reader has already observed the key's earlier writes. Returns `None` if one
-/// of the writes is a PUT or DELETE, or the first SET over a PUT's string.
+/// the included patches, because the reader has already observed the key's earlier writes. Returns
+/// `None` if one of the writes is a PUT or DELETE, or the first SET over a PUT's string.
 fn replay_patches(
     contents: &Contents,
     newest: &Write,
@@ -275,8 +276,8 @@ fn replay_patches(
         for (change, replaced) in changes.zip(patch.replaced.iter().flatten()) {
             match replaced {
                 Some(cell) => drop(cells.insert(cell.clone())),
-                // This patch cannot be undone: it overwrote the version's value, which is now
-                // freed.
+                // This patch cannot be undone: it overwrote the value of the key's last PUT, and
+                // that value has been freed.
                 None if matches!(change.identity().0, CellName::Rewrite(_)) => return None,
                 None => cells.remove(change.identity().0),
             }

@@ -1,8 +1,8 @@
-//! Answers the queries of the Redis port (ADR 47).
+//! Answers the queries by which Redis commands read a key (ADR 47).
 //!
-//! An answer takes the place of the value in the key's state, so its reader depends on the same
-//! writes as after a GET. If an answer exceeds the budget of one step, the caller gets a snapshot
-//! of the key and finishes the query itself.
+//! An answer takes the place of the value in the key's state, so the query's client depends on the
+//! same writes as after a GET. If an answer exceeds the budget of one step, the caller gets a
+//! snapshot of the key and finishes the query itself.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -19,8 +19,8 @@ use crate::core::write::{Value, Version};
 /// one entry.
 const SCANS_PER_PART: usize = 8;
 
-/// A Redis query whose answer is too large to compute on the store's thread. It holds a snapshot of
-/// the key, so any thread can finish it.
+/// A Redis query whose answer is too large to compute on the store's thread. This type holds a
+/// snapshot of the key, so any thread can finish the query.
 #[derive(Debug)]
 pub struct LongQuery {
     state: Version,
@@ -29,7 +29,7 @@ pub struct LongQuery {
 }
 
 impl LongQuery {
-    /// Computes the answer, in time proportional to its size.
+    /// Computes the query's answer, in time proportional to the answer's size.
     pub fn finish(self) -> KeyResult {
         self.finish_up_to(WHOLE_BYTES_MAX)
     }
@@ -77,8 +77,8 @@ impl<'a> Outline<'a> {
         Some(Self { state, cells })
     }
 
-    /// Returns the key's state, with the answers to `queries` in place of its value. Returns `None`
-    /// if the answers exceed `budget`.
+    /// Returns the key's state, with the answers to `queries` in place of the key's value. Returns
+    /// `None` if the answers exceed `budget`.
     pub(crate) fn answer(
         mut self,
         contents: &Contents,

@@ -25,7 +25,7 @@ pub struct StoreSnapshot {
 pub struct SnapshotSurvey {
     /// The number of keys that have an unexpired value.
     pub keys: u64,
-    /// The dependencies of all versions, apart from those that every owner has.
+    /// The dependencies of all versions, apart from the dependencies that every owner has applied.
     pub dependencies: Dependencies,
 }
 

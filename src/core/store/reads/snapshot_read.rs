@@ -221,8 +221,8 @@ pub struct PartReader<'a> {
     pub range: ShardRange,
     /// A value whose deadline is at or before this time counts as absent.
     pub now: Timestamp,
-    /// The stable watermark. All owners have the writes up to it, so the result's metadata replaces
-    /// them with one `base` timestamp.
+    /// The stable watermark. All owners have the writes up to this watermark, so the result's
+    /// metadata replaces those writes with one `base` timestamp.
     pub stable: &'a Watermark,
 }
 
@@ -307,8 +307,8 @@ impl PartReader<'_> {
         Ok(page)
     }
 
-    /// Returns a key's state. If the selection has queries for the key, their answers replace its
-    /// value. Returns `None` if those answers exceed `budget`.
+    /// Returns a key's state. If the selection has queries for the key, the queries' answers
+    /// replace the key's value. Returns `None` if those answers exceed `budget`.
     pub(crate) fn complete(
         &self,
         contents: &Contents,
@@ -323,7 +323,8 @@ impl PartReader<'_> {
     }
 
     /// Adds `version` to the observed metadata, and adds an entry for `key`. A stable tombstone or
-    /// a stable expired value gets no entry, because no later round of the read can need it.
+    /// a stable expired value gets no entry, because no later round of the read can need that
+    /// entry.
     pub(crate) fn add(&self, versions: &mut Versions, key: &Key, version: &Version) {
         let observed = &mut versions.observed;
         let merged = match &version.content {

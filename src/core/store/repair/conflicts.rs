@@ -23,7 +23,7 @@ const RACE_MARGIN_MS: Millis = 50;
 /// The most keys that are evicted at a time. Each costs a write ID and a push.
 const EVICTIONS_MAX: usize = 256;
 
-/// True for an evictable key of the Redis port.
+/// True for a Redis key with an evictable prefix.
 pub fn is_cache_entry(key: &Key, evictable: &KeyPrefixes) -> bool {
     evictable.contains(key) && is_redis_key(key)
 }
@@ -34,8 +34,8 @@ pub(crate) struct Conflicts {
     /// The longest round trip to another owner; `None` disables the detection of conflicts. See
     /// [`GarbageBounds::race_ms`](crate::core::store::GarbageBounds::race_ms).
     pub(crate) race_ms: Option<Millis>,
-    /// The keys that await their eviction. They may stay for a while, because the gate refuses
-    /// evictions while the node cannot write.
+    /// The keys that await their eviction. A key may stay here for a while, because the gate
+    /// refuses evictions while the node cannot write.
     keys: BTreeSet<Key>,
 }
 
@@ -47,8 +47,8 @@ impl Conflicts {
             && !write.is_patch()
     }
 
-    /// Queues the key of a pushed write if it conflicts with the stored version. Call this before
-    /// the write is applied.
+    /// Queues the key of a pushed write if the write conflicts with the stored version. Call this
+    /// before the write is applied.
     pub(crate) fn inspect_push(&mut self, contents: &Contents, write: &Write) {
         let race_ms = self.race_ms.unwrap_or(0) + RACE_MARGIN_MS;
         self.inspect(contents, write, |winner, loser| {
@@ -66,7 +66,8 @@ impl Conflicts {
     }
 
     /// Queues the keys whose versions in `page` conflict with the stored ones. Call this after the
-    /// page has been reduced to the writes that are new to this replica, and before it is applied.
+    /// page has been reduced to the writes that are new to this replica, and before the page is
+    /// applied.
     pub(crate) fn inspect_page(&mut self, contents: &Contents, page: &RepairPage) {
         for write in &page.writes {
             self.inspect(contents, write, |winner, loser| {

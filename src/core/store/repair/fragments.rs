@@ -21,7 +21,8 @@ use crate::core::write::cell::CellName;
 /// The most repair pages whose large keys peers can be fetching in fragments at once. Beyond this,
 /// the least recently read page is dropped, and its repair starts again.
 const OPEN_PAGES_MAX: usize = 64;
-/// The snapshots of a repair page's large keys are dropped after this long without a request.
+/// The snapshots of a repair page's large keys are dropped once no fragment has been requested for
+/// this long.
 const IDLE_MAX_MS: Millis = 30_000;
 
 /// The large keys whose cells a repair page leaves out. The requester fetches them in fragments.
@@ -135,8 +136,8 @@ impl ServedPages {
         (page, Some(rest))
     }
 
-    /// Returns the requested fragment, or `None` if the snapshots of its page have been dropped.
-    /// They are dropped after the last fragment of the page's last key.
+    /// Returns the requested fragment, or `None` if the snapshots of the fragment's page have been
+    /// dropped. The snapshots are dropped after the last fragment of the page's last key.
     pub fn read_fragment(
         &mut self,
         store: &Store,

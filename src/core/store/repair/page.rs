@@ -34,7 +34,7 @@ use crate::core::write::cell::{CellChange, WRITE_ID_BYTES};
 use crate::core::write::{Content, Write};
 
 /// One page of a repair: the writes that the requester lacks in some slots. The responding peer
-/// reads them from its store in one step.
+/// reads those writes from its store in one step.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct RepairPage {
     /// The slots that this page repairs, in groups. The responding peer has one vector clock and
@@ -43,12 +43,12 @@ pub struct RepairPage {
     /// The current versions and cells that the requester's clock does not cover, including
     /// tombstones.
     pub writes: Vec<Write>,
-    /// The write IDs of the peer's current versions that the requester already has. Lists them only
-    /// for slots that get a full repair.
+    /// The write IDs of those current versions at the responding peer that the requester already
+    /// has. The IDs are listed only for slots that get a full repair.
     pub retained: Vec<WriteId>,
     /// The latest merge mark that the responding peer knows, or zero if no merge is pending. A
-    /// merge mark is the time at which a replica found that it had missed old writes or deletes. It
-    /// triggers full repairs.
+    /// merge mark is the time at which a replica found that it had missed old writes or deletes.
+    /// The mark triggers full repairs.
     pub merge_mark: Timestamp,
     /// The tombstones that the sender has recently collected, for the slots in which the requester
     /// has missed deletes.
@@ -131,8 +131,8 @@ pub struct PageQuery {
     pub range_state: RangeState,
     /// The requesting peer has at least the writes that this clock covers.
     pub peer_clock: VectorClock,
-    /// True if the peer asks for a full repair, which compares all data, even if it has missed no
-    /// tombstone.
+    /// True if the peer asks for a full repair (a comparison of all data) regardless of whether the
+    /// peer has missed a tombstone.
     pub full: bool,
 }
 
@@ -148,9 +148,9 @@ impl PageQuery {
     }
 }
 
-/// Returns a page with the versions that a peer lacks, for as many of the queried slots as
-/// `limits` allows. Also returns the keys whose cells it leaves out, because they exceed
-/// `key_bytes_max`. A page with such keys has only their slot.
+/// Returns a page with the versions that a peer lacks, for as many of the queried slots as `limits`
+/// allows. Also returns the keys whose cells the page leaves out, because those keys exceed
+/// `key_bytes_max`. A page with such keys covers only their slot.
 pub(crate) fn read(
     contents: &Contents,
     queries: Vec<PageQuery>,
@@ -245,7 +245,7 @@ fn read_slot(
 }
 
 /// A snapshot of the cells of a key that is too large for a repair page, with the vector clock of
-/// the peer that will fetch them in fragments.
+/// the peer that will fetch the cells in fragments.
 #[derive(Debug)]
 pub(crate) struct LargeKey {
     pub(crate) key: Key,
@@ -305,7 +305,7 @@ fn read_cells(contents: &Contents, slot: Slot, peer: CellQuery, key_bytes_max: u
 
 /// Applies a repair page. In a full repair, first removes the versions and cells that the peer has
 /// deleted. Then applies the page's writes and fetched large keys. Finally evicts each evictable
-/// key that has a write from below the GC horizon which one side had missed.
+/// key for which one side had missed a write from below the GC horizon.
 pub(crate) fn apply(keyspace: &mut Keyspace, mut page: RepairPage) -> Vec<LateEviction> {
     page.retained.sort_unstable();
     let staged_keys = page
@@ -369,8 +369,8 @@ struct PeerListing<'a> {
     staged: Option<StagedPage>,
 }
 
-/// Removes the versions and cells of a slot that the peer has deleted: its vector clock covers
-/// them, but its page does not list them.
+/// Removes from a slot the versions and cells that the peer has deleted: the peer's vector clock
+/// covers them, but the peer's page does not list them.
 fn remove_unlisted(keyspace: &mut Keyspace, slot: Slot, peer: &RangeState, listing: &PeerListing) {
     let contents = keyspace.contents();
     let data = contents.slot(slot);
@@ -404,8 +404,8 @@ fn remove_unlisted(keyspace: &mut Keyspace, slot: Slot, peer: &RangeState, listi
     }
 }
 
-/// Rewrites a patch from a repair, so that it stores only the cells that are new to the requester.
-/// The other cells are just listed as present.
+/// Rewrites a patch from a repair, so that the patch holds only the cells that are new to the
+/// requester. The other cells are just listed as present.
 pub(super) fn adapt_patch(write: &mut Write, has_had: impl Fn(&WriteId) -> bool) {
     if let Some(changes) = write.version.content.cell_changes() {
         let adapted = changes.iter().map(|change| match change.cell() {
@@ -419,7 +419,8 @@ pub(super) fn adapt_patch(write: &mut Write, has_had: impl Fn(&WriteId) -> bool)
 impl RepairPage {
     /// Drops the page's last slots if applying a full repair to all of them might remove more than
     /// `removals_max` entries at once. The requester asks for the dropped slots again. The estimate
-    /// assumes that it has `entries` keys, tombstones and cells, spread over `slots` slots.
+    /// assumes that the requester has `entries` keys, tombstones and cells, spread over `slots`
+    /// slots.
     ///
     /// This matters after a mass delete, when one small page can cover all slots.
     pub fn shorten(&mut self, entries: u64, slots: usize, removals_max: u64) {

@@ -74,8 +74,8 @@ impl InFlightWrites<'_> {
         let delayed = self.delayed_writers(own, now);
         let is_coming = |writer: Writer| {
             let timestamp = reported.get(&writer);
-            // The peer's own writes never count as in flight. Its report was sent after its pushes
-            // on the same link, so those pushes should have arrived.
+            // The peer's own writes never count as in flight. The peer's report was sent after the
+            // peer's pushes on the same link, so those pushes should have arrived.
             delayed.contains(&writer)
                 || writer.member != peer
                     && self.is_in_flight(own, WriteId { timestamp, writer }, now)
@@ -104,8 +104,8 @@ impl InFlightWrites<'_> {
                 delayed.contains(&cause.writer) || self.is_in_flight(own, cause, now)
             };
             // A buffered write that awaits no dependency in these slots does not count as delayed,
-            // because no push may ever release it. It is queued behind a write that other slots
-            // lack, or the watermark has passed its dependency.
+            // because no push may ever release it. Either the write is queued behind one that other
+            // slots lack, or the watermark has passed the write's dependency.
             let span = self.span_from(head);
             let mut causes = span
                 .flat_map(|it| awaited_causes(own, &it.write))
@@ -118,8 +118,8 @@ impl InFlightWrites<'_> {
     }
 
     /// True if the push of `write` is probably still in flight: the write is newer than its
-    /// writer's second-latest heartbeat, and their link is steady and has lost no earlier write. If
-    /// the push is lost after all, later heartbeats will show that.
+    /// writer's second-latest heartbeat, and the link to that writer is steady and has lost no
+    /// earlier write. If the push is lost after all, later heartbeats will show that.
     fn is_in_flight(&self, own: &RangeState, write: WriteId, now: Millis) -> bool {
         let member = write.writer.member;
         let reports = self.peers.reachable_peer(member, now);
@@ -130,8 +130,8 @@ impl InFlightWrites<'_> {
             && self.next_buffered(own, write.writer).is_none()
     }
 
-    /// Returns the buffered write `head`, and the following writes of the same atomic batch that
-    /// have arrived.
+    /// Returns the buffered write `head`, and those later writes of its atomic batch that have
+    /// arrived.
     fn span_from<'s>(&'s self, head: &'s PushedWrite) -> impl Iterator<Item = &'s PushedWrite> {
         let id = head.write.id();
         let mut later = self

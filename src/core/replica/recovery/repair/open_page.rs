@@ -23,7 +23,7 @@ const PATIENCE_PER_MS_OF_WORK: u64 = 4;
 /// longer than this.
 const PATIENCE_MAX_MS: Millis = 20_000;
 
-/// A received repair page, and the progress of fetching the large keys that it has left out.
+/// A received repair page, and the progress of fetching the large keys that the page leaves out.
 #[derive(Debug)]
 pub(crate) struct OpenPage {
     page: RepairPage,
@@ -66,7 +66,7 @@ impl OpenPage {
         })
     }
 
-    /// Returns the query for the next fragment, unless one is on its way.
+    /// Returns the query for the next fragment, unless such a query is already in flight.
     pub(crate) fn next_query(&mut self) -> Option<FragmentQuery> {
         let key = self.keys.front().filter(|_| !self.is_requested)?.clone();
         self.is_requested = true;
@@ -77,7 +77,8 @@ impl OpenPage {
         })
     }
 
-    /// Returns the key that `fragment` continues, or `None` if it does not answer the query.
+    /// Returns the key that `fragment` continues, or `None` if the fragment does not answer the
+    /// query.
     pub(super) fn key_of(&self, fragment: &Fragment) -> Option<&Key> {
         self.keys.front().filter(|key| {
             (fragment.upto.is_none() || fragment.upto > self.after)
@@ -109,7 +110,7 @@ impl OpenPage {
         self.progressed_at = now;
     }
 
-    /// Records that the latest query has failed. Returns true if it is worth repeating.
+    /// Records that the latest query has failed. Returns true if the query is worth repeating.
     pub(super) fn record_failure(&mut self, now: Millis) -> bool {
         self.is_requested = false;
         let patience_ms = PATIENCE_PER_MS_OF_WORK * (self.progressed_at - self.opened_at);
@@ -121,7 +122,7 @@ impl OpenPage {
     }
 
     /// Returns the completed page of the repair request `number`, and the bytes of the values that
-    /// its fragments have brought.
+    /// the page's fragments have brought.
     pub(crate) fn finish(mut self, number: u64) -> (RepairPage, usize) {
         let oldest = self.oldest;
         self.page.staged = Some(StagedPage { number, oldest });

@@ -54,13 +54,13 @@ pub(crate) struct RepairInFlight {
     slots: SlotSet,
     sent_at: Millis,
     window: Option<Window>,
-    /// The page that the peer has answered with, while its large keys are being fetched in
+    /// The page that the peer has answered with, while the page's large keys are being fetched in
     /// fragments.
     pub(crate) open_page: Option<Box<OpenPage>>,
 }
 
 impl RepairInFlight {
-    /// Returns the page size to ask for; `None` leaves it to the peer.
+    /// Returns the page size to ask for; `None` leaves the size to the peer.
     pub(crate) fn page_bytes(&self) -> Option<usize> {
         match self.open_page {
             Some(_) => self.window.map(Window::fragment_bytes),
@@ -74,8 +74,8 @@ impl RepairInFlight {
 struct RepairRound {
     /// The round's peer and reason, and the slots that are neither repaired nor requested yet.
     rest: DueRepair,
-    /// The limits on parallel requests and their size; `None` for a near peer, which gets one
-    /// request at a time.
+    /// The limits on the number and size of parallel requests; `None` for a near peer, which gets
+    /// one request at a time.
     window: Option<Window>,
 }
 

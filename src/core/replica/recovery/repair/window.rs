@@ -22,15 +22,15 @@ const BYTES_MAX: usize = 8 << 20;
 /// doubles the rate with each round trip, because a page takes about two round trips.
 const GROWTH: usize = 4;
 
-/// The window shrinks once the link's queue adds this much to the round trip, because pushes and
-/// heartbeats wait in the same queue.
+/// The window shrinks once the link's queue adds this many milliseconds to the round trip, because
+/// pushes and heartbeats wait in the same queue.
 const QUEUE_MAX_MS: u64 = 500;
 
 /// A flow-control window: how many requests and bytes a repair may have in flight.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Window {
-    /// The least round trip of the link during this repair. It excludes the queueing delay that the
-    /// repair itself causes.
+    /// The least round trip of the link during this repair. This minimum excludes the queueing
+    /// delay that the repair itself causes.
     pub(crate) round_trip_ms: u64,
     /// The number of requests that may be in flight; at least 1.
     pub(crate) requests: usize,
@@ -60,8 +60,8 @@ impl Window {
     }
 
     /// Returns the size to request for a fragment of a large key. Only one fragment is in flight at
-    /// a time, so it may fill the whole window. The factor corrects for the sender's measure of
-    /// size: cells take several times more bytes in memory than on the link.
+    /// a time, so that fragment may fill the whole window. The factor corrects for the sender's
+    /// measure of size: cells take several times more bytes in memory than on the link.
     pub(super) fn fragment_bytes(self) -> usize {
         4 * self.bytes
     }
@@ -71,8 +71,8 @@ impl Window {
     }
 
     /// Grows or shrinks the window, depending on how quickly a page has arrived. The new size
-    /// derives from the window at the time of the request, so parallel requests change it only
-    /// once.
+    /// derives from the window at the time of the request, so parallel requests change the window
+    /// only once.
     pub(super) fn adapt(&mut self, sample: PageSample) {
         self.round_trip_ms = self.round_trip_ms.min(sample.round_trip_ms).max(DISTANT_MS);
         let quick_ms = self.round_trip_ms.saturating_mul(5).min(3_000);

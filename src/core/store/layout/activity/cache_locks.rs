@@ -17,9 +17,9 @@ pub(crate) const CACHE_LOCK_BYTES_MAX: u64 = 1_024;
 /// Each tick checks this many of the cache entries that may be locks, and reports them to the other
 /// owners.
 const CACHE_LOCKS_PER_TICK: usize = 256;
-/// The most cache entries that are tracked as possible locks. With this limit, each is reported to
-/// the other owners at least twice between two halvings of their read counts, so they do not evict
-/// it.
+/// The most cache entries that are tracked as possible locks. With this limit, each entry is
+/// reported to the other owners at least twice between two halvings of the read counts, so those
+/// owners do not evict the entry.
 const CACHE_LOCKS_MAX: usize = 8 * CACHE_LOCKS_PER_TICK;
 /// The entries that are protected as possible locks take at most the store's limit divided by this
 /// number.
@@ -59,7 +59,7 @@ impl CacheLocks {
         }
     }
 
-    /// Records that `key` may be a lock. If the set is full, drops its oldest entry.
+    /// Records that `key` may be a lock. If the set is full, drops the oldest entry.
     pub(crate) fn insert(&mut self, key: &Key) {
         let hash = KeyHash::of(key).short();
         self.remove(hash);

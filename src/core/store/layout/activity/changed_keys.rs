@@ -12,7 +12,7 @@ pub struct ChangedKey {
     /// The key.
     pub key: Key,
     /// The time from which readers see the change. For a TTL change, this is the earlier of the old
-    /// and the new deadline. For any other change it is zero.
+    /// and the new deadline. For any other change the time is zero.
     pub visible_from: Timestamp,
 }
 

@@ -47,8 +47,8 @@ pub struct RecentDeletes {
     now: Millis,
 }
 
-/// A copy of a peer's [`RecentDeletes`] for some slots. A repair page carries it if the requester
-/// has missed tombstones that the peer has already collected.
+/// A copy of a peer's [`RecentDeletes`] for some slots. A repair page carries the copy if the
+/// requester has missed tombstones that the peer has already collected.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct CopiedDeletes {
     /// The peer may have dropped entries at or below this timestamp.

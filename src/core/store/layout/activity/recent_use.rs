@@ -19,8 +19,8 @@ const STORE_BYTES_PER_BIT: u64 = 32;
 /// Limits the table of bits to 128 MiB.
 const WORDS_MAX: u64 = 1 << 24;
 
-/// The most hashes of read keys that a replica sends to the other owners at one tick. Frequently
-/// read keys are the likeliest to be included.
+/// At each tick, a replica tells the other owners the hashes of at most this many recently read
+/// keys. Frequently read keys are the likeliest to be included.
 pub const SHARED_READS_MAX: usize = 1_000;
 /// If more keys than this have a read count, all counts are halved ahead of schedule.
 const HOT_KEYS_MAX: usize = 8_192;
@@ -64,7 +64,7 @@ impl RecentUse {
     }
 
     /// Removes and returns the hashes of the keys that were read since the last call. The caller
-    /// sends them to the other owners.
+    /// sends the hashes to the other owners.
     pub(crate) fn take_reads(&self) -> Vec<u32> {
         Vec::from_iter(self.reads.take())
     }

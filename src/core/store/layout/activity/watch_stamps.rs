@@ -19,8 +19,8 @@ const GENERATION_KEYS: usize = 40_000;
 /// *stamp*, which any change of the key removes.
 #[derive(Debug, Default)]
 pub struct WatchStamps {
-    /// Stamps by key hash. New ones go into the first map. Once that is full, it replaces the
-    /// second.
+    /// Stamps by key hash. New ones go into the first map. Once the first map is full, it replaces
+    /// the second map.
     generations: [BTreeMap<u64, u64>; 2],
     issued: u64,
 }

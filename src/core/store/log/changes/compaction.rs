@@ -45,7 +45,7 @@ const GAIN_BYTES_MIN: u64 = 256 << 10;
 /// The number of versions that are sampled to estimate the encoded size of all others.
 const SAMPLE_SIZE: usize = 64;
 
-/// The finished segments of the log, and the room that its disk has for compacting them.
+/// The finished segments of the log, and the room that the disk has for compacting those segments.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LogUsage {
     /// The segments, oldest first. The log deletes them in this order only.
@@ -68,7 +68,7 @@ pub struct SegmentUsage {
 struct WriteActivity {
     /// The batches with writes since the last idle period.
     busy_batches: u32,
-    /// The batches that were taken since the last write, including its own.
+    /// The number of batches taken since the last write, including the batch that holds that write.
     batches_since_write: u32,
 }
 
@@ -133,7 +133,7 @@ impl Compaction {
     }
 
     /// Adds `bytes` to the compaction budget, for a change that took `logged_bytes` in the log.
-    /// Under sustained writes it may add less, so that the log grows by at least
+    /// Under sustained writes the budget may grow by less, so that the log grows by at least
     /// [`STREAM_ROUND_BYTES`] while all slots are rewritten once.
     fn add_budget(&mut self, bytes: u64, logged_bytes: u64) {
         self.budget += if self.activity.is_stream() {
@@ -189,7 +189,7 @@ impl Compaction {
     }
 
     /// Returns the next slots to rewrite, and deducts their size from the budget. Stops when the
-    /// budget runs out, or after the slot with which they reach `bytes_max`.
+    /// budget runs out, or after the slot with which the chosen slots reach `bytes_max`.
     fn spend(&mut self, contents: &Contents, bytes_max: u64) -> SlotSet {
         // Cap the budget at the cost of rewriting all slots once, which makes all earlier records
         // obsolete.
@@ -239,7 +239,7 @@ fn next_step(contents: &Contents, usage: &LogUsage, next_slot: Slot) -> Vec<Slot
 }
 
 /// Returns a function that estimates the size of a slot in the log. The slot's byte count in memory
-/// needs a correction, because for small values it is several times the encoded size.
+/// needs a correction, because for small values that count is several times the encoded size.
 fn size_estimator(contents: &Contents) -> impl Fn(Slot) -> u64 + '_ {
     let rows = contents.slots.iter().flat_map(|data| data.versions.rows());
     let sample = rows.take(SAMPLE_SIZE);
