@@ -6,9 +6,9 @@
 //! (1994).
 //!
 //! A replica records the writes that it has applied in a [`vector_clock`], and has one such clock
-//! for each [`range_state`] (a part of the key space). A write for which it has stopped waiting
-//! ([`watermark`]) is reported to the client ([`losses`]). [`wall_time`] guards timestamps and
-//! expiry against wrong clocks.
+//! for each [`range_state`] (a part of the key space). A write for which the replica has stopped
+//! waiting ([`watermark`]) is reported to the client ([`losses`]). [`wall_time`] guards timestamps
+//! and expiry against wrong clocks.
 
 pub mod losses;
 pub mod range_state;
@@ -98,8 +98,8 @@ impl<K: Copy + Ord> TimestampMap<K> {
         self.combine(other, Timestamp::min)
     }
 
-    /// Returns a map in which each key has the timestamp that `choose` picks from its entries in
-    /// the two maps. Makes one pass over both maps.
+    /// Returns a map in which each key has the timestamp that `choose` picks from that key's
+    /// entries in the two maps. Makes one pass over both maps.
     fn combine(&self, other: &Self, choose: fn(Timestamp, Timestamp) -> Timestamp) -> Self {
         let mut combined = Vec::with_capacity(self.0.len().max(other.0.len()));
         let mut ours = self.0.iter().peekable();

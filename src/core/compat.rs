@@ -41,7 +41,8 @@ pub fn all_shrink_caches(topology: &Topology) -> bool {
     topology.versions.values().all(|it| *it >= CACHE_VERSION)
 }
 
-/// True if all peers can check, when they delete a key, that its replacement will fit in the store.
+/// True if all peers can check, when they delete a key, that the key's new value will fit in the
+/// store.
 pub fn all_check_room(topology: &Topology) -> bool {
     topology.versions.values().all(|it| *it >= DETOUR_VERSION)
 }
@@ -57,8 +58,8 @@ pub fn all_take_edits_with_expiry(topology: &Topology) -> bool {
     topology.versions.values().all(|it| *it >= QUEUE_VERSION)
 }
 
-/// True if `peer` retries relayed commands indefinitely when they are refused because of a long
-/// span (a slow transaction or script).
+/// True if `peer` retries relayed commands indefinitely when the commands are refused because of a
+/// long span (a slow transaction or script).
 pub fn awaits_long_spans(peer: Address, topology: &Topology) -> bool {
     topology.version_for(peer) >= Some(LONG_SPAN_VERSION)
 }
@@ -147,9 +148,9 @@ fn is_read_of_level_4(operation: &ForwardedOperation) -> bool {
     }
 }
 
-/// Adapts the operation to the protocol version of `owner`, which must not be [too
-/// old](is_outdated) for it. Before protocol 9, writes have no options, so a forced DELETE becomes
-/// an ordinary one.
+/// Adapts the operation to the protocol version of `owner`. That version must not be [too
+/// old](is_outdated) for the operation. Before protocol 9, writes have no options, so a forced
+/// DELETE becomes an ordinary one.
 pub fn operation_for<'a>(
     owner: Address,
     operation: &'a ForwardedOperation,
@@ -210,9 +211,9 @@ pub fn outdated_owners(operation: &ForwardedOperation, topology: &Topology) -> V
         .collect()
 }
 
-/// Returns a plain list request to send after the first round of a snapshot read of a page has
-/// failed. Returns `None` unless the shard has an owner that is too old for snapshot reads. That
-/// owner may be the only one that can serve the page.
+/// Returns a plain list request to send in place of a snapshot read of a page, after the read's
+/// first round has failed. Returns `None` unless the shard has an owner that is too old for
+/// snapshot reads. That owner may be the only one that can serve the page.
 pub fn substitute(
     operation: &ForwardedOperation,
     topology: &Topology,
@@ -234,9 +235,9 @@ pub fn substitute(
     })
 }
 
-/// Converts a list page from an owner that is too old for snapshot reads into that shard's response
-/// for `read`. The read then cannot produce a consistent snapshot. The page does not say which
-/// writes it reflects, so the result's `coverage` is empty.
+/// Converts a list page into its shard's response for `read`. The page comes from an owner that is
+/// too old for snapshot reads. The read then cannot produce a consistent snapshot. The page does
+/// not say which writes the page reflects, so the result's `coverage` is empty.
 pub fn part_of(page: ListPage, read: &mut SnapshotRead) -> Part {
     read.forgo_later_rounds();
     let mut values = page.values.into_iter();
@@ -255,8 +256,8 @@ pub fn part_of(page: ListPage, read: &mut SnapshotRead) -> Part {
     }
 }
 
-/// Returns a snapshot read of one shard that answers an older node's list request. The caller runs
-/// only one round of it.
+/// Returns the single-shard snapshot read with which to answer an older node's list request. The
+/// caller runs only one round of the read.
 pub fn read_for(request: ListRequest) -> SnapshotRead {
     let selection = Selection::Page(request.query, KeyOrder::Ascending);
     let ranges = [request.shard_range].into_iter();
@@ -264,8 +265,8 @@ pub fn read_for(request: ListRequest) -> SnapshotRead {
 }
 
 /// Converts the result of [`read_for`] into the response to an older node's list request. Returns
-/// `None` if the one round did not produce a consistent snapshot of the shard, which that node
-/// expects.
+/// `None` if the one round did not produce a consistent snapshot of the shard. The older node
+/// expects such a snapshot.
 pub fn page_of(read: SnapshotRead) -> Option<ListPage> {
     read.is_complete().then(|| read.finish().into())
 }

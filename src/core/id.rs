@@ -50,8 +50,8 @@ impl ParseIdError {
     }
 }
 
-/// True if `value` prints exactly as `text`. It does not allocate, because every request checks the
-/// identifiers in its metadata.
+/// True if `value` prints exactly as `text`. This function does not allocate, because every request
+/// checks the identifiers in its metadata.
 fn prints_as(value: &impl fmt::Display, text: &str) -> bool {
     struct Remainder<'a>(&'a str);
     impl fmt::Write for Remainder<'_> {

@@ -40,12 +40,13 @@ use crate::core::link::round_trip::RoundTrip;
 use crate::core::membership::liveness::{Contact, LinkStatus};
 
 /// How long a link without a connection reports [`Contact::Pending`] or [`Contact::Left`]. After
-/// this time it reports [`Contact::Absent`].
+/// this time the link reports [`Contact::Absent`].
 const TRANSITION_MAX_MS: Millis = 3_000;
 
-/// Limits how long HTTP responses from the peer can keep a silent link alive. They count as signs
-/// of life for this long after the last byte on the link's own connection. That connection then
-/// counts as dead, because a network path with a longer delay could not complete a handshake.
+/// Limits how long HTTP responses from the peer can keep a silent link alive. The responses count
+/// as signs of life for this long after the last byte on the link's own connection. After this
+/// time, that connection counts as dead, because a network path with a longer delay could not
+/// complete a handshake.
 const CALLS_ONLY_MAX_MS: Millis = 5_000;
 
 /// An HTTP response from the peer counts as a sign of life if it has at least this many bytes.
@@ -74,8 +75,9 @@ pub struct LinkRules {
 pub enum LinkState {
     /// The link has no connection, or the peer has been silent for too long.
     Broken,
-    /// The peer is heard again after an outage, but the link must wait before it carries writes. It
-    /// carries heartbeats, and also repairs once [`LinkRules::settle_at_most_ms`] has passed.
+    /// The peer is heard again after an outage, but the link must wait before it carries writes.
+    /// The link carries heartbeats, and also repairs once [`LinkRules::settle_at_most_ms`] has
+    /// passed.
     Settling,
     /// The link carries heartbeats, pushes and repairs.
     Steady,
@@ -95,14 +97,14 @@ pub enum LinkChange {
 }
 
 /// The failure detector for one peer: tracks whether the connection to the peer is alive, and
-/// whether it may carry writes.
+/// whether that connection may carry writes.
 #[derive(Debug)]
 pub struct Link {
     rules: LinkRules,
     peer_generation: Generation,
     /// The protocol version of the latest connection.
     version: Option<u8>,
-    /// Why the link has no connection, and since when; `None` while it has one.
+    /// Why the link has no connection, and since when; `None` while the link has a connection.
     absence: Option<(Contact, Millis)>,
     /// When the last byte from the peer arrived; `None` if the peer was never heard.
     last_heard: Option<Millis>,
@@ -194,16 +196,17 @@ impl Link {
     }
 
     /// Records that bytes arrived on the link's connection at the time `at`. If the link was
-    /// already broken at that time, it stays broken, because only a new connection ends an outage.
+    /// already broken at that time, the link stays broken, because only a new connection ends an
+    /// outage.
     pub fn record_bytes(&mut self, at: Millis) {
         self.connection_heard = at;
         self.record_sign_of_life(at);
     }
 
-    /// Records that bytes of a large HTTP response from the peer arrived at the time `at`. They
-    /// count as a sign of life, because such a response can delay the peer's heartbeats in a
-    /// network queue. They count only for a limited time, so that a dead link connection is still
-    /// detected.
+    /// Records that bytes of a large HTTP response from the peer arrived at the time `at`. The
+    /// bytes count as a sign of life, because such a response can delay the peer's heartbeats in a
+    /// network queue. The bytes count only for a limited time, so that a dead link connection is
+    /// still detected.
     pub fn record_call_bytes(&mut self, at: Millis) {
         if at <= self.connection_heard + CALLS_ONLY_MAX_MS {
             self.record_sign_of_life(at);
@@ -217,8 +220,8 @@ impl Link {
         }
     }
 
-    /// Records the peer's generation and `stride` (the intervals between its heartbeats) from a
-    /// heartbeat, and the round trip that the heartbeat measured.
+    /// Records what a heartbeat shows: the peer's generation, the `stride` (the number of intervals
+    /// between the peer's heartbeats), and the measured round trip.
     pub fn record_heartbeat(&mut self, generation: Generation, stride: u8, sample_us: Option<u64>) {
         self.peer_generation = generation;
         self.stride = u64::from(stride);

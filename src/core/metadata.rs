@@ -51,7 +51,7 @@ pub struct Metadata {
     /// The largest timestamp that the client has observed.
     pub timestamp: Timestamp,
     /// The writes that the client has observed. Each version that the client writes stores a clone
-    /// of this `Arc` as its dependencies.
+    /// of this `Arc` as that version's dependencies.
     pub deps: Arc<Dependencies>,
     /// A hash of the key and version that the client last read or wrote (see [`read_token`]), or 0
     /// if there is none.
@@ -60,14 +60,14 @@ pub struct Metadata {
     /// current time. A [`TimePin`](crate::core::replica::TimePin) keeps that time usable. This
     /// field is not part of the JSON form.
     pub as_of: Option<Timestamp>,
-    /// The role of a write in its Redis transaction or script. It is sent to other nodes only if
-    /// `as_of` is set.
+    /// The role of a write in its Redis transaction or script. The role is sent to other nodes only
+    /// if `as_of` is set.
     pub role: GroupRole,
     /// True if the request belongs to a Redis transaction or script whose writes this node is
     /// collecting in its open [span](super::redis::span), to replicate them atomically. This field
     /// is never serialized.
     pub is_in_span: bool,
-    /// True for a request that another node has forwarded. It is never serialized.
+    /// True for a request that another node has forwarded. This field is never serialized.
     pub is_forwarded: bool,
 }
 
@@ -84,8 +84,8 @@ pub fn token_at(key: &Key, state: Option<&Version>, now: Timestamp) -> u64 {
     state.map_or_else(|| read_token(key, None), |it| it.read_token(key, now))
 }
 
-/// The error for client metadata that cannot be parsed. It holds the reason. The replica does not
-/// apply the request.
+/// The error for client metadata that cannot be parsed. The string is the reason. The replica does
+/// not apply the request.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct MalformedMetadata(String);
@@ -159,9 +159,9 @@ impl Metadata {
         }
     }
 
-    /// Combines the metadata of the responses to parallel requests that all carried this metadata.
-    /// If one response has dropped a clock entry, the result omits the entry too, even if other
-    /// responses return it unchanged. Returns `None` if there are no responses.
+    /// Combines the metadata of the responses to parallel requests. All the requests carried
+    /// `self`. If one response has dropped a clock entry, the result omits the entry too, even if
+    /// other responses return it unchanged. Returns `None` if there are no responses.
     pub fn join<'a>(&self, responses: impl Iterator<Item = &'a Self>) -> Option<Self> {
         let responses: Vec<_> = responses.collect();
         let mut joined: Option<Self> = None;
@@ -218,8 +218,8 @@ impl Metadata {
 }
 
 /// Formats missing dependencies as JSON, in the same form as `clocks` in the metadata. If
-/// `deps.base` is not zero, the result is just `{"*":{"*":BASE}}`. That means that writes up to
-/// this timestamp are missing.
+/// `deps.base` is not zero, the result is just `{"*":{"*":BASE}}`. That form means that writes up
+/// to this timestamp are missing.
 pub fn deps_to_json(deps: &Dependencies) -> String {
     if deps.base > Timestamp::ZERO {
         return format!(r#"{{"*":{{"*":{}}}}}"#, deps.base);

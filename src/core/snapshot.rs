@@ -113,7 +113,7 @@ impl ShardRead {
 
     /// Checks whether a part of some entry, such as a field, has expired since the entry was read.
     /// Returns the latest such expiry time up to `now`. The shard must then be read again, because
-    /// only its owner can compute the value without the expired parts.
+    /// only the shard's owner can compute the value without the expired parts.
     fn outdated_at(&self, now: Timestamp) -> Option<Timestamp> {
         let changes = self.entries.iter().filter_map(|it| it.merged?.changes_at);
         changes.filter(|time| *time <= now).max()
@@ -236,9 +236,9 @@ impl SnapshotRead {
 
     /// Returns the requests of the next round, one for each shard whose entries are out of date.
     ///
-    /// A shard is also asked if the read has no position in its owner's journal of recent writes.
-    /// Without a position, a later round could get only the shard's current versions. Their new
-    /// dependencies could make the other shards' entries out of date again.
+    /// A shard is also asked if the read has no position in the shard owner's journal of recent
+    /// writes. Without a position, a later round could get only the shard's current versions. The
+    /// new dependencies of those versions could make the other shards' entries out of date again.
     pub fn requests(&self) -> Vec<PartRequest> {
         let is_asked = |shard: &&ShardRead| self.is_behind(shard) || shard.position.is_none();
         let request = |shard: &ShardRead| PartRequest {
@@ -281,7 +281,7 @@ impl SnapshotRead {
     }
 
     /// Combines the shards' responses from the first round, and marks the result as not consistent.
-    /// This serves a list request that goes without a snapshot.
+    /// This method serves a list request that goes without a snapshot.
     pub fn finish_early(self) -> Snapshot {
         Snapshot {
             is_consistent: false,
@@ -289,8 +289,9 @@ impl SnapshotRead {
         }
     }
 
-    /// Combines the shards' responses into the result. The combined page ends where the shortest
-    /// shard's page ends. A longer page could skip keys that this shard has not returned.
+    /// Combines the shards' responses into the result. The combined page ends where the
+    /// earliest-ending page of any shard ends. A longer page could skip keys that this shard has
+    /// not returned yet.
     pub fn finish(self) -> Snapshot {
         let is_consistent = self.is_complete() && self.waived.missing.is_empty();
         let order = self.order;
@@ -319,7 +320,7 @@ impl SnapshotRead {
     }
 }
 
-/// Returns the part of `selection` in `range`, or `None` if it has no key there.
+/// Returns the part of `selection` in `range`, or `None` if `selection` has no key in `range`.
 fn restricted(selection: &Selection, range: ShardRange) -> Option<Selection> {
     let is_own = |key: &Key| range.contains(slot_of(key));
     match selection {

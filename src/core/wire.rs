@@ -57,7 +57,8 @@ pub const PROTOCOL: u8 = 7;
 pub const MEMORY_VERSION: u8 = 10;
 
 /// The first protocol version in which Redis ports can connect through a third node (a detour) and
-/// delegate commands to an owner. Its repair fragments can also hold TTL overrides and strings.
+/// delegate commands to an owner. This version's repair fragments can also hold TTL overrides and
+/// strings.
 pub const DETOUR_VERSION: u8 = 12;
 
 /// The first protocol version that supports atomic groups (Redis transactions, scripts and commands
@@ -65,8 +66,8 @@ pub const DETOUR_VERSION: u8 = 12;
 /// role in its group, and an owner that runs a group can call back to the home.
 pub const SPAN_VERSION: u8 = 12;
 
-/// The first protocol version in which a node waits for a slow Redis transaction or script (a long
-/// span) at another node to end.
+/// The first protocol version in which a node waits for the end of another node's long span (a slow
+/// Redis transaction or script).
 pub const LONG_SPAN_VERSION: u8 = 13;
 
 /// The first protocol version with the database role `queue`. It also lets one message register a
@@ -149,17 +150,17 @@ pub struct Heartbeat {
     pub cluster: Arc<ClusterState>,
     /// The sender's replication progress.
     pub report: Arc<ProgressReport>,
-    /// The reading of the sender's own wall clock. It is uncorrected, even if the sender has
-    /// switched to the time that a majority of the members agrees on.
+    /// The reading of the sender's own wall clock. The reading is uncorrected, even if the sender
+    /// has switched to the time that a majority of the members agrees on.
     pub raw_wall_ms: u64,
     /// The latest hash of the sender's values, or `None` if the sender has no such hash. Peers
-    /// compare it with their own to detect divergence.
+    /// compare this hash with their own hashes to detect divergence.
     pub digest: Option<Digest>,
-    /// The latest time at which the sender found that old data had returned, as it does when a
+    /// The latest time at which the sender found that old data had returned, as happens when a
     /// forgotten node rejoins. Zero if that never happened. The receiver resets the watches that
     /// may have missed the data, and takes part in any pending merge of the data.
     pub merge_mark: Timestamp,
-    /// The sender's level: the set of write kinds that it uses.
+    /// The sender's level: the set of write kinds that the sender uses.
     pub level: Level,
     /// True while the sender does not know yet whether its cluster is new or already exists
     /// (protocol §23). Protocol 8 does not send this flag.
@@ -172,7 +173,7 @@ pub struct Heartbeat {
 pub struct DigestScope {
     /// A hash of the replica's slots and their vector clocks.
     pub clocks: u64,
-    /// The digest omits values that expire before this time, because replicas remove them at
+    /// The digest omits values that expire before this time, because replicas remove such values at
     /// different moments.
     pub expiring_before: Timestamp,
 }
@@ -182,8 +183,8 @@ pub struct DigestScope {
 pub struct Digest {
     /// Identifies the set of writes that the hash covers.
     pub scope: DigestScope,
-    /// The sum of the hashes of all values. Each value's hash is computed from its key and write
-    /// ID.
+    /// The sum of the hashes of all values. Each value's hash is computed from the value's key and
+    /// write ID.
     pub hash: u64,
 }
 
@@ -195,16 +196,16 @@ pub struct ProgressReport {
     pub status: ServingStatus,
     /// The wall time that the node uses, in milliseconds since the Unix epoch (protocol §15).
     pub wall_ms: u64,
-    /// The node will make no more writes at or below this timestamp. It will not accept pushed
-    /// writes at or below it either.
+    /// The node will make no more writes at or below this timestamp. The node will not accept
+    /// pushed writes at or below this timestamp either.
     pub closed_timestamp: Timestamp,
     /// For each member, the timestamp up to which this node expects no more writes from that
     /// member. Applies to the slots that this node owns.
     pub watermark: Watermark,
-    /// The vector clocks and watermarks of all slots that the node stores. Includes slots that it
-    /// no longer owns but keeps until their new owners have copied them.
+    /// The vector clocks and watermarks of all slots that the node stores. Includes slots that the
+    /// node no longer owns but keeps until their new owners have copied them.
     pub range_states: Vec<RangeState>,
-    /// True once the node has copied all slots that its newest shard map assigns to it.
+    /// True once the node has copied all slots that it owns in the newest shard map that it knows.
     pub ready: bool,
 }
 
@@ -249,8 +250,8 @@ impl WriteBatch {
     }
 }
 
-/// Identifies consecutive writes of one writer that are on their way over a link, but delayed. They
-/// wait in the sender's outbox, or behind a large write that is still being fetched.
+/// Identifies consecutive writes of one writer that are on their way over a link, but delayed. The
+/// writes wait in the sender's outbox, or behind a large write that is still being fetched.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ArrivingWrites {
     /// The first delayed write. The writer's later writes are delayed too.
@@ -262,9 +263,9 @@ pub struct ArrivingWrites {
 /// The response to a [`WriteBatch`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PushResponse {
-    /// The receiver has processed the batch. It has all of the writer's writes up to this
-    /// timestamp, and has persisted them if it has a data directory. It may have buffered or
-    /// dropped later writes of the batch. It fetches dropped writes by a repair.
+    /// The receiver has processed the batch. The receiver has all of the writer's writes up to this
+    /// timestamp, and has persisted them if it has a data directory. Later writes of the batch may
+    /// have been buffered or dropped. The receiver fetches dropped writes by a repair.
     Admitted(Timestamp),
     /// The receiver has applied nothing, and will fetch the writes by a repair.
     Refused(PushRefusal),
@@ -333,10 +334,11 @@ pub struct WriteRequest {
 pub struct RepairRequest {
     /// The requesting node.
     pub from: NodeIdentity,
-    /// The request's sequence number. The requester matches the response to the request by it.
+    /// The request's sequence number. The requester uses this number to match the response to the
+    /// request.
     pub number: u64,
-    /// The requested size of the response page in bytes. The peer may lower it. `None` asks for the
-    /// peer's default.
+    /// The requested size of the response page in bytes. The peer may lower this size. `None` asks
+    /// for the peer's default.
     pub page_bytes: Option<usize>,
     /// The requested data.
     pub query: RepairQuery,
@@ -354,7 +356,7 @@ pub enum RepairQuery {
         full: bool,
     },
     /// Asks for a page of entries from the stable part of a vector clock. That part holds the
-    /// entries of writers that have ended. Other messages carry only its ID.
+    /// entries of writers that have ended. Other messages carry only the ID of that part.
     StableClock {
         /// The ID of the requested set of clock entries.
         id: StableId,
@@ -406,7 +408,8 @@ pub enum RepairResponse {
     /// A page for one slot, without the cells (fields, members and other parts) of its large keys.
     /// The requester fetches those cells with [`RepairQuery::Fragment`].
     OpenPage(RepairPage, PageRest),
-    /// The requested cells of large keys. `None` if the page that they belong to is no longer open.
+    /// The requested cells of large keys. `None` if the page that those cells belong to is no
+    /// longer open.
     Fragment(Option<Fragment>),
 }
 

@@ -11,7 +11,8 @@ use serde::{Deserialize, Serialize};
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::Writer;
 
-/// For each writer, the interval `(after, upto]` of timestamps in which its writes are lost.
+/// For each writer, the interval `(after, upto]` of timestamps in which that writer's writes are
+/// lost.
 pub type LostWrites = BTreeMap<Writer, (Timestamp, Timestamp)>;
 
 /// Formats the `"lost"` field of a response. The field lists the first and last lost timestamp of
@@ -44,7 +45,8 @@ pub struct HistoryBounds {
 
 impl HistoryBounds {
     /// True if the slots started without data at or after `base`, so that the writes up to `base`
-    /// are lost. `base` comes from a client's metadata: the client depends on all writes up to it.
+    /// are lost. `base` comes from a client's metadata: the client depends on all writes up to
+    /// `base`.
     pub fn is_base_lost(self, base: Timestamp) -> bool {
         base > Timestamp::ZERO && base <= self.origin
     }

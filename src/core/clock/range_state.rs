@@ -18,8 +18,8 @@ use crate::core::sharding::slots::SlotSet;
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Coverage {
     /// For each member, a timestamp. The replica no longer waits for that member's writes up to it.
-    /// The replica has not necessarily applied those writes. One may exist only on an unmounted
-    /// disk, or on a node that the cluster has stopped waiting for.
+    /// The replica has not necessarily applied those writes. Such a write may exist only on an
+    /// unmounted disk, or on a node that the cluster has stopped waiting for.
     pub watermark: Watermark,
     /// The writes that the replica has applied.
     pub clock: VectorClock,
@@ -45,8 +45,8 @@ pub struct RangeState {
     pub gc_horizon: Watermark,
     /// True once the replica has copied the slots from a peer, or has found no peer that has them.
     pub bootstrapped: bool,
-    /// How far back the replica's knowledge of writes to these slots reaches. It decides which
-    /// writes the replica reports to clients as lost.
+    /// How far back the replica's knowledge of writes to these slots reaches. These bounds decide
+    /// which writes the replica reports to clients as lost.
     pub history: HistoryBounds,
 }
 
@@ -96,8 +96,8 @@ impl RangeState {
     }
 
     /// True if the two states can be combined into one. Their watermarks, GC horizons and
-    /// `bootstrapped` flags must be equal. Each vector clock must also cover the other clock's
-    /// writes, ignoring writers that cannot have written to its own slots.
+    /// `bootstrapped` flags must be equal. Each state's vector clock must also cover the other
+    /// state's writes, ignoring writers that cannot have written to the first state's slots.
     fn can_unite_with(&self, other: &Self) -> bool {
         let ours = &self.coverage;
         let theirs = &other.coverage;

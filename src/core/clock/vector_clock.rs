@@ -35,7 +35,7 @@ pub struct StableId {
 }
 
 /// The part of a vector clock that no longer changes. A writer's entry moves here once the writer
-/// has ended and all members have its writes. This type is cheap to clone and to compare.
+/// has ended and all members have that writer's writes. This type is cheap to clone and to compare.
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(from = "StableId", into = "StableId")]
 pub struct StableClock {
@@ -166,8 +166,8 @@ impl VectorClock {
         &self.recent
     }
 
-    /// Returns the stable part. It holds each writer that has ended, once all members have its
-    /// writes.
+    /// Returns the stable part. It holds the entries of the writers that have ended and whose
+    /// writes all members have.
     pub fn stable(&self) -> &StableClock {
         &self.stable
     }
@@ -215,7 +215,7 @@ impl VectorClock {
     }
 
     /// True if this clock covers every write in `slots` that `stable` covers. `stable` is the
-    /// stable part of another clock, which holds the writers that have ended.
+    /// stable part of another clock. That part holds the writers that have ended.
     pub fn covers_stable(&self, stable: &StableClock, slots: &SlotSet) -> bool {
         self.stable == *stable
             || stable.is_resolved() && self.covers_entries(&stable.entries, slots)
@@ -269,8 +269,8 @@ impl VectorClock {
     }
 
     /// Drops the writers whose shard range contains none of `slots`. Owners of the same slots may
-    /// have held different slots before a reshard. Dropping these writers lets them reach the same
-    /// stable part.
+    /// have held different slots before a reshard. Dropping these writers lets the owners' clocks
+    /// reach the same stable part.
     pub fn restrict_to(&mut self, slots: &SlotSet) {
         let mut writes_here = cache_last(|range| slots.intersects_range(range));
         self.recent.retain(|writer, _| writes_here(writer.range));
@@ -281,12 +281,12 @@ impl VectorClock {
         }
     }
 
-    /// Returns a version of this clock to send to the node whose clock is `peer`. Within `slots`,
-    /// the result covers no more writes than this clock, and may cover fewer.
+    /// Returns a form of this clock to send to the node whose clock is `peer`. Within `slots`, the
+    /// result covers no more writes than this clock, and may cover fewer.
     ///
     /// Messages contain only the ID of a clock's stable part, so the receiver must already have
-    /// that part. The result therefore uses the stable part of `peer`, if this clock covers it.
-    /// Otherwise the result's stable part is empty.
+    /// that part. The result therefore uses the stable part of `peer`, if this clock covers that
+    /// part. Otherwise the result's stable part is empty.
     #[must_use]
     pub fn relative_to(&self, peer: &Self, slots: &SlotSet) -> Self {
         let mut relative = Self::default();

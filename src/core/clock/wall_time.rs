@@ -45,7 +45,7 @@ pub struct WallTime {
     /// Milliseconds since the Unix epoch.
     pub ms: u64,
     /// The reading of the node's own wall clock. It differs from `ms` while a majority of members
-    /// overrules that clock, and just after that clock has jumped.
+    /// overrules the node's clock, and just after that clock has jumped.
     pub raw_ms: u64,
     /// Whether other members confirm `ms`.
     pub support: TimeSupport,
@@ -70,7 +70,7 @@ struct Sample {
     offset: i64,
     received_at: Millis,
     /// The time at which the peer's heartbeats began to show a much earlier time than `offset`
-    /// predicts. `None` if they do not.
+    /// predicts. `None` if the heartbeats show no such time.
     behind_since: Option<Millis>,
 }
 
@@ -179,7 +179,7 @@ impl ClockVote {
     }
 
     /// Returns the time at which the node stops waiting for peers to check its wall clock. The node
-    /// waits after a start or a clock jump. Returns `None` if it is not waiting.
+    /// waits after a start or a clock jump. Returns `None` if the node is not waiting.
     pub fn pending_until(&self) -> Option<Millis> {
         self.pending_until
     }

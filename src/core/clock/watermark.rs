@@ -1,4 +1,5 @@
-//! Watermarks: for each member, the timestamp up to which a replica no longer waits for its writes.
+//! Watermarks: for each member, the timestamp up to which a replica no longer waits for that
+//! member's writes.
 //!
 //! Every heartbeat carries several watermarks, and each has an entry for every member. Normally all
 //! entries have the same timestamp. Such a watermark is kept as that timestamp and a shared list of
@@ -14,7 +15,7 @@ use crate::core::clock::TimestampMap;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::Member;
 
-/// A sorted list of distinct members. Clones share it, and are compared in constant time.
+/// A sorted list of distinct members. Clones share the list, and are compared in constant time.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct MemberList(Arc<Vec<Member>>);
 
@@ -27,7 +28,7 @@ impl FromIterator<Member> for MemberList {
     }
 }
 
-/// Maps each member to a timestamp, like a [`TimestampMap`], and is serialized as one.
+/// Maps each member to a timestamp, like a [`TimestampMap`], and is serialized as such a map.
 #[derive(Clone, PartialEq, Eq, Hash, Deserialize)]
 #[serde(from = "TimestampMap<Member>")]
 pub struct Watermark(Entries);

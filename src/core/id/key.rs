@@ -31,8 +31,8 @@ impl Key {
     /// The length of the longest key that any node stores, in Unicode scalar values.
     ///
     /// The setting `key-max-chars` limits only the requests of a node's own clients. Keys from the
-    /// disk and from peers may have this length, because they may have been written under a higher
-    /// setting.
+    /// disk and from peers may have this length, because such keys may have been written under a
+    /// higher setting.
     pub const MAX_CHARS: usize = 1_024;
 
     /// Creates a key. Returns `None` if `text` is empty or longer than [`Key::MAX_CHARS`].

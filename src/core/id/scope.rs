@@ -12,8 +12,8 @@ pub enum Scope {
     /// prefix.
     Global,
     /// The keys that are assigned to one site, such as the keys of a queue. The home of that site
-    /// runs their commands. It first needs the writes that other homes made to these keys while
-    /// they stood in for it. Only from protocol 12 on.
+    /// runs their commands. That home first needs the writes that other homes made to these keys in
+    /// its place. Only from protocol 12 on.
     Assigned,
 }
 

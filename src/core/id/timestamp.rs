@@ -9,7 +9,8 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 /// A reading of a hybrid logical clock: milliseconds since the Unix epoch times 1,024, plus a
-/// counter. Timestamps stay below 2^53, so JSON libraries that use doubles do not round them.
+/// counter. Timestamps stay below 2^53, so JSON libraries that use doubles do not round a
+/// timestamp.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
 )]
@@ -33,8 +34,8 @@ impl TryFrom<u64> for Timestamp {
     }
 }
 
-/// Conversions to and from native-endian bytes. The store uses them in memory, to pack a timestamp
-/// into the same buffer as a cell's text.
+/// Conversions to and from native-endian bytes. The store uses this form in memory, to pack a
+/// timestamp into the same buffer as a cell's text.
 impl Timestamp {
     pub(crate) fn to_bytes(self) -> [u8; 8] {
         self.0.to_ne_bytes()
@@ -80,7 +81,7 @@ impl Timestamp {
         Self(self.0.saturating_sub(1))
     }
 
-    /// Returns the timestamp with the same counter in the millisecond `ms`.
+    /// Returns a timestamp that has the millisecond `ms` and the counter of `self`.
     #[must_use]
     pub(crate) fn with_ms(self, ms: u64) -> Self {
         Self(Self::from_ms(ms).0 | (self.0 % (1 << Self::COUNT_BITS)))

@@ -84,7 +84,7 @@ impl TryFrom<u64> for Generation {
 }
 
 impl Generation {
-    /// The placeholder generation for a node that has not been heard from.
+    /// The placeholder generation of a node from which no message has arrived yet.
     pub const UNKNOWN: Self = Self(0);
     /// A reserved generation that marks a placeholder entry in client metadata. Such an entry names
     /// no real writer. It means that the client depends on all writes of one shard range up to the
@@ -231,7 +231,8 @@ impl FromStr for ShardRange {
 /// range changes, the node becomes a new writer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Writer {
-    /// The shard range to which this writer writes. It contains every key that the writer changes.
+    /// The shard range to which this writer writes. The range contains every key that the writer
+    /// changes.
     pub range: ShardRange,
     /// The node that makes the writes.
     pub member: Member,

@@ -55,8 +55,8 @@ impl Cadence {
         }
     }
 
-    /// Records that a heartbeat is sent at `now`. Returns true if it also goes to the slow links,
-    /// which get only one heartbeat in [`SLOW_STRIDE`].
+    /// Records that a heartbeat is sent at `now`. Returns true if this heartbeat also goes to the
+    /// slow links, which get only one heartbeat in [`SLOW_STRIDE`].
     pub fn includes_slow_links(&mut self, now: Millis) -> bool {
         let is_due = now >= self.slow_due;
         if is_due {

@@ -79,9 +79,9 @@ impl Forwards {
         Err(WireError::Inconsistent(violation))
     }
 
-    /// Returns the frame that answers the peer's request `id`, unless it has been answered. If a
-    /// read's response is large or the link is `congested`, the frame instead tells the peer to
-    /// repeat the read as an HTTP call.
+    /// Returns the frame that answers the peer's request `id`, unless that request has been
+    /// answered. If a read's response is large or the link is `congested`, the frame instead tells
+    /// the peer to repeat the read as an HTTP call.
     pub fn respond(
         &mut self,
         id: RequestId,

@@ -14,9 +14,9 @@ use crate::core::wire::link::{Acknowledgement, PUSH_WINDOW};
 use crate::core::wire::{ArrivingWrites, PushRefusal, PushResponse, WireError, WriteBatch};
 use crate::core::write::Write;
 
-/// The inbox starts to fetch an announced large write once it is among this many entries at the
-/// front of the queue. Fetching several writes in parallel hides the round trip. The limit bounds
-/// the memory that the responses take.
+/// The inbox starts to fetch an announced large write once the write is among this many entries at
+/// the front of the queue. Fetching several writes in parallel hides the round trip. The limit
+/// bounds the memory that the responses take.
 const FETCH_AHEAD: usize = 8;
 
 /// A push (a batch of a peer's writes) that has left the inbox, for the caller to process.
@@ -32,7 +32,7 @@ pub enum Released {
 /// A push in the inbox. A large write passes from `Announced` through `Fetching` to `Complete`.
 #[derive(Debug)]
 enum InboxItem {
-    /// A push that is ready to leave the inbox, and the bytes that it adds to `Inbox::bytes`.
+    /// A push that is ready to leave the inbox, and the bytes that the push adds to `Inbox::bytes`.
     Complete(Released, usize),
     /// A large write that has yet to be fetched. The flag is true if the write must be applied
     /// together with the following write.
@@ -73,7 +73,7 @@ impl Inbox {
     }
 
     /// Records for each write of the next push whether the following write belongs to the same
-    /// span, and must be applied together with it.
+    /// span, so that the two writes must be applied together.
     pub fn mark_spans(&mut self, marks: Vec<bool>) {
         self.marks = marks;
     }

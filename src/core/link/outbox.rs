@@ -22,8 +22,8 @@ use crate::core::write::{PushedWrite, Write};
 /// The outbox asks for an acknowledgement after this many pushes, long before the window is full.
 const UNREQUESTED_MAX: usize = PUSH_WINDOW / 8;
 
-/// A write that follows the previous one by less than this time is delayed briefly, so that later
-/// writes can share its batch.
+/// A write that follows the previous write by less than this time is delayed briefly, so that later
+/// writes can join the same batch.
 const CLOSE_US: u64 = 1_000;
 
 /// Writes that are delayed for batching are sent at once when they reach this size. A larger batch
@@ -50,13 +50,14 @@ pub struct OutboxLimits {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct OutboxOverflow;
 
-/// A write that is too large for a frame. The link only announces it, and the peer fetches it by an
-/// HTTP request.
+/// A write that is too large for a frame. The link only announces the write, and the peer fetches
+/// the write by an HTTP request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AnnouncedWrite {
     /// The write.
     pub write: Write,
-    /// The write's compressed form, which all links share; `None` if the peer gets it uncompressed.
+    /// The write's compressed form, which all links share; `None` if the peer gets the write
+    /// uncompressed.
     pub compression: Option<SharedCompression>,
 }
 
@@ -82,7 +83,7 @@ pub struct Outbox {
     /// that the peer must apply the two together.
     marks: Vec<bool>,
     /// The queued writes whose large values are encoded separately from the rest of the write. Each
-    /// has the cache of its compressed form, if the values are sent compressed.
+    /// entry holds the cache of the write's compressed form, if the values are sent compressed.
     detached: BTreeMap<WriteId, Option<SharedCompression>>,
     in_flight: VecDeque<InFlight>,
     in_flight_writes: usize,
@@ -150,7 +151,8 @@ impl Outbox {
         }
     }
 
-    /// True while the outbox delays the queued writes, so that later writes can share their batch.
+    /// True while the outbox delays the queued writes, so that later writes can join the same
+    /// batch.
     pub fn is_holding(&self) -> bool {
         self.is_holding
     }

@@ -46,7 +46,7 @@ impl RepairPatience {
     }
 
     /// Records that an outage has made `attempt` fail, and doubles the wait of later attempts.
-    /// Attempts that ran in parallel double it only once.
+    /// Attempts that ran in parallel double the wait only once.
     pub fn record_failure(&mut self, attempt: RepairAttempt, now: Millis) {
         self.wait_ms = (2 * attempt.wait_ms).clamp(FIRST_WAIT_MS, WAIT_MAX_MS);
         self.failed_at = now;
@@ -58,7 +58,8 @@ impl RepairPatience {
 #[derive(Debug, Clone, Copy)]
 pub struct RepairAttempt {
     sent_at: Millis,
-    /// How long the repair waits for the link to recover. Zero if it fails at any long outage.
+    /// How long the repair waits for the link to recover. Zero if the repair fails at any long
+    /// outage.
     wait_ms: Millis,
 }
 

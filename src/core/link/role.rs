@@ -23,7 +23,8 @@ impl LinkRole {
     }
 
     /// Returns the reason to refuse the writes that the peer pushes, or `None` if the link passes
-    /// them to the replica. `has_room` is false while the replica is too busy to accept more work.
+    /// those writes to the replica. `has_room` is false while the replica is too busy to accept
+    /// more work.
     pub fn push_refusal(self, is_steady: bool, has_room: bool) -> Option<PushRefusal> {
         match self {
             Self::Guest => Some(PushRefusal::UnknownSender),

@@ -38,9 +38,9 @@ impl RoundTrip {
     }
 
     /// Returns the milliseconds to add to a timeout for this link's latency. The result is about
-    /// eight round trips, enough for TCP to resend a lost segment twice. Six of them use the
-    /// shortest sample and two the median. Queueing delay therefore counts only twice, and a busy
-    /// machine still notices a failure quickly.
+    /// eight round trips, enough for TCP to resend a lost segment twice. Six round trips count at
+    /// the length of the shortest sample, and two at the median. Queueing delay therefore counts
+    /// only twice, and a busy machine still notices a failure quickly.
     pub fn allowance_ms(&self) -> u64 {
         (6 * self.least_us + 2 * self.median_us) / 1_000
     }

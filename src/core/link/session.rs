@@ -38,8 +38,8 @@ use crate::core::write::PushedWrite;
 /// larger batches.
 const CONGESTED_BYTES: usize = 64 << 10;
 
-/// If the peer keeps sending while this many bytes wait to be written to it, the peer is not
-/// reading. The session then fails.
+/// If the peer keeps sending while this many bytes wait to be written to the socket, the peer is
+/// not reading. The session then fails.
 const OUTPUT_MAX_BYTES: usize = 16 * FRAME_MAX_BYTES;
 
 /// The state that this node announces in a heartbeat.
@@ -56,8 +56,8 @@ pub struct Announcement {
 /// The context that a session needs to process received bytes.
 #[derive(Debug, Clone, Copy)]
 pub struct Reception<'a> {
-    /// This node's cluster state. If the peer sends an identical state, the session reuses this one
-    /// instead of decoding it.
+    /// This node's cluster state. If the peer sends an identical state, the session reuses this
+    /// node's copy instead of decoding the peer's.
     pub own_table: &'a ClusterTable,
     /// The reason to refuse pushes, or `None` to accept them.
     pub refusal: Option<PushRefusal>,
@@ -113,11 +113,12 @@ pub struct LinkSession {
     /// The cluster state and the liveness report that were last sent to the peer.
     announced: Option<(ClusterTable, Arc<LivenessReport>)>,
     peer_table: Option<ClusterTable>,
-    /// The peer's latest liveness report, completed with the site that its Redis port has reported.
+    /// The peer's latest liveness report, completed with the site that the peer's Redis port has
+    /// reported.
     peer_liveness: Arc<LivenessReport>,
     /// The peer's uptime in its latest heartbeat, and this node's uptime when that heartbeat
-    /// arrived. The next outgoing heartbeat echoes the time, so that the peer can measure the round
-    /// trip.
+    /// arrived. The next outgoing heartbeat echoes the peer's uptime, so that the peer can measure
+    /// the round trip.
     unechoed_us: Option<(u64, u64)>,
     /// The writes in the peer's outbox, according to its latest heartbeat.
     peer_queued: Option<ArrivingWrites>,
@@ -180,8 +181,8 @@ impl LinkSession {
         }
     }
 
-    /// Queues a write for the peer. `compression` is given for a write with large values, which are
-    /// compressed only if the peer is in another zone.
+    /// Queues a write for the peer. `compression` is given for a write with large values, and those
+    /// values are compressed only if the peer is in another zone.
     ///
     /// # Errors
     /// As for [`Outbox::push`].
@@ -212,14 +213,14 @@ impl LinkSession {
         }
     }
 
-    /// True if the output buffer has room for a frame of the Redis port. These frames are sent
-    /// after the pushed writes, on which they often depend. They have a higher limit on the
-    /// buffer's length than pushes have, so that neither kind starves the other.
+    /// True if the output buffer has room for a frame of the Redis port. These frames often depend
+    /// on the pushed writes, and are sent after the pushes. The limit on the buffer's length is
+    /// higher for these frames than for pushes, so that neither kind starves the other.
     pub fn takes_relay(&self) -> bool {
         self.output.len() < self.relay_limit
     }
 
-    /// Sends a frame of the Redis port, if the peer understands it.
+    /// Sends a frame of the Redis port, if the peer understands the frame.
     pub fn send_relay(&mut self, frame: RelayFrame) {
         if self.version >= frame.oldest_version() {
             self.send(&Frame::Relay(frame));
@@ -394,8 +395,8 @@ impl LinkSession {
     }
 
     fn receive_relay(&mut self, frame: RelayFrame) {
-        // Add the peer's site to its liveness report. Even a node without a site needs the sites of
-        // its peers, because a reshard spreads each shard over the sites.
+        // Add the peer's site to the peer's liveness report. Even a node without a site needs the
+        // sites of its peers, because a reshard spreads each shard over the sites.
         if let RelayFrame::Report(report) = &frame
             && self.peer_liveness.site.is_none()
         {

@@ -7,8 +7,8 @@
 //! - Each member has a record of its latest generation and of whether that generation is forgotten.
 //!   No node waits for a forgotten generation.
 //! - A new shard map is *pending* at first: it is the [newest map](ClusterState::newest_map), and
-//!   nodes copy the slots that it adds to them. The [active map](ClusterState::active_map) still
-//!   routes requests meanwhile.
+//!   nodes copy the slots that they gain under that map. The [active map](ClusterState::active_map)
+//!   still routes requests meanwhile.
 //! - A [`RemovalMark`] records that an operator has removed a member from the view or added it
 //!   back.
 
@@ -36,7 +36,8 @@ const FORGOTTEN_MAX: usize = 256;
 pub struct ClusterState {
     #[serde(with = "addressed")]
     records: BTreeMap<Member, MemberRecord>,
-    /// For each member, the latest decision to forget it, that is, to stop waiting for its writes.
+    /// For each member, the latest decision to forget that member, which means to stop waiting for
+    /// its writes.
     forget_decisions: BTreeMap<Member, ForgetDecision>,
     removals: BTreeMap<Member, RemovalMark>,
     active_map: ShardMap,
@@ -194,7 +195,7 @@ impl ClusterState {
     }
 
     /// Returns the newest known shard map. It differs from the active map while nodes are still
-    /// copying the slots that it assigns to them.
+    /// copying the slots that they gain under the newest map.
     pub fn newest_map(&self) -> &ShardMap {
         &self.newest_map
     }
@@ -238,8 +239,8 @@ impl ClusterState {
         }
     }
 
-    /// Makes the newest shard map the one that routes requests, if its ID is `map`. Does nothing if
-    /// the newest map has another ID.
+    /// Makes the newest shard map the one that routes requests, if the newest map's ID is `map`.
+    /// Does nothing if the newest map has another ID.
     pub fn activate_map(&mut self, map: MapId) {
         if self.newest_map.id() == map {
             self.active_map = self.newest_map.clone();

@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 use crate::core::id::Zone;
 use crate::core::id::writer::Member;
 
-/// Whether this node currently receives messages from a peer on their direct link and, if it does
-/// not, why.
+/// Whether this node currently receives messages from a peer on the direct link to that peer and,
+/// if not, why.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Contact {
     /// The link is new, and its first lookup, connection attempt or handshake has not ended. This
@@ -49,12 +49,12 @@ impl Contact {
 pub struct LinkStatus {
     /// Whether messages from the peer currently arrive.
     pub contact: Contact,
-    /// The median round trip in milliseconds, rounded down; 0 before the first measurement. It
-    /// includes the time that bytes spend in queues.
+    /// The median round trip in milliseconds, rounded down; 0 before the first measurement. The
+    /// round trip includes the time that bytes spend in queues.
     pub round_trip_ms: u64,
     /// How long the peer may be silent before the link breaks, in milliseconds. The timeout grows
-    /// with the round trip and with the interval between the peer's heartbeats. It is 0 until the
-    /// first message from the peer.
+    /// with the round trip and with the interval between the peer's heartbeats. The timeout is 0
+    /// until the first message from the peer.
     pub silence_ms: u64,
     /// The protocol version of the link's connection; `None` while the link is broken.
     pub version: Option<u8>,
@@ -72,13 +72,13 @@ impl LinkStatus {
 }
 
 /// A node's direct observations of which other members are alive. The node sends the report on each
-/// link whenever it has changed. A receiver trusts the report for as long as its link to the sender
-/// works.
+/// link whenever the report has changed. A receiver trusts the report for as long as its link to
+/// the sender works.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct LivenessReport {
     /// The sender's zone, if it has one.
     pub zone: Option<Zone>,
-    /// The sender's Redis site. This field is not sent. The receiving link copies it from the
+    /// The sender's Redis site. This field is not sent. The receiving link copies the site from the
     /// reports of the sender's Redis port.
     #[serde(skip)]
     pub site: Option<Zone>,

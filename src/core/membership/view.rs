@@ -5,8 +5,9 @@
 //! - The *view* holds the members that are up, and the nodes within their *grace period*. It omits
 //!   the nodes that an operator has removed, even if they are up.
 //! - A grace period gives a node time to respond. It begins at start-up or with `PUT /view`, and
-//!   ends early if the node is up. The one of the start-up also ends if a peer reports the node
-//!   down. An added address that never responds is dropped without becoming a member.
+//!   ends early if the node is up. The grace period that begins at start-up also ends if a peer
+//!   reports the node down. An added address that never responds is dropped without becoming a
+//!   member.
 //! - A *stranger* is a node that has a link, but is neither a member nor added. It has no effect on
 //!   the view or the member limit until one of its heartbeats is accepted.
 //!
@@ -50,7 +51,8 @@ const PAUSE_MS: u64 = 500;
 /// The result of a request to add a node to the view.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AddOutcome {
-    /// The node is now in the view. If it does not respond, it leaves when its grace period ends.
+    /// The node is now in the view. If the node does not respond, it leaves the view when its grace
+    /// period ends.
     Added,
     /// The node was already in the view.
     AlreadyPresent,
@@ -61,11 +63,11 @@ pub enum AddOutcome {
 /// The result of a request to remove a node from the view or to forget it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RemoveOutcome {
-    /// The node has left this node's view. Other nodes remove it when heartbeats bring them the
-    /// news.
+    /// The node has left this node's view. Other nodes remove that node from their views when
+    /// heartbeats bring them the news.
     Removed,
-    /// The node has left the view, and this node no longer waits for its writes. Other nodes do the
-    /// same when heartbeats bring them the news.
+    /// The named node has left the view, and this node no longer waits for the named node's writes.
+    /// Other nodes do the same when heartbeats bring them the news.
     Forgotten,
     /// The node to remove is not in the view, or the node to forget is unknown; nothing was
     /// changed.
@@ -87,8 +89,8 @@ pub struct MembershipConfig {
     pub suspicion_ms: u64,
     /// The grace period in milliseconds: how long a new node stays in the view without responding.
     pub grace_ms: u64,
-    /// How long a member may be down before this node forgets it (stops waiting for its writes), in
-    /// milliseconds; 0 for never.
+    /// How long a member may be down before this node forgets the member (stops waiting for the
+    /// member's writes), in milliseconds; 0 for never.
     pub forget_after_ms: u64,
     /// The maximum number of members, including this node. The nodes in `VIEW` are always accepted.
     pub members_max: usize,
@@ -103,7 +105,7 @@ pub struct Membership {
     generation: Generation,
     config: MembershipConfig,
     /// The member table, with a record for every other member. A node that is not a member has a
-    /// record only while it is up, has time to respond, or has a link.
+    /// record only while that node is up, has time to respond, or has a link.
     peers: BTreeMap<Address, PeerRecord>,
     cluster: ClusterState,
     /// The address and generation that wrote the checkpoint from which this node started, if any.
@@ -112,17 +114,17 @@ pub struct Membership {
     /// members automatically.
     bootstrapped: bool,
     /// True while this node's disk hangs. The node has then closed its links, so the silence of its
-    /// peers does not show that they are down.
+    /// peers does not show that those peers are down.
     is_disk_hung: bool,
     /// Events that have not been returned as effects yet.
     events: Vec<MembershipEvent>,
     /// The start of the delay before this node may automatically forget another member. The delay
-    /// restarts whenever this node forgets a member or finds that it is not allowed to.
+    /// restarts whenever this node forgets a member or finds that it is not allowed to forget any.
     forget_delay_start: Millis,
     /// The last time at which this node found itself on the smaller side of a partition.
     outnumbered_at: Millis,
-    /// The forgotten member that this node last tried to contact. The node tries them in address
-    /// order. `None` if the next attempt starts the cycle again.
+    /// The forgotten member that this node last tried to contact. The node tries the forgotten
+    /// members in address order. `None` if the next attempt starts the cycle again.
     last_probed: Option<Member>,
     /// The ID of the active shard map, as of the last `take_events` call.
     reported_map: MapId,
@@ -145,7 +147,7 @@ pub struct Membership {
 impl Membership {
     /// Creates the membership of a node that starts at `now`. `view` lists the configured nodes and
     /// may include this one. `previous_identity` is the address and generation that wrote the
-    /// node's checkpoint, if it has one.
+    /// node's checkpoint, if the node has a checkpoint.
     pub fn new(
         config: MembershipConfig,
         identity: NodeIdentity,
@@ -238,8 +240,8 @@ impl Membership {
         effects
     }
 
-    /// Records whether the replica has copied its initial data. Until it has, this node does not
-    /// forget members automatically.
+    /// Records whether the replica has copied its initial data. Until the copy is complete, this
+    /// node does not forget members automatically.
     pub fn set_bootstrapped(&mut self, bootstrapped: bool) {
         self.bootstrapped = bootstrapped;
     }
@@ -284,8 +286,8 @@ impl Membership {
         (AddOutcome::Added, self.reconcile(now))
     }
 
-    /// Removes the node at `address` from the view until it restarts or an operator adds it again.
-    /// Heartbeats carry the removal to the other nodes.
+    /// Removes the node at `address` from the view until that node restarts or an operator adds it
+    /// again. Heartbeats carry the removal to the other nodes.
     pub fn remove(
         &mut self,
         address: Address,

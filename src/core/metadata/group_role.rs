@@ -1,15 +1,15 @@
 //! The role of a write in a *group*: a Redis transaction, script or command of several writes.
 
 /// The position of a write in a *group*: a Redis transaction, script or command of several writes.
-/// It tells the node which admission checks to relax, so that the group does not fail halfway
+/// The role tells the node which admission checks to relax, so that the group does not fail halfway
 /// (protocol §29). The variants' numbers are part of protocol 12.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub enum GroupRole {
     /// The write gets all the usual checks.
     #[default]
     Alone = 0,
-    /// A dry run: the write is checked, but not made. If it would succeed, its outcome is `Edited`
-    /// with the bytes that it would add.
+    /// A dry run: the write is checked, but not made. If the write would succeed, the outcome is
+    /// `Edited` with the number of bytes that the write would add.
     Trial = 1,
     /// The first write of a group that was found to fit into the store. The write may use the
     /// store's reserve, the extra room above its size limit.

@@ -1,9 +1,9 @@
 //! Parses non-negative JSON integers in any notation that a client's JSON library may produce.
 //!
 //! Some libraries store every number as a double and print 7 as `7.0`, or 1797000000000 as
-//! `1.797E12`. Others print large numbers as strings, so that JavaScript does not round them. This
-//! module parses an integer exactly if a double can represent it. That requires the
-//! `float_roundtrip` feature of `serde_json`.
+//! `1.797E12`. Others print large numbers as strings, so that JavaScript does not round them. If a
+//! double can represent an integer, this module parses that integer without rounding. Such parsing
+//! requires the `float_roundtrip` feature of `serde_json`.
 
 use std::fmt;
 

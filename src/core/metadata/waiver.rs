@@ -13,26 +13,26 @@ use crate::core::metadata::Metadata;
 use crate::core::write::Dependencies;
 
 /// Upper limits on the dependencies that a request waits for. For each listed writer, the request
-/// waits only for the writes up to this timestamp. Zero means that it waits for no write of that
-/// writer.
+/// waits only for the writes up to this timestamp. Zero means that the request waits for no write
+/// of that writer.
 pub type WriterCaps = BTreeMap<Writer, Timestamp>;
 
 /// Describes the writes that a replica does not expect to receive soon, although the nodes that
 /// made them are up.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Backlog {
-    /// The writers of the shards whose replication is far behind. Each timestamp is the writer's
-    /// last write that the nearest owners have applied in all their slots.
+    /// The writers of the shards whose replication is far behind. Each timestamp is that of the
+    /// writer's last write that the nearest owners have applied in all their slots.
     pub caps: WriterCaps,
-    /// The peers that currently push no writes to this node, or did not a moment ago. Their links
-    /// are broken, or are waiting after an outage.
+    /// The peers that push no writes to this node at present, or pushed none a moment ago. Their
+    /// links are broken, or are waiting after an outage.
     pub withholding: BTreeSet<Member>,
     /// Like `caps`, for the known writers of the peers in `withholding`.
     pub withheld_caps: WriterCaps,
 }
 
 /// The dependencies that a request skips because no reachable owner has them, and the older
-/// dependencies that it uses instead.
+/// dependencies that the request uses instead.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Waiver {
     /// The skipped dependencies, as the client sent them. `missing.base` is zero unless the

@@ -1,8 +1,8 @@
 //! Chooses the owner that runs commands for a home which does not own their shard (ADR 54, ADR 63).
 //!
-//! The best owner has all writes on which the site depends. Any other would have to wait for them,
-//! or skip them. The home cannot see the owners' clocks, so it infers that owner from its own past
-//! requests.
+//! The best owner has all writes on which the site depends. Any other owner would have to wait for
+//! those writes, or skip them. The home cannot see the owners' clocks, so the home infers the best
+//! owner from its own past requests.
 
 use super::history::ClientHistory;
 use super::home::Homes;
@@ -97,7 +97,7 @@ impl ShardOwners {
         let mut in_site = topology.candidates(self.shard, OwnerChoice::Nearest);
         in_site.retain(|it| !topology.is_outside_site(*it));
         // If the site's writes went to an owner outside the site, only that owner is known to have
-        // them.
+        // those writes.
         if writer.is_some_and(|it| !in_site.contains(&it)) {
             return writer;
         }

@@ -1,8 +1,8 @@
 //! Decides which of its dependencies the node session waits for (ADR 44).
 //!
-//! The node session is the one causal client that all Redis connections of a node share. It skips
-//! the writes that will not arrive soon. A writer's *cap* is the last of its writes that a request
-//! still waits for.
+//! The node session is the one causal client that all Redis connections of a node share. The
+//! session skips the writes that will not arrive soon. A writer's *cap* is the last write of that
+//! writer that a request still waits for.
 
 use super::overdue::{OverdueWriters, UnadoptedWrites};
 use crate::core::Millis;
@@ -14,11 +14,12 @@ use crate::core::metadata::Metadata;
 use crate::core::metadata::waiver::{Backlog, Waiver, WriterCaps};
 use crate::core::write::Dependencies;
 
-/// The replica's report on the writes that it does not expect soon is cached for this long.
+/// How long the node session caches the replica's backlog report. That report names the writes that
+/// the replica does not expect to receive soon.
 const BACKLOG_VALID_MS: Millis = 100;
 
-/// The causal history of the node session: the writes that it has seen and made, and those for
-/// which it does not wait.
+/// The causal history of the node session: the writes that the session has seen and made, and the
+/// writes for which the session does not wait.
 #[derive(Debug, Default)]
 pub(crate) struct ClientHistory {
     pub(crate) metadata: Metadata,
@@ -26,30 +27,32 @@ pub(crate) struct ClientHistory {
     pub(crate) written: Clock,
     pub(crate) overdue: OverdueWriters,
     pub(crate) unadopted: UnadoptedWrites,
-    /// True if the session waits even for writes that a link is withholding. The session of the
-    /// global keys does.
+    /// True if the session waits even for writes that a link is withholding. This flag is set for
+    /// the session of the global keys.
     pub(crate) awaits_withheld: bool,
-    /// Since when this node has lacked dependencies of the session that another owner has.
+    /// The time since which this node has lacked some of the session's dependencies, although
+    /// another owner has those writes.
     pub(crate) lagging_since: Option<Millis>,
-    /// The time of the latest write that an owner has refused for lack of room.
+    /// The last time at which an owner refused a write because the owner's store was full.
     pub(crate) store_full_at: Option<Millis>,
-    /// For each scope, the writes of its decisions (commands that can grant a lock). Most stable
-    /// writes are left out.
+    /// For each scope, the writes made by that scope's decisions (commands that can grant a lock).
+    /// Most stable writes, which all replicas have, are left out.
     decided: [Clock; Scope::ALL.len()],
     backlog: Backlog,
     backlog_valid_until: Millis,
 }
 
-/// One attempt of a request of the node session.
+/// One attempt to execute a request of the node session.
 #[derive(Debug)]
 pub(crate) struct SessionAttempt<'a> {
     pub(crate) deps: &'a Dependencies,
     /// The scope of the command if it is a decision, a command that can grant a lock.
     pub(crate) decides: Option<Scope>,
-    /// The writers for which earlier attempts have waited in vain.
+    /// The writers whose writes did not arrive while earlier attempts of this request waited.
     pub(crate) given_up: &'a WriterCaps,
     pub(crate) is_last: bool,
-    /// True if the request belongs to a group, such as a transaction, that has already written.
+    /// True if the request belongs to a group (such as a transaction) that has already made a
+    /// write.
     pub(crate) continues_group: bool,
 }
 
@@ -74,15 +77,17 @@ impl ClientHistory {
         skipped.extend(given_up);
         waiver.skip(&skipped, deps);
         // An open span holds back the ticks that advance the watermark. The watermark may therefore
-        // never reach a `base` that one of the group's own responses has added to its dependencies.
-        // A refusal would leave the group half done, so the last attempt skips the base.
+        // never reach a `base` that one of the group's own responses has added to the group's
+        // dependencies. A refusal would leave the group half done, so the last attempt skips the
+        // base.
         if attempt.is_last && attempt.continues_group {
             waiver.skip_base(deps);
         }
         skipped
     }
 
-    /// Records that a request skips `missing`, because its writers are down or overdue.
+    /// Records that a request skips `missing`, because the writers of those writes are down or
+    /// overdue.
     fn give_up(&mut self, missing: &Dependencies, now: Millis) {
         if !missing.is_empty() {
             self.overdue.record(missing, now);
@@ -91,7 +96,8 @@ impl ClientHistory {
         }
     }
 
-    /// Records `writes` as made by decisions in `scope`. The metadata must already include them.
+    /// Records `writes` as made by decisions in `scope`. The session's metadata must already
+    /// include these writes.
     pub(crate) fn add_decided(
         &mut self,
         scope: Scope,
@@ -116,7 +122,7 @@ impl ClientHistory {
     }
 
     /// Raises `caps` to the writes of earlier decisions in `scope`, so that a new decision skips
-    /// none of them.
+    /// none of those writes.
     fn sparing_decisions(&self, scope: Option<Scope>, mut caps: WriterCaps) -> WriterCaps {
         if let Some(scope) = scope {
             for (writer, cap) in &mut caps {
@@ -152,10 +158,10 @@ impl ClientHistory {
         self.backlog_valid_until = now + BACKLOG_VALID_MS;
     }
 
-    /// Returns the writer that is most likely to have all the session's writes in `shard`. It
-    /// prefers a [stand-in](Self::is_stand_in), then a writer in `fit`, and then the latest write.
-    /// The latest write alone is not enough: an owner in a repair can take a write in one slot
-    /// while it lacks the earlier ones in another.
+    /// Returns the writer that is most likely to have all the session's writes in `shard`. Prefers
+    /// a [stand-in](Self::is_stand_in), then a writer in `fit`, and then the writer of the latest
+    /// write. The latest write alone is not enough: an owner in a repair can accept a write in one
+    /// slot while that owner lacks earlier writes in another slot.
     pub(crate) fn best_writer(&self, shard: ShardRange, fit: &[Address]) -> Option<Writer> {
         let in_shard = self
             .written
@@ -168,7 +174,7 @@ impl ClientHistory {
 
     /// Returns the node among `owners` that has made the session's latest dependency in `shard`.
     /// That node had the earlier dependencies at the time, even if the write came from another
-    /// session, such as that of the global keys.
+    /// session, such as the session of the global keys.
     pub(crate) fn latest_author(&self, shard: ShardRange, owners: &[Address]) -> Option<Address> {
         let writes = self.metadata.deps.clock.write_ids();
         let author = |write: WriteId| write.writer.member.address();
@@ -177,19 +183,20 @@ impl ClientHistory {
         in_shard.max().map(author)
     }
 
-    /// True if `writer` stands in for the nearest owners: it has taken a write of the session that
-    /// they lack in some slots.
+    /// True if `writer` stands in for the nearest owners: `writer` has made a write for the
+    /// session, and the nearest owners lack that write in some slots.
     fn is_stand_in(&self, writer: &Writer) -> bool {
         let cap = self.backlog.caps.get(writer);
         cap.is_some_and(|cap| self.written.get(writer) > *cap)
     }
 
-    /// Returns for each lagging writer the last write to wait for. No cap hides one of the
-    /// session's own writes.
+    /// Returns for each lagging writer the last write to wait for. These caps never make the
+    /// session skip one of its own writes.
     ///
     /// A [stand-in](Self::is_stand_in) goes on serving the session, and may lack the writes of the
-    /// nearest owners. Of the other writers in its shard, the session therefore awaits only its own
-    /// writes. The same holds for a writer whose link withholds writes.
+    /// nearest owners. From the other writers in the stand-in's shard, the session therefore awaits
+    /// only the session's own writes. The same rule applies to a writer whose link withholds
+    /// writes.
     fn caps(&self) -> WriterCaps {
         let mut caps = self.backlog.caps.clone();
         let mut stand_ins: Vec<Writer> = caps.keys().copied().collect();

@@ -2,15 +2,15 @@
 //! (protocol §27).
 //!
 //! Each node chooses the most *senior* of itself and its linked peers: the one in the best
-//! condition, and of those the one that has had it longest. Nodes that hear the same reports agree,
-//! so there is no election. A node that recovers becomes the most junior, so there is no failback.
-//! A peer also counts as linked by a *detour* through a third node.
+//! condition, and of those the one that has been in that condition longest. Nodes that hear the
+//! same reports agree, so there is no election. A node that recovers becomes the most junior, so
+//! there is no failback. A peer also counts as linked by a *detour* through a third node.
 //!
 //! A site's home also runs the commands for the keys that are assigned to its site, and *stands in*
 //! for a site that is out of reach. It takes those keys over from the nodes of the other sites.
 //!
 //! Invariant: a node runs *decisions*, the commands that can grant a lock, only after each linked
-//! peer has *handed over* by confirming that it runs none, or has failed to do so for
+//! peer has *handed over* by confirming that the peer runs no decisions, or has failed to do so for
 //! [`TAKEOVER_MS`]. Two linked nodes thus never decide at once.
 //!
 //! Start with [`Homes::next_hop`]. `health` derives the node's own condition, `detour_search` opens
@@ -38,11 +38,11 @@ use crate::core::wire::relay::{
 /// The interval of [`Homes::tick`].
 pub const TICK_MS: Millis = 100;
 /// Before a home hands over to its successor, it waits up to this long for its running commands to
-/// finish. It waits equally long for a slow transaction or script (a long span) to end.
+/// finish. The home waits equally long for a slow transaction or script (a long span) to end.
 pub const HANDOVER_MS: Millis = 4_000;
-/// How long a new home waits for a connected peer to confirm that it has stopped acting as the
-/// home. Commands that can grant a lock wait meanwhile. If that peer is shutting down, all commands
-/// wait.
+/// How long a new home waits for a connected peer to confirm that the peer has stopped acting as
+/// the home. Commands that can grant a lock wait meanwhile. If that peer is shutting down, all
+/// commands wait.
 pub const TAKEOVER_MS: Millis = HANDOVER_MS + SPAN_MAX_US / 1_000;
 /// How long a command that cannot grant a lock waits for a home that is not ready. The limit does
 /// not apply during a planned shutdown.
@@ -56,8 +56,8 @@ const FIRST_CONTACT_MS: Millis = 10_000;
 /// After a home has failed to serve this node, the commands that cannot grant a lock run locally
 /// for this long instead of going to that home.
 const AVOID_MS: Millis = 3_000;
-/// A peer remains the chosen home for this long after its connection ends. A connection that was
-/// merely reset is replaced within this time.
+/// A peer remains the chosen home for this long after the connection to that peer ends. A
+/// connection that was merely reset is replaced within this time.
 const RECONNECT_MS: Millis = 250;
 /// If a peer sends no site report within this time after the handshake, this node assumes that the
 /// peer has no site.
@@ -65,18 +65,19 @@ const REPORT_MS: Millis = 1_000;
 /// A gap of this length between two ticks counts as a stall of the process. Clients may time out
 /// during such a stall, even if it is too short to break a link.
 const STALL_MS: Millis = 1_000;
-/// If a node has reached a peer of its site only through a third node for this long, it lowers its
-/// own rank as a candidate for the home. The current home waits twice as long. The node at the
-/// other end then lowers its rank first, and does not become the next home.
+/// If a node has reached a peer of its site only through a third node for this long, the first node
+/// lowers its own rank as a candidate for the home. The current home waits twice as long. The peer
+/// at the other end of the home's detour then lowers its rank first, and does not become the next
+/// home.
 const DETOUR_MS: Millis = 400;
-/// If a node has reached its home only through a third node for this long, it reports itself as cut
-/// off, so that a load balancer prefers other nodes.
+/// If this node has reached its home only through a third node for this long, this node reports
+/// itself as cut off, so that a load balancer prefers other nodes.
 const LONG_DETOUR_MS: Millis = 2_000;
 /// After a node returns from an outage, all its links carry writes again within this time.
 const RETURN_MS: Millis = 6_000;
-/// When a home loses all its links, it backdates its change of condition by this time. It then
-/// outranks a peer that was isolated at the same moment, and stays the home after the partition.
-/// Its clients therefore need not wait for their writes to reach another node.
+/// When a home loses all its links, it backdates its change of condition by this time. The home
+/// then outranks a peer that was isolated at the same moment, and stays the home after the
+/// partition. The home's clients therefore need not wait for their writes to reach another node.
 const HOME_LEAD_MS: Millis = 500;
 
 /// Where a Redis command must run, or why it cannot run yet.
@@ -101,7 +102,7 @@ pub enum NextHop {
 /// one period with the same home.
 pub type Tenure = u64;
 
-/// What this node knows about one peer's Redis port, and about the connection to it.
+/// What this node knows about one peer's Redis port, and about the connection to that peer.
 #[derive(Debug, Clone, Default)]
 struct SitePeer {
     /// The peer's latest report. `None` if none has arrived, as with a node that has no site.
@@ -116,7 +117,7 @@ struct SitePeer {
     /// True if the connection leads through a third node.
     is_detour: bool,
     /// For each scope, the latest tenure (period as the home) of this node in which the peer
-    /// confirmed that it had stopped acting as the home.
+    /// confirmed that the peer had stopped acting as the home.
     handed_over: [Tenure; Scope::ALL.len()],
 }
 
@@ -149,16 +150,18 @@ pub struct Homes {
     choices: [HomeChoice; Scope::ALL.len()],
     /// The time of the first [observation](Self::observe), before which there is no home.
     started_at: Option<Millis>,
-    /// `Some` while this node may lack writes that other sites made before its start or during its
-    /// latest pause. Holds the last time at which the node was connected to another site. If it has
-    /// not been since the start or pause, holds the time of that event.
+    /// `Some` while this node may lack writes that other sites made before this node's start or
+    /// during its latest pause. Holds the last time at which the node was connected to another
+    /// site. If the node has had no such connection since the start or pause, holds the time of the
+    /// start or pause.
     awaits_sites_since: Option<Millis>,
     /// True if the node has lost all its links or was paused, and has not caught up since.
     was_alone: bool,
     /// The timestamp of the node's latest write, as of the last call of `observe`.
     last_written: Timestamp,
     /// The time up to which `credit_service` has counted. While a node without links accepts
-    /// writes, that method improves its rank as a candidate for the home by the elapsed time.
+    /// writes, that method improves the node's rank as a candidate for the home by the elapsed
+    /// time.
     credited_until: Millis,
     /// The time at which the process resumed after its latest pause.
     woke_at: Option<Millis>,
@@ -276,7 +279,8 @@ impl Homes {
         was_paused
     }
 
-    /// Marks the node as stopping, so that it stays a home only if no other node can take over.
+    /// Marks the node as stopping, so that this node stays a home only if no other node can take
+    /// over.
     pub fn stop(&mut self, now: Millis) {
         self.enter(Condition::Stopping, now);
         self.review(now);
@@ -290,7 +294,7 @@ impl Homes {
     }
 
     /// Like [`Homes::connect`], but for a detour, a connection through a third node. If the detour
-    /// replaces another detour, it keeps the earlier one's start time.
+    /// replaces another detour, the new detour keeps the start time of the earlier one.
     pub fn connect_by_detour(&mut self, peer: Address, now: Millis) {
         let earlier = self
             .peers
@@ -338,8 +342,8 @@ impl Homes {
         self.review(now);
     }
 
-    /// Records that `peer` has confirmed that it does not act as the home of `scope`. `tenure` is
-    /// the value that [`Homes::due_handover`] returned for the request.
+    /// Records that `peer` has confirmed that the peer does not act as the home of `scope`.
+    /// `tenure` is the value that [`Homes::due_handover`] returned for the request.
     pub fn finish_handover(&mut self, scope: Scope, peer: Address, tenure: Tenure, now: Millis) {
         if let Some(entry) = self.peers.get_mut(&peer) {
             entry.handed_over[scope as usize] = tenure;
@@ -354,8 +358,8 @@ impl Homes {
     }
 
     /// Sets the node's condition. Gives the change a later time than any peer has reported, even if
-    /// this node's clock is behind. The node then ranks last among the candidates for the home that
-    /// are in `condition`.
+    /// this node's clock is behind. The node then ranks last among the home candidates whose
+    /// condition is `condition`.
     fn enter(&mut self, condition: Condition, now: Millis) {
         let reports = self.peers.values().filter_map(|it| it.report.as_ref());
         let times = reports.map(|it| it.seniority.since_ms.saturating_add(1));
@@ -368,9 +372,9 @@ impl Homes {
     }
 
     /// Improves the rank of an isolated node as a candidate for the home, by the time during which
-    /// it accepts writes. A load balancer may have sent all clients to this node. If another node
-    /// became the home after the partition, these clients would have to wait for their writes to
-    /// reach it.
+    /// the isolated node accepts writes. A load balancer may have sent all clients to this node. If
+    /// another node became the home after the partition, these clients would have to wait for their
+    /// writes to reach that other node.
     fn credit_service(&mut self, last_written: Timestamp, now: Millis) {
         let has_written = std::mem::replace(&mut self.last_written, last_written) != last_written;
         if !self.is_alone(now) || self.report.seniority.condition != Condition::Behind {
@@ -432,8 +436,8 @@ impl Homes {
     }
 
     fn change_home(&mut self, scope: Scope, home: Option<Address>, now: Millis) {
-        // If the former home has lost its link, commands that cannot grant a lock avoid it for a
-        // while. They do not if this node's own pause broke the link.
+        // If the former home has lost its link, commands that cannot grant a lock avoid that home
+        // for a while. There is no such avoidance if this node's own pause broke the link.
         if let Some(former) = self.home(scope)
             && self.peers.get(&former).is_some_and(|it| !it.is_linked)
             && !self.is_waking(now)
@@ -455,7 +459,8 @@ impl Homes {
 
 /// Methods that only read the state.
 impl Homes {
-    /// Returns where a command of `scope` must run. `is_decision` is true if it can grant a lock.
+    /// Returns where a command of `scope` must run. `is_decision` is true if the command can grant
+    /// a lock.
     pub fn next_hop(&self, scope: Scope, is_decision: bool, now: Millis) -> NextHop {
         match self.role(scope) {
             HomeRole::Successor if is_decision || self.holds_plain(scope, now) => NextHop::HereSoon,
@@ -486,8 +491,8 @@ impl Homes {
         }
     }
 
-    /// Returns the connected node that considers itself the home of `site`, which is not this
-    /// node's site.
+    /// Returns the connected node that considers itself the home of `site`. `site` must differ from
+    /// this node's site.
     pub fn home_of_other(&self, site: &Zone, now: Millis) -> Option<Address> {
         let nodes = self.nodes_of(site, now);
         let homes = nodes.filter(|(address, it)| {
@@ -573,9 +578,9 @@ impl Homes {
         self.choices[scope as usize].tenure
     }
 
-    /// True if `peer` has no link to this node, and the cause is not a partition from its whole
-    /// `site`. That is the case if another node of `site` is reachable, or if the peer is no longer
-    /// a member.
+    /// True if `peer` has no link to this node, and the cause is not a partition from the peer's
+    /// whole `site`. That is the case if another node of `site` is reachable, or if the peer is no
+    /// longer a member.
     pub fn is_gone(&self, peer: Address, site: &Zone) -> bool {
         let mut within_reach = self.linked().map(|it| it.1).chain([&self.report]);
         self.report_of(peer).is_none()
@@ -583,7 +588,7 @@ impl Homes {
     }
 
     /// True if a load balancer should prefer other nodes. That is the case if this node has no
-    /// direct link to its home, or has no link at all while another node of its site may be
+    /// direct link to its home, or has no link at all while another node of this node's site may be
     /// running. After a pause or a period without links, the result stays true until the node has
     /// caught up.
     pub fn is_cut_off(&self, now: Millis) -> bool {
@@ -613,7 +618,7 @@ impl Homes {
     }
 
     /// True while this node is about to become the home, and a connected peer has yet to confirm
-    /// that it does not act as the home.
+    /// that the peer does not act as the home.
     pub fn awaits_handover(&self, scope: Scope, now: Millis) -> bool {
         self.role(scope) == HomeRole::Successor
             && now < self.choices[scope as usize].began_at + TAKEOVER_MS
@@ -631,10 +636,10 @@ impl Homes {
         })
     }
 
-    /// True if this node must wait for the lock-granting writes that a peer reports, before it runs
-    /// commands that can grant a lock. The established home of a site does not wait. It has granted
-    /// locks without those writes so far, and the link that would bring them is still recovering
-    /// from an outage.
+    /// True if this node must wait for the lock-granting writes that a peer reports, before this
+    /// node runs commands that can grant a lock. The established home of a site does not wait. That
+    /// home has granted locks without those writes so far, and the link that would bring them is
+    /// still recovering from an outage.
     pub fn adopts_decisions(&self, scope: Scope) -> bool {
         scope == Scope::Global || self.role(scope) != HomeRole::Home
     }
@@ -663,7 +668,7 @@ impl Homes {
     }
 
     /// Returns the peers that take part in `scope` together with this node, each with its report.
-    /// Includes only peers that are connected, or were until a moment ago.
+    /// Includes only peers that are connected, or were connected until a moment ago.
     pub fn peers_in(
         &self,
         scope: Scope,
@@ -676,9 +681,9 @@ impl Homes {
     }
 
     /// Returns the peers, in any site, that report a slow disk or have just returned from an
-    /// outage. Commands should avoid these peers. A write made at one of them would not soon reach
-    /// the owner that has served in its place. Each of the two would then lack a dependency of the
-    /// next command.
+    /// outage. Commands should avoid these peers. A write made at such a peer would not soon reach
+    /// the owner that has served in that peer's place. The peer and that owner would each then lack
+    /// a dependency of the next command.
     pub fn slow_peers(&self, now: Millis) -> Vec<Address> {
         let is_healthy = self.report.seniority.condition == Condition::Healthy;
         let is_slow =
@@ -708,8 +713,8 @@ impl Homes {
     }
 
     /// True once each scope in which this node was the home, according to `former_roles`, has a new
-    /// home that serves commands. A scope also counts if this node remains its home, because no
-    /// other node can take over.
+    /// home that serves commands. A scope also counts if this node remains that scope's home,
+    /// because no other node can take over.
     pub fn are_successors_ready(&self, former_roles: [HomeRole; 2]) -> bool {
         Scope::CHOSEN.into_iter().all(|scope| {
             former_roles[scope as usize] == HomeRole::Sender
@@ -768,7 +773,7 @@ impl Homes {
             now < self.woke_at.or(self.started_at)? + SEEK_MS || self.expects_detours(now);
         let own = self.shares(scope, &self.report).then_some(self.own)?;
         let is_home = self.home(scope) == Some(own);
-        // A home that has just lost its last link considers only connected peers. It would
+        // A home that has just lost its last link considers only connected peers. The home would
         // otherwise choose the peer that it has just lost, whose report is still valid, and then
         // wait for that peer.
         let needs_link = is_home && self.report.seniority.condition == Condition::Behind;
@@ -819,16 +824,16 @@ impl Homes {
     }
 
     /// True if this node was never paused, or has fetched the writes that other sites made during
-    /// its latest pause. A connection from before the pause may be dead, so connections count only
-    /// once [`Homes::is_waking`] is false.
+    /// this node's latest pause. A connection from before the pause may be dead, so connections
+    /// count only once [`Homes::is_waking`] is false.
     fn has_recovered_from_pause(&self, now: Millis) -> bool {
         self.woke_at.is_none()
             || !self.is_waking(now) && !self.health.is_behind() && self.hears_other_site()
     }
 
-    /// True if this node should lower its rank as a candidate for the home. That is the case if it
-    /// has reached a peer of its site only through a third node for a while, and has a direct link
-    /// to a healthy node of the site.
+    /// True if this node should lower its rank as a candidate for the home. That is the case if
+    /// this node has reached a peer of its site only through a third node for a while, and has a
+    /// direct link to a healthy node of the site.
     fn should_give_way(&self, is_home: bool, now: Millis) -> bool {
         let patience_ms = if is_home { 2 * DETOUR_MS } else { DETOUR_MS };
         let site = || {

@@ -10,10 +10,11 @@ use crate::core::id::writer::Writer;
 use crate::core::metadata::Metadata;
 use crate::core::write::Dependencies;
 
-/// A writer is awaited again once no request has skipped it for this long.
+/// The node session waits for a writer's writes again once no request has skipped them for this
+/// long.
 const OVERDUE_MS: Millis = 5_000;
 
-/// The time at which a request last skipped each writer.
+/// For each writer, the last time at which a request stopped waiting for that writer's writes.
 #[derive(Debug, Default)]
 pub(crate) struct OverdueWriters(BTreeMap<Writer, Millis>);
 
@@ -33,8 +34,9 @@ impl OverdueWriters {
     }
 }
 
-/// The writes of another history, such as that of the global keys, that the node session last
-/// failed to adopt as dependencies because they did not arrive in time.
+/// The writes that the node session last failed to add to its dependencies, because those writes
+/// did not arrive in time. The writes come from another causal history, such as the history of the
+/// global keys.
 #[derive(Debug, Default)]
 pub(crate) struct UnadoptedWrites {
     writes: Metadata,
@@ -48,8 +50,8 @@ impl UnadoptedWrites {
         self.writers.record(missing, now);
     }
 
-    /// Returns the writes that could not be adopted, if a writer of `missing` has recently been a
-    /// cause of that failure.
+    /// Returns the writes that the session failed to add to its dependencies. Returns `None` unless
+    /// a writer of `missing` has recently been a cause of that failure.
     pub(crate) fn preceding(&self, missing: &Dependencies, now: Millis) -> Option<Metadata> {
         let mut writers = missing.clock.iter().map(|(writer, _)| writer);
         writers

@@ -1,4 +1,4 @@
-//! Detects from their sequence numbers whether a node has missed pub/sub messages (protocol §28).
+//! Uses sequence numbers to detect whether a node has missed pub/sub messages (protocol §28).
 
 use std::collections::BTreeMap;
 
@@ -46,16 +46,16 @@ impl PublicationCounts {
         };
         match self.0.insert(peer, position) {
             Some(known) if known.run == head.run => known.number != earlier,
-            // The peer has restarted without a planned stop. Its previous run may have published
-            // more messages than this node received.
+            // The peer has restarted without a planned stop. The peer's previous run may have
+            // published more messages than this node received.
             Some(known) if known.number > 0 && known.presence != Presence::Lost => true,
             _ => earlier > 0,
         }
     }
 
     /// Returns true if a peer that has published messages has now been unreachable for `LOSS_MS`.
-    /// Reports each such peer once. The peer's last messages count as missed, because it may never
-    /// return to report its final sequence number.
+    /// Reports each such peer once. The peer's last messages count as missed, because the peer may
+    /// never return to report its final sequence number.
     pub fn detect_loss(&mut self, is_gone: impl Fn(Address, &Zone) -> bool, now: Millis) -> bool {
         let mut is_loss = false;
         for (peer, known) in self.0.iter_mut().filter(|(_, it)| it.number > 0) {

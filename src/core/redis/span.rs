@@ -1,5 +1,5 @@
-//! Makes Redis transactions and scripts atomic: no write leaves or enters a node in the middle of
-//! one (protocol §29, ADR 56).
+//! Makes Redis transactions and scripts atomic: no write leaves or enters a node in the middle of a
+//! transaction or script (protocol §29, ADR 56).
 //!
 //! A *group* is a transaction, a script, or a command of several writes. It runs in place, and has
 //! no rollback. A *span* is all that the node writes while any group is open. Meanwhile [`Spans`]
@@ -34,27 +34,27 @@ use crate::core::write::{PushedWrite, Write};
 pub const SPAN_MAX_US: u64 = 5_000_000;
 
 /// A span that has been open for this time counts as *long*. Other clients' writes then wait until
-/// it ends.
+/// the span ends.
 pub const LONG_SPAN_US: u64 = 100_000;
 
 /// The interval of [`Spans::tick`].
 pub const TICK_US: u64 = 20_000;
 
 /// The longest time that a write waits for a slow transaction or script (a long span) to end. The
-/// write is then refused, before its HTTP client times out and tries another node.
+/// write is then refused, before the write's HTTP client times out and tries another node.
 const WRITE_WAIT_MAX_US: u64 = 1_000_000;
 
 /// The most that one tick adds to a span's age. A pause of the process therefore cannot make a span
 /// reach its time limit.
 const GAP_MAX_US: u64 = 35_000;
 
-/// Transactions and scripts may join a span for this long after it opens. Later ones wait for the
-/// next span. Without this limit, a span would never end under load.
+/// Transactions and scripts may join a span for this long after the span opens. Later transactions
+/// and scripts wait for the next span. Without this limit, a span would never end under load.
 const JOIN_US: u64 = 1_000;
 
 /// The lower bound of [`SpanLimits::weight`]: a span may hold this many bytes of writes even if the
 /// outbox and the causal buffer are smaller. If a span does not fit into those queues, peers fetch
-/// its writes by a repair.
+/// the span's writes by a repair.
 const WEIGHT_MIN: usize = 12 << 20;
 
 /// The limits on the memory that a node uses while a span is open. A span collects the writes of
@@ -93,8 +93,9 @@ pub struct SpanSize {
 }
 
 impl SpanSize {
-    /// A transaction or script joins an open span only if their combined size stays within this
-    /// limit. A small transaction therefore never waits for a large one in the same span.
+    /// A transaction or script joins an open span only if the expected size of the span, including
+    /// the newcomer, stays within this limit. A small transaction therefore never waits for a large
+    /// one in the same span.
     const SHARED_MAX: Self = Self {
         parts: 1_000,
         bytes: 1 << 20,
@@ -145,8 +146,8 @@ struct OpenSpan<R: Replies> {
     ticked_us: u64,
     /// The span's age at the latest tick, not counting pauses of the process.
     age_us: u64,
-    /// How many of the waiting transactions and scripts may still join this span regardless of its
-    /// age and size.
+    /// How many of the waiting transactions and scripts may still join this span regardless of the
+    /// span's age and size.
     late_places: usize,
     expected: SpanSize,
     /// The estimated size of `pushes`, in bytes.
@@ -204,7 +205,8 @@ pub struct Spans<R: Replies, G, W> {
     /// The transactions and scripts that wait to join a span. Each client connection and each
     /// relayed message has at most one entry.
     waiting: VecDeque<(SpanSize, G)>,
-    /// The writes that wait for the span's end, each with the time at which it is refused.
+    /// The writes that wait for the span's end, each with the time at which that write times out
+    /// and is refused.
     waiting_writes: VecDeque<(u64, W)>,
     long: LongSpans,
 }
@@ -246,9 +248,9 @@ impl<R: Replies, G, W> Spans<R, G, W> {
         self.number
     }
 
-    /// Lowers the open span's size limit to `WEIGHT_MIN`. Call it if a peer runs an older release,
-    /// which applies all of a span's writes without yielding. A larger span could block that peer's
-    /// heartbeats until its links break.
+    /// Lowers the open span's size limit to `WEIGHT_MIN`. Call this method if a peer runs an older
+    /// release. Such a peer applies all of a span's writes without yielding. A larger span could
+    /// block that peer's heartbeats until the peer's links break.
     pub fn keep_small(&mut self) {
         if let Some(span) = &mut self.open {
             span.is_small = true;
@@ -263,9 +265,10 @@ impl<R: Replies, G, W> Spans<R, G, W> {
         }
     }
 
-    /// Lets all waiting transactions and scripts join the span `number`, regardless of its age.
-    /// Also returns the waiting writes, which the caller must run now. This prevents a deadlock if
-    /// a transaction in the span waits for any of them.
+    /// Lets all waiting transactions and scripts join the span `number`, regardless of the span's
+    /// age. Also returns the waiting writes, which the caller must run now. This prevents a
+    /// deadlock if a transaction in the span waits for any of those writes, transactions or
+    /// scripts.
     pub fn admit_late(&mut self, number: SpanNumber) -> Vec<W> {
         match self.open.as_mut().filter(|_| number == self.number) {
             Some(span) => {
@@ -287,8 +290,8 @@ impl<R: Replies, G, W> Spans<R, G, W> {
         }
     }
 
-    /// True if the open span must end: all its transactions and scripts have finished, or it has
-    /// reached its time or size limit.
+    /// True if the open span must end: all its transactions and scripts have finished, or the span
+    /// has reached its time or size limit.
     pub fn is_over(&self) -> bool {
         self.open.as_ref().is_some_and(|it| {
             it.groups == 0
@@ -311,8 +314,8 @@ impl<R: Replies, G, W> Spans<R, G, W> {
         span.events
             .sort_by_key(|it| matches!(it, ReplicaEvent::Tick));
         // Add a `SyncTick`, so that a checkpoint that became due during the span starts at once. A
-        // checkpoint takes several events, and each of them could otherwise be deferred by another
-        // long span.
+        // checkpoint takes several events, and each of those events could otherwise be deferred by
+        // another long span.
         if span.age_us >= TICK_US / 4 {
             span.events.push(ReplicaEvent::SyncTick);
         }
@@ -334,7 +337,7 @@ impl<R: Replies, G, W> Spans<R, G, W> {
     }
 
     /// True if the open span is at least [`LONG_SPAN_US`] old without counting pauses of the
-    /// process. Its transactions or scripts are then the cause of the delay.
+    /// process. The span's transactions or scripts are then the cause of the delay.
     pub fn has_long_groups(&self) -> bool {
         let span = self.open.as_ref();
         span.is_some_and(|it| it.age_us >= LONG_SPAN_US)
@@ -366,8 +369,8 @@ impl<R: Replies, G, W> Spans<R, G, W> {
             Operation::Write(_) => self.is_long(now_us),
             Operation::Get { key } | Operation::Query(key, _) => {
                 // A read by another node's transaction or script (marked by `as_of`) waits for a
-                // long span even if its key is untouched. That transaction's next read may concern
-                // a key that this span has written.
+                // long span even if the span has not written the key to be read. That transaction's
+                // next read may concern a key that this span has written.
                 let is_in_group = metadata.as_of.is_some();
                 metadata.is_forwarded
                     && (is_in_group && self.is_long(now_us) || self.has_written(key))
@@ -466,8 +469,9 @@ impl<R: Replies, G, W> Spans<R, G, W> {
         None
     }
 
-    /// Stops deferring the peers' writes for the rest of the open span, and returns the deferred
-    /// ones. Call it when a transaction or script in the span waits for a missing dependency.
+    /// Stops deferring the peers' writes for the rest of the open span, and returns the writes
+    /// deferred so far. Call it when a transaction or script in the span waits for a missing
+    /// dependency.
     pub fn release_input(&mut self) -> Vec<ReplicaEvent<R>> {
         let Some(span) = &mut self.open else {
             return Vec::new();

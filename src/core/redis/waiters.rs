@@ -2,11 +2,12 @@
 //!
 //! A *listing* registers a command at this owner for some keys. A wake-up is only a hint: the
 //! command then tries again at its home. The owner reads a key when the key changes, and when a
-//! waiter comes or goes, unless it knows the key to be absent. Workers that keep waiting for the
-//! same empty queues therefore cause no read. `key_waiters` chooses whom to wake.
+//! waiter comes or goes, unless the owner knows the key to be absent. Workers that keep waiting for
+//! the same empty queues therefore cause no read. `key_waiters` chooses whom to wake.
 //!
 //! Invariant: a listing joins the queues of its keys only within the memory limit. Any other
-//! command is *polled*: it is woken after a second instead. So is one that is listed without keys.
+//! command is *polled*: it is woken after a second instead. A command that is listed without keys
+//! is polled too.
 //!
 //! Times are microseconds on any monotonic clock.
 
@@ -32,8 +33,8 @@ const POLL_US: i64 = 1_000_000;
 /// queue, and is woken by a timer instead.
 const POLLS_MAX: usize = 200;
 
-/// Identifies a blocked command: the address of the node to which its client is connected, and the
-/// command's ID at that node.
+/// Identifies a blocked command: the address of the node to which the command's client is
+/// connected, and the command's ID at that node.
 pub type WaiterId = (Address, TicketId);
 
 /// Identifies a *listing*: one registration of a blocked command for some keys. Consists of the
@@ -50,13 +51,13 @@ enum KnownKeyState {
     /// The key is queued for a read.
     Due,
     Reading,
-    /// The key has changed during the read in progress, so it must be read again.
+    /// The key has changed during the read in progress, so the key must be read again.
     Outdated,
     /// The latest read found the key absent, and the key has not changed since.
     Absent,
 }
 
-/// A key for which commands wait: their queue, and the state of the key's reads.
+/// A key for which commands wait: the queue of those commands, and the state of the key's reads.
 #[derive(Debug, Default)]
 struct AwaitedKey {
     waiters: KeyWaiters,
@@ -164,7 +165,7 @@ impl BlockedClients {
     /// Removes the registration `id` of a blocked command, if it exists.
     ///
     /// # Panics
-    /// If one of its keys has no entry, which is a bug.
+    /// If one of the registration's keys has no entry, which is a bug.
     pub fn unlist(&mut self, id: ListingId) {
         let Some(WaiterEntry { place, keys }) = self.listings.remove(&id) else {
             return;
@@ -293,8 +294,8 @@ impl BlockedClients {
         effects
     }
 
-    /// Returns the estimated memory in bytes of the registered commands and their keys. It is zero
-    /// only if neither is left.
+    /// Returns the estimated memory in bytes of the registered commands and their keys. The result
+    /// is zero only if no command and no key is left.
     pub fn bytes(&self) -> usize {
         self.bytes
     }

@@ -13,7 +13,7 @@ pub enum KeyHome {
     /// The home of the site to which the keys are assigned. The number is an index into the node's
     /// `Assignments`.
     Assigned(usize),
-    /// The keys have different homes, so no node may run their command.
+    /// The keys have different homes, so no node may run a command with all these keys.
     Several,
 }
 

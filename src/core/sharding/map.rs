@@ -1,6 +1,6 @@
 //! The shard map: the assignment of members to shards (protocol §9 and §10).
 //!
-//! A [`ShardMap`] lists every owner of every shard, and nodes always send the whole map. It
+//! A [`ShardMap`] lists every owner of every shard, and nodes always send the whole map. The map
 //! determines which nodes store which data, but has no effect on write IDs. A node keeps the map
 //! with the largest [`MapId`]. All nodes therefore converge on one map, in whatever order they
 //! receive maps.
@@ -33,7 +33,7 @@ pub struct MapId {
     /// Increases with each reshard. Adding or replacing a member keeps the epoch.
     epoch: u64,
     /// The map's creation time, in wall-clock milliseconds. An initial map, which nodes derive from
-    /// their settings, has a hash of its contents here instead. The unsharded map has 0.
+    /// their settings, has a hash of the map's contents here instead. The unsharded map has 0.
     timestamp: u64,
     /// The node that created the map; `None` for a map that nodes derive from their settings.
     author: Option<Member>,
@@ -42,12 +42,12 @@ pub struct MapId {
 impl MapId {
     /// The epoch of the initial map of a sharded cluster.
     const FIRST_EPOCH: u64 = 1;
-    /// An epoch or timestamp in a decoded ID must be below this limit. That leaves room to give
-    /// later maps larger IDs without overflow.
+    /// An epoch or timestamp in a decoded ID must be below this limit. The limit leaves room to
+    /// give later maps larger IDs without overflow.
     const FIELD_LIMIT: u64 = 1 << 51;
 
     /// The offset that marks an initial map as confirmed by most of its nodes. The map's timestamp
-    /// is then its hash plus this number. The sum is above every hash, and below any real
+    /// is then the map's hash plus this number. The sum is above every hash, and below any real
     /// wall-clock time.
     const CONFIRMED: u64 = 1 << 32;
 
@@ -63,8 +63,7 @@ impl MapId {
         hashes.is_some_and(|(ours, theirs)| ours != theirs)
     }
 
-    /// True if this ID belongs to the same initial map as `other`, after the map's nodes have
-    /// confirmed it.
+    /// True if this ID identifies the confirmed form of the initial map that `other` identifies.
     pub fn confirms(&self, other: &Self) -> bool {
         self > other && self.initial_hash().is_some() && self.initial_hash() == other.initial_hash()
     }
@@ -119,7 +118,8 @@ pub struct TooFewNodes {
     pub nodes: usize,
 }
 
-/// A decoded map violates the invariants of a shard map. The message that contains it is rejected.
+/// A decoded map violates the invariants of a shard map. The message that contains the map is
+/// rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("invalid shard map")]
 pub struct InvalidShardMap;
@@ -174,9 +174,9 @@ impl ShardMap {
         Ok(Self::new(initial_id(&assignment), assignment))
     }
 
-    /// Returns the confirmed form of this initial map. Its ID is larger than that of any map that a
-    /// node can derive from its settings, and all nodes compute the same ID. Returns `None` unless
-    /// this is an unconfirmed initial map.
+    /// Returns the confirmed form of this initial map. The confirmed map's ID is larger than that
+    /// of any map that a node can derive from its settings, and all nodes compute the same ID.
+    /// Returns `None` unless this is an unconfirmed initial map.
     #[must_use]
     pub fn confirmed(&self) -> Option<Self> {
         let id = MapId {
@@ -209,8 +209,8 @@ impl ShardMap {
     }
 
     /// Returns a successor map that divides `nodes` evenly among `shards` shards, and spreads each
-    /// shard over the sites and then over their zones. It moves as few nodes as these goals allow.
-    /// The assignment is deterministic.
+    /// shard over the sites and then over each site's zones. The new map moves as few nodes as
+    /// these goals allow. The assignment is deterministic.
     ///
     /// # Errors
     /// [`TooFewNodes`] as for [`initial`](Self::initial).

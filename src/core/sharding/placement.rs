@@ -60,7 +60,7 @@ pub fn shard_of(slot: Slot, shards: u32) -> ShardId {
 
 /// Returns the slots of each shard in a cluster of `shards` shards, as `(first, last)` runs of
 /// consecutive slots. The result agrees with [`shard_of`]. This function is faster than calling
-/// that one for every slot, because it moves whole runs.
+/// `shard_of` for every slot, because this function moves whole runs.
 pub(super) fn runs_of_shards(shards: u32) -> Vec<Vec<(Slot, Slot)>> {
     let mut lists = vec![vec![(0, SLOTS - 1)]];
     for new in 1..shards {

@@ -7,8 +7,8 @@ use crate::core::Millis;
 use crate::core::id::writer::Member;
 use crate::core::id::{Address, ShardId, Zone};
 
-/// A snapshot of the shard map and of the live nodes, for routing requests. It never changes, so it
-/// becomes stale when the cluster changes.
+/// A snapshot of the shard map and of the live nodes, for routing requests. The snapshot never
+/// changes, so it becomes stale when the cluster changes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Topology {
     /// This node's address.
@@ -16,7 +16,7 @@ pub struct Topology {
     /// The active shard map.
     pub map: ShardMap,
     /// The sorted addresses in the view, which is this node's list of live nodes. Includes this
-    /// node, unless an operator has removed it.
+    /// node, unless an operator has removed this node.
     pub view: Vec<Address>,
     /// The nodes in the view that currently do not respond, sorted. They get no requests.
     pub unreachable: Vec<Address>,
@@ -32,7 +32,8 @@ pub struct Topology {
     pub sites: BTreeMap<Address, Zone>,
     /// When each absent member went down, as this node's uptime, or 0 if the time is unknown.
     /// Includes members that were forgotten automatically. Also includes members that this node has
-    /// failed to connect to since its start, although their grace period keeps them in the view.
+    /// failed to connect to since this node's start, although their grace period keeps them in the
+    /// view.
     pub down_since: BTreeMap<Address, Millis>,
 }
 
@@ -76,8 +77,8 @@ impl Distance {
         limit_ms.saturating_add(allowance_ms)
     }
 
-    /// True if this distance is about as short as `nearest`. It may be longer by `NOISE_MS` plus a
-    /// quarter of `nearest`, to allow for jitter.
+    /// True if this distance is about as short as `nearest`. This distance may be longer by
+    /// `NOISE_MS` plus a quarter of `nearest`, to allow for jitter.
     pub(crate) fn is_about(self, nearest: Self) -> bool {
         let excess_ms = self.round_trip_ms.saturating_sub(nearest.round_trip_ms);
         excess_ms <= Self::NOISE_MS + nearest.round_trip_ms / 4
@@ -100,7 +101,8 @@ pub enum OwnerChoice {
 
 impl OwnerChoice {
     /// True if the forwarding node tries the next owner after a refusal for unmet dependencies or
-    /// overload. It always skips an owner that is unreachable or serves no clients.
+    /// overload. The forwarding node always skips an owner that is unreachable or serves no
+    /// clients.
     pub fn fails_over_on_refusal(self) -> bool {
         self == Self::Nearest
     }
@@ -201,8 +203,8 @@ impl Topology {
         far.chain(&self.unreachable).copied().collect()
     }
 
-    /// True if this node may forward requests for its own shard to `node` while it lacks one of
-    /// their dependencies. `node` must be within `radius`.
+    /// True if this node may forward requests for its own shard to `node` while this node lacks a
+    /// dependency of those requests. `node` must be within `radius`.
     ///
     /// A node in another site never qualifies, however near it is. This node would lack the writes
     /// made there until its repair or a partition has ended.
@@ -210,7 +212,8 @@ impl Topology {
         Some(self.distance_to(node)) <= radius && !self.is_outside_site(node)
     }
 
-    /// Returns the nodes in the view that are outside this node's site; none if it has no site.
+    /// Returns the nodes in the view that are outside this node's site; none if this node has no
+    /// site.
     pub fn outsiders(&self) -> BTreeSet<Member> {
         let others = self.view.iter().filter(|it| self.is_outside_site(**it));
         others.copied().map(Member::new).collect()
@@ -223,7 +226,8 @@ impl Topology {
         own.is_some() && own != self.sites.get(&node)
     }
 
-    /// Returns the distance to `node`. It counts as zero until the round trip has been measured.
+    /// Returns the distance to `node`. The distance counts as zero until the round trip has been
+    /// measured.
     pub fn distance_to(&self, node: Address) -> Distance {
         let round_trip_ms = self.round_trips_ms.get(&node).copied().unwrap_or(0);
         Distance { round_trip_ms }
@@ -239,8 +243,9 @@ impl Topology {
         self.distance_to(node).is_about(nearest.unwrap_or_default())
     }
 
-    /// True if `node` is no worse a choice than `other`. Its round trip must be about as short. If
-    /// `other` is in this node's site, `node` must be in that site too.
+    /// True if `node` is no worse a choice than `other`. The round trip to `node` must be about as
+    /// short as that to `other`. If `other` is in this node's site, `node` must be in that site
+    /// too.
     pub fn is_as_near(&self, node: Address, other: Address) -> bool {
         self.distance_to(node).is_about(self.distance_to(other))
             && (!self.is_outside_site(node) || self.is_outside_site(other))

@@ -91,8 +91,8 @@ impl SlotSet {
         self.combine(other, |ours, theirs| ours && !theirs)
     }
 
-    /// Returns the slots for which `is_included` holds. Its arguments tell whether this set and
-    /// `other` contain the slot.
+    /// Returns the slots for which `is_included` holds. The arguments of `is_included` tell whether
+    /// this set and `other` contain the slot.
     fn combine(&self, other: &Self, is_included: impl Fn(bool, bool) -> bool) -> Self {
         let mut ours = 0;
         let mut theirs = 0;

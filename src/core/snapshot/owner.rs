@@ -1,5 +1,6 @@
 //! The owner's side of a snapshot read. The owner sends only the changes since an earlier round if
-//! its journal of recent writes has them. Otherwise it sends its current versions.
+//! the owner's journal of recent writes has those changes. Otherwise the owner sends its current
+//! versions.
 
 use std::sync::Arc;
 
@@ -11,8 +12,8 @@ use crate::core::store::{PartEntry, PartReader, ReadError, Resume, Store};
 use crate::core::wire::forward::{PartKind, PartQuery};
 use crate::core::write::Dependencies;
 
-/// One shard's query of a snapshot read, after the replica has checked that it has the query's
-/// dependencies. Also holds the replica's state at that moment.
+/// One shard's query of a snapshot read, after the replica has checked that the query's
+/// dependencies are applied. Also holds the replica's state at that moment.
 #[derive(Debug, Clone)]
 pub struct AdmittedQuery {
     /// The keys to read.
@@ -20,8 +21,8 @@ pub struct AdmittedQuery {
     /// The request's dependencies. A response from the journal of recent writes includes only the
     /// writes that these dependencies cover.
     pub cut: Arc<Dependencies>,
-    /// The ID under which the replica writes. It also identifies the replica's journal of recent
-    /// writes.
+    /// The ID under which the replica writes. The ID also identifies the replica's journal of
+    /// recent writes.
     pub writer: Writer,
     /// The writes that the replica has applied in all slots that it owns.
     pub coverage: Dependencies,
@@ -30,7 +31,8 @@ pub struct AdmittedQuery {
 /// The store's result for an [`AdmittedQuery`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PartContents {
-    /// Whether `entries` are current versions, or changes to an earlier part.
+    /// Whether `entries` are current versions, or the changes since the owner's response in an
+    /// earlier round.
     pub kind: PartKind,
     /// The entries that were read, at most one for each key.
     pub entries: Vec<PartEntry>,
@@ -39,7 +41,8 @@ pub struct PartContents {
 }
 
 impl AdmittedQuery {
-    /// Reads the part at the time `now`. All owners have the writes up to `stable`.
+    /// Reads this shard's entries for the snapshot, at the time `now`. All owners have the writes
+    /// up to `stable`.
     ///
     /// # Errors
     /// [`ReadError`] if the store cannot read the current versions.

@@ -9,7 +9,7 @@ use crate::core::wire::forward::PartQuery;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PartSource {
     /// The owner at this address, which may be this node. The owner waits only briefly, and only
-    /// for writes that are on their way to it.
+    /// for writes that are on their way to that owner.
     Owner(Address),
     /// Any other owner that can answer without waiting.
     OtherOwner,
@@ -18,9 +18,9 @@ pub enum PartSource {
 /// Returns the owners to try for a shard, in order. If none of them can answer, the caller falls
 /// back to a request that waits the full time for its dependencies.
 ///
-/// The owner that answered the earlier round comes first, because only its journal has the changes
-/// since then. If this node owns the shard, the fallback would wait here, so the other owners are
-/// tried before it.
+/// The owner that answered the earlier round comes first, because only that owner's journal has the
+/// changes since then. If this node owns the shard, the fallback would wait here, so the other
+/// owners are tried before the fallback.
 pub fn preferred_sources(
     query: &PartQuery,
     topology: &Topology,

@@ -63,7 +63,7 @@ impl SentWrites {
             self.writes.merge(&merged.writes);
         }
         // Only an expiry advances this time. A delete's timestamp does not show that the wall clock
-        // has reached it.
+        // has reached that timestamp.
         self.expired_upto = self.expired_upto.max(version.expired_upto(now));
     }
 
@@ -81,8 +81,8 @@ pub struct Cursor {
     pub since: Timestamp,
     /// The writes above `since` that have been sent.
     pub sent: SentWrites,
-    /// For each shard, the run IDs of two owners that were running at `since`. A replica uses them
-    /// to check that the cursor belongs to its own history.
+    /// For each shard, the run IDs of two owners that were running at `since`. A replica uses the
+    /// IDs to check that the cursor belongs to the replica's own history.
     pub witnesses: Vec<Witnesses>,
 }
 
@@ -114,7 +114,7 @@ impl Cursor {
     /// Never: every cursor is serializable.
     pub fn encode(&self, query: &WatchQuery) -> String {
         // Encode an empty cursor until the initial list of keys is complete. That list is never
-        // resumed, and its cursor could name every writer that ever wrote.
+        // resumed, and a cursor for that list could name every writer that ever wrote.
         let start = Self::default();
         let cursor = if self.is_start() { &start } else { self };
         let head = [&[FORMAT][..], &query.hash()].concat();

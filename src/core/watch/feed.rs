@@ -32,11 +32,11 @@ const CHANGE_COST: usize = 192;
 /// The cost that a batch is charged for each clock entry in a change's metadata.
 const DEPENDENCY_COST: usize = 56;
 
-/// The part of a replica's state that its change feeds need. Use it only with a store that has
-/// applied all writes that the replica had applied when this value was made.
+/// The part of a replica's state that the replica's change feeds need. Use this value only with a
+/// store that has applied all writes that the replica had applied when this value was made.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FeedProgress {
-    /// The ID under which the replica writes. It changes with the replica's shard range and
+    /// The ID under which the replica writes. The ID changes with the replica's shard range and
     /// generation. `None` if the replica serves no shard.
     pub writer: Option<Writer>,
     /// The time against which the feeds check whether keys have expired. Zero while the node waits
@@ -44,8 +44,8 @@ pub struct FeedProgress {
     pub now: Timestamp,
     /// The latest plausible time. Any later timestamp must come from a wrong clock.
     pub time_limit: Timestamp,
-    /// The stable watermark, up to which no member waits for more writes. Feeds use it to drop old
-    /// entries from the metadata of events.
+    /// The stable watermark, up to which no member waits for more writes. Feeds use this watermark
+    /// to drop old entries from the metadata of events.
     pub stable: Arc<Watermark>,
     /// Like `stable`, but it also takes into account the members that were forgotten automatically
     /// and may return.
@@ -56,8 +56,8 @@ pub struct FeedProgress {
     /// The GC horizon, up to which tombstones may have been discarded. Zero while the cluster
     /// merges the old data of a returned node, because that merge can still change old keys.
     pub horizon: Timestamp,
-    /// The current generations (run IDs) of two of the shard's owners. Another replica uses them to
-    /// check that it shares this replica's history.
+    /// The current generations (run IDs) of two of the shard's owners. Another replica uses these
+    /// generations to check that it shares this replica's history.
     pub witnesses: Witnesses,
     /// The number of the shard's other owners from which the replica gets no writes.
     pub unreachable: usize,
@@ -94,12 +94,13 @@ enum Phase {
     /// The scan continues after this key; `None` before the first key.
     Scanning(Option<Key>),
     Following,
-    /// The feed has ended for this reason. Its next update tells the client to discard its copy.
+    /// The feed has ended for this reason. The feed's next update tells the client to discard the
+    /// client's copy of the keys.
     Reset(ResetReason),
 }
 
-/// The change feed of one watch for one shard: the keys that it has yet to send, and the state of
-/// its initial scan.
+/// The change feed of one watch for one shard: the keys that the feed has yet to send, and the
+/// state of the feed's initial scan.
 #[derive(Debug)]
 pub(super) struct Feed {
     query: WatchQuery,
@@ -108,7 +109,7 @@ pub(super) struct Feed {
     /// client's cursor. Zero if the scan lists all keys.
     since: Timestamp,
     /// An earlier feed has told the client that the values with deadlines up to this time have
-    /// expired. This feed therefore treats them as expired too.
+    /// expired. This feed therefore treats those values as expired too.
     expired_upto: Timestamp,
     phase: Phase,
     due: DueKeys,
@@ -154,8 +155,8 @@ impl Feed {
         !matches!(self.phase, Phase::Following) || self.due_keys() > 0 || self.owes_checkpoint
     }
 
-    /// Queues `key` to be sent, unless it belongs to another shard. The key must have the feed's
-    /// prefix. Resets the feed if too many keys are queued.
+    /// Queues `key` to be sent, unless the key belongs to another shard. The key must have the
+    /// feed's prefix. Resets the feed if too many keys are queued.
     pub(super) fn make_due(&mut self, key: &Key) {
         if !matches!(self.phase, Phase::Reset(_)) && self.range.contains(slot_of(key)) {
             self.due.push(key);
@@ -165,8 +166,8 @@ impl Feed {
         }
     }
 
-    /// Makes the feed send a checkpoint, which tells the client that it is up to date, as soon as
-    /// no keys are queued.
+    /// Makes the feed send a checkpoint as soon as no keys are queued. A checkpoint says that the
+    /// client is up to date.
     pub(super) fn request_checkpoint(&mut self) {
         self.owes_checkpoint = true;
     }
@@ -275,15 +276,15 @@ struct BatchBuilder<'a> {
 }
 
 impl BatchBuilder<'_> {
-    /// Adds a key that the scan has found, if the client may not know its current state. If `since`
-    /// is zero, the client has no keys yet, so deleted and expired keys are left out.
+    /// Adds a key that the scan has found, if the client may not know the key's current state. If
+    /// `since` is zero, the client has no keys yet, so deleted and expired keys are left out.
     fn add_scanned(&mut self, key: &Key, store: &Store, since: Timestamp) {
         let Some(version) = store.read(key, self.now, Detail::Outline) else {
             return;
         };
         if since == Timestamp::ZERO && version.value_at(self.now).is_none() {
-            // The client does not have this key, so it needs no event. Still record the version, so
-            // that a later feed cannot show the deleted or expired value.
+            // The client does not have this key, so the client needs no event. Still record the
+            // key's version, so that a later feed cannot show the deleted or expired value.
             self.batch.sent.record(&version, self.now);
         } else if version.changed_at(self.now) > since {
             let lacks_value = self.values && matches!(version.content, Content::Merged(_));
@@ -293,7 +294,7 @@ impl BatchBuilder<'_> {
     }
 
     /// Adds the current state of a key. `version` is `None` if the store has neither a value nor a
-    /// tombstone for it.
+    /// tombstone for the key.
     fn add(&mut self, key: &Key, version: Option<&Version>) {
         let value = version.and_then(|version| version.value_at(self.now));
         let mut metadata = Metadata::default();
@@ -304,7 +305,7 @@ impl BatchBuilder<'_> {
             metadata.prune(self.stable, |it, at| at <= self.shared.get(&it.member));
         } else {
             // The key's tombstone is gone, so the metadata must cover every discarded tombstone.
-            // After a repair, some of them can be above the stable watermark.
+            // After a repair, some discarded tombstones can be above the stable watermark.
             let base = self.stable.highest().max(self.collected_upto);
             self.batch.sent.writes.base = base;
             metadata.timestamp = base;

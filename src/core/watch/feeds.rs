@@ -19,13 +19,14 @@ use crate::core::store::{ExpiryScan, Store};
 /// The time between two calls of [`Feeds::pulse`].
 pub const PULSE_MS: Millis = 100;
 /// Each feed sends a checkpoint once in this many calls of [`Feeds::pulse`], and a waiting poll is
-/// answered after as many. The feeds take turns, so that many idle watches cause no burst of work.
+/// answered after the same number of calls. The feeds take turns, so that many idle watches cause
+/// no burst of work.
 const CHECKPOINT_PULSES: u64 = 10;
 /// A reader that has not polled for this many calls of [`Feeds::pulse`] is dropped with its feeds.
 /// A feed that no reader has ever polled is dropped after the same time.
 const LEASE_PULSES: u64 = 100;
 /// The limit on the total cost (roughly the bytes) of the batches in one poll response. The last
-/// batch may exceed it.
+/// batch may exceed the limit.
 const RESPONSE_COST_MAX: usize = 512 << 10;
 /// If the store has more than this many changed keys that are not yet queued in the feeds, all
 /// feeds are reset.
@@ -47,8 +48,8 @@ pub struct FeedLimits {
 /// The reason why no feed was opened.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OpenError {
-    /// The replica cannot resume from the cursor. It would accept a request with the initial
-    /// cursor.
+    /// The replica cannot resume from the cursor. The replica would accept a request with the
+    /// initial cursor.
     Reset(ResetReason),
     /// The replica serves no shard, or has not built its key index yet.
     NotReady,
@@ -203,8 +204,8 @@ impl Feeds {
     }
 
     /// Returns the time up to which the store may remove expired values. The feeds have not yet
-    /// found the keys that expire later. They would miss an expiry if the store removed the value
-    /// first.
+    /// found the keys that expire later. The feeds would miss an expiry if the store removed the
+    /// value first.
     pub fn removable_upto(&self) -> Timestamp {
         if self.subscriptions.is_empty() {
             Timestamp::MAX
@@ -223,8 +224,8 @@ impl Feeds {
         }
     }
 
-    /// Queues `key` to be sent by each feed that watches it. Skips the feeds whose time has not
-    /// reached `visible_from`.
+    /// Queues `key` to be sent by each feed that watches the key. Skips the feeds whose time has
+    /// not reached `visible_from`.
     fn note_change(&mut self, key: &Key, visible_from: Timestamp, meter: &WorkMeter) {
         let now = self.now();
         meter.count_scan(8 * self.by_prefix.len());
@@ -289,8 +290,8 @@ impl Feeds {
             self.remove(*id);
         }
         for id in &poll.wanted {
-            // Only the feed's first reader may use it. If a reader's first poll arrives twice, it
-            // creates two readers that ask for the same feeds.
+            // Only the feed's first reader may use the feed. If a reader's first poll arrives
+            // twice, the two copies create two readers that ask for the same feeds.
             let subscription = self.subscriptions.get_mut(id);
             let own = subscription.filter(|it| it.reader.is_none_or(|owner| owner == reader));
             if let Some(subscription) = own {
@@ -406,8 +407,8 @@ impl Feeds {
         }
     }
 
-    /// Removes the feeds that meet `condition`. A reader learns that a feed has ended when it asks
-    /// for the feed's next update.
+    /// Removes the feeds that meet `condition`. A reader learns that a feed has ended when the
+    /// reader asks for the feed's next update.
     fn close_where(&mut self, condition: impl Fn(&Subscription) -> bool) {
         let matching = self.subscriptions.iter().filter(|it| condition(it.1));
         for id in matching.map(|(id, _)| *id).collect::<Vec<_>>() {

@@ -12,7 +12,8 @@ pub enum WatchEvent {
     /// The current states of some keys. An empty list shows that the watch is alive but still
     /// scanning.
     Changes(Vec<KeyChange>),
-    /// The client is up to date: the feed of every shard has sent all changes that its replica had.
+    /// The client is up to date: the feed of every shard has sent all changes that the feed's
+    /// replica had.
     Synced {
         /// The number of other owners from which the replicas that serve this watch currently get
         /// no writes. The client may be missing those owners' changes.
@@ -30,7 +31,7 @@ pub struct WatchUpdate {
     pub cursor: String,
 }
 
-/// The state of one watch at the node that serves its client.
+/// The state of one watch at the node that serves the watch's client.
 #[derive(Debug)]
 pub struct WatchMerge {
     query: WatchQuery,
@@ -75,7 +76,7 @@ impl WatchMerge {
     }
 
     /// If every feed has sent a checkpoint, advances the cursor's `since` to the lowest horizon
-    /// among them, and returns a `Synced` event.
+    /// among the checkpoints, and returns a `Synced` event.
     fn synchronize(&mut self) -> Option<WatchUpdate> {
         let all: Vec<FeedCheckpoint> = self.checkpoints.iter().copied().collect::<Option<_>>()?;
         self.checkpoints.fill(None);

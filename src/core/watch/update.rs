@@ -14,17 +14,17 @@ use crate::core::metadata::Metadata;
 use crate::core::metadata::binary::MetadataFields;
 use crate::core::write::Value;
 
-/// Identifies a change feed at the node that serves it. The node does not reuse the ID after a
-/// restart.
+/// Identifies a change feed at the node that serves the feed. The node does not reuse the ID after
+/// a restart.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct FeedId(pub u64);
 
-/// Identifies a reader (an HTTP worker that polls change feeds) at the node that it polls. The node
-/// does not reuse the ID after a restart.
+/// Identifies a reader (an HTTP worker that polls change feeds) at the node that the reader polls.
+/// The node does not reuse the ID after a restart.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ReaderId(pub u64);
 
-/// A reader's request for updates. It replaces the reader's previous poll, if that is still
+/// A reader's request for updates. It replaces the reader's previous poll, if that poll is still
 /// waiting.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct FeedPoll {
@@ -60,7 +60,8 @@ pub enum FeedUpdate {
     Ended,
 }
 
-/// A batch of changed keys from one feed. It can be empty while the feed is scanning the store.
+/// A batch of changed keys from one feed. The batch can be empty while the feed is scanning the
+/// store.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct FeedBatch {
     /// The current states of the keys.
@@ -94,13 +95,14 @@ pub enum KeyState {
     Absent,
 }
 
-/// A feed's confirmation that it has sent all changes that its replica has applied.
+/// A feed's confirmation that it has sent all changes that the feed's replica has applied.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FeedCheckpoint {
-    /// Every change to the shard at or below this timestamp has been sent, and every owner has it.
+    /// Every change to the shard at or below this timestamp has been sent, and every owner has
+    /// those changes.
     pub horizon: Timestamp,
-    /// The run IDs of two current owners of the shard. The cursor stores them, so that another
-    /// replica can check that it has the same history.
+    /// The run IDs of two current owners of the shard. The cursor stores these IDs, so that another
+    /// replica can check that its own history matches the cursor's.
     pub witnesses: Witnesses,
     /// The number of the shard's other owners from which the replica gets no writes.
     pub unreachable: usize,

@@ -131,7 +131,7 @@ impl DetachedWrite {
 
 impl<B: AsRef<[u8]>> DetachedWrite<B> {
     /// Puts the detached values back into the write. A value whose bytes lie in `message` may share
-    /// that buffer instead of copying them.
+    /// that buffer, which saves a copy.
     pub(super) fn attach(mut self, message: &Bytes) -> Result<Write, WireError> {
         check_inflated_size(self.values.iter())?;
         for value in &self.values {
@@ -218,7 +218,8 @@ fn value_mut(write: &mut Write, index: usize) -> Option<&mut Value> {
 /// A compression function. It returns `None` if the compressed text would exceed the given size.
 type Method = fn(&[u8], usize) -> Option<Vec<u8>>;
 
-/// Compresses `text`. Returns `None` unless that saves at least an eighth of its size.
+/// Compresses `text`. Returns `None` unless compression saves at least an eighth of the text's
+/// size.
 fn compress(text: &[u8], method: Method) -> Option<Vec<u8>> {
     let mut bytes = method(text, text.len() - text.len() / 8)?;
     bytes.resize(bytes.len().max(text.len().div_ceil(EXPANSION_MAX)), 0);

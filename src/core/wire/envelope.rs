@@ -46,7 +46,7 @@ pub struct EnvelopeIdentity {
 pub enum OpenedPacket<'a> {
     /// The payload of a message for this node.
     Accepted(&'a [u8]),
-    /// A message for another node or cluster; its payload must not be used.
+    /// A message for another node or cluster; the message's payload must not be used.
     Rejected(Rejection),
 }
 

@@ -32,7 +32,8 @@ use crate::core::store::{CacheShare, Examination, Examined, ListQuery, PartEntry
 use crate::core::watch::{Cursor, FeedId, ResetReason, WatchQuery};
 use crate::core::write::{Dependencies, Value};
 
-/// A client's request on its way to an owner of its shard. The receiver never forwards it again.
+/// A client's request on its way to an owner of the request's shard. The receiver never forwards
+/// the request again.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ForwardRequest {
     /// The forwarding node.
@@ -50,8 +51,8 @@ pub enum ForwardedOperation {
     Kvs(KvsRequest),
     /// Counts the keys of a shard.
     KeyCount(ShardId),
-    /// Lists one page of a shard's keys. It is used if the sender or the owner is too old for
-    /// snapshot reads.
+    /// Lists one page of a shard's keys. This operation is used if the sender or the owner is too
+    /// old for snapshot reads.
     List(ListRequest),
     /// Opens a feed: the stream of one shard's changes for a client's watch.
     OpenFeed(FeedRequest),
@@ -61,14 +62,14 @@ pub enum ForwardedOperation {
     WriteRun(WriteRun),
     /// Queries the store about its contents, such as the memory use of keys.
     Examine(ExamineRequest),
-    /// Evicts cache keys until the store is at the given fraction of its size limit. It prepares a
-    /// reshard to fewer shards.
+    /// Evicts cache keys until the store is at the given fraction of its size limit. This operation
+    /// prepares for a reshard to fewer shards.
     ShrinkCache(ShardRange, CacheShare),
 }
 
 impl ForwardedOperation {
-    /// True if the operation contains no client write. The sender can then safely retry it, even if
-    /// an earlier attempt may have been executed.
+    /// True if the operation contains no client write. The sender can then safely retry the
+    /// operation, even if an earlier attempt may have been executed.
     pub fn is_repeatable(&self) -> bool {
         match self {
             Self::Kvs(request) => !request.operation.is_write(),
@@ -149,10 +150,10 @@ impl ForwardedOperation {
         }
     }
 
-    /// True if the operation qualifies for forwarding over a link instead of HTTP. It must be a
-    /// single-key request, a snapshot read or a batch of writes. It must not wait for dependencies
-    /// or for replicas. It must also be unconditional, because a failed condition returns the
-    /// current value, which can have any size.
+    /// True if the operation qualifies for forwarding over a link instead of HTTP. The operation
+    /// must be a single-key request, a snapshot read or a batch of writes. It must not wait for
+    /// dependencies or for replicas. It must also be unconditional, because a failed condition
+    /// returns the current value, and that value can have any size.
     pub fn never_waits(&self) -> bool {
         let (Self::Kvs(KvsRequest { wait, .. })
         | Self::ReadPart(PartRequest { wait, .. })
@@ -206,7 +207,7 @@ impl ForwardedOperation {
     }
 }
 
-/// A request to one shard for its share of the keys that a client wants listed.
+/// A request to one shard to list its keys, as part of a client's list request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ListRequest {
     /// The shard to list. The request is refused if the owner's map has a different shard count.
@@ -227,7 +228,7 @@ pub struct ExamineRequest {
     pub shard_range: ShardRange,
     /// The information that is requested.
     pub examination: Examination,
-    /// The writes that the answer must reflect.
+    /// The writes that the owner's response must reflect.
     #[serde(with = "MetadataFields")]
     pub metadata: Metadata,
     /// How long the owner may wait for missing dependencies. `None` selects the owner's default.
@@ -243,8 +244,8 @@ pub struct FeedRequest {
     pub query: WatchQuery,
     /// The position at which the feed starts.
     pub cursor: Cursor,
-    /// The client's causal metadata. The owner must have the writes that it names, in addition to
-    /// the writes that the cursor names.
+    /// The client's causal metadata. The owner must have the writes that this metadata names, in
+    /// addition to the writes that the cursor names.
     #[serde(with = "MetadataFields")]
     pub metadata: Metadata,
     /// How long the owner may wait for missing dependencies. `None` selects the owner's default.
@@ -279,7 +280,7 @@ pub struct ListPage {
 /// The writes in a client's metadata that no replica has any more.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LossReport {
-    /// For each writer with lost writes, the range of their timestamps.
+    /// For each writer with lost writes, the range of those writes' timestamps.
     pub writes: LostWrites,
     /// If set, the writes of all writers up to this timestamp are lost as well.
     pub base: Option<Timestamp>,
@@ -361,8 +362,8 @@ impl ForwardResponse {
         })
     }
 
-    /// Estimates the bytes of values and metadata in a response to a read that was forwarded over a
-    /// link. Returns 0 for any other response, such as a refusal.
+    /// For a read that was forwarded over a link, estimates the bytes of values and metadata in the
+    /// response. Returns 0 for any other response, such as a refusal.
     pub fn weight(&self) -> usize {
         match self {
             Self::Kvs(response) => response.weight(),
@@ -382,9 +383,9 @@ impl ForwardResponse {
         matches!(self, Self::Failed(error) if error.is_transient())
     }
 
-    /// Turns a refusal for missing dependencies into [`OwnerError::LongSpan`]. Call it while the
-    /// owner runs a long span (a slow Redis transaction or script), which keeps the owner from
-    /// applying the missing writes.
+    /// Turns a refusal for missing dependencies into [`OwnerError::LongSpan`]. Call this method
+    /// while the owner runs a long span (a slow Redis transaction or script). Such a span keeps the
+    /// owner from applying the missing writes.
     #[must_use]
     pub fn during_long_span(self) -> Self {
         match self {
@@ -395,8 +396,9 @@ impl ForwardResponse {
         }
     }
 
-    /// Replaces [`OwnerError::LongSpan`] with an ordinary refusal. Use it for a sender that tries
-    /// another owner instead of waiting for this owner's slow transaction or script to end.
+    /// Replaces [`OwnerError::LongSpan`] with an ordinary refusal. Use this method for a sender
+    /// that tries another owner instead of waiting for this owner's slow transaction or script to
+    /// end.
     #[must_use]
     pub fn without_long_span(self) -> Self {
         match self {
@@ -411,7 +413,8 @@ impl ForwardResponse {
         }
     }
 
-    /// True if the owner refused the request only for lack of writes that are on their way to it.
+    /// True if the owner refused the request only for lack of writes that are on their way to the
+    /// owner.
     pub fn expects_missing_writes(&self) -> bool {
         match self {
             Self::Failed(OwnerError::UnmetDependencies { on_their_way, .. }) => *on_their_way,
@@ -421,7 +424,7 @@ impl ForwardResponse {
 }
 
 /// An owner's reason for rejecting a request: the wire form of a [`ClientRefusal`] or an
-/// [`InvalidRequest`]. Released nodes read it, so existing variants must not change.
+/// [`InvalidRequest`]. Released nodes read this type, so existing variants must not change.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum OwnerError {
     /// The client's request is malformed.
@@ -430,7 +433,8 @@ pub enum OwnerError {
     UnmetDependencies {
         /// The dependencies that the owner lacks.
         missing: Dependencies,
-        /// True if all of them are on their way to the owner, so that a short wait should suffice.
+        /// True if all missing dependencies are on their way to the owner, so that a short wait
+        /// should suffice.
         on_their_way: bool,
     },
     /// The owner's process was suspended for so long that the client may have given up.
@@ -447,13 +451,13 @@ pub enum OwnerError {
     /// The values of the requested keys exceed this number of bytes.
     ValuesTooLarge(usize),
     /// The write needs a higher level (set of write kinds), and the owner cannot raise its level.
-    /// The listed members prevent that: the owner has no link to them in a new enough protocol
+    /// The listed members prevent the raise: the owner has no link to them in a new enough protocol
     /// version.
     LevelBlocked(Vec<Address>),
     /// The owner's store is full, and evictions are about to make room.
     Evicting,
     /// A long span (a slow Redis transaction or script) at the owner blocks the request. With
-    /// `None`, the span blocks the request's own write. With `Some`, it keeps the owner from
+    /// `None`, the span blocks the request's own write. With `Some`, the span keeps the owner from
     /// applying the given missing dependencies. Only from protocol 13 on.
     LongSpan(Option<Dependencies>),
 }

@@ -69,8 +69,8 @@ struct BorrowedWrite<'a> {
     version: BorrowedVersion<'a>,
 }
 
-/// Collects the written bytes as a list of buffers. When the bytes of `value` are written, it adds
-/// the value's own buffer to the list instead of a copy.
+/// Collects the written bytes as a list of buffers. When the bytes of `value` are written, this
+/// writer adds the value's own buffer to the list instead of a copy.
 struct SharingWriter<'a> {
     value: Option<&'a Value>,
     finished: Vec<Bytes>,

@@ -14,8 +14,8 @@ pub const STRINGS_VERSION: u8 = 11;
 /// The first protocol version that has the writes of [`Level::Shares`].
 const SHARES_VERSION: u8 = 12;
 
-/// The feature level of a cluster: the set of write kinds that it uses. The level never decreases,
-/// and all nodes adopt the highest level of any node.
+/// The feature level of a cluster: the set of write kinds that the cluster uses. The level never
+/// decreases, and all nodes adopt the highest level of any node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
 pub enum Level {
     /// Allows PUT and DELETE.
@@ -23,8 +23,8 @@ pub enum Level {
     Plain,
     /// Adds PATCH.
     Mergeable,
-    /// Adds `if-exists`, and touches, which change only a key's expiry time. Every new cell (part
-    /// of a patched key) records which incarnation of the key it belongs to.
+    /// Adds `if-exists` and touches. A touch changes only a key's expiry time. Every new cell (part
+    /// of a patched key) records which incarnation of the key the cell belongs to.
     Incarnations,
     /// Adds the string values of the Redis port, and cells (parts of a key) whose names identify
     /// the key's incarnation.

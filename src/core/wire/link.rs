@@ -41,8 +41,8 @@ pub const CONTINUATION: u8 = 2;
 pub const FRAME_MAX_BYTES: usize = 1 << 20;
 
 /// The maximum [estimated size](crate::core::write::Write::weight) of the writes in one frame. A
-/// larger write is only announced on the link, and the peer fetches it over HTTP. No heartbeat
-/// therefore waits behind a large write.
+/// larger write is only announced on the link, and the peer fetches that write over HTTP. No
+/// heartbeat therefore waits behind a large write.
 pub const PUSH_MAX_BYTES: usize = 256 << 10;
 
 /// The maximum number of pushes that may await their acknowledgement. At this limit the sender
@@ -57,8 +57,8 @@ const LENGTH_BYTES: usize = 4;
 /// One message on a link.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Frame {
-    /// The sender's encoded cluster state. It applies to all later heartbeats on this connection,
-    /// and is sent again only when it has changed.
+    /// The sender's encoded cluster state. This state applies to all later heartbeats on this
+    /// connection, and is sent again only when it has changed.
     Table(Bytes),
     /// The sender's progress, and the timing of the link.
     Heartbeat(HeartbeatFrame),
@@ -67,7 +67,7 @@ pub enum Frame {
     Liveness(Arc<LivenessReport>),
     /// A push of new writes.
     Push(WriteBatch),
-    /// Announces one write that is too large for a frame. The receiver fetches it over HTTP.
+    /// Announces one write that is too large for a frame. The receiver fetches the write over HTTP.
     LargeWrite(ArrivingWrites),
     /// Asks the receiver to acknowledge the pushes so far without waiting for its next heartbeat.
     AcknowledgementRequest,
@@ -84,10 +84,10 @@ pub enum Frame {
     Reads(Arc<[u32]>),
     /// A push in a shorter encoding. Replaces [`Frame::Push`] from protocol 11 on.
     CompactPush(#[serde(with = "compact")] WriteBatch),
-    /// A message between two Redis ports. A node without a site ignores it.
+    /// A message between two Redis ports. A node without a site ignores this frame.
     Relay(RelayFrame),
-    /// For each write of the next push, true if the following write belongs to the same span and
-    /// must be applied together with it. Only from protocol 12 on.
+    /// For each write of the next push, true if the following write belongs to the same span, so
+    /// that the two writes must be applied together. Only from protocol 12 on.
     SpanMarks(Vec<bool>),
 }
 
@@ -136,8 +136,8 @@ impl Frame {
     }
 }
 
-/// Splits a stream of bytes into frames. It holds at most one incomplete frame, and allocates only
-/// for bytes that have arrived.
+/// Splits a stream of bytes into frames. The decoder holds at most one incomplete frame, and
+/// allocates only for bytes that have arrived.
 #[derive(Debug, Default)]
 pub struct FrameDecoder {
     buffer: BytesMut,

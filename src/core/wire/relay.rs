@@ -73,8 +73,8 @@ pub struct SiteMember {
     pub has_global_keys: bool,
     /// The host and the port at which Redis clients reach the node.
     pub endpoint: (String, u16),
-    /// The port at that host on which the node serves Redis Sentinel commands, if any. It is sent
-    /// separately, as [`RelayFrame::SentinelPort`].
+    /// The TCP port, at the host of `endpoint`, on which the node serves Redis Sentinel commands,
+    /// if any. This field is sent separately, as [`RelayFrame::SentinelPort`].
     #[serde(skip)]
     pub sentinel_port: Option<u16>,
     /// True if the node's settings assign key prefixes to specific sites. The flag is sent
@@ -83,8 +83,9 @@ pub struct SiteMember {
     pub assigns_keys: bool,
 }
 
-/// The state of a node's Redis port. Peers use it to choose the home, the node that runs their
-/// Redis commands. The node sends it on each new connection, and again after each change.
+/// The state of a node's Redis port. Peers use this report to choose the home, the node that runs
+/// their Redis commands. Each node sends its report on each new connection, and again after each
+/// change.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SiteReport {
     /// The node's settings.
@@ -98,13 +99,15 @@ pub struct SiteReport {
     pub queues: QueueReport,
 }
 
-/// A node's job queues (its databases with the role `queue`), and its site's permissions to serve
-/// the queues of other sites (protocol §30). The default is the report of a node without queues.
+/// A node's job queues (its databases with the role `queue`), and the permissions of the node's
+/// site to serve the queues of other sites (protocol §30). The default is the report of a node
+/// without queues.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct QueueReport {
     /// The site and the prefix of each database with the role `queue`, sorted.
     pub roles: Arc<[(Zone, String)]>,
-    /// For each other site, the latest permission for this node's site to serve its queues.
+    /// For each other site, the latest permission that this node's site has received to serve the
+    /// other site's queues.
     pub takeovers: BTreeMap<Zone, Takeover>,
 }
 
@@ -112,11 +115,11 @@ pub struct QueueReport {
 /// two permissions concern the same unreachable site, the greater value wins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Takeover {
-    /// The wall time at which the permission was given. It is always later than the time of the
-    /// previous permission.
+    /// The wall time at which the permission was given. This time is always later than the time of
+    /// the previous permission.
     pub began_ms: u64,
-    /// True once the permission has ended. It ends when a node has a link to the unreachable site
-    /// again, or learns that a third site took the queues over earlier.
+    /// True once the permission has ended. A permission ends when a node has a link to the
+    /// unreachable site again, or learns that a third site took the queues over earlier.
     pub has_ended: bool,
 }
 
@@ -139,23 +142,23 @@ pub enum RelayFrame {
     Report(Box<SiteReport>),
     /// A chunk of a message that holds a [`RelayRequest`] and its Redis commands.
     Request(Chunk),
-    /// Sent by a new home. Asks the receiver to reply with its [`RelayedHistory`] once it has
-    /// stopped acting as the home of this scope.
+    /// Sent by a new home. Asks the receiver to reply with its [`RelayedHistory`] once the receiver
+    /// has stopped acting as the home of this scope.
     Handover(RelayId, Scope),
-    /// A chunk of a message that holds a [`RelayResponse`] and its replies, or of the response to a
-    /// `Handover`.
+    /// A chunk of a message that holds a [`RelayResponse`] and the replies to the commands, or a
+    /// chunk of the response to a `Handover`.
     Response(Chunk),
-    /// The receiver of the request had no room for it, and has run nothing.
+    /// The receiver of the request had no room for the request, and has run nothing.
     Busy(RelayId),
-    /// The receiver has given the request up. Its commands may have run.
+    /// The receiver has given the request up. The request's commands may have run.
     Abandoned(RelayId),
     /// A chunk of a message that shares a Lua script: a [`ScriptUse`], followed by the script's
-    /// source. It gets no response.
+    /// source. The message gets no response.
     Script(Chunk),
     /// A client has sent SCRIPT FLUSH.
     FlushScripts,
     /// A chunk of a pub/sub message: a [`Publication`], followed by the payload. A receiver in the
-    /// sender's site responds with the number of its matching subscriptions.
+    /// sender's site responds with the number of matching subscriptions that it has.
     Publication(Chunk),
     /// A message of a detour, a connection through a third node. Either the sender or the receiver
     /// is that third node. Only from protocol 12 on, like all later frames.
@@ -166,15 +169,15 @@ pub enum RelayFrame {
     /// The sender's `--redis-sentinel-port`, which serves only Sentinel commands. This frame
     /// precedes the first report.
     SentinelPort(u16),
-    /// A chunk of a [`Callback`]. The sender is the owner that runs the receiver's `Delegation`
-    /// request with this ID.
+    /// A chunk of a [`Callback`]. The ID names a `Delegation` request of the receiver, and the
+    /// sender is the owner that runs this request.
     Callback(RelayId, Chunk),
     /// The sender's settings assign keys to specific sites ([`Scope::Assigned`]). This frame
     /// precedes the sender's first report.
     AssignsKeys,
-    /// A message about a blocked command, such as BLPOP. It gets no response.
+    /// A message about a blocked command, such as BLPOP. The message gets no response.
     Waiter(Box<WaiterMessage>),
-    /// The writes that the sender's site made while it stood in for an unreachable site. They
+    /// The writes that the sender's site made while it stood in for an unreachable site. The writes
     /// concern keys that are assigned to the unreachable site.
     StandIns(Box<Clock>),
     /// The sender's job queues. This frame precedes the next report whenever the queues have
@@ -197,8 +200,8 @@ impl RelayFrame {
 }
 
 /// The [error code](RelayResponse::refusal) for commands that were refused after waiting for a slow
-/// transaction or script (a long span). The requesting node repeats the commands at once if their
-/// client is still connected. Only from protocol 13 on.
+/// transaction or script (a long span). The requesting node repeats the commands at once if the
+/// commands' client is still connected. Only from protocol 13 on.
 pub const DELAYED: &str = "DELAYED";
 
 /// The [error code](RelayResponse::refusal) that tells the requesting node to close the client's
@@ -206,7 +209,8 @@ pub const DELAYED: &str = "DELAYED";
 /// the outage. Only a node that has reported [queues](QueueReport) gets this code.
 pub const CLOSED: &str = "CLOSED";
 
-/// Identifies a blocked command, such as BLPOP, at the node to which its client is connected.
+/// Identifies a blocked command, such as BLPOP, at the node to which the command's client is
+/// connected.
 pub type TicketId = u64;
 
 /// The kind of data for which a blocked command waits.
@@ -216,15 +220,16 @@ pub enum AwaitedParts {
     Element,
     /// A member of a sorted set.
     Member,
-    /// An entry of a stream with a greater ID than this one.
+    /// A stream entry whose ID is greater than this ID.
     EntryAfter(StreamId),
 }
 
-/// A message between the node of a blocked command and an owner of its key (protocol §30).
+/// A message between the node of a blocked command and an owner of the command's key (protocol
+/// §30).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum WaiterMessage {
-    /// Registers a blocked command as waiting for a key. It is also sent when the command waits
-    /// again after a wake-up.
+    /// Registers a blocked command as waiting for a key. This message is also sent when the command
+    /// waits again after a wake-up.
     Wait {
         /// The ID of the blocked command.
         ticket: TicketId,
@@ -243,7 +248,7 @@ pub enum WaiterMessage {
     /// The sender is shutting down. For the given time, the receiver's blocking pops must not
     /// remove any element.
     Hold {
-        /// How long the pause lasts from now on. It replaces the time in any earlier `Hold`
+        /// How long the pause lasts from now on. This value replaces the time in any earlier `Hold`
         /// message.
         ms: u16,
     },
@@ -293,7 +298,8 @@ pub enum DetourStep {
     Open,
     /// The target agrees to the detour.
     Accept,
-    /// The target is up, but declines because it still has another connection to the opener.
+    /// The target is up, but declines because the target still has another connection to the
+    /// opener.
     Decline,
     /// A [`RelayFrame`] in postcard format. A frame that older nodes do not know is [appended to a
     /// `Busy` frame](DetourStep::carrying). Nodes before protocol 13 ignore all bytes after the
@@ -341,7 +347,7 @@ pub enum ScriptUse {
     Called,
 }
 
-/// The header of a pub/sub message that one node sends to another.
+/// The header with which one node sends a pub/sub message to another node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Publication {
     /// The site of the publishing node.
@@ -349,8 +355,8 @@ pub struct Publication {
     /// A random number that identifies the publishing node's present run.
     pub run: u64,
     /// The message's sequence number: how many messages the node has published in this run. From
-    /// protocol 12 on, a header with the number zero and a channel publishes nothing. It only asks
-    /// how many subscriptions the channel has.
+    /// protocol 12 on, a header that has a channel and the number zero publishes nothing. Such a
+    /// header only asks how many subscriptions the channel has.
     pub number: u64,
     /// The writes on which the message causally depends.
     #[serde(with = "MetadataFields")]
@@ -439,7 +445,7 @@ pub struct RelayedClient {
     pub address: SocketAddr,
     /// The selected database.
     pub database: u8,
-    /// The connection's name; empty if it has none.
+    /// The connection's name; empty if the connection has no name.
     pub name: Vec<u8>,
     /// True after HELLO 3.
     pub is_resp3: bool,
@@ -449,7 +455,7 @@ pub struct RelayedClient {
 }
 
 /// The header of a message that relays Redis commands to their home, the node that must run them.
-/// The receiver runs the commands in order, and stops if it is not their home.
+/// The receiver runs the commands in order, and stops if the receiver is not their home.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RelayRequest {
     /// The scope in which the sender believes the receiver to be the home.
@@ -463,8 +469,8 @@ pub struct RelayRequest {
     pub transaction: Option<Vec<WatchedKey>>,
 }
 
-/// The header of the response to a [`RelayRequest`]. The replies that follow it answer the first
-/// `answered` commands of the request. The remaining commands have had no effect.
+/// The header of the response to a [`RelayRequest`]. The replies that follow the header belong to
+/// the first `answered` commands of the request. The remaining commands have had no effect.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RelayResponse {
     /// The number of replies. A transaction has one.
@@ -491,8 +497,8 @@ pub struct RelayResponse {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Callback {
     /// Asks for exclusive use of keys that a script accesses without having declared them. The
-    /// response is the [`RelayedHistory`] that the script must see for these keys. It is `None` if
-    /// the transaction or script must restart.
+    /// response is the [`RelayedHistory`] that the script must see for these keys. The response is
+    /// `None` if the transaction or script must restart.
     Claim {
         /// The script's SHA-1 hash.
         script: [u8; 20],
@@ -501,7 +507,7 @@ pub enum Callback {
         /// True if the transaction or script has had no effect yet, so that it can safely restart.
         may_restart: bool,
     },
-    /// Asks for the number of the site's subscriptions that match a channel.
+    /// Asks for the number of the subscriptions in the site that match a channel.
     CountSubscribers(Bytes),
     /// Publishes each `(channel, payload)` pair. The messages causally follow the writes in the
     /// history. The response is `true`.

@@ -1,5 +1,5 @@
 //! Serializes a map whose keys are members, and writes each key as a full address with its host
-//! name. The receiver needs the host names to contact members that are new to it.
+//! name. The receiver needs the host names to contact members that it does not know yet.
 
 use std::collections::BTreeMap;
 

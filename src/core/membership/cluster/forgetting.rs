@@ -23,7 +23,8 @@ pub struct ForgetDecision {
     pub decided_at: Timestamp,
     /// The node that decided.
     pub decided_by: Member,
-    /// True if an operator requested the decision, false if the node made it automatically.
+    /// True if an operator requested the decision, false if the node made the decision
+    /// automatically.
     pub by_operator: bool,
 }
 
@@ -74,8 +75,8 @@ impl ClusterState {
         decision.is_some_and(|decision| generation <= decision.last_generation())
     }
 
-    /// True if this run of the node is over: the cluster has stopped waiting for it, or knows of a
-    /// later run.
+    /// True if this run of the node is over: the cluster has stopped waiting for this run, or knows
+    /// of a later run.
     pub fn has_ended(&self, node: NodeIdentity) -> bool {
         self.is_forgotten(node.member, node.generation)
             || self.generation(node.member) > node.generation
@@ -115,7 +116,8 @@ impl ClusterState {
     }
 
     /// True if an operator has told the cluster to forget the member, and has not added it back. No
-    /// node contacts such a member, because its address may belong to another cluster by now.
+    /// node contacts such a member, because the member's address may belong to another cluster by
+    /// now.
     pub fn is_retired(&self, member: Member) -> bool {
         let decision = self.forget_decisions.get(&member);
         let by_operator = decision.is_some_and(|decision| decision.by_operator);

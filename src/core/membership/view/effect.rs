@@ -21,18 +21,20 @@ pub enum MembershipEvent {
     Restarted(Address),
     /// The peer is no longer up.
     Lost(Address),
-    /// The peer has left the view without responding. Its time to respond ran out, or another peer
-    /// reported it down.
+    /// The peer has left the view without responding. The peer's time to respond ran out, or
+    /// another peer reported it down.
     GraceEnded(Address),
-    /// An operator has added the peer. It now has a grace period in which to respond.
+    /// An operator has added the peer. The peer now has a grace period in which to respond.
     Added(Address),
     /// An operator has removed the node from the view.
     Removed(Address),
     /// A removed node is allowed in the view again, because an operator added it or it restarted.
     Readmitted(Address),
-    /// This node has decided to forget the member, that is, to stop waiting for its writes.
+    /// This node has decided to forget the member, that is, to stop waiting for the member's
+    /// writes.
     ForgottenLocally(Address, ForgetReason),
-    /// Another node has decided to forget a member, that is, to stop waiting for its writes.
+    /// Another node has decided to forget a member, that is, to stop waiting for that member's
+    /// writes.
     ForgottenByPeer {
         /// The forgotten member.
         address: Address,
@@ -40,11 +42,11 @@ pub enum MembershipEvent {
         decided_by: Member,
     },
     /// This node has taken a later generation (run ID) without restarting. The cluster had stopped
-    /// waiting for its previous generation, or knew of a later one at this address.
+    /// waiting for this node's previous generation, or knew of a later one at this address.
     GenerationRenewed,
-    /// This node holds too many tombstones. Forgetting a member that is down would let it collect
-    /// them, but it cannot forget any. Unlike the other events, this one repeats with every
-    /// attempt.
+    /// This node holds too many tombstones. Forgetting a member that is down would let this node
+    /// collect the tombstones, but this node cannot forget any member. Unlike the other events,
+    /// this one repeats with every attempt.
     ForgetBlocked(ForgetBlocker),
     /// A new shard map has become active.
     MapActivated {
@@ -60,8 +62,8 @@ pub enum MembershipEvent {
     },
 }
 
-/// The reason why this node cannot forget (stop waiting for) a member in order to collect its
-/// excess tombstones.
+/// The reason why this node cannot forget (stop waiting for) a member in order to collect the
+/// excess tombstones in this node's store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ForgetBlocker {
     /// No member is down, so there is none to forget. Tombstone collection is waiting for a member
@@ -72,7 +74,7 @@ pub enum ForgetBlocker {
     Minority,
 }
 
-/// The reason why this node forgets a member (stops waiting for its writes).
+/// The reason why this node forgets a member (stops waiting for the member's writes).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ForgetReason {
     /// An operator requested it.
@@ -97,7 +99,8 @@ impl ForgetReason {
 /// The membership state that is published to the other actors.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MembershipSnapshot {
-    /// This node's generation (the ID of its run). It can increase without a restart or data loss.
+    /// This node's generation (the ID of its run). The generation can increase without a restart or
+    /// data loss.
     pub generation: Generation,
     /// The members and shard maps.
     pub cluster: Arc<ClusterState>,

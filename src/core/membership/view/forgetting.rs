@@ -21,13 +21,14 @@ use crate::core::membership::cluster::ForgetDecision;
 /// turns in address order. The delay lets one node's decision spread before the next node decides.
 ///
 /// If the reason is the tombstone limit, even the first node waits this long. The missing member
-/// may only be restarting, or an earlier decision may not have freed its tombstones yet.
+/// may only be restarting, or an earlier decision may not have led to the collection of the
+/// tombstones yet.
 const FORGET_STAGGER_MS: u64 = 5_000;
 
 impl Membership {
-    /// Removes `address` from the view and stops waiting for its writes, whether it is up or down.
-    /// This applies only to the node's runs so far. If the node restarts, the operator must repeat
-    /// the request.
+    /// Removes `address` from the view and stops waiting for that node's writes, whether the node
+    /// is up or down. This applies only to the node's runs so far. If the node restarts, the
+    /// operator must repeat the request.
     pub fn forget(
         &mut self,
         address: Address,
@@ -71,8 +72,8 @@ impl Membership {
         }
         let allowed_ms = now - self.forget_delay_start.max(self.outnumbered_at);
         // Wait for a while after regaining the majority. When a partition heals, members return one
-        // by one. The first to return may complete a majority, which would otherwise forget the
-        // other members just before they return too.
+        // by one. The first to return may complete a majority, and that majority would otherwise
+        // forget the other members just before they return too.
         if after == 0 || allowed_ms < after.min(FORGET_STAGGER_MS) {
             return Vec::new();
         }
@@ -207,8 +208,9 @@ impl Membership {
     }
 
     /// Cleans up the records of nodes that are not members, not up, and not in a grace period. Each
-    /// such node becomes a *stranger*, which has no effect on the view. Its record is dropped
-    /// unless it has a link, or was forgotten automatically and its zone must stay known.
+    /// such node becomes a *stranger*, which has no effect on the view. A stranger's record is
+    /// dropped unless the stranger has a link, or was forgotten automatically and its zone must
+    /// stay known.
     pub(super) fn prune_peers(&mut self) {
         self.peers.retain(|address, peer| {
             if peer.is_up_or_awaited() || self.cluster.is_member(Member::new(*address)) {
@@ -220,7 +222,7 @@ impl Membership {
     }
 
     /// Returns the address of the next forgotten member to try to contact, if any. The members take
-    /// turns. Those that an operator told the cluster to forget are skipped.
+    /// turns. The members that an operator told the cluster to forget are skipped.
     pub(super) fn next_probe(&mut self) -> Option<Address> {
         let forgotten = self.cluster.probed_members();
         let mut rest = forgotten.filter(|member| Some(*member) > self.last_probed);

@@ -14,7 +14,7 @@ use crate::core::membership::cluster::{ClusterState, NodeIdentity};
 /// Tells the caller whether to use a heartbeat's contents beyond its membership state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SenderState {
-    /// The sender is a member, and the heartbeat comes from its latest generation (run).
+    /// The sender is a member, and the heartbeat comes from the sender's latest generation (run).
     Current,
     /// The caller must ignore the heartbeat. The sender's run is forgotten or has been replaced by
     /// a later one, or this node cannot accept the sender as a member.
@@ -100,8 +100,8 @@ impl Membership {
     /// Gives this node a later generation (run ID) if the cluster has forgotten its current run or
     /// knows of a later one.
     ///
-    /// If an operator had the node forgotten, it keeps its generation until an operator adds it
-    /// again. A later generation would put the node back in the view.
+    /// If an operator had the node forgotten, the node keeps its generation until an operator adds
+    /// it again. A later generation would put the node back in the view.
     pub(super) fn renew_if_ended(&mut self, wall_ms: u64) {
         let own = self.identity();
         let is_kept_out =

@@ -1,8 +1,8 @@
 //! Detects failures from the status of this node's links and from its peers' reports
 //! (protocol §11).
 //!
-//! A member is up if this node hears it, or if a peer that this node hears does. Reports contain
-//! only first-hand knowledge, so no rumour can keep a dead member up. A member goes down
+//! A member is up if this node hears the member, or hears a peer that hears the member. Reports
+//! contain only first-hand knowledge, so no rumour can keep a dead member up. A member goes down
 //! `suspicion_ms` after the last such evidence, or at once when it says goodbye.
 //!
 //! A change of a link takes effect immediately. Reports take effect at the next tick, because a
@@ -112,7 +112,7 @@ impl Membership {
     }
 
     /// For each peer to which this node has no working link, records what the other peers' liveness
-    /// reports say about it.
+    /// reports say about that peer.
     pub(super) fn evaluate_indirect_evidence(&mut self) {
         let valid = self.known_peers().filter_map(|(_, it)| it.valid_report());
         let reports: Vec<Arc<LivenessReport>> = valid.collect();

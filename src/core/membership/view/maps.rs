@@ -34,9 +34,9 @@ pub enum MapChange {
 /// The result of a request to change the shard map.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MapOutcome {
-    /// A map with this ID was created. It spreads with heartbeats, and routes no requests yet.
+    /// A map with this ID was created. The map spreads with heartbeats, and routes no requests yet.
     Created(MapId),
-    /// The node already owns the shard in the map with this ID; nothing was changed.
+    /// In the map with this ID, the node already owns the shard; nothing was changed.
     AlreadyMember(MapId),
     /// The shard does not exist; nothing was changed.
     NoSuchShard,
@@ -46,7 +46,7 @@ pub enum MapOutcome {
     InAnotherShard,
     /// The view has fewer than two nodes for each shard; nothing was changed.
     TooFewNodes,
-    /// No owner of this shard is up, so its keys cannot be copied; nothing was changed.
+    /// No owner of this shard is up, so the shard's keys cannot be copied; nothing was changed.
     ShardDown(ShardId),
     /// This node is removed or leaving, and may not change the map; nothing was changed.
     SelfRemoved,
@@ -97,7 +97,8 @@ impl Membership {
         let newest = self.cluster.newest_map();
         let member = Member::new(node);
         // Require that the node has been seen, because no node may exist at the address. A map that
-        // listed the address would make it a member, and all watermarks would wait for it.
+        // listed the address would make that address a member, and all watermarks would wait for
+        // that member.
         let was_seen = self.cluster.is_member(member)
             && self.cluster.generation(member) != Generation::UNKNOWN;
         if !newest.has_shard(shard) {
@@ -132,8 +133,9 @@ impl Membership {
             .map_or(Ok(()), |shard| Err(MapOutcome::ShardDown(shard)))
     }
 
-    /// Confirms the initial shard map once most of its nodes use it. A confirmed map wins over any
-    /// map that nodes derive from their settings. Returns true if this call confirmed the map.
+    /// Confirms the initial shard map once most of the map's nodes use that map. A confirmed map
+    /// wins over any map that nodes derive from their settings. Returns true if this call confirmed
+    /// the map.
     ///
     /// Nodes that join an existing cluster could form a majority of their own initial map. A
     /// majority therefore suffices only after this node has finished its search for a running

@@ -1,4 +1,5 @@
-//! One row of the member table: what this node knows about another node, and whether it is up.
+//! One row of the member table: what this node knows about another node, and whether that node is
+//! up.
 
 use std::sync::Arc;
 
@@ -10,7 +11,7 @@ use crate::core::membership::cluster::ClusterState;
 use crate::core::membership::liveness::{Contact, LinkStatus, LivenessReport};
 use crate::core::sharding::map::MapId;
 
-/// A peer's status, which determines whether it is in the view.
+/// A peer's status, which determines whether the peer is in the view.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) enum PeerStatus {
     /// The peer is down or was never seen, and is not in the view.
@@ -20,7 +21,7 @@ pub(super) enum PeerStatus {
     Awaited,
     /// The peer is up and in the view.
     Up,
-    /// An operator has removed the peer from the view. It may be up or down.
+    /// An operator has removed the peer from the view. The peer may be up or down.
     Removed,
 }
 
@@ -40,10 +41,10 @@ enum Liveness {
     Added {
         until: Millis,
     },
-    /// This node receives messages from the peer, or a directly connected peer reports that it
-    /// does.
+    /// This node receives messages from the peer, or another, directly connected node reports
+    /// receiving them.
     Up,
-    /// Neither this node nor any directly connected peer receives messages from the peer. The peer
+    /// Neither this node nor any directly connected node receives messages from the peer. The peer
     /// still counts as up until this time, so that its links can reconnect.
     Suspected {
         until: Millis,
@@ -57,7 +58,8 @@ enum IndirectEvidence {
     Unheard,
     Heard,
     /// The peer has announced its shutdown, so reports that still list it as alive are ignored.
-    /// This state lasts until this node receives a message from the peer or learns of its restart.
+    /// This state lasts until this node receives a message from the peer or learns of the peer's
+    /// restart.
     Outdated,
 }
 
@@ -104,7 +106,8 @@ impl PeerRecord {
     }
 
     /// Records that the node is a member, and that `generation` is its latest known run. A new
-    /// generation proves that the peer has been running, so it restarts the count of its downtime.
+    /// generation proves that the peer has been running, so the count of the peer's downtime
+    /// restarts.
     pub(super) fn record_member(&mut self, generation: Generation) {
         if self.is_stranger() {
             self.liveness = Liveness::Down;
@@ -138,7 +141,7 @@ impl PeerRecord {
         }
     }
 
-    /// Ends the peer's grace period, so that it is in the view only while it is up.
+    /// Ends the peer's grace period, so that the peer is in the view only while it is up.
     pub(super) fn end_grace(&mut self) {
         if self.is_awaited() {
             self.liveness = Liveness::Down;
@@ -155,7 +158,7 @@ impl PeerRecord {
     }
 
     /// Records the status of the link; `None` if the link has stopped. If the peer has announced
-    /// its shutdown, it counts as down at once.
+    /// its shutdown, the peer counts as down at once.
     pub(super) fn set_link(&mut self, link: Option<LinkStatus>) {
         let before = self.contact();
         self.link = link;
@@ -188,11 +191,11 @@ impl PeerRecord {
     }
 
     /// Records what other nodes report about this peer. `is_heard` is true if any of them receives
-    /// messages from it. `is_down` returns true if any of them considers it down.
+    /// messages from the peer. `is_down` returns true if any of them considers the peer down.
     ///
-    /// A report that the peer is down ends the grace period that began at start-up. It does not end
-    /// the grace period of a peer that an operator has added, because the operator acted in spite
-    /// of such reports.
+    /// A report that the peer is down ends the grace period that began at start-up. Such a report
+    /// does not end the grace period of a peer that an operator has added, because the operator
+    /// acted in spite of such reports.
     pub(super) fn set_indirect_evidence(&mut self, is_heard: bool, is_down: impl FnOnce() -> bool) {
         self.indirect_evidence = match self.indirect_evidence {
             IndirectEvidence::Outdated => IndirectEvidence::Outdated,
@@ -228,8 +231,8 @@ impl PeerRecord {
             .map(|(_, state)| state.active_map().id())
     }
 
-    /// Updates the peer's liveness. The peer is up while this node receives its messages, or
-    /// another node reports that it does. When that evidence ends, the peer is suspected for
+    /// Updates the peer's liveness. The peer is up while this node receives the peer's messages, or
+    /// another node reports receiving them. When that evidence ends, the peer is suspected for
     /// `suspicion_ms`.
     pub(super) fn update(&mut self, now: Millis, suspicion_ms: u64) {
         if self.contact().is_heard() || self.indirect_evidence == IndirectEvidence::Heard {
@@ -253,7 +256,7 @@ impl PeerRecord {
     }
 
     /// Marks the peer as down if its grace period or suspicion timeout has ended, and no other node
-    /// reports receiving messages from it.
+    /// reports receiving messages from the peer.
     pub(super) fn expire(&mut self, now: Millis) {
         if self.deadline().is_some_and(|until| until <= now)
             && self.indirect_evidence != IndirectEvidence::Heard
@@ -275,13 +278,14 @@ impl PeerRecord {
         self.merged = None;
     }
 
-    /// Returns the start of the peer's downtime; `None` if it is up or within its grace period.
+    /// Returns the start of the peer's downtime; `None` if the peer is up or within its grace
+    /// period.
     pub(super) fn down_since(&self) -> Option<Millis> {
         self.down_since.filter(|_| !self.is_awaited())
     }
 
     /// True if the peer is in the grace period that began at start-up, and an attempt to connect to
-    /// it has failed.
+    /// the peer has failed.
     pub(super) fn is_unreached(&self) -> bool {
         matches!(self.liveness, Liveness::Configured { .. }) && self.contact() == Contact::Absent
     }

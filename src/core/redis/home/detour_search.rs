@@ -1,5 +1,5 @@
 //! Decides when a node asks for a *detour* to a peer, a connection through a third node, and
-//! through which one (protocol §27).
+//! through which third node (protocol §27).
 //!
 //! A failed attempt costs two small frames, and a successful one proves that the peer runs. The
 //! node therefore asks at once, and needs no evidence on which links work.
@@ -11,8 +11,8 @@ use crate::core::id::Address;
 use crate::core::wire::relay::DetourId;
 
 /// A link must be this old before it is used for a detour (a connection through a third node). The
-/// links of a starting or returning node come up one after another. Without this delay, its peers
-/// would open needless detours, and so lower their rank as candidates for the home.
+/// links of a starting or returning node come up one after another. Without this delay, that node's
+/// peers would open needless detours, and so lower their rank as candidates for the home.
 pub const CARRIER_AGE_MS: Millis = 2_000;
 
 /// An attempt to open a detour times out after this time plus two round trips through the third
@@ -72,7 +72,7 @@ impl DetourSearch {
 
     /// Returns the attempts to make now. `targets` are the members that are up but have no
     /// connection to this node. `carriers` are the possible third nodes. Attempts for one target
-    /// try them in turn, the nearest first.
+    /// try the carriers in turn, the nearest first.
     pub fn advance(
         &mut self,
         targets: &[Address],
@@ -124,8 +124,8 @@ impl DetourSearch {
     }
 
     /// Breaks the tie if this node and `opener` ask for a detour to each other at the same time.
-    /// Returns true if this node has an attempt pending and has the lower address, so that its
-    /// attempt wins.
+    /// Returns true if this node has an attempt pending and has the lower address, so that this
+    /// node's attempt wins.
     pub fn prevails_over(&self, opener: Address) -> bool {
         self.own < opener
             && self

@@ -15,7 +15,7 @@ const SLOW_DISK_HOLD_MS: Millis = 3_000;
 
 /// A node that is not the home delays the report of its recovery by this time. If several nodes
 /// recover together, as after a start or a partition, the home then has been healthy the longest.
-/// It therefore stays the home.
+/// The home therefore keeps its role.
 const DEFERENCE_MS: Millis = 1_000;
 
 /// Derives a node's [`Condition`] from successive observations of its replica.

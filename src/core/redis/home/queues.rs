@@ -2,8 +2,8 @@
 //! *take-over* (protocol §30).
 //!
 //! A take-over is a last-writer-wins register that the nodes of one site share in their reports.
-//! Any of them ends it once it has a link to the other site, or to a third site with an earlier
-//! take-over.
+//! Any of these nodes ends the take-over once that node has a link to the other site, or to a third
+//! site with an earlier take-over.
 
 use super::{Homes, NextHop, SEEK_MS};
 use crate::core::Millis;
@@ -30,8 +30,8 @@ pub enum TakeoverRefusal {
     /// The given third site has already taken over the queues.
     #[error("{0} has already taken over these queues; run their workers there")]
     TakenBy(Zone),
-    /// The given connected peer would ignore the take-over, because it does not report the same
-    /// queues.
+    /// The given connected peer would ignore the take-over, because that peer does not report the
+    /// same queues.
     #[error("{0} runs a release before 0.7.0, or has other queues in its --redis-db")]
     OtherRoles(Address),
 }
@@ -77,8 +77,8 @@ impl Homes {
         Ok(())
     }
 
-    /// Merges a peer's take-overs (permissions to serve another site's job queues) into this
-    /// node's. Does nothing unless the peer is in the same site.
+    /// Merges a peer's take-overs (permissions to serve another site's job queues) into this node's
+    /// take-overs. Does nothing unless the peer is in the same site.
     pub(super) fn merge_takeovers(&mut self, peer: &SiteReport) {
         if !self.shares(Scope::Site, peer) {
             return;
@@ -120,8 +120,8 @@ impl Homes {
         peers.all(|it| it.1.queues.takeovers == self.report.queues.takeovers)
     }
 
-    /// True if the job queues of `site` are unavailable: `site` is another site, none of its nodes
-    /// is reachable, and this node's site has not taken the queues over.
+    /// True if the job queues of `site` are unavailable: `site` is another site, none of that
+    /// site's nodes is reachable, and this node's site has not taken the queues over.
     pub fn is_queue_out_of_reach(&self, site: &Zone, now: Millis) -> bool {
         self.report.member.site != *site
             && self.nodes_of(site, now).next().is_none()
@@ -148,8 +148,8 @@ impl Homes {
         self.is_queue_out_of_reach(site, now).then_some(hop)
     }
 
-    /// Returns the earliest active take-over of the queues of the site `lost` by another reachable
-    /// site. Also returns the name of the site that took them over.
+    /// Returns the earliest active take-over by which another reachable site serves the queues of
+    /// the site `lost`. Also returns the name of the serving site.
     fn first_other_takeover(&self, lost: &Zone) -> Option<(Takeover, &Zone)> {
         let others = self.linked().filter(|it| !self.shares(Scope::Site, it.1));
         others

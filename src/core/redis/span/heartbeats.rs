@@ -5,8 +5,9 @@ use crate::core::Millis;
 use crate::core::wire::Heartbeat;
 
 /// Resends the last heartbeat from before a span, while the span's transactions and scripts run. A
-/// fresh heartbeat would report writes that the span has not released yet. Its time would also let
-/// the peers advance their closed timestamps, at or below which they accept no pushed writes.
+/// fresh heartbeat would report writes that the span has not released yet. The time in a fresh
+/// heartbeat would also let the peers advance their closed timestamps, at or below which they
+/// accept no pushed writes.
 #[derive(Debug)]
 pub struct HeartbeatRepeater {
     period_ms: Millis,

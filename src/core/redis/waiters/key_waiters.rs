@@ -14,8 +14,8 @@ use crate::core::write::element::StreamId;
 /// trip to a distant client's node would limit the rate of pops.
 const ORDER_US: i64 = 100_000;
 
-/// After a pop command is woken, one element is reserved for it for at most this long. The limit is
-/// needed because the command's node may have frozen.
+/// After a pop command is woken, one element is reserved for that command for at most this long.
+/// The limit is needed because the command's node may have frozen.
 const PATIENCE_US: i64 = 1_000_000;
 
 /// A blocked command's position in the order of wake-ups: the time at which it began to wait, and a

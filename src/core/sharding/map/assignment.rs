@@ -49,7 +49,7 @@ pub(super) fn assign(sites: &[SiteNodes], shards: usize) -> Vec<Vec<Member>> {
     owners
 }
 
-/// Returns how many of `nodes` own each shard now.
+/// Returns, for each shard, how many of `nodes` own that shard now.
 fn current_counts(nodes: &[Candidate], shards: usize) -> Vec<usize> {
     let mut counts = vec![0; shards];
     for shard in nodes.iter().filter_map(|node| node.shard) {
@@ -73,8 +73,8 @@ fn even_quotas(nodes: &[Candidate], shards: usize) -> Vec<usize> {
 }
 
 /// Assigns the nodes of one zone to shards, and adds them to `owners`. `quotas` says how many of
-/// the nodes each shard gets. A node keeps its current shard while that quota has room, and lower
-/// addresses have priority.
+/// the nodes each shard gets. A node keeps its current shard while that shard's quota has room, and
+/// lower addresses have priority.
 fn fill_quotas(nodes: &[Candidate], mut quotas: Vec<usize>, owners: &mut [Vec<Member>]) {
     debug_assert_eq!(quotas.iter().sum::<usize>(), nodes.len());
     let mut moving = Vec::new();
@@ -93,8 +93,8 @@ fn fill_quotas(nodes: &[Candidate], mut quotas: Vec<usize>, owners: &mut [Vec<Me
     }
 }
 
-/// Returns for each zone how many of its nodes each shard gets. The counts come from a minimum-cost
-/// flow in which each node is one unit of flow.
+/// Returns for each zone how many of the zone's nodes each shard gets. The counts come from a
+/// minimum-cost flow in which each node is one unit of flow.
 fn spread_quotas(sites: &[SiteNodes], shards: usize) -> Vec<Vec<usize>> {
     let mut model = FlowModel::new(sites.iter().flatten().map(Vec::len).sum(), shards);
     let mut routes = Vec::new();

@@ -64,7 +64,7 @@ impl Network {
         self.edges[edge.reverse().0].residual
     }
 
-    /// Sends one more unit from `source` to `sink`. The network must have capacity for it.
+    /// Sends one more unit from `source` to `sink`. The network must have capacity for that unit.
     pub(super) fn send_unit(&mut self, source: Vertex, sink: Vertex) {
         let last_edges = self.cheapest_paths(source);
         let mut vertex = sink;

@@ -1,5 +1,5 @@
-//! A bounded record of recently rejected peer messages. The node uses it to limit how often it logs
-//! a rejection, and to report rejections in a metric.
+//! A bounded record of recently rejected peer messages. The node uses the record to limit how often
+//! a rejection is logged, and to report rejections in a metric.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -33,8 +33,8 @@ pub struct RejectedPeer {
     /// Why the message was rejected.
     pub reason: RejectionReason,
     /// The name or address that did not match. If the clusters differ, this is the other cluster's
-    /// name. If the receiver was wrong, it is the address that an inbound message was meant for, or
-    /// the address that an outbound message reached.
+    /// name. If the receiver was wrong, this is the address that an inbound message was meant for,
+    /// or the address that an outbound message reached.
     pub found: String,
 }
 

@@ -14,8 +14,8 @@ use crate::core::request::{ClientWrite, KeyOutcome};
 use crate::core::store::{JournalPosition, PartEntry, Resume, Selection};
 use crate::core::write::{Dependencies, Version};
 
-/// An upper bound on the size of a [`Part`]'s entries, excluding their values. It allows for a
-/// thousand keys of maximum length or for a page of tombstones, each with a write ID.
+/// An upper bound on the size of a [`Part`]'s entries, excluding their values. The bound allows for
+/// a thousand keys of maximum length or for a page of tombstones, each with a write ID.
 pub const PART_ENTRIES_MAX_BYTES: usize = 5 << 20;
 
 /// The keys that one round of a snapshot read requests from a shard, and the position that earlier
@@ -27,7 +27,7 @@ pub struct PartQuery {
     /// The keys to read.
     pub selection: Selection,
     /// True in every round but the first. Such a request makes the owner keep a journal of the
-    /// writes that it applies, so that later rounds can fetch only the changes.
+    /// writes that the owner applies, so that later rounds can fetch only the changes.
     pub is_repeated: bool,
     /// `Some` if the owner should send only the changes since its response in an earlier round.
     /// Holds the journal position and the last key of that response.
@@ -48,8 +48,8 @@ pub struct PartRequest {
 }
 
 impl PartRequest {
-    /// Returns a request that reads no keys. It only makes an owner check that it has the writes in
-    /// `metadata`, in all its slots.
+    /// Returns a request that reads no keys. The request only makes an owner check that all the
+    /// owner's slots have the writes in `metadata`.
     pub fn without_keys(shard_range: ShardRange, metadata: Metadata, wait: Option<Wait>) -> Self {
         let query = PartQuery {
             shard_range,
@@ -80,15 +80,16 @@ pub enum PartKind {
         /// journal is running.
         position: Option<JournalPosition>,
     },
-    /// The entries are the changes since the owner's response in an earlier round. They include
-    /// only the writes that the request's metadata covers.
+    /// The entries are the changes since the owner's response in an earlier round. The changes
+    /// include only the writes that the request's metadata covers.
     Changes,
 }
 
 /// One shard's response in one round of a snapshot.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Part {
-    /// Whether `entries` are current versions, or changes to an earlier part.
+    /// Whether `entries` are current versions, or the changes since the owner's response in an
+    /// earlier round.
     pub kind: PartKind,
     /// The entries that were read, at most one for each key.
     pub entries: Vec<PartEntry>,
@@ -123,7 +124,7 @@ pub struct WriteRun {
     pub write_concern: WriteConcern,
 }
 
-/// The outcome of one write of a batch, with the facts that its client is told.
+/// The outcome of one write of a batch, with the facts that the response to the client reports.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct WriteReceipt {
     /// The result of the write at the node that executed it.
@@ -204,7 +205,7 @@ impl WriteReceipt {
     }
 
     /// Returns the key's version tag after the write. Returns `None` if the outcome does not reveal
-    /// the version, as with a rejection.
+    /// the key's version, as with a rejection.
     pub fn version(self, key: &Key) -> Option<VersionTag> {
         match self.outcome {
             KeyOutcome::Created | KeyOutcome::Replaced => Some(VersionTag::of(key, self.id)),
@@ -222,7 +223,8 @@ pub struct RunResponse {
     /// One receipt for each write. An entry is `None` if the owner refused that write, or stopped
     /// before reaching it.
     pub receipts: Vec<Option<WriteReceipt>>,
-    /// The request's metadata, merged with the versions that the owner has written or read for it.
+    /// The request's metadata, merged with the versions that the owner has written or read for the
+    /// request.
     #[serde(with = "MetadataFields")]
     pub metadata: Metadata,
     /// The number of replicas that are known to have all the writes. `None` unless the request

@@ -30,7 +30,7 @@ use crate::core::write::patch::{Patch, PatchError};
 
 /// Implements `Serialize` and `Deserialize` for the type `$live`, by converting it to and from its
 /// wire format `$frozen`. The conversion function `$freeze` returns `None` if the value lacks a
-/// field that its outcome requires, such as the write ID of `Created`.
+/// field that the value's outcome requires, such as the write ID of `Created`.
 macro_rules! encode_as {
     ($live:ty, $frozen:ty, $freeze:path) => {
         impl Serialize for $live {

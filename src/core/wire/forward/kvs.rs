@@ -16,7 +16,8 @@ use crate::core::write::{Value, Write};
 pub struct KvsRequest {
     /// The operation and its key.
     pub operation: KvsOperation,
-    /// The client's causal metadata. The owner must have applied the writes that it names.
+    /// The client's causal metadata. The owner must have applied the writes that this metadata
+    /// names.
     pub metadata: Metadata,
     /// How long the owner may wait for missing dependencies. `None` selects the server's default.
     pub wait: Option<Wait>,
@@ -25,8 +26,8 @@ pub struct KvsRequest {
 }
 
 impl KvsRequest {
-    /// Returns an unconditional request. It waits the default time for dependencies, and does not
-    /// wait for other replicas.
+    /// Returns an unconditional request. The request waits the default time for dependencies, and
+    /// does not wait for other replicas.
     pub fn new(operation: KvsOperation, metadata: Metadata) -> Self {
         Self {
             operation,
@@ -97,14 +98,14 @@ pub enum KvsOperation {
         /// The key to read.
         key: Key,
     },
-    /// Runs a query on a key, and returns the [answer](crate::core::request::Answer) instead of the
-    /// whole value. A node may send this operation only from cluster level 4 on.
+    /// Runs a query on a key, and returns the query's [answer](crate::core::request::Answer)
+    /// instead of the whole value. A node may send this operation only from cluster level 4 on.
     Query(Key, Arc<KeyQuery>),
     /// Puts, patches or deletes a key.
     Write(ClientWrite),
-    /// A malformed request, which changes nothing. The node still routes it like a valid request,
-    /// because other errors take precedence (contract §2). An unavailable shard is reported before
-    /// any defect in the request. An unmet dependency is reported before most defects.
+    /// A malformed request, which changes nothing. The node still routes this request like a valid
+    /// one, because other errors take precedence (contract §2). An unavailable shard is reported
+    /// before any defect in the request. An unmet dependency is reported before most defects.
     Invalid {
         /// The key, or `None` if the key itself is invalid.
         key: Option<Key>,
@@ -192,8 +193,8 @@ impl InvalidRequest {
         }
     }
 
-    /// True if the defect makes the request's metadata unreadable, so its dependencies cannot be
-    /// checked.
+    /// True if the defect makes the request's metadata unreadable, so the request's dependencies
+    /// cannot be checked.
     pub fn hides_metadata(&self) -> bool {
         matches!(
             self,
@@ -236,8 +237,8 @@ pub struct KvsResponse {
     /// The key's remaining time to live in milliseconds, after a patch that returns no value.
     /// `None` if the key does not expire, and after any other request.
     pub ttl_ms: Option<u64>,
-    /// The client's new metadata. It combines the request's metadata with the version that the
-    /// request read or wrote.
+    /// The client's new metadata. This value combines the request's metadata with the version that
+    /// the request read or wrote.
     pub metadata: Metadata,
     /// The key's shard under the map that the owner used. `None` in a cluster without shards.
     pub shard: Option<ShardId>,

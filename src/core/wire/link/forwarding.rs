@@ -6,7 +6,7 @@ use crate::core::sharding::map::MapId;
 use crate::core::wire::forward::{ForwardResponse, ForwardedOperation};
 
 /// The maximum [estimated size](ForwardedOperation::weight) of a forwarded request on a link, and
-/// of the response to a read. Larger ones are sent over HTTP.
+/// of the response to a read. Larger requests and responses are sent over HTTP.
 pub const FORWARD_MAX_BYTES: usize = 16 << 10;
 
 /// The maximum number of requests that may await their responses, in each direction.
@@ -26,8 +26,8 @@ pub struct LinkRequest {
 }
 
 impl LinkRequest {
-    /// True if the request can be sent as a frame on the link. Otherwise it needs its own HTTP
-    /// request.
+    /// True if the request can be sent as a frame on the link. Otherwise the request needs its own
+    /// HTTP request.
     pub fn fits_in_frame(&self) -> bool {
         self.operation.never_waits()
             && self

@@ -47,7 +47,8 @@ pub struct EncodedHeartbeat {
     pub progress: Bytes,
     /// The length of the prefix of `progress` that is sent to peers of protocol 7 or 8.
     common_length: usize,
-    /// The sender's level (the set of write kinds that it uses). It is also encoded in `progress`.
+    /// The sender's level (the set of write kinds that the sender uses). The level is also encoded
+    /// in `progress`.
     pub level: Level,
 }
 

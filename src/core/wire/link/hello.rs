@@ -24,7 +24,7 @@ const FIELDS_MAX_BYTES: usize = 4_096;
 /// The reason why a handshake was refused; nothing was changed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum HelloError {
-    /// The other end answered in HTTP. It is a release without links, or not a causet node.
+    /// The other end answered in HTTP. That end is a release without links, or not a causet node.
     #[error("it answers in HTTP")]
     Http,
     /// The two nodes have no protocol version in common.
@@ -48,8 +48,8 @@ fn own_versions(other: VersionRange) -> String {
 }
 
 /// The handshake message of a link, which names the link's two ends. The accepting node answers
-/// every well-formed `Hello` with its own. It does so even if it then closes the connection, so
-/// that the connecting node learns the reason.
+/// every well-formed `Hello` with a `Hello` of its own. The accepting node does so even if it then
+/// closes the connection, so that the connecting node learns the reason.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Hello {
     /// The protocol versions that the sender can speak.
@@ -76,7 +76,7 @@ impl Hello {
         }
     }
 
-    /// Returns the answer with which this node refuses the connection that sent `self`.
+    /// Returns the `Hello` with which this node refuses the connection that sent `self`.
     #[must_use]
     pub fn refusal(&self, own: &EnvelopeIdentity) -> Self {
         Self {
@@ -135,7 +135,7 @@ impl Hello {
         Ok(sender)
     }
 
-    /// Checks the answer to `request`, which this node has sent.
+    /// Checks the `Hello` with which the other node has answered this node's `request`.
     ///
     /// # Errors
     /// [`HelloError`] if the other node has refused the connection.
