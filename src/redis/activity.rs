@@ -1,4 +1,4 @@
-//! Describes the port's commands and clients for `GET /redis`, which the console shows.
+//! Describes the Redis port's commands and clients for `GET /redis`, which the console shows.
 
 use std::collections::BTreeMap;
 
@@ -25,8 +25,8 @@ pub(crate) struct ActivityReport {
     connected: u64,
     blocked: u64,
     clients: Vec<ClientEntry>,
-    /// The key prefixes that can hold job queues, because one node in the whole cluster runs their
-    /// commands.
+    /// The key prefixes that can hold job queues, because one node in the whole cluster runs all
+    /// commands on such keys.
     queue_prefixes: Vec<String>,
 }
 

@@ -3,7 +3,7 @@
 //! A function gets its arguments as a [`Call`](call::Call), after all checks and while its keys are
 //! locked. It reads and writes through its [`Context`](context::Context) and the typed operations
 //! in [`ops`], and writes its reply to the context's output. It does not know whether a client, a
-//! peer, a transaction or a script has sent it.
+//! peer, a transaction or a script has sent the command.
 
 mod bitmaps;
 pub(crate) mod blocking;

@@ -47,7 +47,7 @@ const DEADLOCK_TIME: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(crate) struct Arrival {
     pub(crate) address: SocketAddr,
-    /// A client that needs a token must send it within this time.
+    /// A client that needs a token must send the token within this time.
     pub(crate) login_time: Duration,
     pub(crate) is_at_sentinel: bool,
     /// A guard that delays the node's shutdown. It is taken before the handshake, so that a
@@ -55,7 +55,8 @@ pub(crate) struct Arrival {
     pub(crate) delay: StopDelay,
 }
 
-/// Serves a connection until it ends, or is idle after the signal `closing`.
+/// Serves a connection until it ends. After the signal `closing`, the connection is closed once it
+/// is idle.
 pub(super) async fn serve(
     executor: &Executor,
     stream: &mut impl ClientStream,
@@ -168,10 +169,10 @@ impl<S: ClientStream> Connection<'_, S> {
             && (self.session.pipeline != Pipeline::Overflowed || self.unsent() == 0)
     }
 
-    /// Checks the socket once more before a pipeline is taken to have ended, in the cases where its
-    /// end would close the connection or clear a failure. This must happen before the last replies
-    /// are sent, because later input could be the client's next pipeline. During a shutdown, it
-    /// also flushes the pipeline's writes to the nearby replicas.
+    /// Checks the socket once more before a pipeline is taken to have ended, in the cases where the
+    /// pipeline's end would close the connection or clear a failure. This must happen before the
+    /// last replies are sent, because later input could be the client's next pipeline. During a
+    /// shutdown, this method also flushes the pipeline's writes to the nearby replicas.
     async fn verify_end(&mut self) -> io::Result<()> {
         let is_closing = self.stop.deadline().is_some() && !self.session.is_queueing();
         if self.seems_at_end() && (is_closing || self.session.pipeline.has_failed()) {
@@ -285,9 +286,9 @@ impl<S: ClientStream> Connection<'_, S> {
         self.confirm().await
     }
 
-    /// Answers the next command. The command is dropped if its client has hung up while it was
-    /// delayed by a pause of the process or by a long transaction or script. That client may since
-    /// have written through another node, and the late command would undo that write. A
+    /// Answers the next command. The command is dropped if its client has hung up while the command
+    /// was delayed by a pause of the process or by a long transaction or script. That client may
+    /// since have written through another node, and the late command would undo that write. A
     /// transaction, script or multi-key write that has begun to write always finishes.
     async fn answer_unless_abandoned(&mut self) -> io::Result<Outcome> {
         let store = self.session.context.store;
@@ -320,7 +321,7 @@ impl<S: ClientStream> Connection<'_, S> {
         result.map_err(io::Error::other)
     }
 
-    /// Completes a WAIT. It ends early if the client goes, or the node stops.
+    /// Completes a WAIT. The wait ends early if the client goes, or the node stops.
     async fn await_replicas(&mut self, wait: ReplicaWait) -> io::Result<()> {
         self.confirm().await?;
         self.session.show_as_blocked(true);
@@ -358,7 +359,8 @@ impl<S: ClientStream> Connection<'_, S> {
         Ok(())
     }
 
-    /// Repeats a blocked command at each wake-up, until it has a reply or its client has gone.
+    /// Repeats a blocked command at each wake-up, until the command has a reply or its client has
+    /// gone.
     async fn serve_blocked(&mut self) -> io::Result<()> {
         self.confirm().await?;
         while let Some(blocked) = &self.session.blocked {
@@ -369,8 +371,8 @@ impl<S: ClientStream> Connection<'_, S> {
                 result = self.watch_client() => result.map(|()| false)?,
                 is_due = due => is_due,
             };
-            // If the client has gone, the command must not pop: nobody would read the element, and
-            // it would be lost.
+            // If the client has gone, the command must not pop: nobody would read the element, so
+            // the element would be lost.
             if self.socket.has_input_ended || self.socket.stream.has_hung_up() {
                 self.session.blocked = None;
                 self.session.is_closing = true;

@@ -31,7 +31,7 @@ impl ClientStream for DuplexStream {
     }
 }
 
-/// The Redis port of a node without sockets.
+/// A node's Redis port that uses in-memory streams instead of sockets.
 pub struct EmbeddedPort {
     pub(crate) port: Arc<Port>,
     worker: Rc<Worker>,
@@ -74,7 +74,7 @@ impl EmbeddedPort {
         self.port.state.command_timer.get_or_init(|| timer);
     }
 
-    /// Opens a connection, unless the port refuses new ones.
+    /// Opens a connection, unless the Redis port refuses new connections.
     pub fn connect(&self) -> Option<DuplexStream> {
         let (client, mut server) = self.is_open.get().then(|| duplex(SEND_BYTES))?;
         let worker = self.worker.clone();
@@ -110,8 +110,9 @@ impl EmbeddedPort {
         ([127, 0, 0, 1], u16::from_le_bytes([low, high])).into()
     }
 
-    /// Stops the port as in a planned shutdown. The node itself must stop only afterwards. If a
-    /// `Succession` is returned, the node must first use it to hand its writes to another replica.
+    /// Stops the Redis port as in a planned shutdown. The node itself must stop only afterwards. If
+    /// a `Succession` is returned, the node must first use it to hand its writes to another
+    /// replica.
     pub async fn stop(&self) -> Option<Succession> {
         let router = (self.new_router)();
         let succession = self.port.prepare_stop(router.handle()).await;

@@ -2,8 +2,8 @@
 //!
 //! [`Executor::execute`] is the only entry. It checks one command, a *run* (consecutive commands of
 //! a pipeline) or a transaction, takes the locks on its keys, and executes it. A script is one
-//! command, whose calls pass [`Executor::call`] like those of a transaction. Both run as a
-//! [`group`], whose writes are stored and applied together.
+//! command, whose calls pass [`Executor::call`] like the commands of a transaction. A script or a
+//! transaction runs as a [`group`], whose writes are stored and applied together.
 
 mod carried_expiry;
 pub(crate) mod command;
@@ -60,7 +60,7 @@ const REPEAT_TIME: Duration = Duration::from_secs(3);
 /// The first pause of a command that finds no memory. Each further one is twice as long.
 const ROOM_PAUSE: Duration = Duration::from_millis(2);
 
-/// Creates the port's metric series, so that Prometheus sees their first increase.
+/// Creates the Redis port's metric series, so that Prometheus sees their first increase.
 pub(crate) fn start_series(metrics: &Metrics, port: u16) {
     metrics
         .redis_port
@@ -117,8 +117,8 @@ impl Answered {
 pub(crate) enum DiversionCause {
     /// The commands would have to queue for their key locks on this node.
     Queued,
-    /// The commands must be applied atomically, and all their keys are in this shard, which this
-    /// node does not own.
+    /// The commands must be applied atomically, and all their keys are in the given shard, which
+    /// this node does not own.
     Group(ShardId),
 }
 
@@ -138,7 +138,7 @@ pub(crate) enum Execution {
 /// The commands that run under one acquisition of key locks.
 #[derive(Debug, Clone, Copy)]
 enum Unit<'u> {
-    /// A single command. The second field is the next command of its pipeline, which may be an
+    /// A single command. The second field is the next command of the same pipeline, which may be an
     /// EXPIRE that can be merged into the same write.
     Command(&'u Command, Option<&'u Command>),
     Run(Run<'u>),
@@ -192,8 +192,8 @@ enum Within<'r> {
 pub(crate) struct Executor {
     pub(crate) port: Arc<PortState>,
     pub(crate) store: NodeSession,
-    /// Like `store`, but for the global keys, which all sites share. It tracks their causal
-    /// dependencies separately, in [`PortState::global_metadata`].
+    /// Like `store`, but for the global keys, which all sites share. It tracks the causal
+    /// dependencies of those keys separately, in [`PortState::global_metadata`].
     pub(crate) global_store: NodeSession,
 
     pub(crate) key_locks: Arc<KeyLocks>,
@@ -205,7 +205,7 @@ pub(crate) struct Executor {
     /// The call counter for each row of the command table; `None` for a refused command.
     counters: Vec<Option<IntCounter>>,
     /// The latency metrics for each row of the command table. A histogram has many series, so only
-    /// a command's first use creates it.
+    /// a command's first use creates the histogram.
     latencies: Vec<OnceCell<(Histogram, IntCounter)>>,
 }
 
@@ -258,7 +258,7 @@ impl Executor {
 
     /// Runs the first commands of `queue`, but does not remove them. With a `transaction`, the
     /// first command is its EXEC. An error belongs to the first command, and no reply has been
-    /// written for it.
+    /// written for that command.
     pub(crate) async fn execute(
         &self,
         context: &mut Context<'_>,
@@ -312,7 +312,7 @@ impl Executor {
         }
         let key_lock = self.join_key_lock(context, unit);
         // A transaction gets here only if it has one command. The count below is then 1, and stands
-        // for its EXEC.
+        // for the transaction's EXEC.
         let divert = |key_lock: &KeyLockGuard| {
             let node = key_lock
                 .start()
@@ -397,7 +397,8 @@ impl Executor {
     }
 
     /// Calls the handler of a command that has passed its checks and holds its key locks. Retries
-    /// while its key changes or it finds no memory. After an error, the output has no reply.
+    /// as long as the command's key keeps changing or memory is short. After an error, the output
+    /// has no reply.
     async fn call(
         &self,
         context: &mut Context<'_>,

@@ -3,8 +3,8 @@
 //!
 //! It serves the commands that sessions, caches and counters need. Each behaves as in Redis 7.0,
 //! apart from the differences in `docs/reference/redis.md`. The nodes of a site run all commands at
-//! one of them, the *home*, and can therefore offer locks, scripts and channels too (ADR 48,
-//! ADR 49). Any other command is refused.
+//! one node, the *home*, and can therefore offer locks, scripts and channels too (ADR 48, ADR 49).
+//! Any other command is refused.
 //!
 //! A command passes the modules from the top down, and each imports only those below it:
 //!

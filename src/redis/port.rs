@@ -1,4 +1,4 @@
-//! Assembles a node's Redis port, and gives each thread its part.
+//! Assembles a node's Redis port, and gives each thread a worker that serves connections.
 
 use std::cell::OnceCell;
 use std::rc::Rc;
@@ -26,8 +26,8 @@ use crate::service::site::SitePort;
 use crate::service::{NodeHandle, NodeSession, Router, Succession};
 
 /// The most time that a stopping node spends on handing its Redis role to a successor and on
-/// closing connections. The limit leaves it time to send its writes to other replicas and to sync
-/// its disk.
+/// closing connections. The limit leaves the node time to send its writes to other replicas and to
+/// sync its disk.
 const SITE_STOP_TIME: Duration = Duration::from_secs(6);
 
 /// The longest wait for another node to take over this node's Redis role. After this time, the
@@ -38,7 +38,8 @@ const HANDOVER_TIME: Duration = Duration::from_secs(5);
 const LOADING_WAIT: Duration = Duration::from_secs(3);
 
 /// A stopping node may be forwarding traffic between two peers that have no direct link (a
-/// *detour*). It keeps doing so for this long plus a few round trips, up to [`DETOUR_TIME_MAX`].
+/// *detour*). The stopping node keeps forwarding for this long plus a few round trips, up to
+/// [`DETOUR_TIME_MAX`].
 const DETOUR_RETRY_TIME: Duration = Duration::from_millis(300);
 const DETOUR_TIME_MAX: Duration = Duration::from_secs(2);
 const LOADING_POLL: Duration = Duration::from_millis(20);
@@ -54,8 +55,8 @@ pub(crate) struct Port {
 }
 
 impl Port {
-    /// Creates the port. Commands from peers run on the actors' thread while `inline_places` has a
-    /// free permit, and otherwise on a worker thread.
+    /// Creates the Redis port. Commands from peers run on the actors' thread while `inline_places`
+    /// has a free permit, and otherwise on a worker thread.
     pub(crate) fn new(state: PortState, inline_places: Arc<Semaphore>) -> Self {
         Self {
             state: Arc::new(state),
@@ -89,8 +90,8 @@ impl Port {
         self.state.shutdown.closing().await;
     }
 
-    /// Starts the port's task for the events of the `Site` actor, which must be on this thread.
-    /// Returns `None` without a site.
+    /// Starts the Redis port's task for the events of the `Site` actor, which must be on this
+    /// thread. Returns `None` if this node belongs to no site.
     pub(crate) fn join_site(self: &Arc<Self>, router: Router) -> Option<SitePort> {
         let memory = self.state.site.as_ref()?.memory;
         let (sender, received) = mpsc::unbounded_channel();
@@ -122,9 +123,9 @@ impl Port {
         succession
     }
 
-    /// Stops the port: hands its role as a home (the node that runs a site's commands) to a
-    /// successor, lets the running commands finish, and closes all connections. Returns the time
-    /// taken, not counting the wait for long commands.
+    /// Stops the Redis port: hands this node's role as a home (the node that runs a site's
+    /// commands) to a successor, lets the running commands finish, and closes all connections.
+    /// Returns the time taken, not counting the wait for long commands.
     pub(crate) async fn stop(&self, router: Router, refuse_connections: impl FnOnce()) -> Duration {
         let began_at = Instant::now();
         let state = &self.state;
@@ -141,12 +142,12 @@ impl Port {
             let topology = store.handle().topology();
             let round_trip = Duration::from_millis(topology.longest_distance().round_trip_ms());
             if site.handle.read(|view, _| view.carries_detours) {
-                // This node forwards traffic for peers without a direct link. The wait lets them
-                // learn of the stop, find another route, and get their last responses.
+                // This node forwards traffic for peers without a direct link. The wait lets those
+                // peers learn of the stop, find another route, and get their last responses.
                 sleep((DETOUR_RETRY_TIME + 6 * round_trip).min(DETOUR_TIME_MAX)).await;
             } else if topology.map.is_sharded() {
-                // A distant node may keep delegating commands to this one until it learns of the
-                // stop.
+                // A distant node may keep delegating commands to this node until the distant node
+                // learns of the stop.
                 sleep(2 * round_trip).await;
             }
         };
@@ -183,8 +184,8 @@ pub(crate) struct Worker {
 }
 
 impl Worker {
-    /// Creates a worker. `new_router` is called for each new connection until it returns a router,
-    /// which the worker then keeps.
+    /// Creates a worker. `new_router` is called for each new connection until a call returns a
+    /// router, which the worker then keeps.
     pub(crate) fn new(port: Arc<Port>, new_router: impl Fn() -> Option<Router> + 'static) -> Self {
         Self {
             port,
@@ -199,7 +200,8 @@ impl Worker {
         self.port.closing().await;
     }
 
-    /// Serves a connection until it ends, or is idle after the signal `closing`.
+    /// Serves a connection until it ends. After the signal `closing`, the connection is closed once
+    /// it is idle.
     pub(crate) async fn serve<S: ClientStream>(
         &self,
         stream: &mut S,

@@ -17,7 +17,7 @@ use crate::config::SiteMemory;
 use crate::core::wire::relay::{Chunk, RelayFrame, ScriptUse, decode_head, encode_head};
 use crate::service::site::RelayChannel;
 
-/// A node's script cache, its Lua pool, and what it knows about running and earlier scripts.
+/// A node's script cache, its Lua pool, and what the node knows about running and earlier scripts.
 #[derive(Debug)]
 pub(crate) struct Scripting {
     pub(crate) pool: ScriptPool,
@@ -65,15 +65,15 @@ impl Scripting {
         }
     }
 
-    /// Returns the script cache's logical time at which `channel` was connected, and records it on
-    /// the first call. The peer gets all scripts that were cached by then. Of later scripts, it
-    /// gets only those from this node's own clients.
+    /// Returns the script cache's logical time at which `channel` was connected, and records that
+    /// time on the first call. The peer gets all scripts that were cached by then. Of the scripts
+    /// cached later, the peer gets only those from this node's own clients.
     pub(crate) fn begin_sharing(&self, channel: &RelayChannel) -> Moment {
         *channel.scripts_at_start.get_or_init(|| self.cache().now())
     }
 
-    /// Sends the changes of the script cache that the peer lacks. The peer applies them before any
-    /// later frame on `channel`.
+    /// Sends the script cache's changes that the peer has not received yet. The peer applies these
+    /// changes before any later frame on `channel`.
     pub(crate) async fn share(&self, channel: &RelayChannel) {
         // Only the changes up to now are sent, so that a steady stream of new scripts cannot keep
         // the caller waiting forever.

@@ -1,4 +1,5 @@
-//! The state that a node's Redis connections share, and the state that each keeps between commands.
+//! The state that a node's Redis connections share, and the state that each connection keeps
+//! between commands.
 
 pub(crate) mod client;
 pub(crate) mod clients;
@@ -48,12 +49,13 @@ use crate::service::site::SiteHandle;
 use crate::service::{LogLimiter, SharedMetadata};
 use crate::time::Uptime;
 
-/// The lowest and highest value of the limit on a command's arguments, and on a transaction's
-/// commands or keys. Within this range, the limit grows with the memory budget for requests.
+/// The lowest and highest value of one limit, which applies to the number of a command's arguments,
+/// and to the number of a transaction's commands or keys. Within this range, the limit grows with
+/// the memory budget for requests.
 const ITEMS_MIN: usize = 100_000;
 const ITEMS_MAX: usize = 1 << 20;
 
-/// The settings, budgets and counts of a port, for all its threads.
+/// The settings, budgets and counts that all threads of the Redis port share.
 #[derive(Debug)]
 pub(crate) struct PortState {
     pub(crate) limits: Limits,
@@ -81,7 +83,8 @@ pub(crate) struct PortState {
     pub(crate) statistics: Statistics,
     pub(crate) clients: ClientRegistry,
     pub(crate) slow_log: SlowLog,
-    /// Identifies this process. It differs from the number of each earlier process at this address.
+    /// Identifies this process. This number differs from that of each earlier process at this
+    /// address.
     pub(crate) run: u64,
     pub(crate) shutdown: Shutdown,
     /// Gives commands a simulated duration. It is set only in the simulator.
@@ -139,8 +142,8 @@ impl PortState {
         }
     }
 
-    /// Merges the causal history that a peer has sent with its commands for `scope` into this
-    /// node's history.
+    /// Merges a peer's causal history into this node's history. The peer has sent it with commands
+    /// for `scope`.
     pub(crate) fn import(&self, scope: Scope, mut history: RelayedHistory) {
         let adopts = |site: &SiteState| {
             site.handle
@@ -156,8 +159,9 @@ impl PortState {
         self.cursors.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns the limits of one request. Its bytes and its arguments may each take half of the
-    /// budget for bodies, because frameworks clear a cache by one DEL of all its keys.
+    /// Returns the limits of one request. The request's bytes and its arguments may each take half
+    /// of the memory budget for request bodies, because frameworks clear a cache by one DEL of all
+    /// its keys.
     pub(crate) fn request_limits(&self) -> RequestLimits {
         let half = self.limits.bodies_max_bytes / 2;
         RequestLimits {

@@ -83,7 +83,7 @@ fn bits_between(bytes: &[u8], first: i64, last: i64, unit: usize) -> Range<usize
     units.start * unit..units.end * unit
 }
 
-/// Divides a range into the bits before its whole bytes, those bytes, and the bits after them.
+/// Divides a range of bits into three: the leading bits, the whole bytes, and the trailing bits.
 fn split_at_bytes(bits: Range<usize>) -> [Range<usize>; 3] {
     let start = bits.start.next_multiple_of(8).min(bits.end);
     let end = (bits.end / 8 * 8).max(start);

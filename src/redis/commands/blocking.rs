@@ -1,7 +1,7 @@
 //! The blocking commands, which wait if they find nothing.
 //!
 //! Their functions never wait. The client's connection discards an empty reply, and repeats the
-//! command when its keys have changed.
+//! command when the command's keys have changed.
 
 use std::time::Duration;
 
@@ -42,7 +42,7 @@ impl Blocking {
     }
 
     /// Returns what the command waits for at each key, in order; any further keys are not awaited.
-    /// Returns `None` while an ID of XREAD is still `$`.
+    /// Returns `None` for an XREAD that still has the ID `$`.
     pub(crate) fn wanted(self, request: &Request) -> Option<Vec<AwaitedParts>> {
         match self {
             Self::Pop(wanted) | Self::MultiPop(wanted) => Some(vec![wanted; request.count()]),
@@ -56,7 +56,7 @@ impl Blocking {
     }
 
     /// True if `reply` shows that the command has found nothing, and must keep waiting. In that
-    /// case XREAD's reply holds the IDs to wait after, and they replace the IDs in `request`.
+    /// case XREAD's reply holds the IDs to wait after, and those IDs replace the IDs in `request`.
     pub(crate) fn goes_on_after(self, reply: &[u8], request: &mut Request) -> bool {
         match (self, reply) {
             (Self::Read, [b'+', ids @ .., b'\r', b'\n']) => {

@@ -16,14 +16,14 @@ pub(crate) struct Call<'a> {
     /// The command's keys in their stored form (with the database prefix), in the order of the
     /// arguments.
     pub(crate) keys: &'a [Key],
-    /// For a DEL, the ascending indexes of the keys whose members its client has just read, as by
+    /// For a DEL, the ascending indexes of the keys whose members the client has just read, as by
     /// SMEMBERS. The DEL removes only the known members of those keys (ADR 59).
     pub(crate) listed: &'a [usize],
     /// The fixed time that all commands of the enclosing transaction or script see, if there is
     /// one.
     pub(crate) as_of: Option<Timestamp>,
-    /// False in a transaction or a script, where a wait would hold up the other clients of its
-    /// keys.
+    /// False in a transaction or a script, where a wait would hold up other clients that use the
+    /// same keys.
     pub(crate) may_wait: bool,
 }
 
@@ -41,7 +41,7 @@ impl<'a> Call<'a> {
         self.request.arguments(2).any(|it| is_word(it, "PXAT"))
     }
 
-    /// Parses a number that must be at least `least`. Any other argument gets `error`.
+    /// Parses a number that must be at least `least`. Any other argument fails with `error`.
     pub(crate) fn count(
         self,
         index: usize,
@@ -73,8 +73,8 @@ impl<'a> Call<'a> {
 pub(crate) enum Outcome {
     Replied,
 
-    /// The command has replied, and has added dependencies to this node's causal metadata. They
-    /// must be forwarded to the node that runs the site's commands.
+    /// The command has replied, and has added dependencies to this node's causal metadata. These
+    /// dependencies must be forwarded to the node that runs the site's commands.
     AdoptedMetadata,
     /// WAIT leaves its reply to the connection, which can tell whether the client is still there.
     AwaitsReplicas(ReplicaWait),

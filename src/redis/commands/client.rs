@@ -114,8 +114,8 @@ pub(crate) async fn client(context: &mut Context<'_>, call: Call<'_>) -> Command
         ("INFO", _) => connections::info(context).await?,
         ("LIST", _) => connections::list(context, call).await?,
         ("KILL", _) => connections::kill(context, call).await?,
-        // Clients probe for this subcommand when they connect. Redis 7 lacks it too, so it gets an
-        // ordinary error, which raises no warning.
+        // Clients probe for this subcommand when they connect. Redis 7 lacks it too, so the client
+        // gets an ordinary error, which raises no warning.
         ("MAINT_NOTIFICATIONS", _) => {
             return Err(CommandError::invalid(
                 "unknown subcommand 'MAINT_NOTIFICATIONS'. Try CLIENT HELP.",
@@ -149,7 +149,8 @@ pub(crate) fn echo(context: &mut Context, call: Call) -> CommandResult {
     context.out.bulk(call.argument(1))
 }
 
-/// PING, which fails like `GET /ready`, so that a load balancer's check can use it.
+/// PING. It fails in the same cases as `GET /ready`, so that a load balancer can use it as a health
+/// check.
 pub(crate) async fn ping(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
     context.store.check_ready().await?;
     match call.request.count() {

@@ -1,4 +1,4 @@
-//! CLIENT LIST, INFO and KILL, for the connections of this node's port.
+//! CLIENT LIST, INFO and KILL, for the connections of this node's Redis port.
 
 use std::fmt::Write;
 use std::sync::Arc;
@@ -13,10 +13,10 @@ use crate::redis::state::clients::{ClientFacts, ListedClient};
 /// The work of listing one connection, in the unit of `Pace` (bytes processed).
 const CLIENT_WORK: usize = 512;
 
-/// The conditions that a connection must all meet.
+/// A filter for connections. A connection matches if it meets all the conditions.
 #[derive(Debug, Default)]
 struct ClientFilter<'a> {
-    /// The IDs to match, sorted. If it is empty, any ID matches.
+    /// The IDs to match, sorted. If the list is empty, any ID matches.
     ids: Vec<u64>,
     address: Option<&'a [u8]>,
     user: Option<&'a [u8]>,
@@ -29,7 +29,7 @@ struct ClientFilter<'a> {
 enum ClientKind {
     Normal,
     Subscriber,
-    /// A master or a replica in Redis' sense. No connection to this port has that kind.
+    /// A master or a replica in Redis' sense. No connection to the Redis port has that kind.
     Replication,
 }
 
@@ -64,8 +64,8 @@ impl ClientFilter<'_> {
                 .is_none_or(|it| it == client.address.to_string().as_bytes())
     }
 
-    /// Returns the matching connections on the same port as the client's. A client without the
-    /// right to monitor sees only its own connection.
+    /// Returns the matching connections that use the same listening port as the calling client. A
+    /// client without the right to monitor sees only its own connection.
     async fn select(&self, context: &mut Context<'_>) -> Vec<Arc<ListedClient>> {
         let clients = &context.port.clients;
         let visible = if context.client.may_monitor() {
@@ -184,8 +184,8 @@ async fn describe_all(context: &mut Context<'_>, filter: &ClientFilter<'_>) -> C
     context.out.verbatim(&text)
 }
 
-/// Appends one line of CLIENT LIST. The sizes of buffers are always 0: parsers require them, and
-/// the node does not track them.
+/// Appends one line of CLIENT LIST. The sizes of buffers are always 0: parsers require these
+/// fields, but the node does not track the sizes.
 fn describe(text: &mut String, client: &ListedClient, now_us: u64) {
     let facts = client.facts();
     let seconds_since = |then_us| now_us.saturating_sub(then_us) / 1_000_000;

@@ -1,4 +1,4 @@
-//! A running command's client, its reply, and its access to the store.
+//! The context of a running command: the client, the reply buffer, and access to the store.
 
 use std::cell::Cell;
 use std::collections::{BTreeSet, VecDeque};
@@ -101,8 +101,8 @@ pub(crate) struct Context<'a> {
     pub(crate) out: Output,
     pub(crate) pace: Pace<'a>,
     pub(crate) caller: Caller,
-    /// The home (the executing node) that the running command's keys require: the site's, the
-    /// global one, or that of an assigned site.
+    /// The home (the executing node) that the running command's keys require: this site's home, the
+    /// global home, or the home of the site to which the keys are assigned.
     pub(crate) key_home: KeyHome,
 
     /// True if the running command's reads count as hits and misses.
@@ -124,8 +124,8 @@ pub(crate) struct Context<'a> {
     /// they were not delegated.
     pub(crate) home: Option<HomeLink>,
     pub(crate) next_expiry: NextExpiry,
-    /// True if a peer has relayed the commands, and will resend them if this node returns them
-    /// unanswered after waiting for a long script or transaction.
+    /// True if a peer has relayed the commands, and will resend any that come back unanswered. This
+    /// node returns commands that way after they have waited for a long script or transaction.
     pub(crate) has_patient_sender: bool,
     /// True if an outage may be reported by closing the client's connection. False for commands
     /// from a peer that does not support job queues.
@@ -148,21 +148,22 @@ impl<'a> Context<'a> {
     }
 
     /// Returns the table that tracks WATCH for keys which other nodes store. The caller must record
-    /// its writes there. Returns `None` without a site, and in a dry run, which writes nothing.
+    /// its writes in that table. Returns `None` if this node belongs to no site, and in a dry run,
+    /// which writes nothing.
     pub(crate) fn foreign_watches(&self) -> Option<&'a ForeignWatches> {
         let site = self.port.site.as_ref()?;
         (!self.caller.is_on_trial()).then_some(&site.foreign_watches)
     }
 
     /// True for a subscriber that uses RESP 2. It may send only a few commands, because it could
-    /// not tell their replies from published messages.
+    /// not tell the replies to other commands from published messages.
     pub(crate) fn only_listens(&self) -> bool {
         self.subscriber.is_some() && !self.out.is_resp3
     }
 
     /// True if this node is in a site, and some of `keys` are in another shard. Concurrent writes
     /// of such a key could reach different replicas, where two increments would return the same
-    /// number, so they must be serialized.
+    /// number, so the writes must be serialized.
     pub(crate) fn has_remote_owners_in_site(&self, keys: &[Key]) -> bool {
         self.port.site.is_some() && {
             let topology = self.store.handle().topology();
@@ -171,9 +172,9 @@ impl<'a> Context<'a> {
         }
     }
 
-    /// Freezes the time that the command sees, until it or its transaction ends. A TTL that it
-    /// reads and writes back then gives the same deadline. In a transaction or a script, this also
-    /// opens the atomic batch for its writes.
+    /// Freezes the time that the command sees, until the command or its transaction ends. A TTL
+    /// that the command reads and writes back then gives the same deadline. In a transaction or a
+    /// script, this also opens the atomic batch for the writes.
     pub(crate) async fn pin_time(&mut self) -> CommandResult {
         match (&self.caller.pin, &self.caller.group) {
             (Some(_), _) => {}
@@ -194,7 +195,7 @@ impl<'a> Context<'a> {
 
     /// True if the running transaction or script is sure to see all writes of `keys`. The keys must
     /// be assigned to one site, so that one node makes their writes, and every node that has
-    /// substituted for that one must be reachable.
+    /// substituted for that writing node must be reachable.
     pub(crate) fn has_all_writes_of(&self, keys: &[Key]) -> bool {
         let group = self.caller.group.as_ref();
         group.is_some_and(|it| it.has_all_writes && it.span().is_some())
@@ -212,8 +213,8 @@ impl<'a> Context<'a> {
         }
     }
 
-    /// Freezes the command's time if `call` has the option PXAT, so that its deadline is stored to
-    /// the exact millisecond.
+    /// Freezes the command's time if `call` has the option PXAT, so that the key's deadline is
+    /// stored to the exact millisecond.
     pub(crate) async fn with_exact_time<'c>(&mut self, call: Call<'c>) -> CommandResult<Call<'c>> {
         if call.has_exact_deadline() {
             self.pin_time().await?;
@@ -261,15 +262,15 @@ impl<'a> Context<'a> {
         })
     }
 
-    /// Reads up to [`BATCH_MAX`] keys at once. Returns `None` if their values are too large for
-    /// that.
+    /// Reads up to [`BATCH_MAX`] keys at once. Returns `None` if their values are too large for one
+    /// snapshot.
     pub(crate) async fn snapshot(&mut self, keys: &[Key]) -> CommandResult<Option<Snapshot>> {
         let result = Box::pin(self.store.snapshot(keys, &self.caller)).await;
         self.take_snapshot(result, keys).await
     }
 
-    /// Counts the memory and the hits and misses of a snapshot of `keys`, and returns it. Returns
-    /// `None` if the snapshot was refused for its size.
+    /// Counts the memory and the hits and misses of a snapshot of `keys`, and returns the snapshot.
+    /// Returns `None` if the snapshot was refused for its size.
     pub(crate) async fn take_snapshot(
         &mut self,
         result: Result<Snapshot, ServiceError>,
@@ -314,7 +315,7 @@ impl<'a> Context<'a> {
         Ok(())
     }
 
-    /// Writes GET's reply for a key with this value.
+    /// Writes the reply that GET gives for this value.
     pub(crate) async fn reply_with(&mut self, value: Option<&Value>) -> CommandResult {
         match value {
             Some(value) if value.is_compressed() => {
@@ -448,8 +449,8 @@ impl WriteProgress {
         self.written > 0
     }
 
-    /// Converts the `error` of one step into the command's error. If earlier steps have written, it
-    /// says that the command was applied in part.
+    /// Converts the `error` of one step into the command's error. If earlier steps have written,
+    /// the resulting error says that the command was applied in part.
     pub(crate) fn explain(&self, error: CommandError) -> CommandError {
         if self.has_written() {
             error.after_some_writes()

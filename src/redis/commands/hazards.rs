@@ -10,10 +10,10 @@ use crate::core::roles::KeyHome;
 use crate::time::{SystemClock, WallClock};
 
 /// Warns if an LTRIM appears to consume a batch that LRANGE has read, which can lose another site's
-/// elements. It must be called before the LTRIM changes the list of `len` elements.
+/// elements. Call it before the LTRIM changes the list, whose length is `len`.
 pub(super) async fn inspect_trim(context: &Context<'_>, key: &Key, bounds: [i64; 2], len: usize) {
-    // Only these two forms remove a fixed number of elements. Any other keeps a fixed number, as
-    // for a capped feed, and needs no warning.
+    // Only these two forms remove a fixed number of elements. Any other form keeps a fixed number,
+    // as for a capped feed, and needs no warning.
     let count = match bounds {
         [first, -1] if first > 0 => first.unsigned_abs(),
         [0, last] if last < -1 => last.unsigned_abs() - 1,

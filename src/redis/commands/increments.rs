@@ -24,7 +24,7 @@ use crate::redis::keyspace::stored;
 use crate::redis::resp::doubles;
 use crate::redis::resp::error::{CommandError, CommandResult, NOT_A_FLOAT, NOT_AN_INTEGER};
 
-/// The length limit of an increment's result as text.
+/// The most bytes in the text of an increment's result.
 const REPLY_BYTES_MAX: usize = 64;
 
 #[derive(Debug, Clone, Copy)]
@@ -50,8 +50,8 @@ async fn add_share(
         Amount::Fraction(None) => return Ok(None),
     };
     // If a script has read the key's values, the amount may be derived from them, as for a refund.
-    // Such an amount is not added as an increment, because it would count twice if two sites ran
-    // the script concurrently.
+    // Such an amount is not added as an increment, because the amount would count twice if two
+    // sites ran the script concurrently.
     let is_derived = label.is_some() && context.script.as_ref().is_some_and(|it| it.has_read(key));
     let is_too_long = label.is_some_and(|it| it.len() > context.port.limits.body_max_bytes);
     if is_derived || is_too_long || !context.store.has_level(Level::Shares).await? {
@@ -76,8 +76,8 @@ async fn add_share(
     }
 }
 
-/// INCRBY on a string that is not a counter. It can still succeed if increments by fractions have
-/// added up to an integer.
+/// INCRBY on a string that is not a counter. The command can still succeed if increments by
+/// fractions have added up to an integer.
 pub(super) async fn add_to_string(
     context: &mut Context<'_>,
     key: &Key,

@@ -1,8 +1,8 @@
 //! The commands for lists (ADR 60).
 //!
-//! Each element has a label, which gives its position. For a push, the key's owner chooses the
-//! labels. Every other write is a decision, which finds its elements by a query, and then names
-//! them by their labels.
+//! Each element has a label, which gives the element's position. For a push, the key's owner
+//! chooses the labels. Every other write is a decision, which finds its elements by a query, and
+//! then names them by their labels.
 
 use std::sync::Arc;
 
@@ -176,8 +176,8 @@ pub(crate) async fn rpoplpush(context: &mut Context<'_>, call: Call<'_>) -> Comm
     transfer(context, call, ListEnd::Tail, ListEnd::Head).await
 }
 
-/// Moves an element between lists. It adds before it removes, so a crash between two shards
-/// duplicates a job rather than losing it.
+/// Moves an element between lists. The element is added to the target before it is removed from the
+/// source, so a crash between two shards duplicates a job rather than losing it.
 async fn transfer(
     context: &mut Context<'_>,
     call: Call<'_>,
@@ -209,8 +209,8 @@ pub(crate) fn lrange(call: Call) -> CommandResult<Query> {
     })
 }
 
-/// Reads the list element at the index in argument 2. As in Redis, an invalid index is an error
-/// only if the list exists.
+/// Reads the list element whose index is given by argument 2. As in Redis, an invalid index is an
+/// error only if the list exists.
 async fn indexed(context: &mut Context<'_>, call: Call<'_>) -> CommandResult<Option<Answer>> {
     let index = call.integer(2);
     let query = index
@@ -236,7 +236,7 @@ pub(crate) async fn lset(context: &mut Context<'_>, call: Call<'_>) -> CommandRe
 }
 
 /// Stores the command's last argument as the list element at the position `label`. The command is
-/// retried if the list has gone since it was read.
+/// retried if the list has gone since the list was read.
 async fn set_element(context: &mut Context<'_>, call: Call<'_>, label: Arc<str>) -> CommandResult {
     let value = stored_value(context, call, call.request.count() - 1)?;
     let edit = Edit::SetElements(ElementKind::List, vec![(label, value)]);

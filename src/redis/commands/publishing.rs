@@ -39,8 +39,8 @@ pub(crate) async fn publish(context: &mut Context<'_>, call: Call<'_>) -> Comman
     Ok(())
 }
 
-/// Publishes the first messages of `calls` in one step, and returns their number. After an error,
-/// nothing was published.
+/// Publishes the first messages of `calls` in one step, and returns how many it has published.
+/// After an error, nothing was published.
 pub(crate) async fn publish_some(
     context: &mut Context<'_>,
     calls: &[Call<'_>],

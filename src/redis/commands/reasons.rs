@@ -1,4 +1,4 @@
-//! The reasons for which commands are refused, as their clients read them.
+//! The texts that tell a client why its command is refused.
 
 use crate::core::accounting::databases::{DATABASES, REDIS_KEY_ROOT};
 use crate::core::id::{Key, Zone};
@@ -43,7 +43,8 @@ pub(crate) const NOT_SERVED: &str =
     "causet serves only the commands for sessions, caches and counters";
 
 /// Returns the advice for an error message: which database the job queue `key` should use, or how
-/// to configure one. Any flag that it suggests is valid together with the node's current settings.
+/// to configure one. Any flag that the advice suggests is valid together with the node's current
+/// settings.
 pub(crate) fn home_for_jobs(key: &Key, roles: &KeyRoles, site: Option<&Zone>) -> String {
     let database_of = |prefix: &str| {
         let number = prefix.strip_prefix(REDIS_KEY_ROOT)?.strip_suffix('/')?;

@@ -1,9 +1,9 @@
 //! The calls in scripts that Redis 7.0 rejects before it runs them.
 //!
-//! When the port refuses a call that Redis would have run, the script ends. The calls listed here
-//! get Redis' own error instead, because libraries try them in `redis.pcall` to choose a fallback.
-//! The rows have the arities and the flag `noscript` from COMMAND at Redis 7.0.15, and a black-box
-//! test compares them.
+//! When the Redis port refuses a call that Redis would have run, the script ends. The calls listed
+//! here get Redis' own error instead, because libraries try them in `redis.pcall` to choose a
+//! fallback. The rows have the arities and the flag `noscript` from COMMAND at Redis 7.0.15, and a
+//! black-box test compares the rows with that output.
 
 use super::signature::has_arity;
 use super::spec::{CommandSpec, Handler};
@@ -38,8 +38,8 @@ const fn denied(name: &'static str, arity: i8) -> RedisCommand {
     }
 }
 
-/// The commands without subcommands that the port refuses, and the blocking pops, which Redis
-/// denies to scripts.
+/// The commands that the Redis port refuses and that have no subcommands. The list also has the
+/// blocking pops, because Redis denies them to scripts.
 #[rustfmt::skip]
 const COMMANDS: &[RedisCommand] = &[
     denied("BGREWRITEAOF", 1), denied("BGSAVE", -1), denied("BLMOVE", 6), denied("BLPOP", -3),

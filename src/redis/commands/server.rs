@@ -16,7 +16,8 @@ use crate::redis::state::slow_log::SlowLog;
 use crate::redis::state::usage::Usage;
 use crate::time::SystemClock;
 
-/// The Redis version that the port reports. Client libraries choose their commands by it.
+/// The Redis version that this server reports. Client libraries choose their commands by this
+/// version.
 pub(crate) const REDIS_VERSION: &str = "7.0.0";
 
 pub(crate) fn time(context: &mut Context, _: Call) -> CommandResult {

@@ -34,7 +34,8 @@ pub(crate) async fn spop(context: &mut Context<'_>, call: Call<'_>) -> CommandRe
     pops::remove(context, call.key(), answer).await
 }
 
-/// SMOVE. It adds before it removes, so that a crash between two shards loses no member.
+/// SMOVE. The member is added to the target before it is removed from the source, so that a crash
+/// between two shards loses no member.
 pub(crate) async fn smove(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
     let source = call.key();
     let target = &call.keys[1];
@@ -188,7 +189,8 @@ fn page_of_members(after: Option<Arc<str>>, limit: usize) -> KeyQuery {
 }
 
 /// Computes an intersection or a difference without reading all sets. It reads the smallest set of
-/// an intersection, or the first set of a difference, and looks its members up in the others.
+/// an intersection, or the first set of a difference, and looks that set's members up in the other
+/// sets.
 async fn probe(
     context: &mut Context<'_>,
     keys: &[Key],

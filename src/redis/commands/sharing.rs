@@ -23,8 +23,8 @@ pub(crate) enum Sharing {
     Message,
 }
 
-/// A command that needs only one write from feature level 4 on, unless it has a condition such as
-/// NX.
+/// A command that can run as a single write. This requires feature level 4 or later, and no
+/// condition such as NX.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum SingleWrite {
     Set,
@@ -35,7 +35,7 @@ pub(crate) enum SingleWrite {
 }
 
 impl SingleWrite {
-    /// Returns the command's write, or `None` if it has a condition or a bad argument.
+    /// Returns the command's write, or `None` if the command has a condition or a bad argument.
     pub(crate) async fn to_write(self, call: Call<'_>, limit: usize) -> Option<ClientWrite> {
         match self {
             Self::Set if call.has_exact_deadline() => None,

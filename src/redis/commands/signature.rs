@@ -27,7 +27,7 @@ pub(crate) enum KeyPlaces {
     TargetAndSources,
     /// The key is followed by a database. The same name in that database is the second key.
     Moved,
-    /// Like `FirstTwo`. The option DB gives the database of the second.
+    /// Like `FirstTwo`. The option DB gives the database of the second key.
     Copied,
     /// All arguments but the last, which is a timeout.
     BeforeTimeout,
@@ -66,7 +66,7 @@ pub(crate) struct Signature {
     /// The number of arguments, including the name. A negative number -N means at least N.
     pub(crate) arity: i8,
     pub(crate) keys: KeyPlaces,
-    /// How the command uses its keys if it has no options.
+    /// How the command uses its keys when no options are given.
     pub(crate) usage: Usage,
 }
 
@@ -92,9 +92,9 @@ impl Signature {
         Ok(())
     }
 
-    /// Iterates over the keys in `request`, each with its database. `database` is the selected one.
-    /// If the request states an invalid number of keys, this yields none, and the command's handler
-    /// reports the error.
+    /// Iterates over the keys in `request`, each with its database. `database` is the connection's
+    /// selected database. If the request states an invalid number of keys, this yields none, and
+    /// the command's handler reports the error.
     pub(crate) fn key_names<'a>(
         &self,
         request: &'a Request,

@@ -49,11 +49,11 @@ pub(crate) struct Flags(u32);
 impl Flags {
     /// The command's read counts as a hit or a miss, although the command also writes.
     pub(crate) const LOOKUP: Self = Self(1);
-    /// The command is a scan. Its errors need special care: after one, phpredis 5 matches each
-    /// later reply to the wrong command.
+    /// The command is a scan. Its errors need special care: after such an error, phpredis 5 matches
+    /// each later reply to the wrong command.
     pub(crate) const SCAN: Self = Self(1 << 1);
-    /// The command changes the connection's settings, and the client relies on that without reading
-    /// the reply.
+    /// The command changes the connection's settings, and the client relies on the change without
+    /// reading the reply.
     pub(crate) const SETTING: Self = Self(1 << 2);
     /// The command's argument is the database of the following commands.
     pub(crate) const SELECTS: Self = Self(1 << 3);
@@ -71,13 +71,13 @@ impl Flags {
     /// also covers requests for the channels and the key through which Sentinel and
     /// StackExchange.Redis identify a master.
     pub(crate) const PROBE: Self = Self(1 << 9);
-    /// Only operators, monitors and replicas normally send the command. That it is refused is
+    /// Only operators, monitors and replicas normally send the command. Refusing the command is
     /// therefore no obstacle to migrating an application from Redis.
     pub(crate) const OPERATIONAL: Self = Self(1 << 10);
     /// Applications rely on this subcommand, although its command has the flag `OPERATIONAL`.
     pub(crate) const ESSENTIAL: Self = Self(1 << 11);
-    /// The port serves this subcommand. It refuses the same command's subcommands that lack this
-    /// flag.
+    /// The Redis port serves this subcommand. Other subcommands of the same command are refused
+    /// unless they have this flag too.
     pub(crate) const SERVED: Self = Self(1 << 12);
     /// The command's name is not in the table.
     pub(crate) const UNKNOWN: Self = Self(1 << 13);
@@ -85,20 +85,22 @@ impl Flags {
     pub(crate) const AT_SENTINEL: Self = Self(1 << 14);
     /// The command may make several writes, although it names at most one key.
     pub(crate) const SWEEPS: Self = Self(1 << 15);
-    /// The command copies data, so it may add as many bytes to the store as its keys already hold.
+    /// The command copies data, so it may add as many bytes to the store as the command's keys
+    /// already hold.
     pub(crate) const COPIES: Self = Self(1 << 16);
     /// The command only removes data, so it never has to wait for evictions to free space.
     pub(crate) const REMOVES: Self = Self(1 << 17);
 
     /// The command is refused while the cluster is below feature level 5.
     pub(crate) const LEVEL_5: Self = Self(1 << 18);
-    /// The command lists the members of sets or sorted sets. If it stores them, its first key is
-    /// the target.
+    /// The command lists the members of sets or sorted sets. If the command stores the members, its
+    /// first key is the target.
     pub(crate) const LISTS: Self = Self(1 << 19);
-    /// The command deletes its keys. If its client has just read a key's members, it removes only
-    /// the known members (ADR 59).
+    /// The command deletes its keys. If the client has just read a key's members, the command
+    /// removes only the known members (ADR 59).
     pub(crate) const DELETES: Self = Self(1 << 20);
-    /// The command pads a string up to an offset, so the offset decides how many bytes it adds.
+    /// The command pads a string up to an offset, so the offset decides how many bytes the command
+    /// adds.
     pub(crate) const PADS: Self = Self(1 << 21);
     /// The reply contains field values or scores, even without an option such as WITHSCORES.
     pub(crate) const VALUES: Self = Self(1 << 22);
@@ -110,16 +112,16 @@ impl Flags {
     /// The command moves an element to its second key. That key only receives, so it is exempt from
     /// the requirement of `HANDS_OUT`.
     pub(crate) const MOVES: Self = Self(1 << 25);
-    /// The command concerns the clients of the node that runs it, so it must not be relayed to
-    /// another node as part of a transaction.
+    /// The command concerns the clients of the node that runs it, so the command must not be
+    /// relayed to another node as part of a transaction.
     pub(crate) const OF_NODE: Self = Self(1 << 26);
-    /// The command takes nothing out of a queue, so any site may run it while the queue's own site
-    /// is out of reach.
+    /// The command takes nothing out of a queue, so any site may run the command while the queue's
+    /// own site is out of reach.
     pub(crate) const ADDS: Self = Self(1 << 27);
     /// The command empties the selected database.
     pub(crate) const FLUSHES: Self = Self(1 << 28);
-    /// The command adds to one key, and an EXPIRE that follows it may be merged into the same
-    /// write.
+    /// The command adds to one key, and an EXPIRE that follows the command may be merged into the
+    /// same write.
     pub(crate) const CARRIES_EXPIRY: Self = Self(1 << 29);
 
     pub(crate) fn has(self, flag: Self) -> bool {
@@ -148,10 +150,10 @@ pub(crate) struct CommandSpec {
     /// How the command blocks when it finds nothing; `None` if it never blocks.
     pub(crate) blocking: Option<Blocking>,
     /// A function that tells whether a request may make several writes, given the size limit of one
-    /// write. If it is `None`, the command's keys and flags decide that.
+    /// write. If there is no function, the command's keys and flags decide that.
     pub(crate) is_group: Option<fn(&Request, usize) -> bool>,
-    /// A function that derives from a request's options how it uses its keys; `None` if the options
-    /// make no difference.
+    /// A function that derives from a request's options how the command uses its keys; `None` if
+    /// the options make no difference.
     usage_with_options: Option<fn(&Request) -> Usage>,
     flags: Flags,
     forms: Forms,
@@ -237,7 +239,7 @@ impl CommandSpec {
         self
     }
 
-    /// Sets the function that derives from a request's options how it uses its keys.
+    /// Sets the function that derives from a request's options how the command uses its keys.
     pub(super) const fn with_options(mut self, usage: fn(&Request) -> Usage) -> Self {
         self.usage_with_options = Some(usage);
         self

@@ -1,5 +1,5 @@
 //! The commands that change a stream (ADR 60). All of them run on the one node that is responsible
-//! for the stream, so that its IDs stay unique and ordered.
+//! for the stream, so that the stream's IDs stay unique and ordered.
 
 pub(super) mod reading;
 
@@ -70,8 +70,8 @@ struct Trimming {
 }
 
 impl Trimming {
-    /// Parses the trimming option at argument `index`, and returns the index after it. Returns
-    /// `None` if that argument is no trimming option.
+    /// Parses the trimming option at argument `index`, and returns the index of the argument after
+    /// the option. Returns `None` if that argument is no trimming option.
     fn take(&mut self, call: Call, index: usize) -> CommandResult<Option<usize>> {
         let option = call.argument(index);
         let rest = call.request.count() - index - 1;

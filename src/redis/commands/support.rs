@@ -1,5 +1,5 @@
-//! Tells whether a site would serve a command that appears in a Redis server's statistics, for the
-//! dry run of an import.
+//! Tells whether a site would serve a command. The dry run of an import asks this for each command
+//! in the statistics of the source Redis server.
 
 use super::spec::Flags;
 use super::{reasons, table};
@@ -9,9 +9,9 @@ use crate::redis::resp::request::Request;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum CommandSupport {
     Served,
-    /// Served, with the grant `script` on a secured node.
+    /// Served. On a secured node, the client needs the grant `script`.
     Script,
-    /// Served only for keys whose commands all run on one node in the cluster, such as job queues.
+    /// Served only for keys, such as job queues, whose commands all run on one node in the cluster.
     Queue,
     /// Refused, but only operators and monitors send it, so applications work without it.
     Operational,

@@ -72,8 +72,8 @@ static GROUPS: &[(&str, &[CommandSpec])] = &[
     ("Server", SERVER),
 ];
 
-/// The table's entry for all unknown commands. Metrics and the log show its name instead of the
-/// client's text, which could be anything, even an access token.
+/// The table's entry for all unknown commands. Metrics and the log show this entry's name instead
+/// of the client's text, which could be anything, even an access token.
 static UNKNOWN: CommandSpec = refused("unknown", reasons::NOT_SERVED).with(Flags::UNKNOWN);
 
 #[rustfmt::skip]

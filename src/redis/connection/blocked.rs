@@ -3,8 +3,9 @@
 //! Each attempt is an ordinary command that does not wait. In between, the command holds only a
 //! ticket (its registration as a waiter), and its share of the memory budget for requests.
 //!
-//! Invariant: a waiting command is registered with an owner of each of its keys, which wakes it
-//! whenever that key can serve it. It therefore needs no retry timer, even after a failed attempt.
+//! Invariant: a waiting command is registered with an owner of each of its keys, which wakes the
+//! command whenever that key can serve it. The command therefore needs no retry timer, even after a
+//! failed attempt.
 
 use std::time::Duration;
 
@@ -25,21 +26,22 @@ use crate::redis::state::site::SiteState;
 use crate::redis::state::statistics::Counted;
 use crate::redis::state::tickets::Ticket;
 
-/// The memory that the wait for one key takes at this node, beyond its argument and its text.
+/// The memory that the wait for one key takes at this node, apart from the key's argument and the
+/// key's stored text.
 const KEY_WEIGHT: usize = 64;
 
 /// A blocked command with at most this much estimated memory needs no reservation in the budget,
 /// and so is never refused.
 const CONNECTION_WEIGHT: usize = 4 << 10;
 
-/// The minimum interval between the retries of a blocking command, after the first few. It doubles
-/// up to `ATTEMPT_INTERVAL_MAX`. Retries can keep failing while the home (the node that runs the
-/// command) changes, or lacks an element that another replica has.
+/// The minimum interval between the retries of a blocking command, after the first few. The
+/// interval doubles up to `ATTEMPT_INTERVAL_MAX`. Retries can keep failing while the home (the node
+/// that runs the command) changes, or lacks an element that another replica has.
 const ATTEMPT_INTERVAL: Duration = Duration::from_millis(2);
 const ATTEMPT_INTERVAL_MAX: Duration = Duration::from_millis(100);
 
-/// Waits for a permit to retry a blocking command at `home`, the node that runs it. The permits are
-/// limited, because all blocked commands retry at once after a failover.
+/// Waits for a permit to retry a blocking command at `home`, the node that runs the command. The
+/// permits are limited, because all blocked commands retry at once after a failover.
 pub(super) async fn admit<'a>(
     context: &Context<'a>,
     home: Option<KeyHome>,

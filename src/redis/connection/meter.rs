@@ -1,5 +1,5 @@
-//! Times and counts commands at the node to which their client is connected, wherever they run (ADR
-//! 62).
+//! Times and counts each command at the node to which its client is connected, even if another node
+//! runs the command (ADR 62).
 //!
 //! Commands are timed in batches. A batch is one command, or several that were answered together
 //! because they were pipelined, relayed in one message or run by EXEC. Each command gets the time
@@ -35,8 +35,8 @@ pub(super) struct CommandMeter {
     /// The command table's entry for each command that is being timed. Rejected commands are left
     /// out.
     rows: Vec<Row>,
-    /// The commands that the slow log will name if this batch turns out slow: its first scripts, or
-    /// else its first command.
+    /// The commands that the slow log will name if this batch turns out slow: the batch's first
+    /// scripts, or else the batch's first command.
     suspects: Vec<Suspect>,
     has_script: bool,
 }
@@ -70,7 +70,7 @@ impl CommandMeter {
     }
 
     /// Adds `commands` to the batch that is being timed, and counts the errors in `replies`.
-    /// `replies` may be empty if they have already been sent.
+    /// `replies` may be empty if the replies have already been sent.
     pub(super) fn add(
         &mut self,
         context: &Context,
@@ -120,7 +120,7 @@ impl CommandMeter {
         let share_us = duration_us / self.rows.len().max(1) as u64;
         for row in &self.rows {
             // CAUSET.AWAIT is recorded with a duration of zero. Like a blocking command, it waits
-            // because its client has asked it to.
+            // because its client has asked for the wait.
             if row.spec.has(Flags::TIMES_OUT) {
                 executor.observe(*row, 0, 0);
             } else {
@@ -152,14 +152,14 @@ impl CommandMeter {
     }
 }
 
-/// Counts an error reply to this node's client. `command` is `None` if it was not parsed.
+/// Counts an error reply to this node's client. `command` is `None` if the request was not parsed.
 pub(super) fn count_error(context: &Context, command: Option<&Command>, code: &str) {
     let name = command.map_or(UNPARSED, |it| it.spec().signature.name);
     let metrics = context.store.handle().metrics();
     let labels = [name, code];
     metrics.redis_error_replies.with_label_values(&labels).inc();
-    // NOSCRIPT is expected, because libraries load a script only after a call by its hash has
-    // failed.
+    // NOSCRIPT is expected, because libraries load a script only after a call by the script's hash
+    // has failed.
     let is_probe = command.is_some_and(|it| it.has(Flags::PROBE));
     if code == "NOSCRIPT" || is_probe && matches!(code, "ERR" | "UNSUPPORTED") {
         metrics

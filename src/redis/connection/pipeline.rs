@@ -1,7 +1,7 @@
 //! Decides the fate of the commands that a client has sent behind a failed one (ADR 44).
 //!
-//! RESP does not mark pipelines. For the port, a pipeline ends when every received byte belongs to
-//! an answered request.
+//! RESP does not mark pipelines. For the Redis port, a pipeline ends when every received byte
+//! belongs to an answered request.
 
 /// The state of a connection's present pipeline.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -11,7 +11,7 @@ pub(crate) enum Pipeline {
     New,
     Running,
     /// The pipeline's first command got `TRYAGAIN`. go-redis then sends the whole pipeline again,
-    /// so the later writes are refused too, or they would run twice.
+    /// so the later writes are refused too. They would otherwise run twice.
     Repeatable,
     /// The client reads no reply before it has sent everything, and the budget is used up. All
     /// further commands are refused.
@@ -27,7 +27,7 @@ impl Pipeline {
     }
 
     /// True if the rest of the pipeline must be refused. The connection must then be sure that the
-    /// pipeline has ended before it runs any further command.
+    /// pipeline has ended before running any further command.
     pub(crate) fn has_failed(self) -> bool {
         matches!(self, Self::Repeatable | Self::Overflowed)
     }

@@ -1,7 +1,7 @@
 //! Answers a connection's requests in order.
 //!
-//! The session acts on the commands for the connection itself, and queues those of a transaction.
-//! It passes all others, and EXEC, to [`dispatch`].
+//! The session acts on the commands for the connection itself, and queues the commands of a
+//! transaction. It passes all other commands, and EXEC, to [`dispatch`].
 
 use std::net::SocketAddr;
 
@@ -101,7 +101,8 @@ impl<'a> Session<'a> {
         self.transaction.is_some()
     }
 
-    /// Returns the connection's mailbox, or `None` unless it is a subscriber and stays open.
+    /// Returns the connection's mailbox, or `None` unless the connection is a subscriber and stays
+    /// open.
     pub(super) fn mailbox(&self) -> Option<&SubscriberMailbox> {
         let subscriber = self.context.subscriber.as_ref()?;
         (!self.is_closing).then_some(&subscriber.mailbox)
@@ -112,9 +113,9 @@ impl<'a> Session<'a> {
             .is_some_and(SubscriberMailbox::is_within_message)
     }
 
-    /// Moves published messages into the output buffer if that is empty, and returns the number of
-    /// bytes moved. Returns `None` if the subscriber must be closed, because it has missed a
-    /// message or lost its permission.
+    /// Moves published messages into the output buffer if the buffer is empty, and returns the
+    /// number of bytes moved. Returns `None` if the subscriber must be closed, because it has
+    /// missed a message or lost its permission.
     pub(super) fn take_messages(&mut self) -> Option<usize> {
         publishing::review_grants(&mut self.context).ok()?;
         let mailbox = &self.context.subscriber.as_ref()?.mailbox;
@@ -137,7 +138,7 @@ impl<'a> Session<'a> {
     /// True if the session can answer a complete request.
     pub(super) fn has_request(&mut self) -> bool {
         // The connection closes in the last phase of a shutdown. The node may still be handing its
-        // writes to other replicas then, but it can no longer relay commands.
+        // writes to other replicas then, but the node can no longer relay commands.
         let shutdown = &self.context.port.shutdown;
         self.is_closing |=
             shutdown.has_begun() && shutdown.is_overdue() && !self.queue.has_doubts();
@@ -145,8 +146,8 @@ impl<'a> Session<'a> {
             return false;
         }
         if self.needs_login() {
-            // Only one request is parsed at a time, because it may be the AUTH that raises the size
-            // limits for the following ones.
+            // Only one request is parsed at a time, because that request may be the AUTH that
+            // raises the size limits for the following ones.
             return self.queue.fill(LOGIN_LIMITS, 1);
         }
         self.queue
@@ -295,7 +296,8 @@ impl Session<'_> {
         &self.registration.client
     }
 
-    /// Stops timing the latest commands. The connection calls this once their writes are on disk.
+    /// Stops timing the latest commands. The connection calls this once those commands' writes are
+    /// on disk.
     pub(super) fn end_answer(&mut self) {
         self.meter.end(self.executor, &self.context);
     }
@@ -343,8 +345,8 @@ impl Session<'_> {
 
 /// Blocking commands.
 impl Session<'_> {
-    /// Makes one attempt at a blocking command. If it finds nothing, its reply is discarded, and
-    /// the command waits.
+    /// Makes one attempt at a blocking command. If the attempt finds nothing, its reply is
+    /// discarded, and the command waits.
     async fn attempt(&mut self, origin: Origin<'_>) -> CommandResult<Outcome> {
         let port = self.context.port;
         let earlier = self.blocked.take();
@@ -462,8 +464,8 @@ impl Session<'_> {
     }
 
     /// Fails the next command with `error`. The connection is closed if its client would then match
-    /// later replies to the wrong commands. A command outside a pipeline gets no reply at all in
-    /// the cases where clients cope better with a closed connection.
+    /// later replies to the wrong commands. Clients cope better with a closed connection than with
+    /// certain errors. For those errors, a command outside a pipeline gets no reply at all.
     fn fail_next(&mut self, error: CommandError) {
         let command = self.queue.pop();
         let is_alone = self.pipeline == Pipeline::New && self.queue.is_drained();
@@ -491,7 +493,8 @@ impl Session<'_> {
         report::reply(&mut self.context, command, error);
     }
 
-    /// Makes sure that no transaction commits without the `refused` command.
+    /// Makes sure that a transaction cannot commit if the `refused` command was meant to be part of
+    /// it.
     fn spoil_transaction(&mut self, refused: Option<&CommandSpec>) {
         match &mut self.transaction {
             Some(_) if refused.and_then(CommandSpec::control) == Some(Control::Exec) => {

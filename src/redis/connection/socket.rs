@@ -33,8 +33,8 @@ pub(super) struct Socket<'a, S> {
     pub(super) has_input_ended: bool,
     /// True while the TLS layer may still buffer bytes that were written to it.
     pub(super) is_unflushed: bool,
-    /// True if the client has stopped reading: a wait for it has timed out, and no byte has been
-    /// sent since.
+    /// True if the client has stopped reading: a wait for the client has timed out, and no byte has
+    /// been sent since.
     pub(super) is_reader_stalled: bool,
 }
 
@@ -49,7 +49,7 @@ impl<'a, S: ClientStream> Socket<'a, S> {
         }
     }
 
-    /// Sends as much as the socket takes now. Returns true if that was progress.
+    /// Sends as much as the socket takes now. Returns true if it has made progress.
     pub(super) fn send(
         &mut self,
         out: &mut Output,
@@ -92,8 +92,8 @@ impl<'a, S: ClientStream> Socket<'a, S> {
     }
 }
 
-/// Sends `last`, and ends the stream. Closing a socket with unread bytes would reset it, which can
-/// discard the last reply.
+/// Sends `last`, and ends the stream. Closing a socket with unread bytes would reset the
+/// connection, which can discard the last reply.
 pub(crate) async fn close(stream: &mut (impl AsyncRead + AsyncWrite + Unpin), last: &[u8]) {
     let exchange = async {
         stream.write_all(last).await?;

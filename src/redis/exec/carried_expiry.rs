@@ -16,9 +16,9 @@ use crate::redis::commands::spec::Flags;
 use crate::redis::resp::error::CommandResult;
 use crate::redis::resp::input::FREE_WEIGHT;
 
-/// Calls `command` like [`Executor::call`]. If `next` is an EXPIRE of the same key, it tries to
-/// apply both in one write. The returned flag is true if it did, and both replies are then in the
-/// output.
+/// Calls `command` like [`Executor::call`]. If `next` is an EXPIRE of the same key, this tries to
+/// apply both commands in one write. The returned flag is true if they were merged, and both
+/// replies are then in the output.
 pub(super) async fn call(
     executor: &Executor,
     context: &mut Context<'_>,

@@ -1,5 +1,5 @@
 //! A parsed request, with its row in the command table, its stored keys and its route. A node
-//! derives them once.
+//! derives these only once for each request.
 
 use super::listed;
 use super::route::Route;
@@ -34,11 +34,11 @@ pub(crate) struct Command {
     /// For a DEL, the indexes of the keys whose members its client has just read (see
     /// [`Call::listed`]).
     pub(super) listed: Box<[usize]>,
-    /// Tells which node must run the command; `None` if the node to which the client is connected
-    /// runs it.
+    /// Tells which node must run the command; `None` if the command runs on the node to which the
+    /// client is connected.
     pub(crate) route: Option<Route>,
-    /// The error that any client would get for this request, such as a wrong arity. It is reported
-    /// only after the client has logged in.
+    /// The error that any client would get for this request, such as a wrong arity. The error is
+    /// reported only after the client has logged in.
     defect: Option<Box<CommandError>>,
 }
 
@@ -144,11 +144,12 @@ impl Command {
     }
 
     /// Refuses a pop, or a command that changes or awaits a stream, unless its keys suit a job
-    /// queue. One node must run their commands for all sites, and they must never be evicted.
+    /// queue. One node must run the commands on those keys for all sites, and the keys must never
+    /// be evicted.
     fn check_single_home(&self, context: &Context) -> CommandResult {
         let port = context.port;
-        // A move from a list to itself is allowed in a cache, because it gives no element away.
-        // Caches use such a move to wait for a signal.
+        // A move from a list to itself is allowed in a cache, because the move gives no element
+        // away. Caches use such a move to wait for a signal.
         if let [source, target] = &self.keys[..]
             && self.spec().has(Flags::MOVES)
             && source == target
@@ -214,8 +215,8 @@ impl Command {
             context.pace.spend(0).await;
             let check = |usage| context.client.check_grants(usage, key.as_str());
             if is_script {
-                // Each declared key needs a read or write grant even if the script never uses it,
-                // because the script still locks that key.
+                // Each declared key needs a read or write grant even if the script never uses the
+                // key, because the script still locks that key.
                 check(Usage::Write).or_else(|_| check(Usage::Read))?;
             } else {
                 check(self.usage)?;
@@ -225,7 +226,7 @@ impl Command {
     }
 
     /// Refuses a command that can acquire an application's lock, such as SET NX, if several nodes
-    /// could run it at once and so each grant the same lock.
+    /// could run the command at once. Each of them could then grant the same lock.
     fn check_decision(&self, context: &Context) -> CommandResult {
         let port = context.port;
         if self.usage.is_decision()
@@ -319,7 +320,7 @@ pub(crate) fn written_keys(commands: &[Command]) -> impl Iterator<Item = &Key> {
     writers.flat_map(|it| &it.keys)
 }
 
-/// Returns the home of a command: the node that must run it. Normally its keys decide that. The
+/// Returns the home of a command: the node that must run it. Normally its keys decide the home. The
 /// selected database decides for a script without keys, and for the flush of a database that holds
 /// job queues.
 fn home_of(site: &SiteState, spec: &CommandSpec, keys: &[Key], database: Database) -> KeyHome {

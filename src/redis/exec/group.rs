@@ -1,9 +1,10 @@
 //! Runs a transaction, a script or a command of several writes as a *group* (protocol §29). The
 //! group's writes go into one *span*, which is stored and applied whole.
 //!
-//! A group first takes its key locks. If its scripts need them, it then takes the right to claim
-//! undeclared keys, and a seat (a Lua state). It joins a span last, because an open span holds back
-//! the node's other work, and must not do so while the group waits for another command.
+//! A group first takes its key locks. As far as its scripts need them, the group then takes two
+//! more things: the right to claim undeclared keys, and a seat (a Lua state). The group joins a
+//! span last, because an open span holds back the node's other work, and must not do so while the
+//! group waits for another command.
 
 use std::cell::Cell;
 
@@ -25,8 +26,9 @@ use crate::redis::resp::output::Mark;
 use crate::redis::scripts::habits::Habit;
 use crate::service::{Group, GroupPlan, ServiceError, StepCause};
 
-/// The most attempts to run a transaction or a script. It may have to restart once to get the right
-/// to lock undeclared keys, and once to join the queue of slow scripts.
+/// The most attempts to run a transaction or a script. The transaction or script may have to
+/// restart once to get the right to lock undeclared keys, and once to join the queue of slow
+/// scripts.
 const STARTS_MAX: usize = 3;
 
 /// Where the keys of a transaction, script or multi-key write are stored, as seen from this node.
@@ -61,14 +63,14 @@ pub(super) struct GroupRun<'r> {
     /// The permit to use a Lua state, for the group's scripts; `None` if it has no script.
     pub(super) seat: Option<Seat>,
     pub(super) habit: Habit,
-    /// The function that may delegate the group to another node. It is set only if the group
-    /// declares no key, and is applied to the first key that its script uses.
+    /// The function that may delegate the group to another node. The function is set only if the
+    /// group declares no key, and is applied to the first key that the group's script uses.
     pub(super) diversion: Cell<Option<Diversion>>,
     pub(super) diverted: Cell<Option<Execution>>,
 }
 
 /// Runs a group (a transaction, script or multi-key write) that has passed its checks, unless
-/// `diversion` names another node that should run it.
+/// `diversion` names another node that should run the group.
 pub(super) async fn execute(
     executor: &Executor,
     context: &mut Context<'_>,
@@ -84,8 +86,8 @@ pub(super) async fn execute(
     let was_long =
         scripts.habit(context).was_long || context.port.long_groups.was_long(&context.client);
     // After a long transaction or script, the node has a cooldown in which delayed writes catch up,
-    // and no other long one may start. This also applies before delegating, because the delayed
-    // writes may be for the shard that would get the delegated commands.
+    // and no other long transaction or script may start. This also applies before delegating,
+    // because the delayed writes may be for the shard that would get the delegated commands.
     if spread != Spread::Scattered && was_long && is_cooling(context) {
         return Err(CommandError::Cooldown);
     }
@@ -153,8 +155,8 @@ fn is_cooling(context: &Context) -> bool {
 }
 
 /// True if the running transaction or script has written across a pause of this process, during
-/// which another node may have taken over its keys. That node may have made a conflicting write,
-/// such as granting the same lock.
+/// which another node may have taken over the transaction's or script's keys. That node may have
+/// made a conflicting write, such as granting the same lock.
 fn may_have_lost_home(context: &Context) -> bool {
     let group = context.caller.group.as_ref();
     let group = group.filter(|it| it.has_written() && !it.has_sent);
@@ -170,8 +172,8 @@ fn may_have_lost_home(context: &Context) -> bool {
 }
 
 /// Decides whether a transaction or script whose keys are in another shard is delegated. Returns
-/// `None` to run it here. If it was already delegated to this node, it goes back to its sender
-/// unanswered.
+/// `None` to run it here. A transaction or script that was already delegated to this node goes back
+/// to its sender unanswered.
 pub(super) fn divert(
     context: &Context,
     commands: &[Command],
@@ -256,7 +258,7 @@ pub(super) fn check_reply(context: &mut Context, start: Mark) -> CommandResult {
 }
 
 /// Ends the running transaction or script. The messages that it has published are sent only after
-/// its writes.
+/// its writes have been made.
 async fn finish(context: &mut Context<'_>, has_replied: bool) {
     let must_publish = context.messages.is_some() && (has_replied || context.has_had_effect());
     let span = context.caller.span().filter(|_| must_publish).cloned();

@@ -2,12 +2,12 @@
 //!
 //! A command of several steps locks its keys exclusively. Commands of one step share a lock,
 //! because the key's owner executes each atomically. Commands that are delegated to the same owner
-//! share a lock too, because they take locks again at that owner.
+//! share a lock too, because those commands take locks again at that owner.
 //!
 //! A command joins the queues of all its keys at once. All queues therefore have the same order, so
 //! commands cannot deadlock.
 //!
-//! A script reaches its undeclared keys later, and [claims](claims) them in the same table.
+//! A script reaches its undeclared keys later, and [claims](claims) those keys in the same table.
 
 mod claims;
 
@@ -33,14 +33,14 @@ pub(crate) type KeyHash = u64;
 
 type Queues = HashMap<KeyHash, KeyQueue, BuildHasherDefault<Prehashed>>;
 
-/// The table of key locks that all threads of a port share.
+/// The table of key locks that all threads of the Redis port share.
 #[derive(Debug)]
 pub(crate) struct KeyLocks {
     table: Mutex<Table>,
     /// A semaphore with one permit: the right to claim (lock) keys outside `KEYS`, which only one
     /// script has at a time.
     right: Arc<Semaphore>,
-    /// The random seed of the key hashes. It keeps clients from choosing keys that collide.
+    /// The random seed of the key hashes. The seed keeps clients from choosing keys that collide.
     seed: u64,
 }
 
@@ -73,8 +73,8 @@ pub(crate) enum KeyLockKind {
     DelegatedTo(Address),
     /// The mode for scripts that are delegated to the node at this address. They share a lock only
     /// if they declare the same keys, which the hash identifies. Sharing with any other command
-    /// could deadlock: that command would wait for the script at the remote node, while it holds a
-    /// key here that the script needs.
+    /// could deadlock: that command would wait for the script at the remote node, while holding the
+    /// lock here on a key that the script needs.
     ScriptDelegatedTo(Address, KeyHash),
 }
 
@@ -98,8 +98,8 @@ struct Waiter {
     ready: Notify,
 }
 
-/// A command's locks on all its keys, whether granted or still awaited. Dropping it releases them
-/// to the next commands.
+/// A command's locks on all its keys, whether granted or still awaited. Dropping it releases the
+/// locks to the next commands.
 #[derive(Debug)]
 pub(crate) struct KeyLockGuard<'a> {
     key_locks: &'a KeyLocks,
@@ -107,13 +107,13 @@ pub(crate) struct KeyLockGuard<'a> {
     /// The command's entry in the queues of its keys; `None` if the locks were granted at once.
     waiter: Option<Arc<Waiter>>,
     activity: RefCell<Activity>,
-    /// The period in which this command's script may claim (lock) undeclared keys; `None` until it
-    /// gets that right.
+    /// The period in which this command's script may claim (lock) undeclared keys; `None` until the
+    /// script gets that right.
     tenure: OnceCell<Arc<Tenure>>,
 }
 
-/// Whether a command is using the keys that it has locked. A script that claims one of them as an
-/// undeclared key waits only for running commands.
+/// Whether a command is using the keys that it has locked. A script that claims one of those keys
+/// as an undeclared key waits only for running commands.
 #[derive(Debug, Clone, Default)]
 enum Activity {
     /// The command is waiting for its locks, for a Lua state, or for the right to claim undeclared
@@ -176,7 +176,7 @@ impl KeyLocks {
 }
 
 impl KeyQueue {
-    /// Adds a holder, unless it conflicts with the present ones.
+    /// Adds a holder, unless it conflicts with the present holders.
     fn admit(&mut self, kind: KeyLockKind) -> bool {
         let is_free = self.holders == 0 || self.kind == kind && kind != KeyLockKind::Exclusive;
         if is_free {
@@ -187,7 +187,7 @@ impl KeyQueue {
     }
 
     /// Removes `waiter` if it waits in this queue, and otherwise one holder. Then grants the lock
-    /// to the next waiters that can have it.
+    /// to the next waiters that can have the lock.
     fn leave(&mut self, waiter: Option<&Arc<Waiter>>) {
         match waiter.and_then(|own| self.waiting.iter().position(|it| Arc::ptr_eq(it, own))) {
             Some(place) => drop(self.waiting.remove(place)),
@@ -205,8 +205,8 @@ impl KeyQueue {
 }
 
 impl KeyLockGuard<'_> {
-    /// Returns the length of the longest queue of waiters at this command's keys, or zero if its
-    /// locks were granted at once.
+    /// Returns the length of the longest queue of waiters at this command's keys, or zero if this
+    /// command's locks were granted at once.
     pub(crate) fn followers(&self) -> usize {
         if self.waiter.is_none() {
             return 0;

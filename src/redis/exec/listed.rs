@@ -1,9 +1,9 @@
-//! Finds the keys of a DEL whose members its client has just listed, as by SMEMBERS (ADR 59). Such
+//! Finds the keys of a DEL whose members the client has just listed, as by SMEMBERS (ADR 59). Such
 //! a DEL removes only the known members, and spares those that another site has added.
 //!
-//! Only the client's own node sees all its commands. That node tells the home by a suffix of the
-//! command's name: `DEL@0,2` means that the first and third key were listed. The suffix needs level
-//! 5.
+//! Only the client's own node sees all of that client's commands. That node tells the home by a
+//! suffix of the command's name: `DEL@0,2` means that the first and third key were listed. The
+//! suffix needs level 5.
 
 use tokio::time::Instant;
 
@@ -13,7 +13,7 @@ use crate::redis::commands::spec::{CommandSpec, Flags};
 use crate::redis::state::listings::Listings;
 
 /// Parses a relayed command name such as `DEL@0,2` into the plain name and the indexes after the
-/// `@`. They identify the keys whose members the client has just read.
+/// `@`. The indexes identify the keys whose members the client has just read.
 pub(super) fn split_name(text: &[u8]) -> (&[u8], Box<[usize]>) {
     let Some(end) = text.iter().position(|it| *it == b'@') else {
         return (text, Box::default());
@@ -33,8 +33,9 @@ pub(super) fn join_name(name: &str, indexes: &[usize]) -> String {
     format!("{name}@{}", indexes.join(","))
 }
 
-/// Tracks which sets a client or a script has just listed, as by SMEMBERS. It must see each of
-/// their commands. For a DEL, it returns the indexes of the keys that were listed.
+/// Tracks which sets a client or a script has just listed, as by SMEMBERS. Call it for every
+/// command of that client or script. For a DEL, it returns the indexes of the keys that were
+/// listed.
 pub(super) fn follow(spec: &CommandSpec, keys: &[Key], context: &mut Context) -> Box<[usize]> {
     let slot = match &mut context.script {
         Some(script) => &mut script.listings,

@@ -22,11 +22,11 @@ pub(crate) enum Origin<'a> {
     /// A client of this node. The function sends as many buffered replies as the client's socket
     /// accepts without blocking.
     Client(&'a dyn Fn(&mut Output, &mut task::Context<'_>)),
-    /// A peer that has relayed the command, because it regards this node as the home (the executing
-    /// node) for the keys of this scope.
+    /// A peer that has relayed the command, because that peer regards this node as the home (the
+    /// executing node) for the keys of this scope.
     Peer(Scope),
     /// The node that would normally run the command (its home). It has delegated the command to
-    /// this node, which stores its keys.
+    /// this node, which stores the command's keys.
     Home,
 }
 
@@ -39,10 +39,10 @@ impl Origin<'_> {
     }
 
     /// True if a command that has failed with `error` is returned unanswered to the node that sent
-    /// it, which may be able to retry it or run it elsewhere.
+    /// it. That node may be able to retry the command or run it elsewhere.
     pub(crate) fn takes_back(self, error: &CommandError, is_decision: bool) -> bool {
-        // A decision (a command that can grant a lock) may run only on this node. Returning it to
-        // its sender therefore helps only if the error is transient.
+        // A decision (a command that can grant a lock) may run only on this node. Returning the
+        // decision to its sender therefore helps only if the error is transient.
         let has_remedy =
             error.is_transient() || !is_decision && !matches!(error, CommandError::NotGranted(_));
         !matches!(self, Self::Client(_)) && error.is_refusal() && has_remedy

@@ -1,8 +1,9 @@
 //! The commands of a connection or of a relayed message that have no reply yet.
 //!
 //! A command's keys depend on the selected database. The queue therefore parses no further than the
-//! next command for the connection itself, which could change that. Nor does it parse beyond a
-//! blocking command, which travels alone, because no later one may run while it waits.
+//! next command for the connection itself, which could select another database. Nor does the queue
+//! parse beyond a blocking command. Such a command is relayed alone, because no later command may
+//! run while it waits.
 
 use std::collections::VecDeque;
 
@@ -17,22 +18,22 @@ use crate::redis::state::PortState;
 /// An idle connection keeps capacity for this many commands.
 const KEPT_COMMANDS: usize = 4;
 
-/// The most requests that are parsed ahead of execution. More may be parsed if they are relayed to
-/// another node.
+/// The most requests that are parsed ahead of execution. More may be parsed if the requests are
+/// relayed to another node.
 pub(crate) const LOOKAHEAD: usize = 64;
 
 /// The unanswered commands of one connection or relayed message, in order.
 #[derive(Debug)]
 pub(crate) struct CommandQueue<'a> {
-    /// The received bytes and requests that follow `commands`. Its memory reservation covers
-    /// `commands` too.
+    /// The received bytes and requests that follow `commands`. This field's memory reservation
+    /// covers `commands` too.
     pub(crate) input: Input<'a>,
     /// The parsed commands. They are kept contiguous, so that they form one slice.
     commands: VecDeque<Command>,
     /// This many of the next commands must run one by one.
     separated: usize,
-    /// This many of the next commands were relayed to a node that did not answer, so they may have
-    /// run.
+    /// This many of the next commands were relayed to a node that did not answer, so the commands
+    /// may have run.
     in_doubt: usize,
     /// The answered commands, which are kept until `take_answered` collects them; `None` if this
     /// queue drops them.
@@ -73,7 +74,8 @@ impl<'a> CommandQueue<'a> {
     }
 
     /// Parses the ready requests, so that there is a [first command](Self::first). If the next
-    /// request is invalid, removes and returns its error. [`Self::fill`] must have returned true.
+    /// request is invalid, removes that request and returns its error. [`Self::fill`] must have
+    /// returned true.
     pub(crate) async fn parse(
         &mut self,
         database: Database,
@@ -145,8 +147,8 @@ impl<'a> CommandQueue<'a> {
         }
     }
 
-    /// Keeps an answered command for `take_answered`, after it was [removed](Self::pop) from the
-    /// queue.
+    /// Keeps an answered command for `take_answered`, after the command was [removed](Self::pop)
+    /// from the queue.
     pub(crate) fn keep_answered(&mut self, command: Command) {
         if let Some(answered) = &mut self.answered {
             answered.push(command);

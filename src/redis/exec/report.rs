@@ -69,8 +69,8 @@ pub(crate) fn warn(context: &Context, command: Option<&Command>, error: &Command
     }
 }
 
-/// Records a refusal in the metrics if it needs an operator's attention. Returns true if it is this
-/// command's first such refusal in the current minute, which the caller must log.
+/// Records a refusal in the metrics if the refusal needs an operator's attention. Returns true for
+/// this command's first such refusal in the current minute. The caller must then log the refusal.
 fn show_in_status(context: &Context, command: Option<&Command>, error: &CommandError) -> bool {
     // A client that has never had a token must not be able to cause a warning.
     let has_lost_token = *error == CommandError::NoAuth && context.client.is_restricted();

@@ -1,8 +1,8 @@
 //! Checks before a group's first write that all its writes will fit into the store, because there
 //! is no rollback (protocol §29).
 //!
-//! Most groups are far smaller than the free space. Any other first runs as a *trial*, a dry run in
-//! which the owners check each write against the state before the group, and apply none.
+//! Most groups are far smaller than the free space. Any other group first runs as a *trial*, a dry
+//! run in which the owners check each write against the state before the group, and apply none.
 
 use std::collections::BTreeMap;
 
@@ -53,7 +53,8 @@ pub(super) async fn judge(
     if script_adds && group.room.is_reserve_low {
         return Err(FULL);
     }
-    // Shards fill evenly, so if this node's store is nearly full, the others may be too.
+    // Shards fill evenly, so if this node's store is nearly full, the other shards' stores may be
+    // too.
     let doubts_others = matches!(group.plan.steps, Some(StepCause::Shards | StepCause::Owner))
         && (group.room.is_nearly_full || context.store.has_met_full_store());
     group.is_admitted = bytes > 0;
@@ -94,7 +95,7 @@ async fn try_all(
         match result.map_err(CommandError::into_cause) {
             Err(error) if error.is_full_store() || error.is_restart() => return Err(error),
             // The dry run stops if a key's owner is unreachable, because each further command would
-            // wait for it too.
+            // wait for that owner too.
             Err(CommandError::Service(error)) if error != ServiceError::ActorStopped => break,
             _ => {}
         }
@@ -107,8 +108,8 @@ async fn try_all(
     }
     let trial = context.caller.group.as_mut().and_then(|it| it.trial.take());
     // The dry run normally keeps its span (the open atomic batch of writes), because a script may
-    // already have read keys in it. A new span is needed only if a refusal has made the dry run
-    // leave its span to wait.
+    // already have read keys within that span. A new span is needed only if a refusal has made the
+    // dry run leave its span to wait.
     if context.caller.span().is_none() {
         context.store.open_group(&mut context.caller).await?;
     }
@@ -121,8 +122,8 @@ fn additions_in(context: &Context) -> Option<usize> {
 }
 
 /// Estimates the bytes that a command will add although it has added nothing in the dry run. This
-/// can happen if an earlier command changes one of its keys, as with COPY after a DEL of its
-/// target.
+/// can happen if an earlier command changes a key that this command uses, as when a DEL removes the
+/// target of a later COPY.
 async fn assume_addition(
     context: &mut Context<'_>,
     command: &Command,

@@ -1,4 +1,4 @@
-//! Tells which node must run a command: the *home* of its keys.
+//! Tells which node must run a command: the *home* of the command's keys.
 
 use crate::core::id::Scope;
 use crate::core::roles::KeyHome;
@@ -49,7 +49,7 @@ impl Route {
     }
 
     /// Returns the scope whose causal history the command uses. Global keys have their own history.
-    /// All other keys use the site's, including keys that are assigned to one site.
+    /// All other keys use the site's history, even keys that are assigned to one site.
     pub(crate) fn history(self) -> Scope {
         match self.home.scope() {
             Scope::Global => Scope::Global,
@@ -64,8 +64,8 @@ impl Route {
     }
 
     /// True if the home (the executing node) of `scope` must treat the command as a decision, which
-    /// no other node may run in its place. A decision on global keys is an ordinary command for its
-    /// site's home, which only forwards it.
+    /// no other node may run in the home's place. A decision on global keys is an ordinary command
+    /// for the site's home, which only forwards the command.
     pub(crate) fn is_decision_in(self, scope: Scope) -> bool {
         self.is_decision && (scope != Scope::Site || self.home != KeyHome::Global)
     }

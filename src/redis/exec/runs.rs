@@ -1,9 +1,9 @@
 //! Batches consecutive commands of a pipeline into a *run*, which saves round trips (ADR 47).
 //!
-//! Reads share one snapshot, and so one round trip to each shard. Writes share one only while they
-//! go to the same other shard: each must depend on the one before, whose write ID that owner
-//! assigns. Published messages share one round trip to the site's other nodes, and one write to
-//! each subscriber.
+//! Reads share one snapshot, and so one round trip to each shard. Writes share a round trip only
+//! while they go to the same remote shard: each write must depend on the previous write, whose ID
+//! that shard's owner assigns. Published messages share one round trip to the site's other nodes,
+//! and one write to each subscriber.
 
 use super::command::Command;
 use super::route::Route;
@@ -64,8 +64,8 @@ impl<'a> Run<'a> {
     pub(super) fn at_start_of(commands: &'a [Command], context: &Context) -> Option<Self> {
         let first = commands.first().filter(|_| commands.len() >= LENGTH_MIN)?;
         let kind = RunKind::of(first, context)?;
-        // Only the first command of a batch is checked for permission to run on this node. The
-        // others can join only if the same check would apply to them.
+        // Only the first command of a batch is checked for permission to run on this node. Other
+        // commands can join the batch only if the same check would apply to them.
         let admission = |it: &Command| {
             let site = context.port.site.as_ref();
             let is_in_queue =
@@ -104,8 +104,9 @@ impl<'a> Run<'a> {
         matches!(self.kind, RunKind::Writes(_)) && context.port.site.is_some()
     }
 
-    /// Answers the first commands of the batch, and returns their number, which may be zero. The
-    /// remaining commands have had no effect. After an error, no command has had an effect.
+    /// Answers the first commands of the batch, and returns how many it has answered, which may be
+    /// zero. The remaining commands have had no effect. After an error, no command has had an
+    /// effect.
     pub(super) async fn execute(
         self,
         executor: &Executor,

@@ -34,11 +34,12 @@ use crate::redis::state::home_link::HomeLink;
 const RUN_TIME_MAX: Duration = Duration::from_secs(600);
 
 /// A script that another node has delegated here asks that node at this interval whether a SCRIPT
-/// KILL has arrived. It starts asking once it has run long enough to be killed.
+/// KILL has arrived. The asking starts once the script has run long enough to be killed.
 const KILL_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// While a script waits to lock an undeclared key, it reports at this interval that it is blocked.
-/// The writes that the script holds back may then run, since it may be waiting for one of them.
+/// The writes that the script holds back may then run, since the script may be waiting for one of
+/// those writes.
 const BLOCKED_INTERVAL: Duration = Duration::from_millis(1);
 
 /// A delegated script remembers at most this many of the undeclared keys that it has claimed
@@ -93,8 +94,8 @@ pub(super) async fn evaluate(
     }
     let replied = result.and_then(|reply| {
         scripting.record(&script, usage);
-        // The reply of a script that has written is never refused for lack of memory, because it
-        // may be the only copy of what the script has removed.
+        // The reply of a script that has written is never refused for lack of memory, because the
+        // reply may be the only copy of what the script has removed.
         if !context.has_had_effect() {
             context.out.reserve(reply.len())?;
         }
@@ -104,7 +105,7 @@ pub(super) async fn evaluate(
     replied.map_err(|error| match error {
         _ if context.has_had_effect() && error.is_refusal() => error.after_some_writes(),
         // The whole transaction or script restarts, which discards the messages that it has queued
-        // for publication. A plain retry would keep them, and so publish them twice.
+        // for publication. A plain retry would keep those messages, and so publish them twice.
         CommandError::NoRoom if context.messages.is_some() => CommandError::Restart,
         error => error,
     })
@@ -138,9 +139,9 @@ struct Evaluation<'a> {
     group: &'a GroupRun<'a>,
     seat: &'a Seat,
     script: &'a Script,
-    /// True if a nearly full store has refused this script on its first run, because its source
-    /// names a command that can add data. Such a run tells nothing about what the script really
-    /// does.
+    /// True if a nearly full store has refused this script on its first run, because the script's
+    /// source names a command that can add data. Such a run tells nothing about what the script
+    /// really does.
     is_refused_by_source: bool,
     may_write: bool,
     known_claims: BTreeSet<KeyHash>,
@@ -156,7 +157,7 @@ struct Evaluation<'a> {
 }
 
 impl Evaluation<'_> {
-    /// Answers the script's calls, and returns its reply.
+    /// Answers the script's calls, and returns the script's final reply.
     async fn serve(
         &mut self,
         mut run: ScriptRun,
@@ -187,8 +188,9 @@ impl Evaluation<'_> {
         }
     }
 
-    /// Fails if the script has run for too long, or was killed. Neither applies while its span (its
-    /// atomic batch of writes) is open, because ending it then would leave half of its writes.
+    /// Fails if the script has run for too long, or was killed. Neither applies while the script's
+    /// span (its atomic batch of writes) is open, because ending the script then would leave half
+    /// of its writes.
     async fn check_time(&mut self, context: &Context<'_>) -> CommandResult {
         if context.caller.span().is_some() || !self.running.is_killable() {
             return Ok(());
@@ -215,8 +217,8 @@ impl Evaluation<'_> {
         home.call(&Callback::CheckKill).await == Some(true)
     }
 
-    /// Records the script as long-running as soon as this run has become long. Waiting for the end
-    /// of the run would miss an endless script.
+    /// Records the script as long-running as soon as its current execution has become long.
+    /// Recording this only when the script ends would miss an endless script.
     fn follow_duration(&mut self, context: &Context) -> CommandResult {
         let group = context.caller.group.as_ref();
         if !self.is_long && group.is_some_and(|it| it.is_long()) {
@@ -253,8 +255,8 @@ impl Evaluation<'_> {
                 group.depend_on(&written);
             }
         }
-        // A script that reads without naming keys, as by SCAN, is likely to use all shards. It is
-        // therefore not delegated to the owner of one shard.
+        // A script that reads without naming keys, as by SCAN, is likely to use all shards. Such a
+        // script is therefore not delegated to the owner of one shard.
         if command.usage.reads() {
             self.group.diversion.set(None);
         }
@@ -388,8 +390,8 @@ impl Evaluation<'_> {
 }
 
 /// Claims (locks) undeclared keys for a script, and returns the causal metadata of the site's
-/// writes so far. Only one script at a time may claim keys. If another one is doing so, this fails
-/// with `Restart` if `may_restart`, and otherwise waits.
+/// writes so far. Only one script at a time may claim keys. If another script is doing so, this
+/// fails with `Restart` if `may_restart`, and otherwise waits.
 pub(crate) async fn claim(
     context: &Context<'_>,
     key_lock: &KeyLockGuard<'_>,

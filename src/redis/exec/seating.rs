@@ -27,8 +27,8 @@ const EXAMINED_MAX: usize = 8;
 pub(crate) struct GroupScripts {
     hashes: Vec<ScriptHash>,
     /// True if a script has not run before, and its source shows that it uses a key outside `KEYS`.
-    /// The script then gets the right to lock such keys before it starts. It would otherwise wait
-    /// for that right in mid-run, perhaps after a write.
+    /// The script then gets the right to lock such keys before it starts. The script would
+    /// otherwise wait for that right in mid-run, perhaps after a write.
     shows_claims: bool,
     /// True if a script is new and its source is known. An EVALSHA that gets NOSCRIPT does not
     /// count as a first run.
@@ -72,8 +72,8 @@ impl GroupScripts {
             .unwrap_or_default()
     }
 
-    /// Records that the scripts have run on the node to which this one delegated them, so that they
-    /// stop counting as new.
+    /// Records that the scripts have run on the node to which they were delegated, so that the
+    /// scripts stop counting as new.
     pub(crate) fn record_delegation(&self, context: &Context) {
         if let Some(site) = context.port.site.as_ref().filter(|_| self.is_first_run) {
             for script in &self.hashes {

@@ -29,12 +29,12 @@ use crate::redis::resp::output::Aggregate;
 use crate::redis::state::PortState;
 use crate::redis::state::usage::Usage;
 
-/// The memory of a queued command in addition to the size of its request. It includes a short
-/// reply.
+/// The memory of a queued command in addition to the size of its request. This overhead includes a
+/// short reply.
 const COMMAND_WEIGHT: usize = 128;
 
-/// The bytes of a command's stored keys that its memory estimate already includes. Longer keys are
-/// counted separately.
+/// The bytes of a command's stored keys that the command's memory estimate already includes. Longer
+/// keys are counted separately.
 const COVERED_KEY_BYTES: usize = 128;
 
 /// The commands that a client has queued since MULTI.
@@ -158,8 +158,8 @@ impl Transaction<'_> {
         self.commands
     }
 
-    /// Returns the transaction's route, which tells the node that must run it. Returns `None` if
-    /// this node belongs to no site, or if EXEC will run nothing.
+    /// Returns the transaction's route, which tells which node must run the transaction. Returns
+    /// `None` if this node belongs to no site, or if EXEC will run nothing.
     pub(crate) fn route(&self, context: &Context) -> Option<Route> {
         self.check(context).ok()?;
         self.route_with_watches(context)
@@ -205,8 +205,8 @@ impl Transaction<'_> {
     }
 
     /// Runs the commands, unless a watched key has changed. A long transaction sends its results as
-    /// they arise. It never waits for the client to read them, because other commands may be
-    /// waiting for its key locks.
+    /// they arise. The transaction never waits for the client to read the results, because other
+    /// commands may be waiting for the transaction's key locks.
     pub(super) async fn execute(
         &self,
         executor: &Executor,
@@ -267,7 +267,7 @@ impl Transaction<'_> {
 }
 
 /// Runs one `command` of a transaction. Returns true if `next` is an EXPIRE that was merged into
-/// the same write. Its reply is then in the output too.
+/// the same write. The EXPIRE's reply is then in the output too.
 async fn step(
     executor: &Executor,
     context: &mut Context<'_>,

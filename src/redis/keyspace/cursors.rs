@@ -3,12 +3,12 @@
 //! A cursor stays valid after its use, because a client may repeat a request. When the table is
 //! full, used cursors go first, so that one long scan does not end the others.
 //!
-//! A scan whose cursor is unknown starts again, since SCAN may return a key twice. Its cursors
-//! count those restarts, because a scan that alternates between nodes would never end.
+//! A scan whose cursor is unknown starts again, since SCAN may return a key twice. The scan's
+//! cursors count those restarts, because a scan that alternates between nodes would never end.
 //!
-//! Lua prints 14 digits of a number, so a cursor has no more. Releases 0.5.0 and 0.6.0 count
-//! restarts only in their own cursors, which have 16 digits. A scan that one of them has restarted
-//! keeps that length.
+//! Lua prints 14 digits of a number, so a cursor has at most 14 digits. Releases 0.5.0 and 0.6.0
+//! count restarts only in their own cursors, which have 16 digits. A scan that one of those
+//! releases has restarted keeps that length.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -21,8 +21,8 @@ const BYTES_MAX: usize = 2 << 20;
 /// The memory of a cursor, apart from its key.
 const CURSOR_BYTES: usize = 96;
 
-/// The most times that a scan may restart. A cursor holds the count in its low bits, so this is
-/// also their mask.
+/// The most times that a scan may restart. A cursor holds the count in its low bits, so this
+/// constant is also the mask for those bits.
 const RESTARTS_MAX: u64 = 15;
 
 /// The range of the SCAN cursors that this release issues. Nearly all cursors of release 0.4.0 lie
@@ -33,7 +33,7 @@ const SHORT: Range<u64> = 1 << 45..100_000_000_000_000;
 const LONG: u64 = 1 << 52;
 
 /// Returns the cursor with which a scan starts again because its `cursor` is unknown, or `None` if
-/// it has restarted too often.
+/// the scan has restarted too often.
 pub(crate) fn restarted(cursor: u64) -> Option<u64> {
     let is_long = (LONG..2 * LONG).contains(&cursor);
     let restarts = if is_long || SHORT.contains(&cursor) {
@@ -89,8 +89,8 @@ impl Cursors {
             .cloned()
     }
 
-    /// Records that a scan has gone from `cursor` to `position`, and returns its next cursor. Both
-    /// ends of a scan have the cursor 0.
+    /// Records that a scan has gone from `cursor` to `position`, and returns the scan's next
+    /// cursor. Both ends of a scan have the cursor 0.
     pub(crate) fn advance(&mut self, cursor: u64, position: Option<Position>) -> u64 {
         self.used
             .extend(self.unused.remove_entry(&(cursor & !LONG)));
@@ -98,7 +98,7 @@ impl Cursors {
             return 0;
         };
         if !SHORT.contains(&((self.latest | RESTARTS_MAX) + 1)) {
-            // The cursor numbers have run out. The table is cleared before they wrap around,
+            // The cursor numbers have run out. The table is cleared before the numbers wrap around,
             // because eviction assumes that the lowest cursor is the oldest.
             *self = Self::new(0);
         }
@@ -150,7 +150,7 @@ mod tests {
         Key::new("k").map(Position::from)
     }
 
-    /// Returns the cursor with which a node of 0.6.0 answers one that it does not know.
+    /// Returns the cursor with which a node of 0.6.0 answers a cursor that it does not know.
     fn restarted_at_0_6_0(cursor: u64) -> Option<u64> {
         let restarts = if cursor >= LONG { cursor % 16 } else { 0 };
         (restarts < 15).then_some(LONG + (77 << 40) + restarts + 1)

@@ -1,8 +1,8 @@
 //! The patterns of KEYS, the scans and PSUBSCRIBE: `*`, `?`, `[a-z]`, `[^a]`, and `\`
 //! before a literal byte.
 //!
-//! A match returns only to the latest `*`, so it takes at most the product of both lengths. Its
-//! steps are limited all the same, because a member may have megabytes.
+//! A match returns only to the latest `*`, so its steps are at most the pattern's length times the
+//! text's length. The steps are limited all the same, because a member may have megabytes.
 
 use fixedbitset::FixedBitSet;
 
@@ -10,7 +10,7 @@ use crate::redis::resp::error::{CommandError, CommandResult};
 
 const PATTERN_MAX_BYTES: usize = 4 << 10;
 
-/// The most steps for one match, which take a few milliseconds.
+/// The most steps for one match. This many steps take a few milliseconds.
 const STEPS_MAX: usize = 2_000_000;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -131,7 +131,7 @@ impl Element {
     }
 }
 
-/// Consumes a class after its `[`. The end of the pattern closes it too.
+/// Consumes a class after its `[`. The end of the pattern closes the class too.
 fn class(text: &mut &[u8]) -> FixedBitSet {
     let is_negated = text.starts_with(b"^");
     *text = &text[usize::from(is_negated)..];

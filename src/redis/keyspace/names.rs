@@ -70,7 +70,7 @@ impl Database {
 }
 
 /// Drops an incomplete UTF-8 character from the end of a prefix. A longer name may complete that
-/// character, and is then escaped differently.
+/// character, and the character's bytes are then escaped differently.
 pub(crate) fn without_unfinished_character(start: &[u8]) -> &[u8] {
     let unfinished = start
         .utf8_chunks()

@@ -18,7 +18,7 @@ use crate::core::write::patch::part_tokens;
 use crate::core::write::score::Score;
 use crate::redis::resp::doubles;
 
-/// Returns the stored key for `name`, unless the port lacks that database.
+/// Returns the stored key for `name`, unless the Redis port lacks that database.
 pub(crate) fn key(database: u32, name: &[u8]) -> Option<String> {
     let mut text = Database::new(database.into())?.key_text(name);
     names::abbreviate(&mut text, name);
@@ -39,7 +39,7 @@ pub(crate) fn string_json(bytes: &[u8], has_deadline: bool) -> Value {
 }
 
 /// Returns the JSON for one field, member or list element, in the form that a patch uses. Returns
-/// `None` if a score is not a number. For a list element, `name` is its index.
+/// `None` if a score is not a number. For a list element, `name` is the element's index.
 pub(crate) fn part_json(kind: RedisType, name: &[u8], content: &[u8]) -> Option<String> {
     let label = serde_json::Value::from(&*stored::label(kind, name));
     let content = match kind {
@@ -132,7 +132,8 @@ pub(crate) fn parts(kind: RedisType, json: &str) -> impl Iterator<Item = (Vec<u8
     })
 }
 
-/// Iterates over the fields of an object, or over the items of an array with empty contents.
+/// Iterates over (name, content) pairs. Each field of a JSON object gives its name and value. Each
+/// item of a JSON array is a name, paired with an empty content.
 fn labelled(json: &str) -> impl Iterator<Item = (Cow<'_, str>, &str)> {
     part_tokens(json).map(|(name, content)| (boxes::text(name), content.unwrap_or_default()))
 }

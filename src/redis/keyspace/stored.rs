@@ -32,8 +32,8 @@ pub(crate) fn string(value: &Value) -> CommandResult<Cow<'_, [u8]>> {
     })
 }
 
-/// Encodes a Redis string in the stored format of feature level 4. Fails if its JSON form exceeds
-/// `limit` bytes, because an export of it could then not be imported.
+/// Encodes a Redis string in the stored format of feature level 4. Fails if the string's JSON form
+/// exceeds `limit` bytes, because an export of the string could then not be imported.
 pub(crate) async fn encode_string(
     bytes: &[u8],
     has_deadline: bool,
@@ -85,8 +85,8 @@ pub(crate) fn entry_fields(json: &str) -> impl Iterator<Item = Cow<'_, [u8]>> {
     part_tokens(json).map(|(item, _)| boxes::decode(item))
 }
 
-/// Returns the stored value of a hash field or a list element that a query has read, so that it can
-/// be written to another key.
+/// Returns the stored value of a hash field or a list element that a query has read, so that the
+/// value can be written to another key.
 pub(crate) fn part_value(part: AnswerPart) -> CommandResult<Value> {
     str::from_utf8(part.content)
         .ok()

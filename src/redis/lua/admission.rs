@@ -1,8 +1,8 @@
 //! Decides when a script gets a seat, from the cost of its previous run.
 //!
 //! A seat is the right to a Lua state, and to a thread if the run needs one. Light scripts wait
-//! only for a seat. All others first wait in the queue of their class, where they use no CPU, and
-//! can still be refused without having run.
+//! only for a seat. All other scripts first wait in the queue of their class, where they use no
+//! CPU, and can still be refused without having run.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -14,8 +14,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use super::{ScriptHash, lock};
 
 pub(super) const THREADS_MAX: usize = 16;
-/// The most runs that may be heavy (slow or CPU-intensive) at once. A further run that turns out
-/// heavy restarts in the queue for heavy scripts, unless it has already written.
+/// The most script runs that may be heavy (slow or CPU-intensive) at once. A further run that turns
+/// out heavy restarts in the queue for heavy scripts, unless it has already written.
 const HEAVY_RUNS_MAX: usize = THREADS_MAX / 2;
 /// The most scripts whose cost class is remembered. Beyond this, all classes are forgotten, and
 /// every script counts as unknown again.
@@ -39,7 +39,7 @@ pub(crate) enum PoolRefusal {
     NoState,
 }
 
-/// How costly a script's previous run was. It decides the queue in which the script waits.
+/// How costly a script's previous run was. The class decides the queue in which the script waits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum CostClass {
     Light,
@@ -54,8 +54,8 @@ pub(super) enum CostClass {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Precedence {
     None,
-    /// Another node has delegated the scripts to this one, and they have already waited in that
-    /// node's queue for unknown scripts.
+    /// Another node has delegated the scripts to this node, and the scripts have already waited in
+    /// that node's queue for unknown scripts.
     Delegated,
     /// The scripts have waited for the right to lock keys outside `KEYS`, which only one script has
     /// at a time.
@@ -67,8 +67,8 @@ pub(crate) enum Precedence {
 #[derive(Debug)]
 pub(super) struct Admission {
     threads: Arc<Semaphore>,
-    /// The number of seats (permits to run a script) that are out of use, because their memory is
-    /// lent to running scripts.
+    /// The number of seats (permits to run a script) that are out of use, because those seats'
+    /// memory is lent to running scripts.
     blocked: AtomicUsize,
     heavy_runs: Arc<Semaphore>,
     unknown_queue: Arc<Semaphore>,
@@ -148,8 +148,8 @@ impl Admission {
                 None => None,
             };
             let thread = acquire(&self.threads, limit).await?;
-            // Another run may have raised the scripts' cost class during the wait. They must then
-            // queue again.
+            // Another run of the same scripts may have raised their cost class during the wait. The
+            // scripts must then queue again.
             if self.highest_class(scripts)? <= class {
                 return Ok(Seat(Arc::new(SeatState {
                     admission: Arc::clone(self),
@@ -209,8 +209,8 @@ impl Drop for BlockedSeats {
     }
 }
 
-/// The right to a Lua state, and to a thread if a run needs one. It serves one script, or all
-/// scripts of a transaction.
+/// The right to a Lua state, and to a thread if a script needs one. A seat serves one script, or
+/// all scripts of a transaction.
 #[derive(Debug)]
 pub(crate) struct Seat(Arc<SeatState>);
 
@@ -258,8 +258,8 @@ impl Ticket {
         self.seat.must_finish.load(Ordering::Relaxed)
     }
 
-    /// Counts the run as heavy (slow or CPU-intensive). Returns false if the run must restart,
-    /// because too many other runs are heavy.
+    /// Counts this run of the script as heavy (slow or CPU-intensive). Returns false if the run
+    /// must restart, because too many other runs are heavy.
     pub(super) fn try_become_heavy(&mut self) -> bool {
         self.heavy = Arc::clone(&self.seat.admission.heavy_runs)
             .try_acquire_owned()
@@ -272,7 +272,7 @@ impl Ticket {
         self.heavy.is_some() || self.has_written()
     }
 
-    /// Sets the script's cost class, which decides in which queue its later runs wait.
+    /// Sets the script's cost class, which decides in which queue the script's later runs wait.
     pub(super) fn classify(&self, class: CostClass) {
         let mut classes = lock(&self.seat.admission.classes);
         if classes.len() >= CLASSES_MAX {
@@ -296,8 +296,8 @@ pub(super) struct OverdueReporter {
 }
 
 impl OverdueReporter {
-    /// Reports the script as unresponsive. New runs of it are refused until the thread of this run
-    /// returns.
+    /// Reports the script as unresponsive. New runs of the script are refused until the thread of
+    /// this run returns.
     pub(super) fn report(&self) {
         let mut overdue = lock(&self.admission.overdue);
         overdue.retain(|hash| hash.strong_count() > 0);

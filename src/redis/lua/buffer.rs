@@ -9,7 +9,7 @@ use super::memory::Need;
 
 const STEPS_PER_TABLE: usize = 16;
 
-/// Counts bytes against a script's memory allowance until it is dropped.
+/// Counts bytes against a script's memory allowance until this guard is dropped.
 pub(super) struct Charge<'a> {
     host: &'a Host,
     lua: &'a Lua,
@@ -32,8 +32,8 @@ impl<'a> Charge<'a> {
         Ok(())
     }
 
-    /// Consumes the charge without releasing its bytes, and returns their number. They count
-    /// against the script's memory until the caller releases them.
+    /// Consumes the charge without releasing its bytes, and returns the number of bytes. The bytes
+    /// count against the script's memory until the caller releases them.
     pub(super) fn detach(mut self) -> usize {
         std::mem::take(&mut self.bytes)
     }
@@ -67,8 +67,8 @@ impl<'a> Buffer<'a> {
         self.charge.host.spend(self.charge.lua, 1)
     }
 
-    /// Counts the traversal of a table towards the script's limits. It costs several steps, because
-    /// a table may have many empty slots.
+    /// Counts the traversal of a table towards the script's limits. A traversal costs several
+    /// steps, because a table may have many empty slots.
     pub(super) fn tick_table(&self) -> Result<()> {
         self.charge.host.spend(self.charge.lua, STEPS_PER_TABLE)
     }
@@ -101,8 +101,8 @@ impl<'a> Buffer<'a> {
         Charge::new(self.charge.host, self.charge.lua)
     }
 
-    /// Sorts the last items of the output in place. `items` are their byte ranges, and adjacent
-    /// items have one `separator` between them.
+    /// Sorts the last items of the output in place. `items` are the byte ranges of those items, and
+    /// adjacent items have one `separator` between them.
     pub(super) fn sort_last(&mut self, mut items: Vec<Range<usize>>, separator: u8) -> Result<()> {
         let [Range { start, .. }, _, ..] = items[..] else {
             return Ok(());

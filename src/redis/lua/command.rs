@@ -1,4 +1,4 @@
-//! Turns the arguments of `redis.call` into a command, and its reply into a value.
+//! Turns the arguments of `redis.call` into a command, and the command's reply into a Lua value.
 
 use mlua::{Error, Lua, Result, Table, Value};
 
@@ -27,8 +27,8 @@ pub(super) fn call(
     value_of(host, lua, &reply)
 }
 
-/// Converts the arguments of a `redis.call` to bytes. Also returns the charge that counts them
-/// against the script's memory.
+/// Converts the arguments of a `redis.call` to bytes. Also returns the charge that counts those
+/// bytes against the script's memory.
 pub(super) fn arguments<'a>(
     host: &'a Host,
     lua: &'a Lua,
@@ -73,7 +73,8 @@ pub(super) fn arguments<'a>(
 pub(super) fn value_of(host: &Host, lua: &Lua, reply: &CallReply) -> Result<Value> {
     let mut charge = Charge::new(host, lua);
     // Memory for the reply and for its Lua copy is reserved in one step. With two steps, the script
-    // could wait for the second half while it keeps the first from other scripts.
+    // could wait for the second half while holding the first half, which other scripts then cannot
+    // use.
     host.make_room(lua, 2 * reply.size())?;
     charge.add(reply.size())?;
     ReplyReader::new(host, lua, reply).value()

@@ -1,11 +1,12 @@
-//! Accepts the unknown escapes in strings that Lua 5.1 accepts.
+//! Accepts unknown escapes in string literals, as Lua 5.1 does.
 //!
-//! There, the backslash of an unknown escape is dropped, so `'a\-b'` is `a-b`. Lua 5.4 refuses it.
-//! The escapes that 5.4 has added keep their meaning, as the manual promises.
+//! There, the backslash of an unknown escape is dropped, so `'a\-b'` is `a-b`. Lua 5.4 refuses such
+//! an escape. The escapes that 5.4 has added keep their meaning, as the manual promises.
 
 use super::tokens::Tokens;
 
-/// Returns `source` without the backslashes that Lua 5.1 ignores. Returns `None` if it has none.
+/// Returns `source` without the backslashes that Lua 5.1 ignores. Returns `None` if `source` has no
+/// such backslash.
 pub(super) fn without_idle_backslashes(source: &[u8]) -> Option<Vec<u8>> {
     let mut output = Vec::new();
     let mut copied = 0;

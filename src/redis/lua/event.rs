@@ -1,4 +1,4 @@
-//! The invocation of a script, and the events of its run.
+//! The invocation of a script, and the events of the script's run.
 
 use std::sync::Arc;
 
@@ -32,10 +32,10 @@ pub(crate) enum ScriptEvent {
     Invalid(String),
     /// The script has reached a limit, which the text names. Its earlier calls remain applied.
     Aborted(String),
-    /// The script was stopped, because too many slow scripts are running. It has had no effect, and
-    /// must wait for admission again.
+    /// The script was stopped, because too many slow scripts are running. The stopped script has
+    /// had no effect, and must wait for admission again.
     Displaced,
-    /// The thread does not respond. Earlier calls remain applied, and no more will follow.
+    /// The script's thread does not respond. Earlier calls remain applied, and no more will follow.
     Overdue,
 }
 

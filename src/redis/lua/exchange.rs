@@ -1,4 +1,5 @@
-//! The exchange of calls and replies between a script's thread and its caller.
+//! The exchange of calls and replies between a script's thread and the task that has started the
+//! script.
 
 use std::pin::Pin;
 use std::time::Duration;
@@ -23,7 +24,8 @@ struct Step {
     resume: Option<oneshot::Sender<(CallReply, Caller)>>,
 }
 
-/// The caller's end of a run that has moved to its own thread. Dropping it ends the script.
+/// The caller's handle to a script that has moved to a thread of its own. Dropping the handle ends
+/// the script.
 #[derive(Debug)]
 pub(super) struct MovedRun {
     /// Receives the script's next event. `None` while the script waits for a reply, and after its
@@ -75,7 +77,7 @@ impl MovedRun {
         event
     }
 
-    /// Answers the last call with its reply, which may be an error.
+    /// Gives the script the reply to its last call. The reply may be an error.
     pub(super) fn reply(&mut self, reply: CallReply) {
         let Some(resume) = self.resume.take() else {
             return;
@@ -97,7 +99,8 @@ impl Caller {
         self.0.is_closed()
     }
 
-    /// Blocks until the call is answered. Returns `None` if the run was dropped.
+    /// Blocks until the call is answered. Returns `None` if the caller has dropped its handle to
+    /// the script.
     pub(super) fn call(self, event: ScriptEvent) -> Option<(CallReply, Self)> {
         let (sender, receiver) = oneshot::channel();
         self.0

@@ -1,4 +1,4 @@
-//! A script's run as a state machine, which the caller's thread or a thread of its own can drive.
+//! A script's run as a state machine, which the caller's thread or a dedicated thread can drive.
 //!
 //! The script is a coroutine. On the caller's thread (*inline*), it yields for each call, and
 //! whenever its guard says so. After it has *moved* to its own thread, it blocks in each call
@@ -29,7 +29,7 @@ pub(super) enum Halt {
     Event(ScriptEvent),
     /// The script has used up its time slice, and must let the thread's other tasks run.
     Pause,
-    /// The run can go on only on a thread of its own.
+    /// The script can go on only on a thread of its own.
     Move,
 }
 
@@ -54,11 +54,12 @@ enum Phase {
     Ended,
 }
 
-/// The resources that an ended run leaves behind.
+/// The resources that a script leaves behind when it ends.
 pub(super) struct Remains {
     /// The Lua state, if it can serve another run.
     pub(super) sandbox: Option<Sandbox>,
-    /// The run's time meter. Dropping it releases the run's seat (its permit to use a Lua state).
+    /// The script's time meter. Dropping the meter releases the script's seat (its permit to use a
+    /// Lua state).
     pub(super) meter: Option<TimeMeter>,
     pub(super) caller: Option<Caller>,
 }
@@ -84,14 +85,14 @@ impl Execution {
         }
     }
 
-    /// Marks the current time slice as used up, so that the run yields to other tasks before its
+    /// Marks the current time slice as used up, so that the script yields to other tasks before its
     /// first step.
     pub(super) fn end_slice(&self) {
         self.sandbox.host.lock().guard.count_slice();
     }
 
-    /// Runs the script on the caller's thread until it has an event, uses up its time slice, or
-    /// needs a thread of its own.
+    /// Runs the script on the caller's thread until the script has an event, uses up its time
+    /// slice, or needs a thread of its own.
     pub(super) fn advance(&mut self) -> Halt {
         let shared = Arc::clone(&self.sandbox.host);
         let host = shared.lock();
@@ -143,7 +144,7 @@ impl Execution {
         }
     }
 
-    /// Ends the run after its `last` event, and records its cost.
+    /// Ends the script's run after the `last` event, and records the cost of that run.
     pub(super) fn end(self, last: &ScriptEvent) -> Remains {
         drop(self.phase);
         let reached = self.sandbox.host.lock().reached();
@@ -160,8 +161,8 @@ impl Execution {
         }
     }
 
-    /// Performs the current phase of the run, and returns the resulting event, if any. The phase
-    /// may be interrupted if the run must yield.
+    /// Performs the current phase of the script's run, and returns the resulting event, if any. The
+    /// phase may be interrupted if the script must yield.
     fn step(&mut self, host: &Host) -> Option<ScriptEvent> {
         let phase = std::mem::replace(&mut self.phase, Phase::Ended);
         let outcome = self.perform(host, phase);
@@ -291,8 +292,8 @@ fn strings(host: &Host, lua: &Lua, strings: &[Vec<u8>]) -> Result<Table> {
     let table = host.array(lua, strings.len())?;
     // Memory for two copies of the strings is reserved here, because a script usually passes its
     // arguments on to a command, which copies them. If memory is short, the script thus waits
-    // before its first call. It would otherwise wait in mid-run, while it keeps the memory of the
-    // first copy from other scripts.
+    // before its first call. The script would otherwise wait in mid-run while holding the memory of
+    // the first copy, which other scripts then cannot use.
     host.make_room(lua, 2 * strings.iter().map(Vec::len).sum::<usize>())?;
     for (index, bytes) in (1..).zip(strings) {
         table.raw_seti(index, host.string(lua, bytes)?)?;

@@ -1,4 +1,4 @@
-//! Finds the calls in a script's source that name their command by a string literal.
+//! Scans a script's source for calls that name their command by a string literal.
 
 use super::script::Script;
 use super::tokens::Tokens;

@@ -1,16 +1,16 @@
-//! Bounds how long a run holds its caller's thread, by counting instructions and bytes.
+//! Bounds how long a running script holds its caller's thread, by counting instructions and bytes.
 //!
 //! *Work* is an upper bound on time. Its unit is the comparison of one NUL byte, which is Lua's
-//! slowest use of a byte and takes about 10 ns. An instruction may compare two whole strings, so it
-//! weighs as much as the run's longest string.
+//! slowest use of a byte and takes about 10 ns. An instruction may compare two whole strings, so an
+//! instruction weighs as much as the script's longest string.
 //!
-//! After each *slice* of work, the run pauses for the thread's other tasks. It must move to a
-//! thread of its own if it meets a long string, or does much work with few calls.
+//! After each *slice* of work, the script pauses for the thread's other tasks. The script must move
+//! to a thread of its own if it meets a long string, or does much work with few calls.
 
 use std::cell::Cell;
 
-/// The work units that a script may use before it yields to the thread's other tasks. They take
-/// about 4 ms at worst, and usually 20 µs.
+/// The work units that a script may use before it yields to the thread's other tasks. This many
+/// units take about 4 ms at worst, and usually 20 µs.
 const SLICE: usize = 400_000;
 /// A script that meets a longer string moves to its own thread. With shorter strings, the
 /// instructions between two calls of the instruction hook cost at most about one `SLICE`.
@@ -25,20 +25,20 @@ const NATIVE_STEP_WEIGHT: usize = 32;
 const CALL_WEIGHT: usize = SLICE / 16;
 const START_WEIGHT: usize = SLICE / 64;
 const COLLECTION_WEIGHT: usize = SLICE / 4;
-/// The most work units that a script may use without a `redis.call`. Beyond this, it must move to
-/// its own thread.
+/// The most work units that a script may use without a `redis.call`. Beyond this, the script must
+/// move to its own thread.
 const CREDIT_MAX: usize = 16 * SLICE;
 const CREDIT_PER_CALL: usize = SLICE / 2;
-/// Native (Rust) functions cannot yield. Once the work since the last yield reaches this, they are
-/// interrupted, and the script moves to its own thread.
+/// Native (Rust) functions cannot yield. Once the work since the last yield reaches this limit,
+/// such functions are interrupted, and the script moves to its own thread.
 const NATIVE_SLICE_MAX: usize = 2 * SLICE;
 /// A script is aborted if it does more work than this without yielding. That happens only if every
 /// instruction hook fires at a point where Lua cannot yield.
 const OVERRUN_SLICE: usize = 8 * SLICE;
 
 /// Keeps a script from blocking a shared thread. It counts the work of one Lua state, and decides
-/// when the script must yield or move to its own thread. The count carries over to the next run, so
-/// a series of short runs yields too.
+/// when the script must yield or move to its own thread. The count carries over to the next script,
+/// so a series of short scripts yields too.
 #[derive(Debug, Default)]
 pub(super) struct Guard {
     /// True while a script runs on its caller's thread. Work is counted only then.

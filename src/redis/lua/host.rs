@@ -1,4 +1,4 @@
-//! The context of a Lua state's native functions: the current run, its limits and its caller.
+//! The context of a Lua state's native functions: the running script, its limits and its caller.
 
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
@@ -21,12 +21,12 @@ pub(super) const NESTING_MAX: usize = 100;
 /// A script on its caller's thread moves to its own thread before it makes a larger allocation.
 const INLINE_ROOM_MAX_BYTES: usize = 64 * 1024;
 /// A script on its caller's thread yields for a garbage collection once its Lua state has grown by
-/// this much. This keeps its tables small: one instruction can take quadratic time in the size of a
-/// table whose keys collide.
+/// this much. This keeps the script's tables small: one instruction can take quadratic time in the
+/// size of a table whose keys collide.
 pub(super) const INLINE_GROWTH_MAX_BYTES: usize = 48 * 1024;
 
-/// A shared handle to a `Host`. Only one thread uses it at a time. The mutex only allows it to move
-/// to another thread together with its Lua state.
+/// A shared handle to a `Host`. Only one thread uses the `Host` at a time. The mutex exists only to
+/// let the `Host` move to another thread together with its Lua state.
 pub(super) type SharedHost = Arc<ReentrantMutex<Host>>;
 
 /// The error that interrupts a native function on the caller's thread. The script then moves to its
@@ -35,16 +35,18 @@ pub(super) type SharedHost = Arc<ReentrantMutex<Host>>;
 #[error("the script must move to another thread")]
 struct Interruption;
 
-/// The Rust side of one Lua state, which enforces the limits of its current run.
+/// The Rust side of one Lua state, which enforces the limits of the script that is running in that
+/// state.
 pub(super) struct Host {
     pub(super) memory: Allowance,
     pub(super) guard: Guard,
-    /// The memory of the Lua state between runs, after a garbage collection.
+    /// The memory of the Lua state between script runs, after a garbage collection.
     pub(super) resting_bytes: Cell<usize>,
     meter: RefCell<Option<TimeMeter>>,
-    /// The channel to the caller; `None` unless the run has moved to its own thread.
+    /// The channel to the caller; `None` unless the script has moved to its own thread.
     caller: RefCell<Option<Caller>>,
-    /// The limit that the run has reached. Once it is set, every check fails until the run ends.
+    /// The limit that the script has reached. Once this field is set, every check fails until the
+    /// script ends.
     reached: Cell<Option<Limit>>,
     steps: Cell<usize>,
 }
@@ -62,7 +64,7 @@ impl Host {
         }
     }
 
-    /// Begins a run on its caller's thread.
+    /// Begins a script's run on the caller's thread.
     pub(super) fn begin(&self, meter: TimeMeter) {
         if meter.has_written() {
             self.memory.record_write();
@@ -84,7 +86,8 @@ impl Host {
         (self.meter.take(), self.caller.take())
     }
 
-    /// Applies `action` to the time meter of the current run. Returns `None` between runs.
+    /// Applies `action` to the time meter of the running script. Returns `None` if no script is
+    /// running.
     pub(super) fn with_meter<T>(&self, action: impl FnOnce(&mut TimeMeter) -> T) -> Option<T> {
         self.meter.borrow_mut().as_mut().map(action)
     }
@@ -117,8 +120,8 @@ impl Host {
         Ok(())
     }
 
-    /// The body of the instruction hook: checks the script's limits, and asks Lua to yield if that
-    /// is due. Lua ignores the request at points where it cannot yield.
+    /// The body of the instruction hook: checks the script's limits, and asks Lua to yield if a
+    /// yield is due. Lua ignores the request at points where it cannot yield.
     pub(super) fn check_instructions(&self, lua: &Lua) -> Result<VmState> {
         self.check(lua)?;
         self.guard
@@ -166,8 +169,8 @@ impl Host {
         Ok(())
     }
 
-    /// Counts the run as heavy (slow) in advance of work that cannot be interrupted. Fails if too
-    /// many other runs are heavy.
+    /// Counts the script's run as heavy (slow) in advance of work that cannot be interrupted. Fails
+    /// if too many other runs are heavy.
     pub(super) fn become_heavy(&self) -> Result<()> {
         self.with_meter(TimeMeter::become_heavy)
             .unwrap_or(Ok(()))
@@ -224,8 +227,8 @@ impl Host {
         lua.create_table_with_capacity(length, 0)
     }
 
-    /// Sends a `redis.call` from the script's own thread to the task that runs its commands, and
-    /// blocks until the reply arrives.
+    /// Sends a `redis.call` from the script's own thread to the task that runs the script's
+    /// commands, and blocks until the reply arrives.
     pub(super) fn exchange(&self, call: ScriptEvent) -> Result<CallReply> {
         let (reply, caller) = self
             .caller

@@ -91,7 +91,7 @@ fn array_length(output: &Buffer, table: &Table) -> Result<i64> {
     let mut count = 0;
     for pair in table.pairs::<Value, bool>() {
         output.tick()?;
-        // Redis encodes a table as a JSON object if it has an index beyond 31 bits.
+        // Redis encodes a table as a JSON object if the table has an index beyond 31 bits.
         let (Value::Integer(index @ 1..=0x7fff_ffff), _) = pair? else {
             return Ok(0);
         };
@@ -250,7 +250,7 @@ impl<'a> JsonParser<'a> {
             .split_at(self.rest.iter().take_while(|&&byte| belongs(byte)).count())
     }
 
-    /// Skips white space, and then `token` if it is next.
+    /// Skips white space, and then `token` if that token comes next.
     fn accept(&mut self, token: &[u8]) -> bool {
         self.rest = self.rest.trim_ascii_start();
         let after = self.rest.strip_prefix(token);

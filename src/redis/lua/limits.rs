@@ -1,7 +1,7 @@
-//! The limits of a run, and the meter that enforces the time limits.
+//! The limits of a script's run, and the meter that enforces the time limits.
 //!
-//! The time limits count from the start of a run. Once it has written, they count from its last
-//! call, so that a busy machine cannot leave its work half done.
+//! The time limits count from the start of a run. Once the script has written, the limits count
+//! from its last call, so that a busy machine cannot leave the script's work half done.
 
 use std::time::Duration;
 
@@ -10,15 +10,16 @@ use super::stopwatch::{Stopwatch, now};
 
 pub(crate) const ELAPSED_MAX: Duration = Duration::from_secs(30);
 
-/// The CPU time limit. It is lower in the unit tests, which run several endless scripts up to it.
+/// The CPU time limit of a script. The limit is lower in the unit tests, because they run several
+/// endless scripts until each reaches it.
 const CPU_MAX: Duration = Duration::from_secs(if cfg!(test) { 1 } else { 5 });
 
 /// The most elapsed time that is counted between two checks of the limits. A pause of the whole
 /// process thus does not make a script time out.
 const GAP_MAX: Duration = Duration::from_secs(1);
 
-/// A run that uses more CPU time than this counts as heavy. Only a few heavy runs are allowed at
-/// once.
+/// A script run that uses more CPU time than this counts as heavy. Only a few heavy runs are
+/// allowed at once.
 const LIGHT_CPU_MAX: Duration = Duration::from_millis(10);
 /// A script's thread gets a lower priority once it has used this much CPU time, plus
 /// `FULL_PRIORITY_CPU_PER_CALL` for each `redis.call`. Without that allowance, a script that mostly
@@ -26,13 +27,13 @@ const LIGHT_CPU_MAX: Duration = Duration::from_millis(10);
 const FULL_PRIORITY_CPU: Duration = Duration::from_millis(100);
 const FULL_PRIORITY_CPU_PER_CALL: Duration = Duration::from_micros(100);
 /// A script that has written keeps its thread's priority for this much CPU time after each call,
-/// because other commands are waiting for it.
+/// because other commands are waiting for the script.
 const FULL_PRIORITY_CPU_AFTER_WRITE: Duration = Duration::from_secs(1);
-/// A run also counts as heavy if it exceeds both this number of calls and `LIGHT_ELAPSED_MAX`. A
-/// loop of slow calls occupies a thread although it uses little CPU.
+/// A script run also counts as heavy if it exceeds both this number of calls and
+/// `LIGHT_ELAPSED_MAX`. A loop of slow calls occupies a thread although it uses little CPU.
 const LIGHT_CALLS_MAX: u32 = 100;
 const LIGHT_ELAPSED_MAX: Duration = Duration::from_millis(250);
-/// Reading the CPU time takes a system call, so it is read at most this often.
+/// Reading the CPU time takes a system call, so the CPU time is read at most this often.
 const CHECK_INTERVAL: Duration = Duration::from_millis(1);
 
 /// What ended a script early. Its earlier calls remain applied.
@@ -58,10 +59,10 @@ struct Times {
     cpu: Duration,
 }
 
-/// The thread on which a run executes.
+/// The thread on which a script executes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Thread {
-    /// On its caller's thread, whose priority it must not change.
+    /// On the caller's thread, whose priority the script must not change.
     Shared,
     Own,
     /// On its own thread, with a lower priority.
@@ -73,14 +74,14 @@ enum Thread {
 pub(super) struct TimeMeter {
     ticket: Ticket,
     checked_at: Duration,
-    /// The run's elapsed time up to `checked_at`, not counting long pauses of the process.
+    /// The script's elapsed time up to `checked_at`, not counting long pauses of the process.
     elapsed: Duration,
     pub(super) stopwatch: Stopwatch,
     calls: u32,
-    /// The elapsed time and CPU time from which the limits count: zero at first, and those of the
-    /// latest call once the script has written.
+    /// The elapsed time and CPU time from which the limits count: zero at first, and the times at
+    /// the latest call once the script has written.
     origin: Times,
-    /// True if a call has been answered since the last check, and the run has written.
+    /// True if a call has been answered since the last check, and the script has written.
     has_progressed: bool,
     is_heavy: bool,
     thread: Thread,
@@ -111,7 +112,7 @@ impl TimeMeter {
         self.ticket.has_written()
     }
 
-    /// True if the run has lowered its thread's priority.
+    /// True if the script has lowered its thread's priority.
     pub(super) fn has_low_priority(&self) -> bool {
         self.thread == Thread::Lowered
     }
@@ -123,7 +124,7 @@ impl TimeMeter {
     }
 
     /// True if the script has run on its caller's thread for longer than `LIGHT_CPU_MAX` without
-    /// yielding. Counting its instructions should have made it yield much sooner.
+    /// yielding. Counting its instructions should have made the script yield much sooner.
     pub(super) fn has_stalled_caller(&self) -> bool {
         self.thread == Thread::Shared && self.stopwatch.longest_stretch() > LIGHT_CPU_MAX
     }
@@ -145,7 +146,7 @@ impl TimeMeter {
         self.judge(cpu)
     }
 
-    /// Checks the time limits of a run whose total CPU time is `cpu`.
+    /// Checks the time limits of a script whose total CPU time is `cpu`.
     fn judge(&mut self, cpu: Duration) -> Result<(), Limit> {
         if cpu > LIGHT_CPU_MAX || self.calls > LIGHT_CALLS_MAX && self.elapsed > LIGHT_ELAPSED_MAX {
             self.become_heavy()?;
@@ -179,7 +180,8 @@ impl TimeMeter {
         }
     }
 
-    /// Records the run's cost class, for the admission of the script's later runs.
+    /// Records the cost class of this run of the script. The class decides how the script's later
+    /// runs are admitted.
     pub(super) fn classify(&self, is_aborted: bool) {
         self.ticket.classify(match (self.is_heavy, is_aborted) {
             (false, false) => CostClass::Light,

@@ -24,7 +24,7 @@ use super::limits::Limit;
 use super::lock;
 
 /// A script tries to keep this multiple of its current memory use reserved, because Lua's allocator
-/// cannot ask for more when it reaches its limit.
+/// cannot ask for more once the allocator's limit is reached.
 const HEADROOM_FACTOR: usize = 4;
 /// The most times that a script waits for other scripts to return memory. Each wait has a timeout,
 /// because nothing signals the memory that a free seat (script slot) makes available.
@@ -36,8 +36,8 @@ const SEATS_KEPT_FREE: usize = 4;
 
 /// Lets a running script borrow the memory that is set aside for unused seats (script slots).
 pub(super) trait FreeSeats: Debug + Send + Sync {
-    /// Takes `count` free seats out of use, and frees their memory. Returns `None` if fewer than
-    /// `kept_free` seats would remain free.
+    /// Takes `count` free seats out of use, and frees those seats' memory. Returns `None` if fewer
+    /// than `kept_free` seats would remain free.
     fn vacate(&self, count: usize, kept_free: usize) -> Option<BlockedSeats>;
 }
 
@@ -46,11 +46,11 @@ pub(super) trait FreeSeats: Debug + Send + Sync {
 #[derive(Debug)]
 pub(super) struct MemoryBudget {
     share: usize,
-    /// The most memory that a script may use before its first write. Afterwards it may use twice as
-    /// much.
+    /// The most memory that a script may use before its first write. Afterwards the script may use
+    /// twice as much.
     reader_max: usize,
     /// The bytes of the reserve that are kept for allocations which a script explicitly requests.
-    /// They are never lent in advance of a need.
+    /// These bytes are never lent in advance of a need.
     reserve_floor: usize,
     reserve: Mutex<usize>,
     repaid: Condvar,
@@ -78,13 +78,13 @@ impl MemoryBudget {
     }
 }
 
-/// The purpose for which a run needs memory.
+/// The purpose for which a script needs memory.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Need {
-    /// The run is about to allocate this many further bytes.
+    /// The script is about to allocate this many further bytes.
     Room(usize),
-    /// The script is about to call a command that may write. It reserves twice its current memory
-    /// use, so that it has enough to finish after the write.
+    /// The script is about to call a command that may write. The script reserves twice its current
+    /// memory use, so that it has enough to finish after the write.
     Cover,
 }
 
@@ -128,7 +128,7 @@ impl Allowance {
     }
 
     /// Borrows memory ahead of the script's use if the reserve has some to spare, and updates the
-    /// limit of Lua's allocator. It never waits.
+    /// limit of Lua's allocator. This method never waits.
     pub(super) fn adjust(&self, lua: &Lua) {
         let used = self.used(lua);
         let wanted = used
@@ -154,7 +154,7 @@ impl Allowance {
         self.usable().saturating_sub(self.used(lua) + self.margin())
     }
 
-    /// Tries to get the memory for `need` at once. Returns false if that is impossible without a
+    /// Tries to get the memory for `need` at once. Returns false if getting the memory would need a
     /// garbage collection or a wait.
     pub(super) fn try_provide(&self, lua: &Lua, need: Need) -> bool {
         self.borrow(lua, need) == Some(true)
@@ -177,8 +177,8 @@ impl Allowance {
         Err(Limit::Memory)
     }
 
-    /// Counts `bytes` outside the Lua state against the script's memory, until they are released.
-    /// The caller must have made room for them.
+    /// Counts `bytes` outside the Lua state against the script's memory, until the bytes are
+    /// released. The caller must have made room for them.
     pub(super) fn hold(&self, lua: &Lua, bytes: usize) {
         self.outside.set(self.outside.get() + bytes);
         self.adjust(lua);
@@ -189,7 +189,8 @@ impl Allowance {
         self.adjust(lua);
     }
 
-    /// Repays all that the ended run has borrowed. Its Lua state still uses `state_bytes`.
+    /// Repays all that the finished script has borrowed. The script's Lua state still uses
+    /// `state_bytes`.
     pub(super) fn repay(&self, state_bytes: usize) {
         self.report(state_bytes);
         self.has_written.set(false);
@@ -200,8 +201,8 @@ impl Allowance {
         }
     }
 
-    /// Borrows memory for `need`. Returns whether the need is met, or `None` if it exceeds the
-    /// limit of a run.
+    /// Borrows memory for `need`. Returns whether the need is met, or `None` if the need exceeds
+    /// the memory limit of one script.
     fn borrow(&self, lua: &Lua, need: Need) -> Option<bool> {
         let used = self.used(lua);
         let (total, may_block_seats) = match need {
@@ -242,8 +243,8 @@ impl Allowance {
     }
 
     /// Borrows the memory of free seats (script slots), which stay unused meanwhile. It takes
-    /// enough that the reserve can lend the rest of `bytes`, if possible without going below
-    /// `reserve_floor`.
+    /// enough seats for the reserve to lend the rest of `bytes`, if possible without the reserve
+    /// going below `reserve_floor`.
     fn block_seats(&self, bytes: usize, used: usize) {
         // The reserve's lock is released at once. Taking a seat below may close an idle Lua state,
         // which adjusts its own allowance and may need the same lock.
@@ -276,7 +277,7 @@ impl Allowance {
     }
 
     /// Returns the extra bytes that are set aside for the small allocations which accompany a large
-    /// one.
+    /// allocation.
     fn margin(&self) -> usize {
         self.share() / 8
     }

@@ -1,6 +1,7 @@
 //! The Rust functions that the prelude wraps. Scripts cannot reach them directly.
 //!
-//! None takes a variable number of arguments, because mlua needs a reference slot for each.
+//! None of these functions takes a variable number of arguments, because mlua needs a reference
+//! slot for each argument.
 
 use std::sync::Arc;
 
@@ -98,9 +99,9 @@ impl Natives<'_> {
         self.table.raw_set(name, function)
     }
 
-    /// Registers a Rust function for Lua that has no side effects, so it can be interrupted and
-    /// called again. Its first result is a [`Status`]. `prelude.lua` calls it through the wrapper
-    /// `checked`.
+    /// Makes a Rust function available to Lua. The function must have no side effects, so that it
+    /// can be interrupted and called again. Its first result is a [`Status`]. `prelude.lua` calls
+    /// it through the wrapper `checked`.
     fn add_repeatable<A: FromLuaMulti, R: IntoLuaMulti + Default>(
         &self,
         name: &str,
@@ -120,7 +121,7 @@ impl Natives<'_> {
 enum Status {
     Done,
     Failed(String),
-    /// The run must yield, and then call the function again.
+    /// The script must yield, and then call the function again.
     Interrupted,
 }
 
@@ -135,8 +136,8 @@ impl IntoLua for Status {
 }
 
 /// Turns a runtime error into a first result, which `prelude.lua` then raises as a Lua error that
-/// the script can catch. Errors raised from Rust always end the script, because they hold memory
-/// that the Lua state does not count.
+/// the script can catch. Errors raised from Rust always end the script, because such errors hold
+/// memory that the Lua state does not count.
 pub(super) fn catchable<T: Default>(result: Result<T>) -> Result<(Option<String>, T)> {
     match result {
         Ok(value) => Ok((None, value)),

@@ -1,4 +1,4 @@
-//! Numbers as in Lua 5.1, where each is a double.
+//! Numbers as in Lua 5.1, where every number is a double.
 
 use mlua::Value;
 
@@ -54,7 +54,7 @@ pub(super) fn from_value(value: &Value) -> Option<f64> {
     }
 }
 
-/// Parses a number. A whole one becomes an integer, which Lua 5.4 prints without `.0`.
+/// Parses a number. A whole number becomes an integer, which Lua 5.4 prints without `.0`.
 pub(super) fn parse(text: &[u8]) -> Option<Value> {
     let number: f64 = str::from_utf8(text).ok()?.parse().ok()?;
     Some(if number.fract() == 0.0 && number.abs() < 2_f64.powi(53) {

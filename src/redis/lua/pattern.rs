@@ -35,7 +35,8 @@ impl<'a> Matcher<'a> {
         }
     }
 
-    /// Returns the first and last position of the first match, and its captures; or else nothing.
+    /// Returns the first and last position of the first match, and the match's captures. Returns
+    /// nothing if there is no match.
     pub(super) fn find(
         mut self,
         pattern: &[u8],

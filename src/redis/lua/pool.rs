@@ -46,7 +46,7 @@ impl ScriptPool {
     }
 
     /// Prepares a run of a script on `seat`. The script makes progress only while the caller awaits
-    /// its events. The previous script on `seat` must have ended.
+    /// the script's events. The previous script on `seat` must have ended.
     pub(crate) fn start(
         &self,
         invocation: Invocation,
@@ -73,7 +73,7 @@ impl ScriptPool {
         self.admission.running()
     }
 
-    /// Returns the memory of all Lua states and their buffers, as each run last reported it.
+    /// Returns the memory of all Lua states and their buffers, as last reported by each script.
     pub(crate) fn memory_used(&self) -> usize {
         self.budget.used()
     }

@@ -22,14 +22,14 @@ pub(crate) enum ItemKind {
     Map,
 }
 
-/// The header of one value in a reply. The struct is packed, because a reply counts against its
-/// script's memory.
+/// The header of one value in a reply. The struct is packed, because a reply counts against the
+/// memory of the script that receives it.
 #[derive(Debug, Clone, Copy)]
 #[repr(C, packed)]
 pub(crate) struct ReplyItem {
     pub(super) kind: ItemKind,
-    /// For a scalar, the number of its bytes. For an aggregate such as an array, the number of its
-    /// elements, whose items follow this one.
+    /// For a scalar, the number of bytes. For an aggregate such as an array, the number of
+    /// elements. The elements' items follow this item.
     pub(super) length: u32,
 }
 
@@ -41,8 +41,8 @@ impl ReplyItem {
     }
 }
 
-/// A command's reply to a script. Nested values are flattened, so it takes two allocations whatever
-/// its size.
+/// A command's reply to a script. Nested values are flattened, so a reply of any size takes two
+/// allocations.
 #[derive(Debug, Default)]
 pub(crate) struct CallReply {
     pub(crate) items: Vec<ReplyItem>,

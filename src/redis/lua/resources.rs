@@ -1,5 +1,5 @@
-//! The Lua states and the threads that runs reuse. A new thread starts when a run needs its own and
-//! none is idle.
+//! The Lua states and the threads that scripts reuse. A new thread starts when a script needs its
+//! own thread and no thread is idle.
 
 use std::fmt;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
@@ -35,8 +35,8 @@ impl Resources {
         lock(&self.states).pop()
     }
 
-    /// Keeps a Lua state for reuse. A run must call this before it releases its seat (its permit to
-    /// run). The next script would otherwise find no idle state, and create a surplus one.
+    /// Keeps a Lua state for reuse. Call this before the script's seat (its permit to run) is
+    /// released. The next script would otherwise find no idle state, and create a surplus one.
     pub(super) fn keep_state(&self, sandbox: Option<Sandbox>) {
         lock(&self.states).extend(sandbox);
     }

@@ -1,4 +1,5 @@
-//! A run as its caller sees it: a sequence of events, on whichever thread the script executes.
+//! A script's run as the caller sees it: a sequence of events, on whichever thread the script
+//! executes.
 
 use std::sync::Arc;
 
@@ -15,7 +16,7 @@ enum Place {
     Ended,
 }
 
-/// The handle through which a caller drives a running script. Dropping it ends the script.
+/// The handle through which a caller drives a running script. Dropping the handle ends the script.
 pub(crate) struct ScriptRun {
     place: Place,
     resources: Arc<Resources>,
@@ -57,7 +58,7 @@ impl ScriptRun {
         }
     }
 
-    /// Answers the last call with its reply, which may be an error.
+    /// Gives the script the reply to its last call. The reply may be an error.
     pub(crate) fn reply(&mut self, reply: CallReply) {
         match &mut self.place {
             Place::Inline(execution, _) => execution.reply(reply),
@@ -111,13 +112,13 @@ mod tests {
         calls: usize,
         /// The number of calls that the script made before it moved to its own thread.
         inline_calls: usize,
-        /// How often the inline run let other tasks run.
+        /// How often the script, while on its caller's thread, let other tasks run.
         pauses: usize,
         has_moved: bool,
     }
 
-    /// Runs a script that counts as having written. A call gets as many NUL bytes as its first
-    /// argument says.
+    /// Runs a script that counts as having written. A call gets as many NUL bytes as the call's
+    /// first argument says.
     async fn trace(pool: &ScriptPool, source: &str) -> Trace {
         let invocation = Invocation {
             script: Arc::new(Script::new(source.as_bytes())),

@@ -1,4 +1,5 @@
-//! One Lua state and its compiled scripts. A state whose run reached a limit is never reused.
+//! One Lua state and its compiled scripts. A state in which a script has reached a limit is never
+//! reused.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -13,15 +14,16 @@ use super::memory::{Allowance, Need};
 use super::tokens::Tokens;
 use super::{Script, ScriptHash, concatenation, escapes, natives, remainder, varargs};
 
-/// A script with a longer source moves from its caller's thread to its own before it is compiled.
+/// Before a script with a longer source is compiled, the script moves from its caller's thread to a
+/// thread of its own.
 const INLINE_SOURCE_MAX_BYTES: usize = 4 * 1024;
 /// A script moves from its caller's thread to its own if it keeps more memory than this after a
 /// garbage collection.
 const INLINE_LIVE_MAX_BYTES: usize = 32 * 1024;
-/// A larger Lua state is not kept for reuse. The next script may have to collect or close it on a
-/// shared thread, which would take too long.
+/// A larger Lua state is not kept for reuse. The next script may have to collect or close that
+/// state on a shared thread, which would take too long.
 const IDLE_MAX_BYTES: usize = 2 << 20;
-/// A Lua state is not reused if a run has left it larger by more than this. That memory may be
+/// A Lua state is not reused if a script has left it larger by more than this. That memory may be
 /// freed during the next run, whose own growth would then go unnoticed.
 const LEFTOVER_MAX_BYTES: usize = 64 * 1024;
 /// A script with a longer source counts as heavy (slow) from the start, because the instruction
@@ -31,16 +33,17 @@ const LIGHT_SOURCE_MAX_BYTES: usize = 32 * 1024;
 const COMPILED_MAX: usize = 64;
 /// The most Lua values to which Rust code holds references at once.
 const REFERENCES_MAX: usize = 4 * NESTING_MAX + COMPILED_MAX + 64;
-/// The Lua code that is prepended to each script. `_ENV` is made local, so that an assignment to it
-/// does not outlive the run. The to-be-closed variable prevents tail calls, after which an error
-/// would have no line number. `__text` is for the calls that [`concatenation`] inserts.
+/// The Lua code that is prepended to each script. `_ENV` is made local, so that an assignment to
+/// `_ENV` does not outlive the script's run. The to-be-closed variable prevents tail calls, after
+/// which an error would have no line number. `__text` is for the calls that [`concatenation`]
+/// inserts.
 const PREFIX: &[u8] = b"local _ENV, __text = _ENV, __text; local _no_tail_calls <close> = nil; ";
 
 #[derive(Clone)]
 pub(super) struct Compiled {
     pub(super) function: Function,
-    /// The length of the longest string that the script can create without reporting it to the
-    /// `Guard`, which weighs instructions by string length.
+    /// The length of the longest string that the script can create without reporting the string to
+    /// the `Guard`, which weighs instructions by string length.
     pub(super) unseen_string_max: usize,
 }
 
@@ -51,7 +54,7 @@ pub(super) struct Sandbox {
     /// The helpers that the prelude shares with the libraries.
     support: Table,
     runner: Function,
-    /// Every run uses this coroutine.
+    /// Every script in this Lua state runs in this coroutine.
     pub(super) coroutine: Thread,
     pub(super) host: SharedHost,
     pub(super) lua: Lua,
@@ -91,13 +94,13 @@ impl Sandbox {
         Ok(sandbox)
     }
 
-    /// Tells the libraries whether the run is on its caller's thread.
+    /// Tells the libraries whether the script is running on its caller's thread.
     pub(super) fn set_inline(&self, is_inline: bool) -> Result<()> {
         self.support.raw_set("is_inline", is_inline)
     }
 
-    /// Resets the coroutine for a new run. Its first resume must pass the script's function, `KEYS`
-    /// and `ARGV`.
+    /// Resets the coroutine for a new script. The coroutine's first resume must pass the script's
+    /// function, `KEYS` and `ARGV`.
     pub(super) fn rewind(&self) -> Result<()> {
         self.coroutine.reset(self.runner.clone())
     }
@@ -113,9 +116,9 @@ impl Sandbox {
         Ok(())
     }
 
-    /// Returns the Lua state for reuse, after it has repaid all borrowed memory. Returns `None` if
-    /// the state has grown too much. A reused state leaves the next script at least half of its
-    /// memory share.
+    /// Returns the Lua state for reuse, after repaying all borrowed memory. Returns `None` if the
+    /// state has grown too much. A reused state leaves the next script at least half of that
+    /// script's memory share.
     pub(super) fn recycle(mut self) -> Option<Self> {
         let shared = Arc::clone(&self.host);
         let host = shared.lock();
@@ -136,7 +139,7 @@ impl Sandbox {
         (self.lua.used_memory() <= idle_max).then_some(self)
     }
 
-    /// Collects all garbage, and records the remaining memory as the state's size without a run.
+    /// Collects all garbage, and records the remaining memory as the state's size between scripts.
     fn rest(&self) -> Result<()> {
         self.lua.gc_collect()?;
         let host = self.host.lock();
@@ -145,7 +148,8 @@ impl Sandbox {
         Ok(())
     }
 
-    /// Compiles a script, or finds it compiled. The inner error says why the script is invalid.
+    /// Compiles a script, or finds it in the cache of compiled scripts. The inner error says why
+    /// the script is invalid.
     pub(super) fn compile(
         &mut self,
         host: &Host,
@@ -192,7 +196,8 @@ impl Sandbox {
                 unseen_string_max: longest_token.unwrap_or(0),
             }));
         }
-        // This rare path may compile the script twice more, so it must not run on a shared thread.
+        // This rare path may compile the script twice more, so this path must not run on a shared
+        // thread.
         host.require_thread()?;
         let outcome = match self.load(host, &converted)? {
             Ok(function) => Ok(function),

@@ -32,7 +32,8 @@ impl Script {
         &self.source
     }
 
-    /// True if the script has the flag `no-writes`. The caller must then refuse its writes.
+    /// True if the script has the flag `no-writes`. The caller must then refuse the script's
+    /// writes.
     pub(crate) fn is_read_only(&self) -> bool {
         self.shebang
             .as_ref()
@@ -56,7 +57,8 @@ pub(super) fn sha1(bytes: &[u8]) -> ScriptHash {
 
 #[derive(Debug, Clone, Default)]
 struct Shebang {
-    /// The length of the first line without its line feed, so that the body keeps its line numbers.
+    /// The length of the first line, not counting the line feed. The line feed stays in the body,
+    /// so that line numbers do not shift.
     length: usize,
     is_read_only: bool,
 }

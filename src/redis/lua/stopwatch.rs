@@ -1,8 +1,10 @@
-//! Measures the CPU time of a run, which shares its caller's thread until it moves.
+//! Measures the CPU time of a script, which shares its caller's thread until it moves to a thread
+//! of its own.
 //!
 //! Reading a thread's CPU time takes a system call, which costs about as much as a short *stretch*
 //! of a script between two calls. Short stretches therefore count by the monotonic clock. A long
-//! one may have waited for a core, so it counts as [`SHORT_MAX`], and the next ones are measured.
+//! stretch may have waited for a core, so it counts as [`SHORT_MAX`], and the next stretches are
+//! timed by the CPU clock.
 
 use std::time::Duration;
 
@@ -30,8 +32,8 @@ pub(super) struct Stopwatch {
     earlier: Duration,
     stretch: Stretch,
     stretches_to_measure: u32,
-    /// The longest CPU time that the script has used without yielding, of the periods that were
-    /// timed by the CPU clock.
+    /// The longest CPU time that the script has used without yielding. Only periods that were timed
+    /// by the CPU clock count.
     longest: Duration,
 }
 

@@ -1,8 +1,9 @@
-//! Splits Lua source into tokens. Invalid source gives some tokens too, and never an empty one.
+//! Splits Lua source into tokens. Invalid source gives some tokens too, and no token is ever empty.
 
 use std::ops::Range;
 
-/// Texts to insert, with their positions in the source. Those at one position keep their order.
+/// Texts to insert, with their positions in the source. Texts at the same position keep their
+/// order.
 pub(super) type Insertions = Vec<(usize, &'static [u8])>;
 
 pub(super) fn insert(source: &[u8], mut insertions: Insertions) -> Vec<u8> {
@@ -61,7 +62,7 @@ impl Iterator for Tokens<'_> {
     }
 }
 
-/// Counts the bytes at the start of `text` that match.
+/// Counts the consecutive matching bytes at the start of `text`.
 fn run(text: &[u8], matches: impl Fn(u8) -> bool) -> usize {
     text.iter().take_while(|it| matches(**it)).count()
 }

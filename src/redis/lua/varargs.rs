@@ -1,6 +1,6 @@
 //! Gives a function with `...` the local variable `arg`, as Lua 5.1 does.
 //!
-//! It is a table of the further arguments, with their count in `n`. It is nil if the function
+//! `arg` is a table of the further arguments, with their count in `n`. `arg` is nil if the function
 //! itself uses `...`. A script's outermost level has no `arg`.
 
 use super::tokens::{self, Insertions, Tokens};
@@ -17,9 +17,9 @@ struct OpenFunction {
     body: Option<usize>,
     has_varargs: bool,
     uses_varargs: bool,
-    /// True if it names `arg`, or an inner function does.
+    /// True if the function names `arg`, or an inner function does.
     names_arg: bool,
-    /// The blocks within it whose `end` is still to come.
+    /// The number of the function's inner blocks whose `end` is still to come.
     open_blocks: usize,
 }
 

@@ -16,8 +16,8 @@ use crate::config::SiteMemory;
 use crate::redis::keyspace::glob::Pattern;
 use crate::redis::resp::error::{CommandError, CommandResult};
 
-/// The Redis Sentinel channel on which a node announces a new master, which is the node that runs
-/// the site's commands. No client may publish on it.
+/// The Redis Sentinel channel on which a node announces a new master. The master is the node that
+/// runs the site's commands. No client may publish on this channel.
 pub(crate) const SWITCH_MASTER: &[u8] = b"+switch-master";
 
 /// The limits on the length of a channel or pattern, and on the steps of one match. They are needed
@@ -82,7 +82,7 @@ impl Channels {
         }
     }
 
-    /// Creates the subscription table of the Sentinel port. Its subscribers get none of the
+    /// Creates the subscription table of the Sentinel port. That port's subscribers get none of the
     /// messages that clients publish.
     pub(crate) fn of_sentinel(memory: SiteMemory) -> Self {
         Self {
@@ -170,7 +170,8 @@ impl Channels {
         }
     }
 
-    /// A quick check that compares no pattern. If it is false, no subscription matches `channel`.
+    /// A quick check that compares no pattern. If the result is false, no subscription matches
+    /// `channel`.
     pub(crate) fn may_match(&self, channel: &[u8]) -> bool {
         let subscriptions = self.lock();
         !subscriptions.patterns.is_empty() || subscriptions.channels.contains_key(channel)
@@ -183,7 +184,8 @@ impl Channels {
         matching.saturating_add(recipients.saturating_mul(64 + payload.len()))
     }
 
-    /// Gives a message to each matching subscription, and returns their number.
+    /// Gives a message to each matching subscription, and returns the number of those
+    /// subscriptions.
     pub(crate) fn deliver(&self, channel: &[u8], payload: &[u8]) -> usize {
         let subscriptions = self.lock();
         let budget = &self.deliveries;
@@ -212,7 +214,8 @@ impl Channels {
         }
     }
 
-    /// Iterates over the recipients of `channel`, with their pattern if they have one.
+    /// Iterates over the recipients of `channel`, each with its pattern if it has subscribed by
+    /// one.
     fn matches<'s>(
         &self,
         subscriptions: &'s Subscriptions,
@@ -221,7 +224,7 @@ impl Channels {
         let share = MESSAGE_STEPS_MAX / subscriptions.patterns.len().max(1);
         let steps_max = (share + channel.len()).min(MATCH_STEPS_MAX);
         // On the ordinary Redis port, Sentinel's announcements match no pattern. Applications that
-        // subscribe to `*` must not receive them.
+        // subscribe to `*` must not receive the announcements.
         let takes_patterns = self.is_sentinel || channel != SWITCH_MASTER;
         let patterns = subscriptions
             .patterns
@@ -263,7 +266,7 @@ fn close(mailbox: &SubscriberMailbox, closed: &AtomicU64) {
     }
 }
 
-/// The subscriptions of one connection. Dropping it ends them.
+/// The subscriptions of one connection. Dropping this value ends the subscriptions.
 #[derive(Debug)]
 pub(crate) struct Subscriber<'a> {
     channels: &'a Channels,

@@ -1,4 +1,5 @@
-//! The messages that a transaction or a script has published, which are held back until it ends.
+//! The messages that a transaction or a script has published, which are held back until that
+//! transaction or script ends.
 
 use std::collections::BTreeMap;
 

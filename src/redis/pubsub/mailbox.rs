@@ -8,8 +8,8 @@ use std::task::{Context, Waker};
 use crate::budget::{Charge, ResponseBudget};
 use crate::redis::resp::output::Output;
 
-/// The most bytes of messages that a connection takes from its mailbox at once. They do not count
-/// against the response budget.
+/// The most bytes of messages that a connection takes from its mailbox at once. These bytes do not
+/// count against the response budget.
 const PORTION_BYTES: usize = 15 << 10;
 
 /// The memory of a [`Piece`] apart from its bytes, and the memory of one entry in a mailbox.
@@ -57,7 +57,7 @@ impl Piece {
 }
 
 /// An encoded message for a subscriber, as its head and its body. The first byte is left out,
-/// because it depends on the subscriber's version of RESP.
+/// because that byte depends on the subscriber's version of RESP.
 pub(crate) type Delivery = [Arc<Piece>; 2];
 
 fn length(delivery: &Delivery) -> usize {
@@ -102,14 +102,14 @@ impl SubscriberMailbox {
         self.lock().bytes
     }
 
-    /// True while the connection has taken only a part of a message. It must then write no reply,
-    /// which would land in the middle of that message.
+    /// True while the connection has taken only a part of a message. The connection must then write
+    /// no reply, which would land in the middle of that message.
     pub(crate) fn is_within_message(&self) -> bool {
         self.lock().taken > 0
     }
 
-    /// True if the connection must end, or if it `wants_messages` and there are some. Registers
-    /// `task` for a wake-up.
+    /// True if the connection must end, or if `wants_messages` is set and messages are waiting.
+    /// Registers `task` for a wake-up.
     pub(crate) fn poll(&self, task: &mut Context<'_>, wants_messages: bool) -> bool {
         let mut backlog = self.lock();
         backlog.waker = Some(task.waker().clone());
@@ -120,7 +120,8 @@ impl SubscriberMailbox {
         self.lock().is_closed
     }
 
-    /// Moves whole messages to `out`, or else a part of a large one. Returns their bytes.
+    /// Moves whole messages to `out`, or else a part of a large message. Returns the number of
+    /// bytes moved.
     pub(crate) fn take_portion(&self, out: &mut Output) -> usize {
         let backlog = &mut *self.lock();
         let kind: &[u8] = if out.is_resp3 { b">" } else { b"*" };

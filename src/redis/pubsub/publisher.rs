@@ -75,8 +75,8 @@ impl Publisher {
         self.bytes_max / 2
     }
 
-    /// Returns the bytes of the longest peer queue. The other queues share the memory of its
-    /// messages.
+    /// Returns the bytes of the longest peer queue. The other queues are not added, because they
+    /// share their messages' memory with the longest queue.
     pub(crate) fn queued_bytes(&self) -> usize {
         self.lock()
             .peers
@@ -86,9 +86,9 @@ impl Publisher {
             .unwrap_or(0)
     }
 
-    /// Sends messages to all peers, and passes them to `deliver_here` in the same order. Returns
-    /// each message's number of recipients, here and at the nodes of this site that answer within
-    /// `patience`.
+    /// Sends messages to all peers, and passes the messages to `deliver_here` in the same order.
+    /// Returns each message's number of recipients, here and at the nodes of this site that answer
+    /// within `patience`.
     pub(crate) async fn publish(
         &self,
         messages: &[Message<'_>],
@@ -185,8 +185,8 @@ impl Publisher {
     }
 
     /// Sends this node's published messages to a peer over `channel`. It first sends the count of
-    /// the messages so far, so that the peer can detect a gap. It ends once a newer connection to
-    /// that peer has taken over.
+    /// the messages so far, so that the peer can detect a gap. This function returns once a newer
+    /// connection to that peer has taken over.
     pub(crate) async fn feed(
         &self,
         channel: &Arc<RelayChannel>,

@@ -16,7 +16,7 @@ pub(crate) fn parse(text: &[u8]) -> Option<Score> {
     (number + 0.0).try_into().ok()
 }
 
-/// Parses one end of a range, which may be empty or begin with blanks.
+/// Parses one end of a range of scores. The text may be empty or begin with blanks.
 pub(crate) fn parse_bound(text: &[u8]) -> Option<Score> {
     match text.split(|it| *it == 0).next()? {
         [] => 0.0.try_into().ok(),

@@ -14,15 +14,15 @@ pub(crate) const TOO_MANY_CLIENTS: &[u8] = b"-ERR max number of clients reached\
 pub(crate) const TLS_REQUIRED: &[u8] =
     b"-NOPERM this node requires TLS; use rediss:// or redis-cli --tls\r\n";
 
-/// The reason why a command has failed. Nothing was written, unless its code is `INDOUBT`.
+/// The reason why a command has failed. Nothing was written, unless the error's code is `INDOUBT`.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum CommandError {
     #[error("{0}")]
     Invalid(Cow<'static, str>),
     #[error("Operation against a key holding the wrong kind of value")]
     WrongType,
-    /// The port refuses a command that Redis would have executed. The code is `UNSUPPORTED` and not
-    /// `ERR`, because some clients turn `ERR` into an ordinary result.
+    /// The Redis port refuses a command that Redis would have executed. The code is `UNSUPPORTED`
+    /// and not `ERR`, because some clients turn `ERR` into an ordinary result.
     #[error("{0}")]
     Unsupported(Cow<'static, str>),
     #[error("Authentication required.")]
@@ -57,16 +57,17 @@ pub(crate) enum CommandError {
     NoKeyLock,
     #[error("other scripts that use keys outside KEYS take too long")]
     NoUndeclaredKeyLock,
-    /// A script cannot continue, and has had no effect so far. The executor restarts it, together
-    /// with its transaction if it has one.
+    /// A script cannot continue, and has had no effect so far. The executor restarts the script,
+    /// together with the enclosing transaction if there is one.
     #[error("the script has had to give way to others too often")]
     Restart,
     /// The node that runs the command has waited for a long script or transaction to end, and has
     /// not run the command. The command is retried.
     #[error("a long script or transaction has delayed the command")]
     Delayed,
-    /// The node is catching up after a long script or transaction, and this script or client was
-    /// long in its last run too. The command is retried after that cooldown.
+    /// The node is catching up after a long script or transaction, and this script's last run, or
+    /// this client's last script or transaction, was long too. The command is retried after that
+    /// cooldown.
     #[error("the node is recovering from a long script or transaction")]
     Cooldown,
     #[error(
@@ -90,8 +91,8 @@ pub(crate) enum CommandError {
     NoThread(String),
     #[error("the script does not stop; its commands so far stay applied")]
     ScriptOverdue,
-    /// The error code and text from the node to which the command was relayed. The command is one
-    /// that no other node may run instead.
+    /// The error code and text from the node to which the command was relayed. No other node may
+    /// run the command in that node's place.
     #[error("{1}")]
     AtHome(&'static str, String),
     #[error("{}", describe(.0))]
@@ -99,7 +100,7 @@ pub(crate) enum CommandError {
     /// The executor has retried the command until its deadline, so no caller retries it again.
     #[error("{0}")]
     Persistent(Box<CommandError>),
-    /// A command with several writes has made some of them.
+    /// A command with several writes has made some of those writes.
     #[error("the command was applied in part: {0}")]
     Partial(Box<CommandError>),
 }

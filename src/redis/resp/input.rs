@@ -1,4 +1,5 @@
-//! The bytes and requests that a connection has received, within the budget for bodies.
+//! The bytes and requests that a connection has received, within the memory budget for request
+//! bodies.
 //!
 //! One read and a few small requests need no reservation, so small commands work while the budget
 //! is used up. A larger request then waits for memory, and its connection reads nothing meanwhile.
@@ -21,7 +22,7 @@ pub(crate) const FREE_WEIGHT: usize = 16 << 10;
 /// The most estimated memory of the requests that are relayed to another node in one message.
 const RELAYED_WEIGHT: usize = 256 << 10;
 
-/// A connection keeps no larger buffer while it is idle.
+/// The largest input buffer that an idle connection keeps.
 const KEPT_BYTES: usize = 2 << 10;
 
 /// A request that finds no memory for this long is refused.
@@ -109,7 +110,7 @@ impl<'a> Input<'a> {
     }
 
     /// Waits for permission to exceed the budget (the [`Overdraft`]), and refuses the last request
-    /// if that takes too long.
+    /// if the wait takes too long.
     pub(crate) async fn await_room(&mut self) {
         self.overdraft_turn = timeout(ROOM_WAIT, self.overdraft.turn.lock()).await.ok();
         self.reserve_parsed(self.ready_weight());
@@ -119,7 +120,7 @@ impl<'a> Input<'a> {
     }
 
     /// Parses up to `count` requests if none is ready. Returns false if no complete request is
-    /// left. Call it only between commands, because it frees the memory of the earlier ones.
+    /// left. Call it only between commands, because it frees the memory of the earlier requests.
     pub(crate) fn fill(&mut self, limits: RequestLimits, count: usize) -> bool {
         if self.ready.is_empty() && !self.lacks_room && !self.is_idle {
             self.ready.shrink_to(count);
@@ -165,8 +166,8 @@ impl<'a> Input<'a> {
         self.ready.iter().flatten().map(Request::weight).sum()
     }
 
-    /// Parses requests until `count` are ready, or until the estimated memory of the new ones
-    /// reaches `weight_max`. Returns that estimate.
+    /// Parses requests until `count` are ready, or until the estimated memory of the newly parsed
+    /// requests reaches `weight_max`. Returns that estimate.
     fn parse(&mut self, limits: RequestLimits, count: usize, weight_max: usize) -> usize {
         let mut rest = &self.received[self.consumed..];
         let mut weight = 0;
@@ -181,8 +182,9 @@ impl<'a> Input<'a> {
         weight
     }
 
-    /// Reserves memory for the parsed requests. If the budget is used up, they must wait for
-    /// permission to exceed it. The last request is refused if they are too large even for that.
+    /// Reserves memory for the parsed requests. If the budget is used up, the requests must wait
+    /// for permission to exceed the budget. The last request is refused if the requests are too
+    /// large even with that permission.
     fn reserve_parsed(&mut self, ready_weight: usize) {
         let weight = (ready_weight + self.parser.weight()).saturating_sub(FREE_WEIGHT);
         if self

@@ -8,10 +8,10 @@ use crate::core::request::ClientRefusal;
 use crate::service::ServiceError;
 
 /// The way in which a command has failed to reach its home (the node that must run it), or a
-/// replica of its keys.
+/// replica of the command's keys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Outage {
-    /// The command was sent but got no answer, so it may have run.
+    /// The command was sent but got no answer, so the command may have run.
     Unanswered,
     /// No node was available to run the command.
     NoHome,

@@ -16,15 +16,15 @@ use crate::redis::lua::{CallReply, ReplyItem};
 /// buffer is not counted, so small replies work while the budget is used up.
 const CHARGE_BYTES: usize = 16 << 10;
 
-/// A connection keeps no larger buffer while it is idle.
+/// The largest output buffer that an idle connection keeps.
 const KEPT_BYTES: usize = 4 << 10;
 
 /// The most error replies that are written at once for the refused commands of an oversized
-/// pipeline. They do not count against the response budget.
+/// pipeline. These replies do not count against the response budget.
 const REFUSALS_AT_ONCE: usize = 100;
 
-/// A position in the output buffer, to which it can be rewound. Sending bytes invalidates the
-/// position.
+/// A position in the output buffer, to which the buffer can be rewound. Sending bytes invalidates
+/// the position.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Mark {
     bytes: usize,
@@ -35,8 +35,8 @@ pub(crate) struct Mark {
 #[derive(Debug)]
 enum Encoding {
     Resp,
-    /// Replies go to a Lua script. The vector holds the headers of the reply's values. Their bytes
-    /// are in the buffer, after the client's replies.
+    /// Replies go to a Lua script. The vector holds the headers of the reply's values. The values'
+    /// bytes are in the buffer, after the client's replies.
     Lua(Vec<ReplyItem>),
 }
 
@@ -60,8 +60,8 @@ pub(crate) struct Output {
     /// The number of [`OVERFLOW`] replies that follow `bytes`. They are only counted, so they take
     /// no memory.
     owed_refusals: usize,
-    /// The offset at which the output was cut off, with the outage that caused it. No later byte is
-    /// sent, and the connection closes.
+    /// The offset at which the output was cut off, with the outage that caused the cut. No later
+    /// byte is sent, and the connection closes.
     cut: Option<(u64, Outage)>,
 }
 
@@ -83,8 +83,8 @@ impl Output {
         }
     }
 
-    /// Sends the following replies to a script instead of the client. They count towards the
-    /// client's part of the budget.
+    /// Sends the following replies to a script instead of the client. These replies still count
+    /// towards the client's part of the budget.
     pub(crate) fn begin_script(&mut self) {
         self.encoding = Encoding::Lua(Vec::new());
     }
@@ -94,7 +94,7 @@ impl Output {
         self.unpin();
     }
 
-    /// Removes and returns the reply to a script's call, which begins at `mark`.
+    /// Removes and returns the reply to a script's call. That reply begins at `mark`.
     pub(crate) fn take_call_reply(&mut self, mark: Mark) -> CallReply {
         let mut reply = CallReply::default();
         if let Encoding::Lua(items) = &mut self.encoding {
@@ -179,8 +179,8 @@ impl Output {
         }
     }
 
-    /// Counts `bytes` of stored values that the running command keeps in memory against the
-    /// response budget. The amount replaces the one from the previous call.
+    /// Charges the response budget for `bytes` of stored values that the running command keeps in
+    /// memory. The amount replaces the one from the previous call.
     pub(crate) fn pin(&mut self, bytes: usize) -> CommandResult {
         self.pinned = bytes;
         self.reserve(0)
@@ -197,8 +197,8 @@ impl Output {
         self.charge_for(0);
     }
 
-    /// Returns `head` followed by the replies, as a message for a peer. The `Charge` keeps their
-    /// memory counted against the response budget.
+    /// Returns `head` followed by the replies, as a message for a peer. The `Charge` keeps the
+    /// message's memory counted against the response budget.
     pub(crate) fn into_message(mut self, mut head: Vec<u8>) -> (Vec<u8>, Charge) {
         self.bytes.truncate(self.end());
         self.unpin();
@@ -223,8 +223,8 @@ impl Output {
         &self.bytes[mark.bytes..]
     }
 
-    /// Returns the number of bytes that were ever written to the buffer. Unlike a mark, it stays
-    /// valid when bytes are sent.
+    /// Returns the number of bytes that were ever written to the buffer. Unlike a mark, this number
+    /// stays valid when bytes are sent.
     pub(crate) fn offset(&self) -> u64 {
         self.dropped + self.bytes.len() as u64
     }
@@ -237,7 +237,7 @@ impl Output {
     }
 
     /// Discards everything that was written after `mark`. If an outage has cut off the output after
-    /// `mark`, that is undone too.
+    /// `mark`, the cut is undone too.
     pub(crate) fn rewind(&mut self, mark: Mark) {
         let offset = self.dropped + mark.bytes as u64;
         self.cut.take_if(|it| it.0 >= offset);

@@ -4,7 +4,7 @@
 //! - The results do not depend on how the stream is divided.
 //! - Memory grows only with the bytes that have arrived, never with a declared length.
 //! - A request beyond the limits is reported at once and then skipped, so its connection stays
-//!   usable, and no part of it is taken for a command.
+//!   usable, and no part of the request is taken for a command.
 
 use super::inline;
 use super::request::Request;
@@ -27,9 +27,10 @@ pub struct RequestLimits {
 /// The reason why the parser could not produce a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ParseError {
-    /// The request exceeds these limits. The parser goes on after it.
+    /// The request exceeds these limits. The parser goes on with the next request.
     TooLarge(RequestLimits),
-    /// The node has no memory for the request at the moment. The parser goes on after it.
+    /// The node has no memory for the request at the moment. The parser goes on with the next
+    /// request.
     NoRoom,
     /// The bytes are not RESP. The parser ignores all further input.
     Malformed(&'static str),
@@ -67,7 +68,7 @@ pub struct Parser {
     /// The start of a line whose end has not arrived.
     line: Vec<u8>,
     arguments_left: usize,
-    /// The incomplete request; `None` between requests, and while one is skipped.
+    /// The incomplete request; `None` between requests, and while a request is being skipped.
     request: Option<Request>,
 }
 

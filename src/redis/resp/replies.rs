@@ -26,7 +26,7 @@ pub(crate) fn elements(replies: &[u8]) -> Option<&[u8]> {
     length.filter(|_| replies[0] == b'*').map(|_| rest)
 }
 
-/// Returns the first word of the first reply, if that is an error.
+/// Returns the first word of the first reply, if that reply is an error.
 pub(crate) fn error_code(replies: &[u8]) -> Option<&[u8]> {
     let text = replies.strip_prefix(b"-")?;
     text.split(|it| matches!(it, b' ' | b'\r')).next()

@@ -49,7 +49,7 @@ impl Request {
         self.bytes.len()
     }
 
-    /// Returns the request's estimated memory, which counts against the budget for bodies.
+    /// Returns the request's estimated memory, which counts against the budget for request bodies.
     pub(crate) fn weight(&self) -> usize {
         self.size() + self.count() * ARGUMENT_WEIGHT
     }
@@ -64,7 +64,7 @@ impl Request {
         self.encode_as(self.argument(0), output);
     }
 
-    /// Like [`Request::encode`], under another name.
+    /// Like [`Request::encode`], but with another command name.
     pub(crate) fn encode_as(&self, name: &[u8], output: &mut Vec<u8>) {
         write_header(output, b'*', self.count());
         for argument in std::iter::once(name).chain(self.arguments(1)) {

@@ -2,7 +2,8 @@
 //! (ADR 49).
 //!
 //! When the cache is full, the [`ScriptUse`] with the most bytes loses its least recently used
-//! script. A client that generates scripts thus displaces none that others call by hash.
+//! script. A client that generates scripts thus displaces no script that other clients call by
+//! hash.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,7 +24,8 @@ struct CachedScript {
     used_at: Moment,
     changed_at: Moment,
     /// True if a client of this node has caused the latest change to this entry. Only such changes
-    /// are passed on, because peers get the others directly from their origin.
+    /// are passed on, because peers get all other changes directly from the node where they were
+    /// made.
     is_own: bool,
 }
 

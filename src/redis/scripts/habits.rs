@@ -4,30 +4,30 @@ use std::collections::HashMap;
 
 use crate::redis::lua::ScriptHash;
 
-/// A script is remembered until at least this number of others have run.
+/// A script is remembered until at least this number of other scripts have run.
 const RECENT_MAX: usize = 3_000;
 
-/// The assumed number of arguments in all calls ([`Habit::parts`]) of a script that has not run
-/// yet.
+/// The value of [`Habit::parts`] (the total number of arguments in a script's calls) that is
+/// assumed for a script that has not run yet.
 const UNKNOWN_PARTS: usize = 250;
 
 /// What earlier runs have shown about a script, or about all scripts of a transaction.
 #[derive(Debug, Clone, Copy, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub(crate) struct Habit {
-    /// True until a run has ended.
+    /// True until a run of the script has ended.
     pub(crate) is_new: bool,
-    /// True if any run has used undeclared keys.
+    /// True if any run of the script has used undeclared keys.
     pub(crate) claims: bool,
-    /// True if any run has tried to add data.
+    /// True if any run of the script has tried to add data.
     pub(crate) adds: bool,
-    /// True if the latest run has kept its span (its atomic batch of writes) open for at least
-    /// `LONG_SPAN_US`, and so has held up other writes.
+    /// True if the script's latest run has kept its span (its atomic batch of writes) open for at
+    /// least `LONG_SPAN_US`, and so has held up other writes.
     pub(crate) was_long: bool,
-    /// True if the latest run has taken at least `LONG_SPAN_US`, whether or not it has held up
-    /// other writes.
+    /// True if the script's latest run has taken at least `LONG_SPAN_US`, whether or not it has
+    /// held up other writes.
     pub(crate) was_slow: bool,
-    /// The total number of arguments in the calls of the latest run.
+    /// The total number of arguments in the calls of the script's latest run.
     pub(crate) parts: usize,
 }
 

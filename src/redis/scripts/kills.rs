@@ -1,7 +1,7 @@
 //! Lets SCRIPT KILL end the running scripts.
 //!
-//! As in Redis, the command ends only a script that has run for 5 s, and waits until it has. No
-//! script that fits into its span is therefore cut in half.
+//! As in Redis, the command ends only a script that has run for 5 s, and waits until the script has
+//! run that long. A script that fits into its span is therefore never cut in half.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -35,8 +35,8 @@ impl ScriptKills {
         }
     }
 
-    /// Tells the running scripts to end, and waits until they have. Returns false if all of them
-    /// have ended before they could be killed.
+    /// Tells the running scripts to end, and waits until they have ended. Returns false if all of
+    /// them have ended before they could be killed.
     pub(crate) async fn kill(&self) -> bool {
         let doomed = std::mem::take(&mut *self.latest());
         doomed.is_doomed.store(true, Ordering::Relaxed);

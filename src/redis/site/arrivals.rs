@@ -1,5 +1,5 @@
-//! Holds back the messages that other nodes publish, until the writes that precede them have
-//! arrived (protocol §28).
+//! Holds back the messages that other nodes publish, until the writes that precede those messages
+//! have arrived (protocol §28).
 //!
 //! Each site has its own queue, so that a slow link holds up only its own messages.
 
@@ -27,7 +27,8 @@ use crate::redis::state::client::ClientState;
 use crate::service::site::RelayChannel;
 
 /// The longest wait for the writes on which a published message causally depends. After this time,
-/// the message is dropped, and its subscribers are closed because they have missed it.
+/// the message is dropped, and the subscribers' connections are closed because they have missed the
+/// message.
 const WRITES_TIME: Duration = Duration::from_secs(10);
 const ATTEMPT_MS: u64 = 1_000;
 
@@ -83,7 +84,7 @@ impl Arrivals {
     }
 
     /// Closes the subscribers if a publishing node has gone without a planned stop, because some of
-    /// its messages may be lost.
+    /// that node's messages may be lost.
     pub(super) fn report_losses(self: &Rc<Self>) {
         let site = site_of(&self.executor);
         let mut counts = self.counts.borrow_mut();
@@ -114,8 +115,8 @@ impl Arrivals {
         }
     }
 
-    /// Takes the next batch of `site`. Returns `None` if there is none, and its delivery task must
-    /// then end.
+    /// Takes the next batch of `site`. Returns `None` if there is none. The site's delivery task
+    /// must then end.
     fn take(&self, site: &Zone) -> Option<Batch> {
         let mut next = self.next.borrow_mut();
         let batch = next.get_mut(site)?.take();
@@ -125,8 +126,8 @@ impl Arrivals {
         batch
     }
 
-    /// Handles a message that a peer has published, or its question about subscribers. `message` is
-    /// empty if it was too large for this node.
+    /// Handles a message that a peer has published, or a peer's question about subscribers.
+    /// `message` is empty if it was too large for this node.
     pub(super) fn receive(self: &Rc<Self>, link: &Arc<RelayChannel>, id: RelayId, message: &[u8]) {
         let site = site_of(&self.executor);
         let channels = &site.channels;
@@ -207,9 +208,9 @@ impl Arrivals {
                 }
                 self.await_writes(&batch.metadata, true).await;
             }
-            // The messages' causal metadata goes to the node that runs the site's commands first. A
-            // subscriber then sees the preceding writes, whichever node of the site it reads
-            // through.
+            // The messages' causal metadata is first sent to the node that runs the site's
+            // commands. A subscriber then sees the preceding writes, whichever node of the site it
+            // reads through.
             relay::share_metadata(site, &mut context).await;
             if let Some(latest) = batch.missed_by {
                 self.close_subscribers(latest).await;
@@ -236,8 +237,8 @@ impl Arrivals {
     }
 
     /// Waits until all shards have the writes that `metadata` names. With `skips_down`, it does not
-    /// wait for writes that exist only on members that are down. The wait also ends if the writes
-    /// are known to be lost.
+    /// wait for writes that exist only on cluster members that are down. The wait also ends if the
+    /// writes are known to be lost.
     async fn await_writes(&self, metadata: &Metadata, skips_down: bool) {
         let store = &self.executor.store;
         loop {

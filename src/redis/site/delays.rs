@@ -20,12 +20,12 @@ use crate::redis::exec::origin::Origin;
 use crate::redis::exec::route::Route;
 use crate::redis::resp::error::{CommandError, CommandResult, LONG_SPAN};
 
-/// The pause before a command is retried, if the long script or transaction that holds it up runs
-/// on another node.
+/// The pause before a command is retried, if the long script or transaction that holds the command
+/// up runs on another node.
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// The head start that a transaction or script gets over the next one after a cooldown. If it is
-/// long-running again, the node has noticed that within this time.
+/// The head start that a transaction or script gets over the next one after a cooldown. If the
+/// first transaction or script runs long again, the node notices within this time.
 const HEAD_START: Duration = Duration::from_micros(LONG_SPAN_US + 2 * TICK_US);
 
 /// A guard for the front of the queue in which long transactions and scripts wait for the node's
@@ -36,7 +36,8 @@ pub(super) struct FirstPlace<'p> {
 
 impl FirstPlace<'_> {
     /// Runs `attempt`, and keeps the next waiter back until the attempt ends or `HEAD_START` has
-    /// passed. The two would otherwise race, and the loser would go to the end of the queue.
+    /// passed. The attempt and the next waiter would otherwise race, and the loser would go to the
+    /// end of the queue.
     pub(super) async fn lead<T>(self, attempt: impl Future<Output = T>) -> T {
         let mut attempt = pin!(attempt);
         if let Ok(result) = timeout(HEAD_START, &mut attempt).await {
@@ -51,8 +52,8 @@ impl FirstPlace<'_> {
 /// node. The command then waits before it takes its key locks.
 ///
 /// A command that another node has delegated here is exempt, because it already holds key locks on
-/// that node. It waits in the write gate instead, which lets it through if the script needs one of
-/// its keys.
+/// that node. Such a command waits in the write gate instead. The gate lets the command through if
+/// the script needs one of the command's keys.
 pub(super) fn check(context: &Context, route: Option<Route>, origin: Origin) -> CommandResult {
     let must_wait = route.is_some_and(|it| it.writes)
         && !matches!(origin, Origin::Home)
@@ -84,8 +85,8 @@ pub(super) async fn wait_out<'p>(
             } else {
                 sleep(PAUSE).await;
             }
-            // The error goes back to the node that has relayed the command, which retries it. Only
-            // that node can tell whether the client is still connected.
+            // The error goes back to the node that has relayed the command, and that node retries
+            // the command. Only that node can tell whether the client is still connected.
             if context.has_patient_sender {
                 return Err(error);
             }

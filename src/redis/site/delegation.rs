@@ -1,7 +1,8 @@
 //! Lets a home *delegate* commands to an owner of their keys (protocol §27 and §29, ADR 54).
 //!
-//! A group whose keys are in another shard is delegated, because it needs a span at their owner,
-//! and must finish even if its home dies. It calls the home back for its claims and its messages.
+//! A group whose keys are in another shard is delegated, because the group needs a span at the
+//! keys' owner, and must finish even if its home dies. The group calls the home back for its claims
+//! and its messages.
 //!
 //! Other commands are delegated if they queue for a key of a distant owner. At its home, each
 //! command would hold the key's lock for one or more round trips to that owner. Delegated commands
@@ -121,8 +122,8 @@ pub(super) async fn delegate(
     let keys = || (keyed.iter().flat_map(|it| &it.keys)).chain(context.watches.keys());
     let scripts = GroupScripts::of(keyed, context);
     // A script that may use undeclared keys takes exclusive locks and a Lua state on this node too.
-    // Other commands on its keys then wait here, and not at the owner. There they would count as
-    // running, and the script could wait for them in turn.
+    // Other commands on the script's keys then wait here, and not at the owner. At the owner, those
+    // commands would count as running, and the script could wait for them in turn.
     let may_claim = || {
         let habit = scripts.habit(context);
         habit.is_new || habit.claims
@@ -142,8 +143,8 @@ pub(super) async fn delegate(
     let _seat = match (is_exclusive, may_claim()) {
         (true, true) => scripts.take_seat(context, &key_lock).await?,
         (false, false) => None,
-        // During the wait, another run of the script has changed what is known about its undeclared
-        // keys. The lock has the wrong mode now, so the caller must start again.
+        // During the wait, another run of the script has changed what is known about the script's
+        // undeclared keys. The lock has the wrong mode now, so the caller must start again.
         _ => return Ok(0),
     };
     // The owner is checked again after the wait, because the commands that held the lock may have
@@ -180,7 +181,8 @@ pub(super) async fn delegate(
     }
     match result {
         // `Ok(0)` makes the caller try again, or run the commands here. A permanent refusal of a
-        // transaction or script is returned instead, because running it here would not be atomic.
+        // transaction or script is returned instead, because running the transaction or script here
+        // would not be atomic.
         Err(error)
             if error.is_transient() || error.is_refusal() && cause == DiversionCause::Queued =>
         {

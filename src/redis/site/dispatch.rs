@@ -20,16 +20,17 @@ use crate::redis::exec::transaction::Transaction;
 use crate::redis::exec::{Answered, Diversion, DiversionCause, Execution, Executor};
 use crate::redis::resp::error::{CommandError, CommandResult};
 
-/// The most attempts to delegate a transaction or script to the owner of its keys. After that, it
-/// runs here command by command, without atomicity. The pauses between the attempts add up to 300
-/// ms, in which a link can reconnect or a new shard map can arrive.
+/// The most attempts to delegate a transaction or script to the owner of its keys. After these
+/// attempts, the transaction or script runs here command by command, without atomicity. The pauses
+/// between the attempts add up to 300 ms, in which a link can reconnect or a new shard map can
+/// arrive.
 const DELEGATIONS_MAX: u32 = 6;
 const DELEGATION_PAUSE: Duration = Duration::from_millis(20);
 
 /// Answers the first commands of `queue`, here or at their home (the node that must run them), and
-/// removes them. With a `transaction`, the first command is its EXEC. After an error, the first
-/// command is still queued, and has no reply. No command is answered if a peer has relayed them
-/// here although this node is not their home.
+/// removes them from the queue. With a `transaction`, the first command is its EXEC. After an
+/// error, the first command is still queued, and has no reply. No command is answered if a peer has
+/// relayed them here although this node is not their home.
 pub(crate) async fn dispatch<'e>(
     executor: &'e Executor,
     context: &mut Context<'e>,
@@ -126,8 +127,8 @@ async fn attempt<'e>(
     Ok(answered)
 }
 
-/// True if the next command or transaction has a script whose last run was slow, so that it could
-/// outlast a planned stop.
+/// True if the next command or transaction has a script whose last run was slow, so that the script
+/// could outlast a planned stop.
 fn has_long_script(
     queue: &CommandQueue,
     transaction: Option<&Transaction>,
@@ -189,8 +190,8 @@ async fn execute(
     }
 }
 
-/// Returns the route of the next command, which tells the node that must run it. Returns `None` if
-/// the command only concerns the connection, or will be refused.
+/// Returns the route of the next command, which tells which node must run the command. Returns
+/// `None` if the command only concerns the connection, or will be refused.
 pub(super) fn route_of(
     queue: &CommandQueue,
     transaction: Option<&Transaction>,
@@ -203,8 +204,8 @@ pub(super) fn route_of(
 }
 
 /// Relays the first commands to their home (the node that must run them), or finds that this node
-/// must run them. If the home does not answer, each write among them fails as in doubt, and each
-/// read is sent again on its own.
+/// must run them. If the home does not answer, each write among the commands fails as in doubt, and
+/// each read is sent again on its own.
 async fn seek_home(
     context: &mut Context<'_>,
     queue: &mut CommandQueue<'_>,

@@ -1,4 +1,5 @@
-//! The port's task on the actors' thread. It acts on the events of the `Site` actor, in order.
+//! The Redis port's task on the actors' thread. It acts on the events of the `Site` actor, in
+//! order.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -30,8 +31,8 @@ pub(crate) async fn serve(
             handle(event, &executor, threads, &arrivals, &news);
         }
     };
-    // The announcements run in their own task, so that their wait is not polled again at each
-    // event.
+    // The announcements run in their own task, so that each event of this loop does not poll the
+    // announcements' future again.
     let announcements = spawn_local(announce_homes(executor.clone()));
     tokio::select! {
         biased;
@@ -82,9 +83,9 @@ fn handle(
     }
 }
 
-/// Keeps a peer up to date until the connection ends. It sends this node's cached scripts, its
-/// published messages, and the record of the writes that this site has made on behalf of an
-/// unreachable site.
+/// Keeps a peer up to date until the connection ends. The peer gets this node's cached scripts,
+/// this node's published messages, and the record of the writes that this site has made on behalf
+/// of an unreachable site.
 async fn feed(executor: Rc<Executor>, channel: Arc<RelayChannel>, peer_site: Zone) {
     let site = site_of(&executor);
     let store = &executor.store;
@@ -128,7 +129,7 @@ async fn tick(executor: &Executor, threads: &RelayThreads, arrivals: &Rc<Arrival
 }
 
 /// Publishes Sentinel's `+switch-master` message whenever the endpoint of the site's home (the node
-/// that runs its commands) changes.
+/// that runs the site's commands) changes.
 async fn announce_homes(executor: Rc<Executor>) {
     let site = site_of(&executor);
     let mut home = None;

@@ -32,8 +32,8 @@ use crate::service::SharedMetadata;
 use crate::service::site::{RelayedCommands, SiteHandle};
 
 /// The longest wait for relayed writes to reach the disk, on a node that has lost its role as the
-/// home (for example because its disk is slow), or that runs delegated commands. Time during a long
-/// transaction or script does not count, because nothing is written to disk then.
+/// home (for example because its disk is slow), or on a node that runs delegated commands. Time
+/// during a long transaction or script does not count, because nothing is written to disk then.
 const CONFIRMATION_TIME: Duration = Duration::from_secs(2);
 
 /// Runs the commands, and responds to their sender.
@@ -53,7 +53,7 @@ pub(super) async fn host(executor: &Executor, relayed: RelayedCommands) {
 }
 
 /// Runs the relayed commands. Returns the encoded response with its charge against the memory
-/// budget, or `None` if their outcome is in doubt.
+/// budget, or `None` if the commands' outcome is in doubt.
 async fn run(executor: &Executor, relayed: &RelayedCommands) -> Option<(Vec<u8>, Charge)> {
     let port = &*executor.port;
     let (head, commands) = decode_head::<RequestHead>(&relayed.message.bytes)?;
@@ -80,8 +80,8 @@ async fn run(executor: &Executor, relayed: &RelayedCommands) -> Option<(Vec<u8>,
     if relayed.is_delegated {
         store.history().import(head.scope, &head.history);
     } else if head.scope == Scope::Assigned {
-        // The sender is in another site, so its causal history is kept apart. Merging it at once
-        // would make this site's own commands wait for the other site's writes.
+        // The sender is in another site, so the sender's causal history is kept apart. Merging that
+        // history at once would make this site's own commands wait for the other site's writes.
         let theirs = SharedMetadata::default();
         theirs.import(head.scope, &head.history);
         Box::pin(store.catch_up_with(&theirs)).await;
@@ -123,26 +123,27 @@ async fn run(executor: &Executor, relayed: &RelayedCommands) -> Option<(Vec<u8>,
     };
     run.report_doubts();
     // An outage has cut off the replies, which should close the client's connection. A sender
-    // without job queues would not understand such a response, so it gets none.
+    // without job queues would not understand such a response, so that sender gets no response.
     if run.context.out.outage().is_some() && !run.context.may_close {
         return None;
     }
     run.confirm().await?;
     if relayed.is_delegated {
         // New scripts are sent to the delegating node before the response. That node must have the
-        // script of an EVAL before the client calls it by EVALSHA.
+        // script of an EVAL before the client calls the script by EVALSHA.
         Box::pin(port.site.as_ref()?.scripting.share(&relayed.channel)).await;
     }
     Some(run.into_response(refusal))
 }
 
-/// The reason why this node stops executing a relayed message before all its commands are answered.
+/// The reason why this node stops executing a relayed message before all the message's commands are
+/// answered.
 enum EarlyEnd {
     /// This node is not the home (the node responsible for the command). The command has had no
     /// effect.
     Moved,
-    /// This node has refused the command, which has had no effect. The sender may retry it, or run
-    /// it elsewhere.
+    /// This node has refused the command, which has had no effect. The sender may retry the
+    /// command, or run it elsewhere.
     Refused(CommandError),
     /// The command was dropped after a pause or a lost connection, and may have had an effect.
     Late,
@@ -204,7 +205,7 @@ impl HostedRun<'_> {
         Ok(())
     }
 
-    /// Parses the next command of the message. Returns false at its end.
+    /// Parses the next command of the message. Returns false at the end of the message.
     async fn parse_next(&mut self, database: Database) -> Result<bool, EarlyEnd> {
         while !self
             .queue
@@ -242,8 +243,8 @@ impl HostedRun<'_> {
     }
 
     /// Runs the next command, but drops it after a pause of this process, or when the connection to
-    /// its sender ends. Its client may since have written through another node, and the late
-    /// command would undo that write. A transaction or script that has begun to write always
+    /// its sender ends. The command's client may since have written through another node, and the
+    /// late command would undo that write. A transaction or script that has begun to write always
     /// finishes, because applying half of it would be worse.
     async fn dispatch_unless_late(
         &mut self,
@@ -280,8 +281,8 @@ impl HostedRun<'_> {
         self.answered += 1;
     }
 
-    /// Fails the commands that this node has relayed onward without getting an answer. They may
-    /// have run, so the sender must not repeat them.
+    /// Fails the commands that this node has relayed onward without getting an answer. These
+    /// commands may have run, so the sender must not repeat them.
     fn report_doubts(&mut self) {
         while self.queue.has_doubts() {
             self.fail_next(CommandError::Unanswered);

@@ -1,8 +1,8 @@
 //! Takes commands to their home, or decides that this node runs them (protocol §27).
 //!
-//! A command for a global or assigned key passes through its own site's home first. It thus depends
-//! on all writes of that site, and the whole site afterwards sees the writes that its reply depends
-//! on.
+//! A command for a global or assigned key passes through its own site's home first. The command
+//! thus depends on all writes of that site, and the whole site afterwards sees the writes that the
+//! command's reply depends on.
 //!
 //! Invariant: a write is sent again only if its home has certainly not run it.
 
@@ -33,7 +33,7 @@ use crate::redis::state::site::SiteState;
 use crate::service::site::{CallbackRequest, HomePermit, RelayFailure, SiteView};
 
 /// The time for which a command tries to reach its home (the node that should run it). After that,
-/// a command that can grant a lock fails, and any other runs on this node instead.
+/// a command that can grant a lock fails, and any other command runs on this node instead.
 const SEARCH_TIME: Duration = Duration::from_secs(5);
 
 const PAUSE_MIN: Duration = Duration::from_millis(2);
@@ -56,12 +56,12 @@ pub(super) struct OutgoingRelay<'r> {
 }
 
 /// The permission to run a command on this node. Another node can take over as the home (the node
-/// that runs a scope's commands) only after it is dropped.
+/// that runs a scope's commands) only after this permit is dropped.
 #[derive(Debug, Default)]
 pub(super) struct RelayPermit {
     permits: [Option<HomePermit>; Scope::ALL.len()],
-    /// The node that should have run the command but has refused it, with the scope for which it is
-    /// the home.
+    /// The node that should have run the command but has refused it, with the scope for which that
+    /// node is the home.
     refused_by: Option<(Scope, Address)>,
 }
 
@@ -80,8 +80,8 @@ impl RelayPermit {
     }
 
     /// Records that the command has succeeded on this node. If the responsible node (its home) had
-    /// refused it, later commands avoid that home for a while. The refusal alone would not justify
-    /// this: if all stores are full, the site's nodes must keep using the same home.
+    /// refused the command, later commands avoid that home for a while. The refusal alone would not
+    /// justify this: if all stores are full, the site's nodes must keep using the same home.
     pub(super) async fn succeed(&self, site: &SiteState) {
         if let Some((scope, home)) = self.refused_by {
             site.handle.avoid(scope, home).await;
@@ -131,7 +131,8 @@ pub(super) enum Placement {
     /// This node runs the first command.
     Here(RelayPermit),
     /// Another node has answered this many commands, and the output has their replies. The number
-    /// is zero if a peer has relayed them here although this node is not responsible for them.
+    /// is zero if a peer has relayed the commands here although this node is not responsible for
+    /// them.
     Answered(usize),
 }
 
@@ -161,8 +162,8 @@ enum Attempt {
 }
 
 impl<'r> OutgoingRelay<'r> {
-    /// Creates a message of the leading `commands` that go to the same node as the first, whose
-    /// route is `first`.
+    /// Creates a message of the leading `commands` that go to the same node as the first command.
+    /// `first` is that command's route.
     pub(super) fn new(
         commands: &'r [Command],
         transaction: Option<&'r Transaction>,
@@ -183,8 +184,8 @@ impl<'r> OutgoingRelay<'r> {
     }
 
     /// Sends the commands to their home (the node that must run them), or finds that this node must
-    /// run the first. After [`CommandError::Unanswered`], each command may have run. After any
-    /// other error, none has had an effect.
+    /// run the first command. After [`CommandError::Unanswered`], each command may have run. After
+    /// any other error, none has had an effect.
     pub(super) async fn place(
         &self,
         site: &SiteState,
@@ -204,7 +205,7 @@ impl<'r> OutgoingRelay<'r> {
 
     /// Takes the commands through each home (executing node) on their route. Returns `None` if this
     /// node has lost its own role as a home meanwhile, and the search must begin again. Returning
-    /// drops its permit, which would otherwise delay the handover to its successor.
+    /// drops this node's permit, which would otherwise delay the handover to the next home.
     async fn pass_all(
         &self,
         site: &SiteState,
@@ -239,8 +240,8 @@ impl<'r> OutgoingRelay<'r> {
         Ok(Some(Placement::Here(admission)))
     }
 
-    /// Has an owner of the commands' keys run them, and returns the number of the answered ones.
-    /// The others have had no effect, unless the result is [`CommandError::Unanswered`].
+    /// Has an owner of the commands' keys run them, and returns the number of answered commands.
+    /// The other commands have had no effect, unless the result is [`CommandError::Unanswered`].
     pub(super) async fn delegate(
         &self,
         site: &SiteState,
@@ -268,7 +269,7 @@ impl<'r> OutgoingRelay<'r> {
     }
 
     /// Sends the commands to the home (the executing node) of `scope`, unless this node is that
-    /// home or must run them in its place.
+    /// home or must run them in the home's place.
     async fn pass(
         &self,
         site: &SiteState,
@@ -287,8 +288,8 @@ impl<'r> OutgoingRelay<'r> {
         loop {
             self.hold_after_pause(site, context).await;
             // A write to a global key must not fall back to this node while the node may lack the
-            // writes of other sites. It could repeat what another site did while this node was
-            // away.
+            // writes of other sites. The write could repeat what another site did while this node
+            // was away.
             let lacks_writes = scope == Scope::Global
                 && site
                     .handle
@@ -316,8 +317,8 @@ impl<'r> OutgoingRelay<'r> {
                     Box::pin(site.handle.until(is_over)).await;
                 }
                 // Commands do not go to another site during a long transaction or script. That site
-                // would wait for their dependencies, which this node does not replicate until the
-                // long one ends.
+                // would wait for the commands' dependencies, which this node does not replicate
+                // until the long transaction or script ends.
                 Err(NextHop::To(_))
                     if scope != Scope::Site && context.store.handle().is_in_long_span() =>
                 {
@@ -480,8 +481,8 @@ impl<'r> OutgoingRelay<'r> {
         }
         if self.all.home == KeyHome::Global && sent.scope != Scope::Global {
             // This node keeps a record of the writes to global keys. One node may run both the
-            // site's commands and the global ones. If it crashes, its successor asks this node for
-            // the record.
+            // site's commands and the commands on global keys. If that node crashes, its successor
+            // asks this node for the record.
             let decisions = self
                 .all
                 .decides()
@@ -506,8 +507,8 @@ impl<'r> OutgoingRelay<'r> {
     }
 }
 
-/// Sends this node's causal metadata to the site's home (the node that runs its commands). If there
-/// is no home at the moment, the next command carries the metadata.
+/// Sends this node's causal metadata to the site's home (the node that runs the site's commands).
+/// If there is no home at the moment, the next command carries the metadata.
 pub(super) async fn share_metadata(site: &SiteState, context: &mut Context<'_>) {
     let _ = OutgoingRelay::new(&[], None, Route::LEAST, None)
         .place(site, context)

@@ -1,6 +1,7 @@
 //! Chooses the thread for the commands that a peer relays, by the rule for connections (ADR 21).
 //!
-//! A message runs on the actors' thread while that has a free place, and otherwise on a worker.
+//! A message runs on the actors' thread while that thread has a free place, and otherwise on a
+//! worker.
 
 use std::collections::VecDeque;
 use std::rc::Rc;
@@ -13,8 +14,8 @@ use super::hosting;
 use crate::redis::exec::Executor;
 use crate::service::site::RelayedCommands;
 
-/// The most relayed messages that a node runs at once. Further ones are declined, and their senders
-/// try again.
+/// The most relayed messages that a node runs at once. Further messages are declined, and their
+/// senders try again.
 pub(super) const RUNNING_MAX: usize = 1_024;
 
 /// A message of commands from a peer, with the permit that counts it against `RUNNING_MAX`.
@@ -35,7 +36,7 @@ impl RelayJob {
 #[derive(Debug)]
 pub(crate) struct RelayThreads {
     slots: Arc<Semaphore>,
-    /// Permits to run on the actors' thread. Client connections take them too.
+    /// Permits to run on the actors' thread. Client connections take these permits too.
     inline_places: Arc<Semaphore>,
     /// The job channels of the worker threads, used round-robin. They are bounded in effect,
     /// because each job holds a permit from `slots`.
@@ -84,7 +85,7 @@ impl RelayThreads {
         }
     }
 
-    /// Sends the job to the next worker. Returns it if there is no worker to take it.
+    /// Sends the job to the next worker. Returns the job if there is no worker to take it.
     fn offer(&self, job: RelayJob) -> Option<RelayJob> {
         let mut workers = self.workers();
         if workers.is_empty() {

@@ -1,8 +1,9 @@
 //! Wakes blocked commands, such as BLPOP (protocol §30). All of it runs on the actors' thread.
 //!
-//! A command waits at its client's node. For each of its keys, that node's [`Blocked`] *lists*
-//! (registers) it in the [`WaiterTable`] of one owner, which learns of every write from its own
-//! store. No home keeps any state for the command, so the wait survives a change of the home.
+//! A command waits at its client's node. For each of the command's keys, that node's [`Blocked`]
+//! *lists* (registers) the command in the [`WaiterTable`] of one owner, which learns of every write
+//! from its own store. No home keeps any state for the command, so the wait survives a change of
+//! the home.
 
 mod blocked;
 pub(crate) mod hold;

@@ -24,8 +24,8 @@ pub(crate) struct ClientState {
     pub(crate) has_listed_masters: bool,
     /// True if the client has connected to the port that serves only as a Sentinel.
     pub(crate) is_at_sentinel: bool,
-    /// True if the client's access token has changed since its subscriptions were last checked
-    /// against its grants.
+    /// True if the client's access token has changed since the client's subscriptions were last
+    /// checked against the grants.
     pub(crate) has_new_token: bool,
     login: Login,
 }
@@ -35,8 +35,8 @@ enum Login {
     /// Before AUTH, and at a node without a tokens file.
     Anonymous,
     Token(Arc<Token>),
-    /// The client is connected to another node, which has authenticated it and sent its grants.
-    /// `None` if that node needs no token.
+    /// The client is connected to another node, which has authenticated the client and sent the
+    /// client's grants. `None` if that node needs no token.
     Relayed(Option<Grants>),
 }
 
@@ -54,7 +54,8 @@ impl ClientState {
         }
     }
 
-    /// Rebuilds the state of a peer's client. Returns `None` if its description is malformed.
+    /// Rebuilds the state of a peer's client. Returns `None` if the client's description is
+    /// malformed.
     pub(crate) fn of_relayed(client: RelayedClient) -> Option<Self> {
         let grants = match client.grants {
             Some(bytes) => Some(decode_head(&bytes)?.0),
@@ -116,7 +117,7 @@ impl ClientState {
     }
 
     /// Logs in with a token. A node without a tokens file accepts any password, so that clients can
-    /// be given their tokens before the nodes require them.
+    /// be given their tokens before the nodes require tokens.
     pub(crate) fn log_in(&mut self, password: &[u8], port: &PortState) -> CommandResult {
         if let Some(tokens) = &port.security.tokens {
             let token = tokens.current().find(password.trim_ascii()).cloned();
@@ -186,8 +187,8 @@ impl ClientState {
         Ok(())
     }
 
-    /// Checks the grants for all keys that begin with `start`. [`Self::check_token`] must precede
-    /// it.
+    /// Checks the grants for all keys that begin with `start`. [`Self::check_token`] must be called
+    /// first.
     pub(crate) fn check_grants(&self, usage: Usage, start: &str) -> CommandResult {
         let lacked = match self.grants() {
             Some(grants) if usage.writes() && !grants.may_write(start) => "write",

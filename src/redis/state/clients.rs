@@ -20,8 +20,8 @@ pub(crate) struct ClientRegistry(Mutex<BTreeMap<u64, Arc<ListedClient>>>);
 pub(crate) struct ListedClient {
     pub(crate) id: u64,
     pub(crate) address: SocketAddr,
-    /// The time of the connection's start. Like all times here, it is in microseconds of the port's
-    /// uptime.
+    /// The time at which the connection was opened. Like all times here, it counts microseconds
+    /// since the Redis port started.
     pub(crate) opened_us: u64,
     facts: Mutex<ClientFacts>,
     is_killed: AtomicBool,
@@ -33,7 +33,7 @@ pub(crate) struct ListedClient {
 pub(crate) struct ClientFacts {
     /// The name from CLIENT SETNAME; empty if the client has set none.
     pub(crate) name: Vec<u8>,
-    /// The name of its token; empty without one.
+    /// The name of the client's access token; empty without one.
     pub(crate) user: String,
     pub(crate) database: Database,
     /// The running or latest command; empty before the first.
@@ -92,7 +92,8 @@ impl ClientRegistry {
         self.lock().get(&id).cloned()
     }
 
-    /// Makes a connection close. Its running command finishes, and no further one begins.
+    /// Makes a connection close. The connection's running command finishes, and no further command
+    /// begins.
     pub(crate) fn kill(&self, client: &ListedClient) {
         self.lock().remove(&client.id);
         client.is_killed.store(true, Ordering::Release);

@@ -25,8 +25,8 @@ pub(crate) struct CommandTotals {
     pub(crate) buckets: Vec<(f64, u64)>,
     /// The number of error replies by code, not counting those in `expected_errors`.
     pub(crate) errors: BTreeMap<String, u64>,
-    /// The number of error replies, by code, that a correct client causes too, as when it probes
-    /// for a feature.
+    /// For each code, the number of expected error replies. These are errors that even a correct
+    /// client causes, as when it probes for a feature.
     #[serde(rename = "expected-errors")]
     expected_errors: BTreeMap<String, u64>,
 }

@@ -1,4 +1,4 @@
-//! The causal histories of the commands that other nodes delegate to this one.
+//! The causal histories of the commands that other nodes delegate to this node.
 //!
 //! Each delegating node has its own history for each scope of keys. The response carries the
 //! history back to that node, so a shared history would make one site's commands wait for the

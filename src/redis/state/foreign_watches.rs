@@ -1,5 +1,5 @@
-//! The WATCH stamps of the keys that this home does not own. Its store keeps the stamps of the keys
-//! that it owns. A *stamp* marks a watched key until the key changes.
+//! The WATCH stamps of the keys that this home does not own. For the keys that the home does own,
+//! its store keeps the stamps. A *stamp* marks a watched key until the key changes.
 //!
 //! A home knows the outcome of each write that it makes. For a group that it delegates, it learns
 //! only whether the group has written anything. If so, each key that the group may write counts as
@@ -48,8 +48,8 @@ impl ForeignWatches {
         }
     }
 
-    /// Records a write of `key`, unless its `result` shows that nothing has changed. The writer
-    /// must still hold the key's lock.
+    /// Records a write of `key`, unless the write's `result` shows that nothing has changed. The
+    /// writer must still hold the key's lock.
     pub(crate) fn note_write(&self, key: &Key, result: Result<KeyOutcome, &ServiceError>) {
         let may_have_changed = result.map_or_else(ServiceError::may_have_applied, |it| {
             it.is_write() && it != KeyOutcome::DeletedAbsent

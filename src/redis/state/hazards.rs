@@ -18,7 +18,7 @@ const QUIET_S: u64 = 60;
 
 #[derive(Debug, Default)]
 pub(crate) struct HazardLog {
-    /// The hash of a key and the size of its latest LRANGE, indexed by that hash modulo
+    /// The hash of a key and the size of the key's latest LRANGE, indexed by that hash modulo
     /// [`RANGES_MAX`].
     ranges: Mutex<BTreeMap<u64, (u64, u64)>>,
     /// The Unix time and the key of each command's latest warning.
@@ -26,7 +26,7 @@ pub(crate) struct HazardLog {
 }
 
 impl HazardLog {
-    /// Records an LRANGE with these bounds, if it reads from an end of the list.
+    /// Records an LRANGE with these bounds, if the LRANGE reads from an end of the list.
     pub(crate) fn record_range(&self, key: &Key, bounds: [i64; 2]) {
         let size = match bounds {
             [0, last] => u64::try_from(last).map_or(u64::MAX, |it| it + 1),
@@ -53,8 +53,8 @@ impl HazardLog {
         (warnings.get(command)).is_some_and(|(time_s, _)| now_s.abs_diff(*time_s) < QUIET_S)
     }
 
-    /// Raises the warning for `command` in the metrics. Its label shows `key`, which replaces the
-    /// key of that command's previous warning.
+    /// Raises the warning for `command` in the metrics. The metric's label shows `key`, which
+    /// replaces the key of that command's previous warning.
     pub(crate) fn warn(&self, command: &'static str, key: &Key, now_s: u64, metrics: &Metrics) {
         let mut warnings = self.warnings.lock();
         let gauges = &metrics.redis_hazard;

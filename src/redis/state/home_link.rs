@@ -1,5 +1,6 @@
 //! The connection from a node that runs a delegated transaction or script back to the delegating
-//! node (its home). The home locks the script's undeclared keys, and publishes its messages.
+//! node (its home). The home locks the script's undeclared keys, and publishes the transaction's or
+//! script's messages.
 
 use std::sync::Arc;
 
@@ -15,7 +16,7 @@ pub(crate) struct HomeLink {
 }
 
 impl HomeLink {
-    /// Sends a request to the node that has delegated the running commands, and returns its
+    /// Sends a request to the node that has delegated the running commands, and returns that node's
     /// response. Returns `None` if that node has gone, or has abandoned the delegation.
     pub(crate) async fn call<R: DeserializeOwned>(&self, callback: &Callback) -> Option<R> {
         let response = self

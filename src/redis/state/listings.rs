@@ -24,8 +24,8 @@ const LIFETIME: Duration = Duration::from_secs(5);
 pub(crate) struct Listings {
     newer: BTreeSet<u64>,
     older: BTreeSet<u64>,
-    /// The time from which the newer generation's age counts: its start, or the client's latest
-    /// DEL.
+    /// The time from which the newer generation's age counts: that generation's start, or the
+    /// client's latest DEL.
     since: Instant,
 }
 
@@ -53,16 +53,16 @@ impl Listings {
     }
 
     /// Forgets that the client has read the members of `key`. A client that adds to a set is not
-    /// invalidating it, so its next DEL is an ordinary one.
+    /// invalidating the set, so the client's next DEL of the set is an ordinary DEL.
     pub(crate) fn record_addition(&mut self, key: &Key) {
         let hash = key_hash(key.as_bytes());
         self.newer.remove(&hash);
         self.older.remove(&hash);
     }
 
-    /// Records a DEL of `keys`, and returns the indexes of those whose members the client has just
-    /// read. The keys are not forgotten, because a repeated DEL must also spare the members that
-    /// the client has not seen.
+    /// Records a DEL of `keys`, and returns the indexes of the keys whose members the client has
+    /// just read. The keys are not forgotten, because a repeated DEL must also spare the members
+    /// that the client has not seen.
     pub(crate) fn record_deletion(&mut self, keys: &[Key], now: Instant) -> Box<[usize]> {
         self.advance(now);
         self.since = now;

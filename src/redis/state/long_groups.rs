@@ -1,5 +1,6 @@
-//! Remembers the clients whose last transaction or script ran long. Their next one must wait for
-//! the *cooldown*, in which the delayed writes of other clients catch up (protocol §29).
+//! Remembers the clients whose last transaction or script ran long. Such a client's next
+//! transaction or script must wait for the *cooldown*, in which the delayed writes of other clients
+//! catch up (protocol §29).
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -10,7 +11,7 @@ use super::client::ClientState;
 use crate::core::Millis;
 
 /// The most clients that are remembered as having run a long transaction or script. A client that
-/// is forgotten skips the cooldown before its next one.
+/// is forgotten skips the cooldown before its next transaction or script.
 const CLIENTS_MAX: usize = 1_024;
 
 #[derive(Debug, Default)]
@@ -18,8 +19,8 @@ pub(crate) struct LongGroups {
     /// The clients whose latest transaction or script was long. An address and a client ID together
     /// identify a client of any node.
     clients: Mutex<BTreeSet<(SocketAddr, u64)>>,
-    /// The uptime in milliseconds at which the latest long transaction or script ended; zero if
-    /// there was none.
+    /// The Redis port's uptime in milliseconds at which the latest long transaction or script
+    /// ended; zero if there was none.
     ended_at: AtomicU64,
     /// Transactions and scripts that wait for a cooldown queue at this mutex, so that they run in
     /// the order of their arrival.

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use tokio::sync::Mutex;
 
-/// The work that a connection does before it yields, in bytes scanned or copied. It takes about a
-/// millisecond.
+/// The work that a connection does before it yields, in bytes scanned or copied. This much work
+/// takes about a millisecond.
 pub(crate) const STEP_WORK: usize = 256 << 10;
 
 /// The fixed work that each command, key or member counts as, in addition to its bytes.
@@ -20,8 +20,9 @@ pub(crate) struct Pace<'a> {
 }
 
 impl<'a> Pace<'a> {
-    /// `thread` is a mutex that all connections of a thread share. They queue at it between steps,
-    /// so that their steps do not add up to one long delay for the thread's other tasks.
+    /// `thread` is a mutex that all connections of a thread share. The connections queue at the
+    /// mutex between steps, so that their steps do not add up to one long delay for the thread's
+    /// other tasks.
     pub(crate) fn new(thread: &'a Mutex<()>) -> Self {
         Self { work: 0, thread }
     }
@@ -46,7 +47,7 @@ impl<'a> Pace<'a> {
 /// Gives commands a duration in the simulator, where work otherwise takes no virtual time. Real
 /// nodes have no such timer.
 pub trait CommandTimer: Send + Sync + fmt::Debug {
-    /// Returns the simulated duration of a command that is about to run. `argument` is its first
-    /// argument.
+    /// Returns the simulated duration of a command that is about to run. `argument` is the
+    /// command's first argument.
     fn time_for(&self, argument: &[u8]) -> Duration;
 }

@@ -1,4 +1,4 @@
-//! Ends the port before the node stops serving, so that no command gets an error (ADR 44).
+//! Ends the Redis port before the node stops serving, so that no command gets an error (ADR 44).
 //!
 //! A client whose connection closes goes to another node at once, and must find its writes there:
 //!
@@ -18,13 +18,13 @@ use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use crate::redis::lua::ELAPSED_MAX;
 use crate::service::{NodeSession, SharedValue};
 
-/// The longest wait during a shutdown for nearby replicas to receive the port's writes. It is
-/// enough for the nodes to which clients fail over, and short enough that a slow link hardly delays
-/// replies.
+/// The longest wait during a shutdown for nearby replicas to receive the Redis port's writes. The
+/// time is enough for the nodes to which clients fail over, and short enough that a slow link
+/// hardly delays replies.
 const FLUSH_TIME: Duration = Duration::from_millis(100);
 
-/// During a shutdown, a connection is not closed before it has reached this age. A younger one may
-/// belong to a web request that is still running.
+/// During a shutdown, a connection is not closed before it has reached this age. A younger
+/// connection may belong to a web request that is still running.
 const YOUTH: Duration = Duration::from_secs(1);
 
 /// During a shutdown, a pipeline counts as ended once its client has sent nothing for this long.
@@ -59,16 +59,16 @@ impl StopDelay {
     }
 }
 
-/// The progress of the port's planned stop, and the work for which it waits.
+/// The progress of the Redis port's planned stop, and the work for which that stop waits.
 #[derive(Debug, Default)]
 pub(crate) struct Shutdown {
     /// The time of the request for a stop.
     requested_at: OnceLock<Instant>,
     /// Counts the commands that wait for another node or for a long script or transaction. Each
-    /// holds a clone of this value.
+    /// such command holds a clone of this value.
     waits: StopDelay,
-    /// Counts the running groups (transactions, scripts and multi-key writes). Each holds a clone
-    /// of this value, or of an earlier value of this field.
+    /// Counts the running groups (transactions, scripts and multi-key writes). Each group holds a
+    /// clone of this value, or of an earlier value of this field.
     groups: Mutex<StopDelay>,
     /// While this is true, no transaction, script or multi-key write may begin until the node has
     /// handed its role to a successor.
@@ -82,8 +82,8 @@ pub(crate) struct Shutdown {
 
 impl Shutdown {
     /// Registers a running transaction or script, for which [`Shutdown::finish_groups`] waits until
-    /// the result is dropped. Returns `None` if it must not begin yet, because it would delay the
-    /// handover to another node.
+    /// the result is dropped. Returns `None` if the transaction or script must not begin yet,
+    /// because it would delay the handover to another node.
     pub(crate) fn count_group(&self) -> Option<StopDelay> {
         let delay = self.groups().clone();
         (!self.holds_groups.load(Ordering::SeqCst) || self.has_begun()).then_some(delay)
@@ -105,7 +105,7 @@ impl Shutdown {
     }
 
     /// Waits until no transaction, script or multi-key write is running, but at most for a script's
-    /// time limit. While a long one is running, new ones may still start.
+    /// time limit. While a long transaction or script is running, new ones may still start.
     pub(crate) async fn finish_groups(&self) {
         let deadline = self.deadline();
         self.is_finishing_groups.store(true, Ordering::SeqCst);
@@ -152,8 +152,9 @@ impl Shutdown {
     }
 
     /// Waits for the commands that are still running after the connections were told to close:
-    /// transactions and scripts that began late, and commands that a long one holds up. A command
-    /// that waits for a failed node ends sooner, because its link breaks.
+    /// transactions and scripts that began late, and commands that a long transaction or script
+    /// holds up. A command that waits for a failed node ends sooner, because the link to that node
+    /// breaks.
     pub(crate) async fn finish_commands(&self) {
         let deadline = self.deadline();
         while (self.waits.is_held() || self.groups().is_held()) && Instant::now() < deadline {
@@ -192,8 +193,8 @@ impl Shutdown {
         self.delays.is_held()
     }
 
-    /// Ends when a connection that opens now must begin to close: the port is closing, and the
-    /// connection has reached the age `YOUTH`.
+    /// Ends when a connection that opens now must begin to close: the Redis port is closing, and
+    /// the connection has reached the age `YOUTH`.
     pub(crate) async fn closing(&self) {
         let grown_at = Instant::now() + YOUTH;
         self.is_closing.wait_for(|it| *it).await;
@@ -201,8 +202,8 @@ impl Shutdown {
     }
 }
 
-/// Waits up to `FLUSH_TIME` until the nearby replicas have the writes that were made through this
-/// port.
+/// Waits up to `FLUSH_TIME` until the nearby replicas have the writes that were made through the
+/// Redis port.
 pub(crate) async fn flush(store: &NodeSession) {
     let _ = timeout(FLUSH_TIME, store.flush()).await;
 }

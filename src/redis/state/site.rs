@@ -1,4 +1,5 @@
-//! The parts of a port that only a node with a site has (ADR 48). The `Site` actor owns the homes.
+//! The parts of the Redis port that only a node with a site has (ADR 48). The `Site` actor owns the
+//! homes.
 
 use std::collections::BTreeSet;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -20,8 +21,8 @@ use crate::service::site::SiteHandle;
 /// The Sentinel service name that most example configurations use.
 const USUAL_SERVICE: &str = "mymaster";
 
-/// The most Sentinel service names for which a change of master is announced. It is also the length
-/// limit of each name.
+/// The most Sentinel service names for which a change of master is announced. This number is also
+/// the length limit of each name.
 const SERVICES_MAX: usize = 64;
 
 /// The state that the Redis port has only on a node with `--redis-site`: for relaying commands, and
@@ -42,7 +43,7 @@ pub(crate) struct SiteState {
     pub(crate) sentinel_port: Option<u16>,
     pub(crate) publisher: Publisher,
     /// The service names that Sentinel clients have used. A change of master is announced under
-    /// each.
+    /// each name.
     services: Mutex<BTreeSet<Vec<u8>>>,
 }
 
@@ -50,8 +51,8 @@ pub(crate) struct SiteState {
 #[derive(Debug)]
 pub(crate) struct SiteEndpoints {
     pub(crate) own: (String, u16),
-    /// The endpoint of the home (the node that runs the site's commands), or this node's own while
-    /// it knows no home.
+    /// The endpoint of the home (the node that runs the site's commands), or this node's own
+    /// endpoint while this node knows no home.
     pub(crate) home: (String, u16),
     /// The endpoints of all other nodes that are up.
     pub(crate) others: Vec<(String, u16)>,
@@ -97,7 +98,7 @@ impl SiteState {
     }
 
     /// True if `database` holds the job queues of a site that is unreachable. This node must then
-    /// not remove its jobs.
+    /// not remove jobs from those queues.
     pub(crate) fn is_out_of_reach(&self, database: Database) -> bool {
         self.queue_site(self.home_of_database(database))
             .is_some_and(|site| {
@@ -106,7 +107,8 @@ impl SiteState {
             })
     }
 
-    /// Returns the site that keys with this `home` are assigned to, if they have the role `queue`.
+    /// Returns the site that keys with this `home` are assigned to, if those keys have the role
+    /// `queue`.
     pub(crate) fn queue_site(&self, home: KeyHome) -> Option<&Zone> {
         let assignments = &self.roles.assignments;
         match home {

@@ -24,8 +24,8 @@ struct Entries {
 pub(crate) struct SlowCommand {
     pub(crate) unix_ms: u64,
     pub(crate) duration_us: u64,
-    /// The commands that the entry shows: the scripts of a slow batch, or its first command if it
-    /// has no script.
+    /// The commands that the entry shows: the scripts of a slow batch, or the batch's first command
+    /// if the batch has no script.
     pub(crate) commands: Vec<CommandOutline>,
     /// The number of further commands that were answered together with `commands`.
     pub(crate) companions: usize,

@@ -21,8 +21,8 @@ pub(crate) struct StandIns {
     /// The writes that this site has made to another site's assigned keys, while that site was
     /// unreachable.
     made: Mutex<Clock>,
-    /// The writes that other sites have made on this site's behalf while it was unreachable. They
-    /// stay here until this site's causal history includes them.
+    /// The writes that other sites have made on this site's behalf while this site was unreachable.
+    /// These writes stay here until this site's causal history includes them.
     awaited: Mutex<Clock>,
 }
 
@@ -47,8 +47,8 @@ impl StandIns {
         }
     }
 
-    /// Returns the writes that this site has made on behalf of an unreachable site. They are the
-    /// response when that site asks to take its keys back.
+    /// Returns the writes that this site has made on behalf of an unreachable site. This node sends
+    /// them to that site when the site asks to take its keys back.
     pub(crate) fn export(&self) -> RelayedHistory {
         RelayedHistory {
             decided: lock(&self.made).clone(),

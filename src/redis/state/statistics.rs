@@ -15,11 +15,11 @@ pub(crate) struct Statistics {
     pub(crate) connected: Count,
     /// The connections in a blocking command, WAIT or CAUSET.AWAIT.
     pub(crate) blocked: Count,
-    /// The commands of this node's clients, wherever they have run.
+    /// The commands of this node's clients, wherever those commands have run.
     pub(crate) commands: Count,
     pub(crate) received_bytes: Count,
     pub(crate) sent_bytes: Count,
-    /// The uptime at which the current period for measuring the rates is complete.
+    /// The Redis port's uptime at which the current period for measuring the rates is complete.
     period_end_us: AtomicU64,
     period: Mutex<RatePeriod>,
 }

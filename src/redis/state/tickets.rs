@@ -1,5 +1,5 @@
-//! A *ticket* identifies one of a node's blocked commands while it waits. Any thread issues
-//! tickets, and one task registers them at the keys' owners.
+//! A *ticket* identifies one of a node's blocked commands while the command waits. Any thread
+//! issues tickets, and one task registers the commands at the keys' owners.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -34,9 +34,9 @@ pub(crate) enum TicketEvent {
     Ended(TicketId),
 }
 
-/// Issues the tickets that identify blocked commands, and passes their events to the task that
-/// registers them for wake-ups. The channel stays short, because a connection sends an event only
-/// after a full attempt of its command.
+/// Issues the tickets that identify blocked commands, and passes the tickets' events to the task
+/// that registers the commands for wake-ups. The channel stays short, because a connection sends an
+/// event only after a full attempt of its command.
 #[derive(Debug)]
 pub(crate) struct TicketOffice {
     latest: AtomicU64,
@@ -70,7 +70,7 @@ impl TicketOffice {
     }
 
     /// Returns the semaphore that limits the retries of blocking commands at `home`. Each home has
-    /// its own, so an unresponsive node cannot hold up the retries at other nodes.
+    /// its own semaphore, so an unresponsive node cannot hold up the retries at other nodes.
     pub(crate) fn attempts_at(&self, home: KeyHome) -> &Semaphore {
         &self.attempts[match home {
             KeyHome::Site | KeyHome::Several => 0,
@@ -79,7 +79,7 @@ impl TicketOffice {
         }]
     }
 
-    /// Returns the receiver of the tickets' events. Only the first call gets it.
+    /// Returns the receiver of the tickets' events. Only the first call gets the receiver.
     pub(crate) fn take_events(&self) -> Option<UnboundedReceiver<TicketEvent>> {
         self.events
             .lock()

@@ -1,5 +1,5 @@
-//! Keeps the replies of TIME distinct, because sliding-window rate limiters use them as the members
-//! of a sorted set.
+//! Keeps the replies of TIME distinct, because sliding-window rate limiters use those replies as
+//! the members of a sorted set.
 
 use std::sync::{Mutex, PoisonError};
 
@@ -14,7 +14,7 @@ pub(crate) struct DistinctTimes {
 
 impl DistinctTimes {
     /// Returns `now_us`, or the microsecond after the previous result if the clock has not passed
-    /// that.
+    /// that result.
     pub(crate) fn next(&self, now_us: u64) -> u64 {
         let mut latest = self
             .latest_us

@@ -1,6 +1,7 @@
 //! The ways in which commands use keys.
 
-/// How a command uses its keys. This decides the grants and the kind of key lock that it needs.
+/// How a command uses its keys. This decides the grants and the kind of key lock that the command
+/// needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Usage {
     /// Uses no keys, and works before AUTH.

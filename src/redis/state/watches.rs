@@ -11,7 +11,7 @@ use crate::redis::resp::request::ARGUMENT_WEIGHT;
 
 const KEYS_MAX: usize = 10_000;
 
-/// A connection's watched keys, each with a token for its state at the WATCH.
+/// A connection's watched keys, each with a token for the key's state at the time of the WATCH.
 #[derive(Debug)]
 pub(crate) struct Watches<'a> {
     /// True if a WATCH was refused. The next EXEC must then fail, because some clients ignore the

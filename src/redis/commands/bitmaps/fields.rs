@@ -72,7 +72,8 @@ impl BitField {
         (number - self.least()).rem_euclid(1 << self.width) + self.least()
     }
 
-    /// Returns the value to store for `number` under the `overflow` policy, or `None` if it fails.
+    /// Returns the value to store for `number` under the `overflow` policy, or `None` if `number`
+    /// overflows and the policy is FAIL.
     fn fit(self, number: i128, overflow: Overflow) -> Option<i128> {
         match overflow {
             Overflow::Wrap => Some(self.wrap(number)),
@@ -147,7 +148,7 @@ impl FieldOperation {
         Ok(all)
     }
 
-    /// Returns the field's next number, or `None` after an overflow that fails.
+    /// Returns the field's next number, or `None` if that number overflows and the policy is FAIL.
     fn applied_to(self, old: i128) -> Option<i128> {
         let wanted = match self.action {
             Action::Get | Action::Increment => old + i128::from(self.operand),

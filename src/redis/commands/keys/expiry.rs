@@ -83,7 +83,7 @@ pub(crate) async fn persist(context: &mut Context<'_>, call: Call<'_>) -> Comman
     Ok(())
 }
 
-/// Returns the write of an EXPIRE, or `None` if it has a condition or an invalid time.
+/// Returns the write of an EXPIRE, or `None` if the command has a condition or an invalid time.
 pub(crate) fn to_write(call: Call, unit: TimeUnit) -> Option<ClientWrite> {
     let lifetime = unit.lifetime(call.integer(2).ok()?, call).ok()?;
     (call.request.count() == 3).then(|| lifetime.write_for(call.key()))

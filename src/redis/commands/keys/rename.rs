@@ -24,8 +24,8 @@ use crate::redis::resp::error::{CommandError, CommandResult, DAMAGED, SYNTAX};
 use crate::redis::resp::request::is_word;
 
 /// A sorted set with more members is copied by patches, and not by one PUT. Only members that
-/// patches have written are indexed. Those of a PUT are sorted at each query, which is fast enough
-/// only up to this number.
+/// patches have written are indexed. The members that a PUT has written are sorted at each query,
+/// which is fast enough only up to this number.
 const UNINDEXED_MEMBERS_MAX: usize = 128;
 /// The most members in the PUT that begins a large copy. The PUT gets several, because removing the
 /// only member of a key would delete the key.
@@ -230,7 +230,8 @@ async fn discard_fragment(
     result.map_err(CommandError::after_some_writes)
 }
 
-/// Fills an absent target with the elements of a list or a stream, which no PUT can write.
+/// Fills an absent target with the elements of a list or a stream. A PUT cannot write such
+/// elements.
 async fn copy_elements(
     context: &mut Context<'_>,
     source: &Key,
@@ -274,7 +275,7 @@ struct BegunCopy<'a> {
 }
 
 impl BegunCopy<'_> {
-    /// Copies the remaining members, which follow the one named `label`. Ends early if a later
+    /// Copies the remaining members, which follow the member named `label`. Ends early if a later
     /// write replaces the target.
     async fn finish(self, context: &mut Context<'_>, label: Arc<str>) -> CommandResult {
         let mut after = Some(label);

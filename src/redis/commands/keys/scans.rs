@@ -1,6 +1,7 @@
 //! The commands that go through a database page by page, and the scans of one key.
 //!
-//! A listing needs the grants for the literal start of its pattern. It is never filtered by grants.
+//! A listing needs the grants for the literal start of its pattern. The resulting keys are never
+//! filtered by grants.
 
 use rand::seq::IndexedRandom;
 
@@ -28,8 +29,8 @@ use crate::service::ServiceError;
 
 const COUNT_DEFAULT: usize = 10;
 
-/// Redis scans a sorted set of up to this many members in the order of their scores, so this port
-/// does too.
+/// Redis scans a sorted set of up to this many members in the order of their scores, so the Redis
+/// port does too.
 const ORDERED_MEMBERS_MAX: usize = 128;
 
 #[derive(Debug)]
@@ -287,7 +288,7 @@ pub(crate) async fn randomkey(context: &mut Context<'_>, _: Call<'_>) -> Command
     context.out.bulk_or_null(chosen.map(|it| key_name(&it.key)))
 }
 
-/// Returns the first non-empty page of keys, and whether it is the last page.
+/// Returns the first non-empty page of keys, and whether that page is the last page.
 async fn next_keys(
     context: &Context<'_>,
     mut query: ListQuery,
@@ -373,8 +374,8 @@ async fn flush(
 }
 
 /// Chooses the order in which a flush deletes keys. Deleting by hash slot avoids most CPU cache
-/// misses on every replica, but visits all keys of the store. It therefore pays only if the
-/// database holds a large share of them.
+/// misses on every replica, but visits all keys of the store. That order therefore pays only if the
+/// database holds a large share of the store's keys.
 fn order_of_deletion(database: Database, sizes: &DatabaseSizes) -> KeyOrder {
     const KEYS_MIN: u64 = 5_000;
     let all: u64 = sizes.0.iter().map(|it| it.keys).sum();

@@ -22,7 +22,7 @@ pub(crate) async fn watch(context: &mut Context<'_>, call: Call<'_>) -> CommandR
     Ok(())
 }
 
-/// True if no watched key has changed. The caller must hold the locks on all of them.
+/// True if no watched key has changed. The caller must hold the locks on all watched keys.
 pub(crate) async fn are_unchanged(
     context: &mut Context<'_>,
     watched: &[WatchedKey],
@@ -35,10 +35,10 @@ pub(crate) async fn are_unchanged(
     Ok(true)
 }
 
-/// Returns the watched keys in the form for another node, to which their transaction is delegated.
-/// That node can check only each key's state, so this node's WATCH stamp is removed from each
-/// token. If a key has changed and lost its stamp, the token matches no state, and the transaction
-/// fails. The caller must hold the locks on all keys.
+/// Returns the watched keys, prepared for the node to which their transaction is delegated. That
+/// node can check only each key's state, so this node's WATCH stamp is removed from each token. If
+/// a key has changed and lost its stamp, the token matches no state, and the transaction fails. The
+/// caller must hold the locks on all keys.
 pub(crate) fn for_owner(context: &Context) -> Vec<WatchedKey> {
     let mut watched = context.watches.to_vec();
     for WatchedKey { key, token } in &mut watched {
@@ -47,8 +47,9 @@ pub(crate) fn for_owner(context: &Context) -> Vec<WatchedKey> {
     watched
 }
 
-/// Returns the current WATCH token of `key`, which combines its state with a stamp that any change
-/// removes. If the key has no stamp, this creates one if `watches`, and otherwise returns `None`.
+/// Returns the current WATCH token of `key`, which combines the key's state with a stamp that any
+/// change removes. If the key has no stamp, this creates one if `watches`, and otherwise returns
+/// `None`.
 async fn token_of(
     context: &mut Context<'_>,
     key: &Key,
@@ -76,9 +77,9 @@ fn foreign_stamp(context: &Context, key: &Key, watches: bool) -> Option<u64> {
     site.foreign_watches.stamp(key, watches, tenure)
 }
 
-/// Returns a number that identifies the key's current state. It combines the read token with the
-/// deadline, because a change of the deadline alone does not change the token. Below feature level
-/// 4, the deadline is left out, because reads do not report it.
+/// Returns a number that identifies the key's current state. The number combines the read token
+/// with the deadline, because a change of the deadline alone does not change the token. Below
+/// feature level 4, reads do not report the deadline, so it is left out.
 async fn state_of(context: &mut Context<'_>, key: &Key) -> CommandResult<u64> {
     context.counts_lookups = false;
     if !context.store.has_strings().await? {

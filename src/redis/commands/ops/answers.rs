@@ -1,5 +1,5 @@
 //! Gets the answers to queries from the keys' owners. At feature level 3, where owners may not
-//! support queries, it computes them from the whole values.
+//! support queries, this module computes the answers from the whole values.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,8 +15,8 @@ use crate::core::store::Selection;
 use crate::redis::commands::context::Context;
 use crate::redis::resp::error::{CommandError, CommandResult, DAMAGED};
 
-/// Answers one query, or returns `None` if the key is absent. Only the answer to a query for a page
-/// can be incomplete.
+/// Returns the answer of the key's owner to one query, or `None` if the key is absent. The answer
+/// can be incomplete only if the query asks for a page.
 pub(crate) async fn one(
     context: &mut Context<'_>,
     key: &Key,
@@ -55,8 +55,8 @@ pub(crate) fn check_type(answer: Option<&Answer>, kind: RedisType) -> CommandRes
         .ok_or(CommandError::WrongType)
 }
 
-/// Answers one query for each of up to [`BATCH_MAX`] keys, which may repeat, from one snapshot.
-/// Returns `None` if the answers are too large for that.
+/// Uses one snapshot to answer one query for each of up to [`BATCH_MAX`] keys. A key may occur more
+/// than once. Returns `None` if the answers are too large for one snapshot.
 pub(crate) async fn together(
     context: &mut Context<'_>,
     keys: &[Key],

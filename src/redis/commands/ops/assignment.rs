@@ -15,7 +15,7 @@ use crate::redis::resp::request::is_word;
 pub(crate) struct Assignment<'a> {
     pub(crate) key: &'a Key,
     pub(crate) bytes: &'a [u8],
-    /// The key's new time to live; `None` keeps its current deadline.
+    /// The key's new time to live; `None` keeps the key's current deadline.
     pub(crate) lifetime: Option<Lifetime>,
     /// The condition of the write: `Some(true)` for XX, `Some(false)` for NX, and `None` without
     /// one.

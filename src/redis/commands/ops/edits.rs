@@ -19,11 +19,12 @@ use crate::redis::resp::input::FREE_WEIGHT;
 use crate::redis::resp::request::{Request, is_word};
 use crate::redis::state::usage::Usage;
 
-/// The most that a name or a value grows, as a factor, when it is encoded for storage.
+/// The largest factor by which a name or a value grows when it is encoded for storage.
 const EXPANSION_MAX: usize = 8;
 
-/// The most fields or members in each write of a large command. This many small ones fit into one
-/// replication message. A peer would have to fetch a larger write by a separate request.
+/// The most fields or members in each write of a large command. This many small fields or members
+/// fit into one replication message. A peer would have to fetch a larger write by a separate
+/// request.
 pub(crate) const PIECE_PARTS: usize = 500;
 const SCORE_OPTIONS: [&str; 6] = ["NX", "XX", "GT", "LT", "CH", "INCR"];
 
@@ -182,8 +183,8 @@ impl EditCommand {
         let parts = NamedParts::of(self, call, context.port.limits.body_max_bytes)?;
 
         let count = if let Some(edit) = parts.whole()? {
-            // Memory is reserved for the per-member overhead that the write has until it reaches
-            // the store.
+            // Until the write reaches the store, each member takes extra memory, which is reserved
+            // here.
             let room = context.port.bodies.reservation();
             let weight = (parts.len() * Write::CELL_WEIGHT).saturating_sub(FREE_WEIGHT);
             room.resize(weight.min(room.limit() / 2))
@@ -204,8 +205,8 @@ impl EditCommand {
 }
 
 /// Applies an edit that depends on an earlier read. `was_found` says whether that read found the
-/// field or member. If it did, and the key has since gone, as by an eviction, the command is
-/// retried.
+/// field or member. If the read did find it, and the key has since gone, as by an eviction, the
+/// command is retried.
 pub(crate) async fn write_after_read(
     context: &mut Context<'_>,
     key: &Key,

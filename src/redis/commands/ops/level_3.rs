@@ -1,6 +1,7 @@
 //! The commands at level 3, where a key's owner may be a node of 0.4.0 (ADR 42).
 //!
-//! Such a node knows no queries or edits, so the port reads the whole value, and does their work.
+//! Such a node knows no queries or edits, so the Redis port reads the whole value, and evaluates
+//! the query or edit itself.
 //!
 //! A string with a deadline is stored in a *box*, a JSON object with one field, so that a save can
 //! be a touch or an `if-exists` patch, neither of which undoes a concurrent delete, such as a
@@ -31,7 +32,7 @@ const PATCHED_MAX_BYTES: usize = KEY_BYTES_MAX - 1_024;
 /// millisecond. A larger one is parsed on another thread.
 const PARSED_INLINE_MAX_BYTES: usize = 64 << 10;
 
-/// Returns the value that a PUT of this string stores, if it has at most `limit` bytes.
+/// Returns the value that a PUT of this string stores, if that value has at most `limit` bytes.
 pub(crate) fn encode_string(
     bytes: &[u8],
     has_deadline: bool,
@@ -52,7 +53,7 @@ impl Assignment<'_> {
     }
 
     /// True if the SET may update an existing key in place. In a cache, the latest SET must win, so
-    /// it is always a PUT.
+    /// a SET there is always a PUT.
     fn keeps_key(self, lifetime: Lifetime, port: &PortState) -> bool {
         matches!(lifetime, Lifetime::Millis(_)) && !port.roles.is_evictable(self.key)
     }
@@ -77,8 +78,8 @@ impl Assignment<'_> {
         write.if_unchanged = self.is_conditional().then_some(state.token);
         drop(state);
         match context.write(write).await {
-            // A concurrent write has replaced the JSON object that held the string since it was
-            // read, so the command is retried.
+            // Since this command's read, a concurrent write has replaced the JSON object that held
+            // the string. The command is therefore retried.
             Err(CommandError::WrongType) => Err(CommandError::Changed),
             result => result.map(|_| true),
         }
@@ -141,8 +142,8 @@ pub(crate) async fn query(
     key: &Key,
     query: KeyQuery,
 ) -> CommandResult<Option<Value>> {
-    // The time is frozen, because a read returns only the remaining TTL. Adding that to the frozen
-    // time gives the exact deadline.
+    // The time is frozen, because a read returns only the remaining TTL. Adding the TTL to the
+    // frozen time gives the exact deadline.
     if query == KeyQuery::Outline {
         context.pin_time().await?;
     }
@@ -210,7 +211,7 @@ pub(crate) async fn edit(
     context.write(resolved.patch).await?;
     if resolved.leaves_empty_version {
         match delete_if_empty(context, key).await {
-            // Both errors mean that the key has gained new members, so it must not be deleted.
+            // Both errors mean that the key has gained new members, so the key must not be deleted.
             Ok(()) | Err(CommandError::Changed | CommandError::NoRoom) => {}
             Err(error) => return Err(error.after_some_writes()),
         }
@@ -220,7 +221,7 @@ pub(crate) async fn edit(
 
 /// Deletes `key` if it has no fields or members left. A key that patches have created disappears
 /// with its last member, but a key from RENAME or an import would remain as an empty collection.
-/// The value does not show how the key was created, so the delete is needed for both.
+/// The value does not show how the key was created, so the delete is needed in both cases.
 async fn delete_if_empty(context: &mut Context<'_>, key: &Key) -> CommandResult {
     let state = context.read(key).await?;
     if state

@@ -86,7 +86,7 @@ impl TimeUnit {
         })
     }
 
-    /// Parses the time of a command for strings, which must be positive.
+    /// Parses the time argument of a string command. The time must be positive.
     pub(crate) fn parse(self, argument: &[u8], call: Call) -> CommandResult<Lifetime> {
         match integer(argument).ok_or(NOT_AN_INTEGER)? {
             ..=0 => Err(invalid_time(call)),
@@ -105,8 +105,8 @@ fn invalid_time(call: Call) -> CommandError {
 pub(crate) struct TimeOption<'a>(Option<(TimeUnit, &'a [u8])>);
 
 impl<'a> TimeOption<'a> {
-    /// Records an option and its argument. Fails unless it is EX, PX, EXAT or PXAT, and agrees with
-    /// any earlier time option.
+    /// Records an option and its argument. Fails unless the option is EX, PX, EXAT or PXAT, and
+    /// agrees with any earlier time option.
     pub(crate) fn set(&mut self, option: &[u8], argument: Option<&'a [u8]>) -> CommandResult {
         let unit =
             TimeUnit::of_option(option).filter(|new| self.0.is_none_or(|(old, _)| old == *new));

@@ -14,7 +14,7 @@ use crate::redis::commands::context::Context;
 use crate::redis::keyspace::stored;
 use crate::redis::resp::error::CommandResult;
 
-/// Identifies one field or member of a key, which may not exist.
+/// Identifies one field or member of a key. The field or member need not exist.
 #[derive(Debug)]
 pub(crate) struct NamedPart<'a> {
     key: &'a Key,
@@ -28,8 +28,8 @@ impl<'a> NamedPart<'a> {
         Self { key, kind, label }
     }
 
-    /// Reads the field or member, and returns the result of `parse` if it exists. It also freezes
-    /// the command's time, so that the key cannot expire before the following write.
+    /// Reads the field or member, and if it exists, returns the result of `parse`. This also
+    /// freezes the command's time, so that the key cannot expire before the following write.
     pub(crate) async fn read<T>(
         &self,
         context: &mut Context<'_>,

@@ -10,8 +10,8 @@ use crate::core::write::Value;
 use crate::redis::commands::context::Context;
 use crate::redis::resp::error::{CommandError, CommandResult, DAMAGED};
 
-/// Sends one query to the key's owner. Returns the answer, which may be cut short, and from feature
-/// level 4 on also the key's read token.
+/// Sends one query to the key's owner. Returns the owner's answer, which may be cut short, and from
+/// feature level 4 on also the key's read token.
 pub(super) async fn piece(
     context: &mut Context<'_>,
     key: &Key,

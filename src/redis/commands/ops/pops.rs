@@ -1,5 +1,5 @@
-//! Removes the members or elements that a pop has read. Two nodes that each run commands for the
-//! same key, as in different sites, can both pop the same one.
+//! Removes the members or elements that a pop has read. If two nodes run commands for the same key,
+//! as in different sites, both can pop the same member or element.
 
 use std::sync::Arc;
 
@@ -36,7 +36,7 @@ pub(crate) fn has_count(request: &Request, _: usize) -> bool {
 }
 
 /// Parses the arguments of LMPOP or ZMPOP, beginning with the number of keys at `index`. Returns
-/// whether the command names the second of the two `ends`, and its count.
+/// whether the command names the second of the two `ends`, and the command's count.
 pub(crate) fn end_and_count(
     call: Call,
     index: usize,
@@ -71,7 +71,7 @@ pub(crate) fn extremes(count: usize, is_last: bool) -> KeyQuery {
     }
 }
 
-/// Pops from the first of the command's keys that exists. Their names begin at argument `index`.
+/// Pops from the first of the command's keys that exists. The key names begin at argument `index`.
 /// The reply is an array of `length` items: the key's name, followed by the items of `reply`.
 pub(crate) async fn first_of(
     context: &mut Context<'_>,
@@ -143,8 +143,8 @@ pub(crate) async fn trim(
     Ok(())
 }
 
-/// Removes the parts in `answer` from `key`. The caller must write its reply first, because a
-/// command that finds no memory for its reply is retried.
+/// Removes from `key` the members or elements that `answer` lists. The caller must write the reply
+/// to the client first, because a command that finds no memory for its reply is retried.
 pub(crate) async fn remove(
     context: &mut Context<'_>,
     key: &Key,

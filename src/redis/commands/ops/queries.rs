@@ -1,5 +1,5 @@
-//! The commands that make one query, and reply from its answer alone. In a pipeline, they can share
-//! a snapshot.
+//! The commands that make one query, and build the client's reply from the owner's answer alone. In
+//! a pipeline, these commands can share a snapshot.
 
 use bytes::Bytes;
 
@@ -14,28 +14,29 @@ use crate::redis::resp::error::{CommandError, CommandResult, DAMAGED, SYNTAX};
 use crate::redis::resp::output::{Aggregate, Output};
 use crate::redis::resp::request::is_word;
 
-/// A parsed read command: the query for the key's owner, and the form of the reply.
+/// A parsed read command: the query for the key's owner, and the form of the reply to the client.
 #[derive(Debug)]
 pub(crate) struct Query {
     pub(crate) request: KeyQuery,
     pub(crate) reply: ReplyForm,
 }
 
-/// How an answer is turned into a reply. A form that names a type fails for a key of another type.
+/// How the answer of a key's owner is turned into the reply to the client. A form that names a type
+/// fails for a key of another type.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum ReplyForm {
     Fact(KeyFact),
     String,
     /// The reply is a single field or member, which may be missing.
     Part(RedisType, Shown),
-    /// The reply has one item for each of this many requested fields or members, which may be
-    /// missing.
+    /// The reply has one item for each requested field or member, even a missing one. The number
+    /// says how many were requested.
     Named(RedisType, Shown, usize),
-    /// The reply has all fields or members in the answer.
+    /// The reply to the client lists every field or member that the key's owner has returned.
     Parts(RedisType, Shown, Aggregate),
 }
 
-/// A fact about a key that a command can report without reading any of its fields or members.
+/// A fact about a key that a command can report without reading any of the key's fields or members.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum KeyFact {
     Exists,
@@ -122,7 +123,7 @@ impl Query {
     }
 
     /// Returns the query for SRANDMEMBER, HRANDFIELD or ZRANDMEMBER. `option` is the command's
-    /// keyword that asks for values or scores, if it has one.
+    /// keyword that asks for values or scores, if the command has such a keyword.
     pub(crate) fn for_sample(
         call: Call,
         kind: RedisType,
@@ -183,7 +184,8 @@ impl Query {
 }
 
 impl ReplyForm {
-    /// Writes the reply. `answer` is `None` if the key is absent.
+    /// Writes the reply to the client. `answer` comes from the key's owner, and is `None` if the
+    /// key is absent.
     pub(crate) async fn write(
         self,
         context: &mut Context<'_>,
@@ -268,7 +270,7 @@ fn write_time(out: &mut Output, ms: Option<u64>, unit_ms: u64) {
 }
 
 /// Writes a large collection to the reply page by page, beginning with `page`. Returns the number
-/// of its fields or members.
+/// of fields or members written.
 async fn write_pages(
     context: &mut Context<'_>,
     key: &Key,

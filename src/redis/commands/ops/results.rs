@@ -1,8 +1,8 @@
 //! Stores the result of SUNIONSTORE, ZRANGESTORE and the like.
 //!
 //! A large result cannot be written atomically, so a crash can interrupt it. If the target is also
-//! a source and was deleted first, repeating the command could not restore it. Such a target is
-//! therefore changed in place.
+//! a source and was deleted first, repeating the command could not restore the target. Such a
+//! target is therefore changed in place.
 
 use std::collections::HashSet;
 use std::ops::Range;

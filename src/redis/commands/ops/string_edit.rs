@@ -29,7 +29,7 @@ pub(crate) async fn expanded(context: &mut Context<'_>, mut value: Value) -> Com
     Ok(value)
 }
 
-/// Passes the bytes of a string to `read`, or `None` if the key is absent.
+/// Calls `read` with the bytes of a string, or with `None` if the key is absent.
 pub(crate) async fn inspect<T>(
     context: &mut Context<'_>,
     key: &Key,
@@ -41,7 +41,8 @@ pub(crate) async fn inspect<T>(
     }
 }
 
-/// Returns the indexes from `first` to `last` within `length`. Negative ones count from the end.
+/// Returns the indexes from `first` to `last` within `length`. Negative positions count from the
+/// end.
 pub(crate) fn range_of(length: usize, first: i64, last: i64) -> Range<usize> {
     let index = |offset: i64| {
         let distance = usize::try_from(offset.unsigned_abs()).unwrap_or(usize::MAX);

@@ -4,7 +4,8 @@
 //! That limit follows `--bodies-max-bytes` at the node that runs the command. If this node owns the
 //! key, a range comes from one snapshot, and is cut only at that limit. Any other owner cuts its
 //! answers at 32 MiB, whatever its release and its settings are. The rest is then read by further
-//! queries. Their offsets hold only while the key stays the same, which its read token shows.
+//! queries. The offsets in those queries are valid only while the key is unchanged, which the key's
+//! read token shows.
 
 use std::sync::Arc;
 
@@ -20,14 +21,14 @@ use crate::redis::resp::error::{CommandError, CommandResult, DAMAGED};
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct WholeRead<'a> {
     pub(crate) key: &'a Key,
-    /// The read token of the first answer, by which later queries detect a change of the key. With
-    /// `None`, a change goes undetected.
+    /// The read token from the owner's first answer, by which later queries detect a change of the
+    /// key. With `None`, a change goes undetected.
     pub(crate) token: Option<u64>,
     pub(crate) bytes_max: usize,
 }
 
 impl WholeRead<'_> {
-    /// Returns the complete answer to `query`, which begins with the parts of `piece`.
+    /// Returns the complete answer to `query`. `piece` is the owner's first, partial answer.
     ///
     /// # Errors
     /// [`CommandError::Changed`] if the key has changed, or a refusal if the answer is too large.
@@ -76,8 +77,9 @@ impl WholeRead<'_> {
             }
             context.pace.spend(0).await;
         }
-        // A cut answer without any member means that the read is too large. The key's owner gives
-        // such an answer for a random sample whose count alone exceeds the limit.
+        // If the key's owner has cut its answer short before the first member, the read is too
+        // large. The owner gives such an answer for a random sample whose count alone exceeds the
+        // limit.
         let has_no_room = count == 0 || self.bytes_max < AnswerPart::FRAMING_BYTES;
         if piece.head.extent == Extent::Cut && has_no_room {
             return Err(too_large(context));
@@ -130,7 +132,7 @@ fn rest_of(query: &KeyQuery, piece: &Answer, count: usize) -> CommandResult<KeyQ
                  bytes, whatever --bodies-max-bytes is; ask for fewer at a time"
             )));
         }
-        // The answers to these queries have at most one part, and are never cut.
+        // The answers to these queries have at most one field or member, and are never cut short.
         KeyQuery::Outline
         | KeyQuery::Memory
         | KeyQuery::String

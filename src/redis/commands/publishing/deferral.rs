@@ -15,12 +15,13 @@ use crate::redis::pubsub::publisher::{COUNT_TIME, Message};
 use crate::redis::resp::error::CommandResult;
 
 /// The longest wait for other nodes to count their subscribers, once a transaction or script has
-/// written. Its writes stay atomic only for a limited time, which a longer wait could use up.
+/// written. The writes of that transaction or script stay atomic only for a limited time, which a
+/// longer wait could use up.
 const COUNT_TIME_IN_SPAN: Duration = Duration::from_millis(40);
 
-/// True if PUBLISH must hold its message back until the running transaction or script ends. That
-/// needs the support of all nodes, because an earlier release cannot count subscribers without
-/// getting the message.
+/// True if PUBLISH must hold its message back until the running transaction or script ends. All
+/// nodes must support this, because an earlier release cannot count subscribers without getting the
+/// message.
 pub(crate) fn applies(context: &Context) -> bool {
     context.home.is_some()
         || context.caller.group.is_some()
@@ -88,8 +89,8 @@ pub(crate) async fn flush(context: &mut Context<'_>) -> CommandResult {
 }
 
 /// Publishes `messages` in order. The transaction or script still holds its key locks, so the first
-/// batch waits only briefly for other nodes. Later batches wait longer, because they could fill the
-/// queue of a slow node.
+/// batch waits only briefly for other nodes. Later batches wait longer, because those batches could
+/// fill the queue of a slow node.
 pub(crate) async fn publish_all(
     context: &mut Context<'_>,
     mut messages: &[(Bytes, Bytes)],

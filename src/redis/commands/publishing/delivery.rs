@@ -8,12 +8,12 @@ use crate::redis::resp::error::CommandResult;
 use crate::redis::state::pace::STEP_WORK;
 
 /// The most bytes and messages in one batch. After each batch, the publisher waits for the site's
-/// other nodes, which keeps their queues short.
+/// other nodes, which keeps the queues for those nodes short.
 const BURST_BYTES: usize = 16 << 10;
 const BURST_MESSAGES: usize = 64;
 
 /// Publishes the first messages of `all` in one step, so that each subscriber gets them in one
-/// write. Returns the number of recipients of each. After an error, nothing was published.
+/// write. Returns the number of recipients of each message. After an error, nothing was published.
 pub(super) async fn send_burst<'m>(
     context: &mut Context<'_>,
     all: impl Iterator<Item = Message<'m>>,

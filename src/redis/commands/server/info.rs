@@ -1,7 +1,7 @@
 //! INFO, which monitors poll and which some clients send as they connect.
 //!
-//! The keys are those of the whole cluster, and all other figures those of this node. A figure that
-//! the node does not know is left out.
+//! The key counts cover the whole cluster, and all other figures cover only this node. A figure
+//! that the node does not know is left out.
 
 use std::collections::BTreeMap;
 use std::fmt::{Display, Write};
@@ -129,8 +129,8 @@ fn server(context: &Context, text: &mut InfoText) {
 
 /// Returns the value of `redis_mode`. StackExchange.Redis 2 requires `sentinel` from a sentinel,
 /// and `standalone` from the master. If both of its connections go to the ordinary Redis port, both
-/// send SENTINEL MASTERS. Only its connection to the master has a client name, which tells them
-/// apart.
+/// send SENTINEL MASTERS. Only the connection to the master has a client name, so the name tells
+/// the two connections apart.
 fn mode(context: &Context) -> &'static str {
     if context.client.is_at_sentinel
         || context.client.has_listed_masters && context.client.name.is_empty()
@@ -260,8 +260,8 @@ fn errors_by_code(context: &Context) -> BTreeMap<String, u64> {
     sums
 }
 
-/// Every node reports itself as a master. None is a replica in Redis' sense, to which a client
-/// could send only its reads.
+/// Every node reports itself as a master. None is a replica in Redis' sense, which a client could
+/// use only for reads.
 fn replication(_: &Context, text: &mut InfoText) {
     text.field("role", "master");
     text.field("connected_slaves", 0);

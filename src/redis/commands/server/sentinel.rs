@@ -1,9 +1,9 @@
 //! SENTINEL and ROLE, with which a client finds its site's home (ADR 48).
 //!
 //! Every node is a sentinel, and names the home as the master of any service. Every node also takes
-//! the role of a master, because it relays its commands, so an outdated answer is harmless. At the
-//! sentinel's own port, the node is only a sentinel, and names only such ports as the other
-//! sentinels.
+//! the role of a master, because it relays its clients' commands to the home, so an outdated answer
+//! is harmless. At the sentinel's own port, the node is only a sentinel, and names only such ports
+//! as the other sentinels.
 //!
 //! No node is listed as a replica: Predis and Ruby would require its ROLE to be `slave`.
 
@@ -50,8 +50,8 @@ pub(crate) fn sentinel(context: &mut Context, call: Call) -> CommandResult {
             others.dedup();
             out.begin(Aggregate::Array, others.len());
             for other in &others {
-                // The name is the address, because older releases of go-redis connect to a
-                // sentinel's name.
+                // Each sentinel's name is its address, because older releases of go-redis connect
+                // to a sentinel's name.
                 describe(out, joined(other).as_bytes(), other, "sentinel", &[])?;
             }
         }

@@ -9,7 +9,7 @@ use crate::redis::resp::output::Aggregate;
 use crate::redis::state::client::ClientState;
 use crate::redis::state::slow_log::SlowCommand;
 
-/// The number of entries for a SLOWLOG GET that states none.
+/// The number of entries that SLOWLOG GET returns if the client gives no count.
 const COUNT_DEFAULT: usize = 10;
 
 pub(crate) fn slow_log(context: &mut Context, call: Call) -> CommandResult {
@@ -62,7 +62,7 @@ fn list(context: &mut Context, count: usize) -> CommandResult {
 }
 
 /// Returns the arguments of a slow log entry that `reader` may see. Hidden arguments are replaced
-/// by a note with their number.
+/// by a note that says how many there are.
 fn words(entry: &SlowCommand, reader: &ClientState) -> Vec<Vec<u8>> {
     let more = |count: usize, noun| (count > 0).then(|| format!("... ({count} more {noun})"));
     let mut words = Vec::new();

@@ -1,7 +1,8 @@
-//! Unions, intersections and differences of sorted sets, in which a plain set has scores of 1.
+//! Unions, intersections and differences of sorted sets. The members of a plain set count as having
+//! the score 1.
 //!
-//! An intersection or a difference reads only the source that bounds its result, and asks the
-//! others for those members.
+//! An intersection or a difference reads only the source that bounds its result, and looks that
+//! source's members up in the other sources.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -106,7 +107,7 @@ impl<'a> Source<'a> {
             .collect()
     }
 
-    /// Returns this source's score for each of `members` that it has.
+    /// Returns this source's score for each of `members` that the source contains.
     async fn scores_of(
         self,
         context: &mut Context<'_>,
@@ -249,8 +250,8 @@ impl<'a> Combiner<'a> {
         Ok(())
     }
 
-    /// Passes the members to `take` page by page, until it returns false. In a union, a member
-    /// comes once for each source that has it.
+    /// Passes the members to `take` page by page, until `take` returns false. In a union, a member
+    /// is passed once for each source that contains it.
     async fn visit(
         mut self,
         context: &mut Context<'_>,

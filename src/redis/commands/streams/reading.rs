@@ -153,7 +153,7 @@ impl ReadOptions {
 }
 
 /// XREAD. If it finds nothing and may block, it replies with a status that lists the IDs after
-/// which it waits. The connection takes that reply, and the client never sees it.
+/// which it waits. The connection intercepts that status reply, so the client never sees it.
 pub(crate) async fn xread(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
     let options = ReadOptions::parse(call.request)?;
     let names = call.request.arguments(options.keys_at);

@@ -134,8 +134,9 @@ pub(crate) async fn setex(
     Ok(())
 }
 
-/// Returns the single write for a SET, or for a SETEX whose time is in `unit`, at feature level 4
-/// or later. Returns `None` if the command is invalid, or has the option NX, XX or GET.
+/// Returns the single write for a SET, or for a SETEX whose time is in `unit`. This requires
+/// feature level 4 or later. Returns `None` if the command is invalid, or has the option NX, XX or
+/// GET.
 pub(crate) async fn to_write(
     call: Call<'_>,
     unit: Option<TimeUnit>,

@@ -5,7 +5,8 @@
 //! then waits while one of its keys is claimed.
 //!
 //! Invariant: a command that waits for the claims, for that right or for a thread does not count as
-//! running. The claiming script therefore never waits for a command that waits for it.
+//! running. The claiming script therefore never waits for a command that is itself waiting for the
+//! script.
 
 use std::collections::{HashMap, HashSet};
 use std::convert::Infallible;
@@ -20,12 +21,12 @@ use super::{Activity, KeyHash, KeyLockGuard, KeyLocks, Prehashed, Table};
 use crate::core::id::Key;
 
 /// Once a script has had the right to claim (lock) undeclared keys for this long, a waiting command
-/// revokes its claims. The script then continues without isolation on those keys.
+/// revokes the script's claims. The script then continues without isolation on those keys.
 const CONTENDED_TENURE_MAX: Duration = Duration::from_secs(2);
 const CONTEST_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The most undeclared keys that a script can claim, which take 5 MB. Beyond this, it loses all its
-/// claims.
+/// The most undeclared keys that a script can claim. This many claims take 5 MB. Beyond this, the
+/// script loses all its claims.
 const CLAIMS_MAX: usize = 400_000;
 
 /// The period in which one script has the exclusive right to claim (lock) keys outside its `KEYS`.
@@ -56,15 +57,15 @@ impl Tenure {
 pub(super) struct Claims {
     tenure: Arc<Tenure>,
     keys: HashSet<KeyHash, BuildHasherDefault<Prehashed>>,
-    /// For each key, the number of commands that hold its lock but are waiting for these claims to
-    /// end.
+    /// For each key, the number of commands that hold the key's lock but are waiting for these
+    /// claims to end.
     blocked: HashMap<KeyHash, usize, BuildHasherDefault<Prehashed>>,
     _right: OwnedSemaphorePermit,
 }
 
 impl Table {
     /// Counts a command that holds the locks on `keys` as running, or as blocked if a script has
-    /// claimed one of them.
+    /// claimed one of those keys.
     pub(super) fn activate(&mut self, keys: &[KeyHash]) -> Activity {
         for key in keys {
             if let Some(queue) = self.queues.get_mut(key) {
@@ -144,7 +145,8 @@ impl KeyLocks {
     async fn contest(&self) -> Infallible {
         loop {
             // The claims are revoked only one interval after they are found to be overdue. If a
-            // pause of the process has made them overdue, the script thus gets time to finish.
+            // pause of the process has made the claims overdue, the script thus gets time to
+            // finish.
             let tenure = self.lock().claims.as_ref().map(|it| it.tenure.clone());
             let overdue = tenure.filter(|it| it.began_at.elapsed() >= CONTENDED_TENURE_MAX);
             sleep(CONTEST_INTERVAL).await;
@@ -159,7 +161,7 @@ impl KeyLocks {
 /// They require that the guard's key locks have been granted.
 impl KeyLockGuard<'_> {
     /// Marks the command as idle while it waits for something else. A script may then claim the
-    /// command's keys without waiting for it.
+    /// command's keys without waiting for the command.
     pub(crate) fn park(&self) {
         self.key_locks
             .lock()
@@ -167,7 +169,7 @@ impl KeyLockGuard<'_> {
     }
 
     /// Marks the command as running, or as blocked if a script has claimed one of its keys. Returns
-    /// false if it is blocked, and the caller must [wait](Self::resume).
+    /// false if the command is blocked, and the caller must [wait](Self::resume).
     pub(crate) fn try_resume(&self) -> bool {
         let mut activity = self.activity.borrow_mut();
         if let Activity::Idle = *activity {
@@ -192,7 +194,7 @@ impl KeyLockGuard<'_> {
     }
 
     /// Takes the right to claim (lock) undeclared keys, if no other script has it. Returns true if
-    /// this command has the right, or had it earlier.
+    /// this command has the right, or had the right earlier.
     pub(crate) fn try_take_right(&self) -> bool {
         if self.tenure.get().is_none()
             && let Ok(right) = self.key_locks.right.clone().try_acquire_owned()

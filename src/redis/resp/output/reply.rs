@@ -1,7 +1,7 @@
 //! The one interface to which commands write their replies.
 //!
 //! Each method chooses an [`ItemKind`] by the version of RESP. A script gets the items themselves,
-//! and a client their encoding.
+//! and a client gets the items encoded in RESP.
 
 use super::{Encoding, Mark, Output};
 use crate::core::write::Value;
@@ -91,7 +91,7 @@ impl Output {
         self.push_data(ItemKind::Double, text.as_bytes())
     }
 
-    /// Writes a text for people, which clients show without quotes.
+    /// Writes a human-readable text, which clients show without quotes.
     pub(crate) fn verbatim(&mut self, text: &str) -> CommandResult {
         if !self.is_resp3 {
             return self.bulk(text);

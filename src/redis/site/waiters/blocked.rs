@@ -1,9 +1,9 @@
 //! The blocked commands of this node's clients, and the owners at which they are listed (registered
 //! for a wake-up).
 //!
-//! Invariant: every key of a command is listed over the present connection to its owner, or the
-//! command is about to be listed there. If no owner takes a key, this node wakes the command
-//! periodically, so that it polls.
+//! Invariant: every key of a command is listed over the present connection to the key's owner, or
+//! the command is about to be listed there. If no owner takes a key, this node wakes the command
+//! periodically, so that the command polls.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -22,11 +22,11 @@ use crate::service::site::RelayChannel;
 /// most this many keys per tick.
 const MOVED_KEYS_MAX: usize = 2_000;
 
-/// The most bytes that a key takes in a message, beyond its text.
+/// The most bytes that a key takes in a message, beyond the key's text.
 const ENCODED_KEY_BYTES: usize = 24;
 
-/// The node with which blocked commands register for wake-ups. It is chosen once for all keys that
-/// have the same shard and the same home (executing node).
+/// The node with which blocked commands register for wake-ups. The choice is made once for all keys
+/// that have the same shard and the same home (executing node).
 struct Choice {
     /// The chosen owner of the shard; `None` if no owner has a Redis port.
     owner: Option<Address>,
@@ -120,7 +120,7 @@ impl<'a> Blocked<'a> {
     }
 
     /// Checks whether the owner chosen for any shard has changed. If so, all blocked commands must
-    /// register again. Each call registers the next batch of them.
+    /// register again. Each call registers the next batch of those commands.
     pub(super) fn review(&mut self) {
         let shard_count = self.executor.store.handle().topology().map.shard_count();
         let mut choices = self.choices.iter();
@@ -195,7 +195,7 @@ impl<'a> Blocked<'a> {
 
     /// Chooses the owner of `shard` with which blocked commands register. It prefers the home (the
     /// node that runs the commands), and otherwise takes the first owner in the home's site. All
-    /// nodes thus choose the same owner, which puts their waiters in one order.
+    /// nodes thus choose the same owner, so the waiters of all nodes stand in one queue.
     fn choose(&self, home: KeyHome, shard: ShardId) -> Choice {
         let site = site_of(self.executor);
         let topology = self.executor.store.handle().topology();

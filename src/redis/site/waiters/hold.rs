@@ -2,7 +2,8 @@
 //! (ADR 61).
 //!
 //! A job worker with a subscription has several connections, possibly at several nodes. When any of
-//! them closes, it puts back the jobs that it has not acknowledged, even those that have begun.
+//! those connections closes, the worker puts back the jobs that it has not acknowledged, even jobs
+//! that have begun.
 
 use std::time::Duration;
 
@@ -15,7 +16,7 @@ use crate::core::wire::relay::{RelayFrame, SubscriptionQuery, WaiterMessage};
 use crate::redis::state::site::SiteState;
 use crate::service::NodeSession;
 
-/// The time between suspending pops and closing the first connection. Job workers use it to
+/// The time between suspending pops and closing the first connection. Job workers use this time to
 /// acknowledge their jobs.
 const LEAD_TIME: Duration = Duration::from_millis(500);
 
@@ -32,12 +33,13 @@ const TRAIL_MS: u16 = 1_100;
 /// delay.
 const PEER_TIME: Duration = Duration::from_millis(200);
 
-/// A suspension of the site's blocking pops, which this node has begun.
+/// A suspension, begun by this node, of the site's blocking pops.
 pub(crate) struct PopHold<'a>(&'a SiteState);
 
 impl<'a> PopHold<'a> {
     /// Suspends the site's blocking pops, and returns once connections may be closed. Returns
-    /// `None` if that is unnecessary, because the site can have no job worker with a subscription.
+    /// `None` if no suspension is needed, because the site can have no job worker with a
+    /// subscription.
     pub(crate) async fn begin(site: &'a SiteState, store: &NodeSession) -> Option<Self> {
         let is_needed = async {
             !(site.roles.assignments.is_empty() && site.roles.global.is_empty())

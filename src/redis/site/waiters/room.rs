@@ -41,8 +41,8 @@ pub(super) struct WaiterTable<'a> {
     outbox: &'a Outbox,
     waiting: BlockedClients,
     reads: FuturesUnordered<LocalBoxFuture<'a, Read>>,
-    /// The channel on which the store reports changed keys. It cannot grow without bound, because
-    /// the store reports a key only once each time that it is asked to watch it.
+    /// The channel on which the store reports changed keys. The channel cannot grow without bound,
+    /// because the store reports a key only once for each request to watch that key.
     changes: (UnboundedSender<Key>, UnboundedReceiver<Key>),
     memory: Reservation<'a>,
     opened_at: Instant,
@@ -100,8 +100,8 @@ impl<'a> WaiterTable<'a> {
         let count = READS_MAX - self.reads.len();
         let due = std::iter::from_fn(|| self.waiting.begin_read()).take(count);
         let due: Vec<_> = due.collect();
-        // The store is asked to report changes to the keys before they are read, so that no change
-        // is missed.
+        // The store is asked to report changes to the keys before the keys are read, so that no
+        // change is missed.
         self.follow(due.clone(), Vec::new());
         let executor = self.executor;
         self.reads.extend(due.into_iter().map(|key| {
@@ -144,9 +144,9 @@ impl<'a> WaiterTable<'a> {
     }
 }
 
-/// Reads what `key` offers to blocked commands: its type, its length and a stream's last ID. The
-/// read has an empty causal history, so it neither waits for a write nor makes any client depend on
-/// one.
+/// Reads what `key` offers to blocked commands: the key's type, its length and a stream's last ID.
+/// The read has an empty causal history, so the read neither waits for a write nor makes any client
+/// depend on a write.
 async fn supply(executor: &Executor, key: &Key) -> Result<Option<Supply>, ServiceError> {
     let store = executor.store.with_history(SharedMetadata::default());
     let ask = async |query: KeyQuery| {
