@@ -53,6 +53,7 @@ impl EmbeddedPort {
         new_router: impl Fn() -> Router + Clone + 'static,
         site: Option<SiteHandle>,
     ) -> Self {
+        super::random::reseed(run);
         let limit = settings.limits.bodies_max_bytes;
         let bodies = BodyBudget::with_limit(limit);
         let responses = ResponseBudget::with_limit(limit);

@@ -26,6 +26,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use prometheus::{Histogram, IntCounter};
+use rand::RngExt;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -52,6 +53,7 @@ use super::state::watches::Watches;
 use crate::core::id::{Address, Key, ShardId};
 use crate::core::roles::KeyHome;
 use crate::metrics::Metrics;
+use crate::redis::random;
 use crate::service::{Caller, NodeSession, Router, StepCause};
 
 /// A command is retried for this long while its key keeps changing, or while it finds no memory.
@@ -523,7 +525,7 @@ impl Repeats {
         }
         if error == CommandError::NoRoom {
             // The jitter keeps commands that compete for memory from retrying together.
-            sleep(pause.mul_f64(rand::random_range(0.5..1.0))).await;
+            sleep(pause.mul_f64(random::with(|it| it.random_range(0.5..1.0)))).await;
             self.pauses += 1;
         }
         Ok(())

@@ -31,6 +31,7 @@ mod keyspace;
 mod lua;
 mod port;
 mod pubsub;
+mod random;
 mod resp;
 mod scripts;
 mod site;

@@ -44,6 +44,7 @@ use crate::core::clock::Clock;
 use crate::core::id::Scope;
 use crate::core::roles::KeyRoles;
 use crate::core::wire::relay::RelayedHistory;
+use crate::redis::random;
 use crate::security::Security;
 use crate::service::site::SiteHandle;
 use crate::service::{LogLimiter, SharedMetadata};
@@ -129,7 +130,7 @@ impl PortState {
             run,
             shutdown: Shutdown::default(),
             command_timer: OnceLock::new(),
-            cursors: Mutex::new(Cursors::new(rand::random())),
+            cursors: Mutex::new(Cursors::new(random::any())),
             latest_client_id: AtomicU64::new(0),
         }
     }

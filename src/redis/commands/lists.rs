@@ -21,6 +21,7 @@ use crate::core::write::Value;
 use crate::core::write::boxes::integer;
 use crate::core::write::element::{ElementKind, ListEnd, label_between};
 use crate::redis::keyspace::stored;
+use crate::redis::random;
 use crate::redis::resp::error::{CommandError, CommandResult, DAMAGED, SYNTAX};
 use crate::redis::resp::output::Aggregate;
 use crate::redis::resp::request::{Request, is_word};
@@ -97,7 +98,7 @@ pub(crate) async fn push(
         let push = Push {
             end,
             values: values[piece].to_vec(),
-            nonce: rand::random(),
+            nonce: random::any(),
             is_move: false,
         };
         let outcome = edits::write(context, call.key(), Edit::Push(push), must_exist).await;
@@ -193,7 +194,7 @@ async fn transfer(
     let push = Push {
         end: to,
         values,
-        nonce: rand::random(),
+        nonce: random::any(),
         is_move: true,
     };
     edits::write(context, &call.keys[1], Edit::Push(push), false).await?;
@@ -300,7 +301,7 @@ pub(crate) async fn linsert(context: &mut Context<'_>, call: Call<'_>) -> Comman
     {
         return Err(CommandError::Changed);
     }
-    set_element(context, call, label_between(lower, upper, rand::random())).await?;
+    set_element(context, call, label_between(lower, upper, random::any())).await?;
     context.out.integer(answer.head.len + 1);
     Ok(())
 }

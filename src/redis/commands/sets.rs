@@ -14,6 +14,7 @@ use crate::budget::Reservation;
 use crate::core::id::Key;
 use crate::core::request::{Answer, Edit, Extent, KeyQuery, PARTS_PER_STEP, RedisType};
 use crate::redis::keyspace::stored;
+use crate::redis::random;
 use crate::redis::resp::error::{CommandError, CommandResult};
 use crate::redis::resp::output::{Aggregate, Output};
 use crate::redis::resp::request::ARGUMENT_WEIGHT;
@@ -21,7 +22,7 @@ use crate::redis::resp::request::ARGUMENT_WEIGHT;
 pub(crate) async fn spop(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
     let count = pops::optional_count(call)?;
     let query = KeyQuery::Sample {
-        seed: rand::random(),
+        seed: random::any(),
         count: count.unwrap_or(1),
         may_repeat: false,
     };

@@ -12,6 +12,7 @@ use crate::core::request::RedisType::Stream;
 use crate::core::request::{Answer, Edit, KeyQuery, MemberRange, RangeBound};
 use crate::core::write::element::{ElementKind, StreamId};
 use crate::redis::keyspace::stored;
+use crate::redis::random;
 use crate::redis::resp::error::{CommandError, CommandResult, SYNTAX};
 use crate::redis::resp::request::{Request, is_word};
 use crate::time::{SystemClock, WallClock};
@@ -235,7 +236,7 @@ pub(crate) async fn xadd(context: &mut Context<'_>, call: Call<'_>) -> CommandRe
     context.out.bulk(id.to_string())?;
     let edit = Edit::SetElements(
         ElementKind::Stream,
-        vec![(id.entry_label(rand::random()), value)],
+        vec![(id.entry_label(random::any()), value)],
     );
     edits::write(context, call.key(), edit, false).await?;
     trimming

@@ -23,6 +23,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use self::claims::{Claims, Tenure};
 use crate::core::id::{Address, Key};
+use crate::redis::random;
 
 /// When the lock table has far more capacity than it needs, it shrinks to this capacity, or to its
 /// number of entries if that is larger.
@@ -58,7 +59,7 @@ impl Default for KeyLocks {
         Self {
             table: Mutex::default(),
             right: Arc::new(Semaphore::new(1)),
-            seed: rand::random(),
+            seed: random::any(),
         }
     }
 }

@@ -55,6 +55,14 @@ fn a_seed_replays_exactly() {
     assert_eq!(first.transcript, second.transcript);
 }
 
+/// The labels of list elements contain random numbers, which reach the disks and the peers.
+#[test]
+fn a_seed_of_queues_replays_exactly() {
+    let [first, second] = [(); 2].map(|()| HomesPlan::with_queues(1).run());
+    assert_eq!(first.events, second.events);
+    assert_eq!(first.transcript, second.transcript);
+}
+
 #[test]
 fn no_site_shows_half_of_a_group() {
     assert_occur(

@@ -18,6 +18,7 @@ use crate::redis::keyspace::cursors::{self, Position};
 use crate::redis::keyspace::glob::Pattern;
 use crate::redis::keyspace::names::{Database, key_name};
 use crate::redis::keyspace::stored;
+use crate::redis::random;
 use crate::redis::resp::doubles;
 use crate::redis::resp::error::{
     CommandError, CommandResult, INVALID_CURSOR, NOT_AN_INTEGER, SYNTAX,
@@ -278,13 +279,13 @@ pub(crate) async fn randomkey(context: &mut Context<'_>, _: Call<'_>) -> Command
     query.limit = CANDIDATES;
     let (mut entries, is_all) = next_keys(context, query.clone(), KeyOrder::Ascending).await?;
     if !is_all {
-        query.after = format!("{}{}", query.prefix, rand::random::<u32>());
+        query.after = format!("{}{}", query.prefix, random::any::<u32>());
         let (others, _) = next_keys(context, query, KeyOrder::BySlot).await?;
         if !others.is_empty() {
             entries = others;
         }
     }
-    let chosen = entries.choose(&mut rand::rng());
+    let chosen = random::with(|it| entries.choose(it));
     context.out.bulk_or_null(chosen.map(|it| key_name(&it.key)))
 }
 

@@ -8,6 +8,8 @@
 //! logout. Each PUT names the box's field at random, and only the first field counts, so a patch of
 //! an earlier box stays invisible.
 
+use rand::RngExt;
+
 use super::assignment::Assignment;
 use super::lifetime::Lifetime;
 use crate::core::crdt::KeyView;
@@ -19,6 +21,7 @@ use crate::core::write::boxes::{JsonForm, box_field, decode, integer};
 use crate::core::write::patch::{KEY_BYTES_MAX, Patch, object_fields};
 use crate::redis::commands::context::{Context, KeyState, deletion};
 use crate::redis::keyspace::stored;
+use crate::redis::random;
 use crate::redis::resp::error::{CommandError, CommandResult};
 use crate::redis::state::PortState;
 use crate::service::conversion;
@@ -41,7 +44,7 @@ pub(crate) fn encode_string(
     if let Some(number) = Value::of_integer(bytes) {
         return Ok(number);
     }
-    let number: u32 = rand::random_range(10_000_000..100_000_000);
+    let number: u32 = random::with(|it| it.random_range(10_000_000..100_000_000));
     let field = ["$", itoa::Buffer::new().format(number)].concat();
     stored::within(JsonForm::of_string(bytes, has_deadline, &field), limit).map(JsonForm::to_value)
 }

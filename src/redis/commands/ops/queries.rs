@@ -10,6 +10,7 @@ use crate::core::write::Value;
 use crate::redis::commands::call::Call;
 use crate::redis::commands::context::Context;
 use crate::redis::keyspace::stored;
+use crate::redis::random;
 use crate::redis::resp::error::{CommandError, CommandResult, DAMAGED, SYNTAX};
 use crate::redis::resp::output::{Aggregate, Output};
 use crate::redis::resp::request::is_word;
@@ -148,7 +149,7 @@ impl Query {
             }
             _ => return Err(SYNTAX),
         };
-        let seed = rand::random();
+        let seed = random::any();
         let may_repeat = count < 0;
         let count = usize::try_from(magnitude).unwrap_or(usize::MAX);
         let request = match kind {

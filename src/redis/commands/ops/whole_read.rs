@@ -14,6 +14,7 @@ use crate::core::id::Key;
 use crate::core::request::{Answer, AnswerPart, AnswerWriter, ElementSearch, Extent, KeyQuery};
 use crate::core::write::patch::WHOLE_BYTES_MAX;
 use crate::redis::commands::context::Context;
+use crate::redis::random;
 use crate::redis::resp::error::{CommandError, CommandResult, DAMAGED};
 
 /// A read whose result is too large for one answer from the key's owner, and so takes several
@@ -123,7 +124,7 @@ fn rest_of(query: &KeyQuery, piece: &Answer, count: usize) -> CommandResult<KeyQ
             count: wanted,
             may_repeat: true,
         } => {
-            *seed = rand::random();
+            *seed = random::any();
             *wanted = wanted.saturating_sub(count);
         }
         KeyQuery::Sample { .. } | KeyQuery::PartSample { .. } => {
