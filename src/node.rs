@@ -69,8 +69,8 @@ use crate::transport::{LinkStream, PeerTransport};
 /// goodbye notices the closed connection instead.
 const GOODBYE_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// A node's network, clock, randomness, disk and protocol versions. The simulator replaces all
-/// five.
+/// A node's network, clock, randomness, disk and protocol versions. The simulator supplies its own
+/// implementation of each.
 #[derive(Debug)]
 pub struct Environment {
     /// The transport that carries calls and links to peers.

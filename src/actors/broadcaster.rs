@@ -1,8 +1,8 @@
 //! `Broadcaster`: the actor that owns one `PeerLink` for each peer.
 //!
-//! `View` reports the list of peers, and `Broadcaster` starts links to match it. Any other node has
-//! a link as a *guest* for as long as it stays connected. A guest can therefore join the cluster,
-//! or learn that it has been forgotten.
+//! `View` reports the list of peers, and `Broadcaster` starts links to match it. A node that is not
+//! on the list is a *guest*, and has a link for as long as it stays connected. Over that link, the
+//! guest can join the cluster, or learn that the cluster has stopped waiting for it.
 //!
 //! `Broadcaster` passes writes, requests, heartbeats and incoming connections to the right links.
 //! It encodes each heartbeat once for all of them. It does no I/O itself. A request for a peer
@@ -107,8 +107,8 @@ pub struct Broadcaster {
     links: BTreeMap<Address, RunningLink>,
     /// The role of each peer that `View` has listed.
     roles: BTreeMap<Address, LinkRole>,
-    /// The latest heartbeat. No link starts before the first one, which names this node's
-    /// generation.
+    /// The latest heartbeat. No link starts before the first heartbeat, because a link needs the
+    /// generation (run ID) that the heartbeat names.
     heartbeat: Option<Arc<EncodedHeartbeat>>,
     liveness: Arc<LivenessReport>,
     cadence: Cadence,

@@ -81,7 +81,7 @@ pub struct CausalityConfig {
     /// milliseconds.
     pub wait_max_ms: u64,
     /// How long a request may wait for its dependencies if it specifies no wait, in milliseconds.
-    /// With 0, a missing dependency causes an immediate refusal. `None` selects the short wait: a
+    /// If it is 0, a request with a missing dependency is refused at once. If it is `None`, a
     /// request waits briefly, and only for writes that are already on their way.
     pub wait_default_ms: Option<u64>,
     /// The time between heartbeats, in milliseconds. It is halved while the replica is starting.
@@ -143,7 +143,8 @@ pub struct CausalityEdges {
     pub compute_digest: Edge<ComputeDigest>,
     /// Has `Store` write its changes and a checkpoint to disk.
     pub persist: Edge<Persist>,
-    /// Has `Store` report which kinds of tombstone were dropped early before the restart.
+    /// Has `Store` restore, after a restart, its record of the kinds of tombstone that it has
+    /// dropped before every member had them.
     pub restore_dropped: Edge<RestoreDropped>,
     /// Has `Store` clear its warning that it has dropped tombstones, and answer the operator.
     pub dismiss_losses: Edge<DismissLosses>,
@@ -157,8 +158,8 @@ pub struct CausalityEdges {
     pub push_span: Edge<PushSpan>,
     /// Tells the journal of recent writes in `Store` which writes form an atomic set (a span).
     pub record_spans: Edge<RecordSpans>,
-    /// A channel to this actor itself. A Redis transaction or script reports here after leaving its
-    /// span (an atomic set of writes), or when it is blocked.
+    /// A channel to this actor itself. A Redis transaction or script uses it to report that it has
+    /// finished its atomic writes, or that it is waiting for another command.
     pub group_changed: Edge<GroupChanged>,
     /// Has `Broadcaster` ask the other replicas to acknowledge this node's writes at once.
     pub expedite_pushes: Edge<ExpeditePushes>,
@@ -239,9 +240,9 @@ pub struct Causality {
     /// Follow-up work for the events that are queued until the open span ends. The work runs once
     /// the replica has processed those events.
     sequels: Vec<Sequel>,
-    /// The number of Redis commands that wait for the keys of the latest transaction or script. If
-    /// there are many, a deferred checkpoint waits longer to include those commands' writes.
-    /// Deferring a checkpoint resets the number.
+    /// The number of Redis commands that wait to lock the keys of the latest transaction or script.
+    /// If there are many, the next checkpoint is delayed for longer, so that it also saves those
+    /// commands' writes. The number is reset whenever a checkpoint is delayed.
     followers: usize,
     /// The effects that the replica has requested and the actor has yet to perform. The queue is
     /// empty between messages; it is a field only to reuse its allocation.

@@ -15,7 +15,8 @@
 //! - [`broadcaster`] starts one [`peer_link`] for each peer, and routes messages to them.
 //! - [`peer_link`] sends pushes, heartbeats and repair requests to one peer, and reports the
 //!   results to `Causality` and `View`.
-//! - [`site`] chooses the homes of the Redis port, and owns the connections for relayed commands.
+//! - [`site`] chooses the nodes that run this node's Redis commands, and owns the connections on
+//!   which the commands are relayed to those nodes.
 //!
 //! No actor's module imports another's. Actors send each other messages only through typed channels
 //! (`Edge`), which the `node` module connects.

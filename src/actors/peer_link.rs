@@ -2,16 +2,18 @@
 //!
 //! The link is one persistent connection, which either node may open. It carries heartbeats, new
 //! writes (pushes), their acknowledgements, small forwarded requests, and relayed Redis commands.
-//! Repair pages and large writes travel in calls beside it, so no bulk data waits in front of a
+//! Repair pages and large writes travel in separate HTTP calls, so bulk data never delays a
 //! heartbeat.
 //!
-//! The actor has no periodic timer. It dials, and checks the peer's silence, when it is given a
-//! heartbeat to send. It never retries a push: the peer fetches lost writes by a repair.
+//! The actor has no periodic timer. Whenever it is given a heartbeat to send, it dials if
+//! necessary, and checks whether the peer has been silent for too long. It never retries a push:
+//! the peer fetches lost writes by a repair.
 //!
 //! Handlers only change state. Once the mailbox is empty, one function does all socket I/O,
 //! so the writes of many messages leave in one system call.
 //!
-//! [`Link`] judges outages, and [`LinkSession`] is the protocol on one connection.
+//! [`Link`] decides when the link counts as broken or restored. [`LinkSession`] implements the
+//! protocol on one connection.
 
 mod calls;
 mod carrier;
@@ -110,10 +112,12 @@ pub struct PeerLinkParts {
     pub edges: PeerLinkEdges,
     /// Opens connections and makes calls to the peer.
     pub transport: Rc<dyn PeerTransport>,
-    /// This node's identity, and its record of refused connections.
+    /// Supplies this node's identity for handshakes, and records the connections that a peer has
+    /// rejected as misaddressed.
     pub sender: Rc<dyn Sender>,
     /// The protocol versions that the link offers while the cluster is at the lowest level (the set
-    /// of write kinds in use). At a higher level, the link omits the versions that lack that level.
+    /// of write kinds in use). At a higher level, the link omits the versions that do not support
+    /// that level.
     pub versions: VersionRange,
     /// Executes the requests that the peer forwards.
     pub executor: RequestExecutor,
@@ -152,7 +156,7 @@ pub struct PeerLink {
 
 impl PeerLink {
     /// Creates the link to `peer`, and treats the peer as a guest (a non-member) at first. The link
-    /// does nothing until it gets a role or a connection.
+    /// does nothing until it receives `SetRole`, a request to dial, or a connection from the peer.
     pub fn new(peer: Address, announcement: Announcement, parts: PeerLinkParts) -> Self {
         let transport = parts.transport.clone();
         let sender = parts.sender.clone();
@@ -215,9 +219,9 @@ impl PeerLink {
         }
     }
 
-    /// Makes `established` the link's connection. The new connection either continues the current
-    /// session or begins a new session. If this node dialled while already connected, it did so to
-    /// continue the session.
+    /// Makes `established` the link's connection. If the dialling node is only replacing a working
+    /// connection, as after a change of the cluster secret, the current session continues on the
+    /// new connection. Otherwise a new session begins.
     fn adopt(&mut self, established: Established) {
         let is_move = established.has_dialled || established.is_continuation;
         match self.connection.as_mut().map(|it| &mut it.carrier) {
@@ -225,8 +229,8 @@ impl PeerLink {
                 self.reporter.report_move(established.stream.is_encrypted());
                 carrier.move_to(established.stream);
             }
-            // The peer wants to continue a session that has already ended at this node. After the
-            // reset, the peer dials again.
+            // The peer wants to continue a session that has already ended at this node. Resetting
+            // the connection makes the peer dial again and begin a new session.
             _ if established.is_continuation => established.stream.reset(),
             _ => self.begin_session(established),
         }
@@ -327,8 +331,8 @@ impl PeerLink {
     }
 
     /// Sends the latest heartbeat, and dials again if the connection uses an outdated cluster
-    /// secret. Without a connection, dials a peer that is a member, and reports the link to any
-    /// other peer as idle.
+    /// secret. If the link has no connection, dials the peer if the peer is a member. Otherwise
+    /// tells `Broadcaster` that the link is idle.
     fn tick(&mut self) {
         self.count_call_progress();
         self.update_call_timeout();

@@ -1,14 +1,15 @@
-//! The `Site` actor chooses this node's *homes*: the nodes that run the Redis commands of its site
-//! and those for global keys. It also owns the handovers between homes, and the connections on
+//! The `Site` actor chooses this node's *homes*: the node that runs the Redis commands of this
+//! node's site (normally a region), and the node that runs the commands on global keys for all
+//! sites. The actor also manages the handovers from one home to the next, and the connections on
 //! which commands are relayed (protocol §27, ADR 51). Only a node with `--redis-site` has this
 //! actor.
 //!
-//! [`Homes`] makes the choices. After each step, the actor publishes a [`SiteView`], so routing a
+//! [`Homes`] makes the choices. After each event, the actor publishes a [`SiteView`], so routing a
 //! command needs no message to the actor. Relayed commands and their responses use the actor's
 //! connections, but do not pass through its mailbox.
 //!
 //! Invariant: this node runs a command as the home only while the command holds a permit from a
-//! view. A handover waits until all permits of the earlier views have been dropped.
+//! `SiteView`. A handover waits until all permits from earlier `SiteView`s have been dropped.
 
 mod assembly;
 mod connection;
@@ -105,8 +106,8 @@ impl Site {
         }
     }
 
-    /// Runs `event` on the actor's state. Then updates the detours and handovers, and publishes a
-    /// new `SiteView`.
+    /// Runs `event` on the actor's state. Then updates the connections through third nodes
+    /// (detours) and the handovers of the home role, and publishes a new `SiteView`.
     fn step(&mut self, context: &mut Context<Self>, event: impl FnOnce(&mut Self, Millis)) {
         let now = self.parts.uptime.now();
         self.homes.detect_pause(now);
@@ -280,9 +281,9 @@ impl StreamHandler<(Arc<RelayChannel>, ConnectionEvent)> for Site {
                 self.step(context, |site, now| {
                     site.handovers.add_request(channel, id, scope, now);
                 });
-                // A new home that runs a release before 0.7.0 waits only `HANDOVER_MS` for the
-                // response. The next regular tick could answer too late, so an extra step runs at
-                // that time.
+                // The requesting peer waits only `HANDOVER_MS` for the response if it runs a
+                // release before 0.7.0. The next regular tick could come too late to answer, so
+                // this timer runs an extra step after exactly that time.
                 context.run_later(Duration::from_millis(HANDOVER_MS), |site, context| {
                     site.step(context, |_, _| {});
                 });

@@ -6,7 +6,8 @@
 //!
 //! If the node has a data directory, `Store` also persists the changes, and holds back the
 //! responses to writes until they are on disk; see the `persistence` module. The `watching` module
-//! tells the feeds of watches about the changes. Work that grows with the store runs as `jobs`.
+//! reports changed keys to clients' watches. Work that takes longer in a larger store runs in
+//! steps, as background jobs; see the `jobs` module.
 
 mod clients;
 mod jobs;
@@ -49,8 +50,8 @@ use crate::messages::turn;
 use crate::messages::write_tap::WriteTap;
 use crate::metrics::{Metrics, as_gauge};
 
-/// With more keys, tombstones and cells than this, the store builds its index or frees its entries
-/// on a separate thread, so that the work does not block the actors.
+/// If the store has more keys, tombstones and cells than this, it builds its index or frees its
+/// entries on a separate thread, so that the work does not block the actors.
 const INLINE_ENTRIES_MAX: u64 = 1_000;
 
 /// The total [weight](Write::weight) of peers' writes after which the store yields the thread. It
@@ -80,10 +81,12 @@ pub struct StoreParts {
     pub pace: JobPace,
     /// The limits on feeds, the streams of changes that serve clients' watches.
     pub feed_limits: FeedLimits,
-    /// The first ID for watch feeds, their readers and partly sent repair pages; later IDs count up
-    /// from it. The first ID must be far from the IDs of the node's earlier runs.
+    /// The first of the consecutive IDs that the store gives to watch feeds, to their readers and
+    /// to partly sent repair pages. It must be far from the IDs that the node used before a
+    /// restart, so that an old ID does not match a new one.
     pub first_feed_id: u64,
-    /// To `Causality`: the result of the check of a write.
+    /// To `Causality`: the result of checking a client's write against the current state of its
+    /// key.
     pub write_checked: Edge<WriteChecked>,
     /// To `Causality`: the store or its disk has become full, or has space again.
     pub store_full: Edge<StoreLimitCrossed>,

@@ -10,8 +10,9 @@
 //! current generation (run) of a member. A heartbeat from an earlier run, or from a node that the
 //! cluster has stopped waiting for, therefore never advances a watermark.
 //!
-//! `View` sends the list of peers and this node's own report to `Broadcaster`, and every membership
-//! change to `Causality`. It publishes the [`SharedTopology`] that request routing reads.
+//! `View` sends the list of peers and this node's report on which members are up to `Broadcaster`,
+//! and every membership change to `Causality`. It publishes the [`SharedTopology`] that request
+//! routing reads.
 
 mod event_log;
 

@@ -99,8 +99,8 @@ pub struct DigestReport {
     pub owned_slots: SlotSet,
     /// The slots that this node keeps only until their new owners have them.
     pub handoff_slots: SlotSet,
-    /// The time since which the owners have needed a merge, a comparison of all their data. `None`
-    /// if no merge is pending.
+    /// The time since which the shard's owners have needed to compare all their data, because old
+    /// writes have reappeared. `None` if no such comparison (a merge) is pending.
     pub merge_mark: Option<Timestamp>,
     /// The node makes no more writes at or below this timestamp.
     pub closed_timestamp: Timestamp,
@@ -181,13 +181,13 @@ pub struct ReadWaiver {
     pub reply: Reply<Waiver>,
 }
 
-/// Service → `Causality`: asks which writes this node does not expect soon, although their writers
-/// are up. The node session (the causal session that Redis clients share) would have to wait for a
-/// repair to get them.
+/// Service → `Causality`: asks for the replication backlog: the writes that this node does not
+/// expect soon, although their writers are up. A Redis command that depended on these writes would
+/// have to wait until a repair has fetched them.
 #[derive(Debug)]
 pub struct ReadBacklog {
-    /// The members outside this node's site. These members are not considered as alternatives to
-    /// the site's own replicas of a key.
+    /// The members outside this node's site. For the backlog, such a member counts as an owner of a
+    /// shard only if no other owner is as near.
     pub outsiders: BTreeSet<Member>,
     /// Receives the writes that Redis commands should not wait for.
     pub reply: Reply<Backlog>,
@@ -216,8 +216,8 @@ pub struct StoreLimitCrossed {
 /// `Store` → `Causality`: the store's free space or its number of entries has changed notably.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct StoreUsageChanged {
-    /// The free bytes, and the reserved bytes that applied writes have released since the last
-    /// report.
+    /// The store's free bytes. Also the bytes that were reserved for writes which the store has
+    /// applied since the last report.
     pub room: RoomReport,
     /// The number of keys, tombstones and cells in the owned slots.
     pub entries: u64,

@@ -1,4 +1,4 @@
-//! Message passing between actors, with a count and a limit for the messages in each mailbox.
+//! Message passing between actors, with bounded mailboxes for backpressure.
 //!
 //! An [`Edge`] is the sending end for one message type and one receiving actor. Every message
 //! travels in a [`Mail`], which counts towards the receiver's [`MailboxDepth`] from the moment it

@@ -63,7 +63,8 @@ pub struct SendHeartbeat {
     pub heartbeat: Heartbeat,
 }
 
-/// `Broadcaster` → `PeerLink`: sends a heartbeat. A link without a connection dials instead.
+/// `Broadcaster` → `PeerLink`: sends a heartbeat. If the link has no connection, it dials the peer
+/// instead.
 #[derive(Debug, Clone)]
 pub struct HeartbeatTick {
     /// The heartbeat and the liveness report to send.

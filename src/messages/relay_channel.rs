@@ -18,8 +18,8 @@ use crate::core::wire::relay::{Chunk, DetourId, DetourStep, RelayFrame, RelayId}
 pub struct RelayMessage {
     /// The encoded message: a header, followed by the body.
     pub bytes: Bytes,
-    /// Counts the bytes against the response budget until the message is dropped. `None` for a
-    /// message that arrived in a single chunk.
+    /// Counts the bytes against the node's memory budget for responses until the message is
+    /// dropped. `None` for a message that arrived in a single chunk.
     pub(crate) _charge: Option<Charge>,
 }
 

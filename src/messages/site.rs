@@ -17,9 +17,9 @@ use crate::core::id::{Address, Scope, Zone};
 use crate::core::redis::home::{Homes, NextHop, TakeoverRefusal};
 use crate::core::wire::relay::{RelayId, RelayedHistory, WaiterMessage};
 
-/// Service → `Site`: stops sending plain commands (those that cannot grant a lock) to a home (the
-/// node that runs a site's Redis commands) for a while. The message is sent after the home has
-/// refused a command that this node could run.
+/// Service → `Site`: makes this node avoid a home (the node that runs a site's Redis commands) for
+/// a while. Only the commands that can grant a lock still go to that home. The message is sent
+/// after the home has refused a command that this node could run itself.
 #[derive(Debug)]
 pub struct AvoidHome {
     /// The scope of the refused command: site, global or assigned keys.
@@ -176,8 +176,8 @@ pub enum SiteEvent {
     MessagePublished(Arc<RelayChannel>, RelayId, Bytes),
     /// A peer has sent a message about a blocked command, such as BLPOP.
     WaiterSignalled(Address, WaiterMessage),
-    /// A peer of this site has reported the writes that this site made while running commands on
-    /// behalf of another site.
+    /// A peer in this node's site has reported the writes that the site made while it ran another
+    /// site's commands in that site's place.
     StandInsShared(Clock),
     /// A peer has asked to take over the Redis commands of a scope (a class of keys), and this node
     /// is ready to give those commands up. The Redis port must respond with this node's causal

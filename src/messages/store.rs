@@ -43,8 +43,8 @@ pub struct ApplyEvictions {
     pub writes: Vec<Write>,
 }
 
-/// Responds to a peer that has sent a batch of writes. With a disk, `Store` delays the response
-/// until the next [`Persist`] has completed, so only persisted writes are acknowledged.
+/// Responds to a peer that has sent a batch of writes. If the node has a disk, `Store` delays the
+/// response until the next [`Persist`] has completed, so only persisted writes are acknowledged.
 #[derive(Debug)]
 pub struct AcknowledgePush {
     /// The response to send.
@@ -74,8 +74,7 @@ pub struct ApplyLocalWrite {
     /// The space in the store that `Causality` has reserved for the write.
     pub reserved_bytes: u64,
     /// True if the write belongs to a span (an atomic set of writes) and is not the span's first
-    /// write. Of a span's writes, only the first counts towards the mailbox's limit while waiting
-    /// for the disk.
+    /// write. Such a write does not count towards the mailbox's limit while it waits for the disk.
     pub continues_span: bool,
     /// Delivers the outcome to the client.
     pub reply: ClientReply,
@@ -212,8 +211,9 @@ pub struct Examine {
     pub reply: Reply<Examined>,
 }
 
-/// Service → `Store`: evicts cached keys to make room before a reshard that merges shards. The
-/// lower limit expires unless the request is repeated.
+/// Service → `Store`: temporarily lowers the store's size limit, so that it evicts cached keys.
+/// This makes room before a reshard that merges shards. The normal limit returns unless the request
+/// is repeated.
 #[derive(Debug)]
 pub struct ShrinkCache {
     /// The fraction of its size limit that the store may fill.
@@ -240,8 +240,9 @@ pub struct ReadPage {
     /// entry also has this replica's vector clock and watermark, as of the time when the message
     /// was sent.
     pub ranges: Vec<PageQuery>,
-    /// The time since which the owners have needed a merge, a comparison of all their data. Zero if
-    /// no merge is pending. `Store` passes this time on to the peer.
+    /// The time since which the shard's owners have needed to compare all their data, because old
+    /// writes have reappeared. Zero if no such comparison (a merge) is pending. `Store` passes this
+    /// time on to the peer.
     pub merge_mark: Timestamp,
     /// The page size that the peer wants; `None` for the default.
     pub page_bytes: Option<usize>,
@@ -313,9 +314,10 @@ pub struct ReleaseSlots {
 }
 
 /// Computes a hash of the stored values and sends it to `Causality` as
-/// [`DigestComputed`](super::causality::DigestComputed). `Store` sends nothing if adjusting its
-/// running hash to the new expiry cutoff exceeds one step's work budget, because writes could
-/// arrive between the steps. `Causality` asks again at each tick.
+/// [`DigestComputed`](super::causality::DigestComputed). `Store` maintains the hash incrementally,
+/// but must first take out the values that have expired. If that is too much work for one step,
+/// `Store` sends nothing, because writes could change the hash before the next step. `Causality`
+/// asks again at each tick.
 #[derive(Debug)]
 pub struct ComputeDigest {
     /// Identifies the state to hash. The scope holds a hash of the replica's current vector clocks,
@@ -342,7 +344,7 @@ pub struct Persist {
 }
 
 /// `Causality` → `Store`: after a restart, restores the record of which kinds of tombstone were
-/// dropped early. The record comes from the recovered checkpoint. The message precedes the first
-/// [`Persist`].
+/// dropped although a long-absent member may still need them. The record comes from the recovered
+/// checkpoint. The message precedes the first [`Persist`].
 #[derive(Debug)]
 pub struct RestoreDropped(pub DroppedTombstones);

@@ -1,7 +1,7 @@
 //! Measures an actor's *turn*: the time from when it gets the thread until it gives it back.
 //!
 //! A turn consists of steps: the messages that were waiting, and any timers. No other actor and no
-//! link runs meanwhile, so the longest turn bounds the latency of every client.
+//! link runs meanwhile, so a long turn delays every client.
 
 use std::cell::Cell;
 use std::time::Duration;

@@ -24,10 +24,10 @@ pub enum TapEvent<'a> {
     /// A request reads the store at this wall time. The key is `None` for a multi-key snapshot
     /// read.
     Read(Option<&'a Key>, WallTime),
-    /// A repair has evicted a key, without a write.
+    /// The store has evicted a key while applying a repair. No write records this eviction.
     LateEviction(&'a LateEviction),
-    /// Garbage collection has removed a tombstone of this key. The timestamp is the time from which
-    /// the tombstone dates. The event may be repeated.
+    /// Garbage collection has removed a tombstone of this key. The timestamp says when the key was
+    /// deleted or expired. The event may be repeated.
     Collected(&'a Key, Timestamp),
 }
 

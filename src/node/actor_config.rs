@@ -64,8 +64,8 @@ pub(super) fn connect_timeout_ms(replication: &ReplicationSettings) -> u64 {
 }
 
 /// The time that a peer's write has to reach this node, in milliseconds. A node refuses a pushed
-/// write whose timestamp is more than this far behind the slowest wall clock. A repair then has to
-/// fetch that write. Both network delay and clock differences use up this time.
+/// write whose timestamp is more than this far behind the slowest of the members' wall clocks. A
+/// repair then has to fetch that write. Both network delay and clock differences use up this time.
 const MARGIN_MS: u64 = 2_000;
 
 /// The longest time for which an empty node delays its start while a member's name is being
@@ -139,10 +139,14 @@ pub(super) fn peer_message_max(settings: &Settings) -> usize {
     settings.replication.batch_max_bytes + 2 * settings.limits.body_max_bytes + FRAMING_BYTES
 }
 
-/// Returns the size limit for a page of a repair, or for a large write. Before protocol 10, a page
-/// has whole keys, and only the store's limit bounds the tombstones of one key. In a message,
-/// tombstones take up to three times as many bytes as in memory. A touch (a change of the TTL) adds
-/// a copy of the key's value to the touch's patch.
+/// Returns the size limit for the response that carries a repair page or a large write.
+///
+/// The limit includes three times the store's size limit. A peer before protocol version 10 sends
+/// each key whole, and one key's tombstones can fill the store. Encoded tombstones take up to three
+/// times as many bytes as in memory.
+///
+/// The limit also includes two peer messages, because a write that changes a TTL can carry a copy
+/// of the key's value in addition to its patch.
 pub(super) fn repair_response_max(settings: &Settings) -> usize {
     let store = usize::try_from(settings.limits.store_max_bytes).unwrap_or(usize::MAX);
     (store.saturating_mul(3)).saturating_add(2 * peer_message_max(settings))

@@ -2,8 +2,8 @@
 //!
 //! A node that cannot open a log segment has to stop, so connections must never reach the limit on
 //! open files. The budget first sets aside the descriptors of the disk, the threads and the initial
-//! members' links. If the rest is too little for all other connections, each kind shrinks by the
-//! same factor.
+//! members' links. If too few descriptors remain for all other connections, the limit for each kind
+//! of connection is reduced by the same factor.
 
 use crate::config::Settings;
 use crate::metrics;
@@ -31,12 +31,13 @@ const SPARE_LINK_FILES: usize = 512;
 /// The connections for repairs and for fetching large writes.
 const REPAIR_CALLS: usize = 512;
 
-/// If the node has a Redis port, at most this many connections are reserved for forwarding when the
-/// file descriptors are divided.
+/// The most connections that are reserved for forwarding requests to other nodes, if the node
+/// serves Redis clients. Few are needed, because most Redis commands are forwarded on the existing
+/// links.
 const REDIS_FORWARDS: usize = 1_024;
 
 /// The minimum number of descriptors for all kinds of connection together. Each of the six kinds
-/// gets a share of at least 1.
+/// gets at least one descriptor.
 const SHARED_FILES_MIN: usize = 16;
 const SHARES: usize = 6;
 

@@ -3,7 +3,7 @@
 //! Two nodes with the same address would each claim to be the latest run of the same member. They
 //! would keep displacing each other, and would lose acknowledged writes.
 //!
-//! Both checks use `GET /health` in plaintext. Every node answers that without credentials, so they
+//! Both checks use `GET /health` in plaintext. That endpoint needs no credentials, so the checks
 //! also work between nodes whose security settings differ.
 
 use std::net::TcpListener;
@@ -23,8 +23,8 @@ use crate::transport::http::{DIRECTORY_HEADER, HEALTH_BODY};
 /// node exists, because a silent node cannot be told from a broken network.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The most bytes of a response that a probe reads. The longest response is the digest of a large
-/// cluster.
+/// The most bytes of a response that a probe reads. The longest response is that of
+/// `/internal/v1/digest` in a large cluster.
 const RESPONSE_MAX_BYTES: u64 = 64 << 20;
 
 /// True if another node responds at `address`. That address should lead to this node's `listener`.

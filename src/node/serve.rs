@@ -2,7 +2,8 @@
 //! it is asked to stop.
 //!
 //! The HTTP server starts before the data directory is loaded, which can take minutes. Until the
-//! actors exist, it answers `/health` and refuses other requests, and new links wait unanswered.
+//! actors exist, it answers `/health` and refuses other requests, and connections from peers wait
+//! for their handshake.
 
 use std::convert::Infallible;
 use std::io;
@@ -57,8 +58,9 @@ const ROUND_TRIP_MAX_MS: u64 = 500;
 /// balancer could mark it down after a quick restart, when the node has new connections.
 const BALANCER_NOTICE: Duration = Duration::from_millis(600);
 
-/// The stall timeout of a Redis connection, as a multiple of the client timeout. The stall timeout
-/// is longer because a Redis client may send a whole pipeline before it reads any reply.
+/// How long data sent to a Redis client may make no progress before the connection is closed, as a
+/// multiple of the timeout for HTTP clients. Redis clients get more time, because they may send a
+/// whole pipeline before they read any reply.
 const PIPELINE_TIMEOUTS: u32 = 6;
 
 /// The most inbound link connections that may wait for the actors' thread to take them over.
@@ -106,8 +108,8 @@ pub enum ServeError {
 /// shutdown waits up to 30 s for Redis scripts and writes. After that wait, `finishing_scripts`
 /// receives the time that the shutdown has spent on its other steps so far.
 ///
-/// A stop before the data directory is loaded returns at once. The caller must then end the
-/// process, which interrupts the loading as safely as a crash would.
+/// If `stop` resolves before the data directory is loaded, this function returns at once. The
+/// caller must then end the process, which interrupts the loading as safely as a crash would.
 ///
 /// # Errors
 /// [`ServeError`] if the node cannot start, or if its HTTP server or disk fails.

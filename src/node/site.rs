@@ -1,6 +1,6 @@
-//! Wires the `Site` actor. The actor's address is created first, because the Redis port needs that
-//! address before the node's other actors exist. The actor starts last, because it needs the Redis
-//! port's response budget.
+//! Creates and starts the `Site` actor, in two stages. The actor's address is created first,
+//! because the Redis server needs that address before the node's other actors exist. The actor
+//! itself starts last, because it needs the Redis server's memory budget for responses.
 
 use std::sync::Arc;
 

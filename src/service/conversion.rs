@@ -1,8 +1,9 @@
 //! Converts Redis strings between their raw and JSON forms, and builds long answers to queries,
 //! without holding up the actors (ADR 46).
 //!
-//! Connections may share the actors' thread, so large values are converted on another thread. Only
-//! a few conversions run at a time, which bounds the memory of results that no budget counts yet.
+//! Client connections may run on the actors' thread, so large values are converted on another
+//! thread. Only a few conversions run at a time, because their results do not count against any
+//! memory budget until they are returned.
 
 use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
@@ -28,8 +29,8 @@ pub(crate) async fn to_json(values: impl IntoIterator<Item = &mut Value>) {
     }
 }
 
-/// Reverses [`to_json`] for the PUTs of Redis keys. The raw form is smaller, so an imported export
-/// then fits into a store of the same size as the exported store.
+/// Reverses [`to_json`] for the PUTs of Redis keys. The raw form is smaller, so data that was
+/// exported from a store can be imported into a store of the same size.
 pub(crate) async fn to_raw(
     handle: &NodeHandle,
     writes: &mut [ClientWrite],

@@ -17,12 +17,12 @@
 //! | `local` | executes a request on this node |
 //! | `routing` | takes an operation to an owner of its shard, and fails over to the others |
 //! | `reads` | snapshots, lists and watches across shards |
-//! | `writes` | batches across shards; a shared wait for the disk |
+//! | `writes` | executes batches across shards; lets several writes share one wait for the disk |
 //! | `operator` | view changes, resharding, the status and exports |
 //! | `router` | [`Router`]: the entry point for clients' requests |
 //! | `node_session` | one causal session for all clients of the Redis port |
 //! | [`site`] | the Redis port's access to the `Site` actor |
-//! | `succession` | a planned stop's wait until another owner has this node's writes |
+//! | `succession` | delays a graceful shutdown until another owner has this node's writes |
 //! | [`peer`] | inbound calls from other nodes |
 
 pub(crate) mod conversion;

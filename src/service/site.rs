@@ -37,8 +37,8 @@ pub struct SiteHandle {
 
 impl SiteHandle {
     pub(crate) fn read<T>(&self, query: impl FnOnce(&SiteView, Millis) -> T) -> T {
-        // The time is read before the view. Otherwise a thread that was delayed between the two
-        // reads would mistake its old view for a pause of the process.
+        // The time is read before the view. In the other order, a delay between the two reads would
+        // make the view look outdated, as if the whole process had been paused.
         let now = self.uptime.now();
         query(&self.view.get(), now)
     }

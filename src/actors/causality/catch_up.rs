@@ -1,4 +1,5 @@
-//! Tells the readiness probe and the Redis port whether the node has caught up.
+//! Tells the readiness probe and the Redis server whether the node, since its start, has fetched
+//! the writes that it had missed.
 
 use actix::{Context, Handler};
 

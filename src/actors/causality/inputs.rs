@@ -1,9 +1,9 @@
-//! The only ways in which events reach the replica.
+//! Passes events to the replica, the protocol's state machine. No other module does so.
 //!
-//! While a span (an atomic set of writes) is open, most events are queued until it ends. Code that
-//! ran directly after passing an event could therefore find the replica unchanged. To rule out that
-//! mistake, a handler cannot pass an event itself. It returns a [`ReplicaInput`], which holds the
-//! event and any work that must follow it.
+//! While a span (an atomic set of writes) is open, most events are queued until it ends. A message
+//! handler therefore cannot assume that the replica has processed an event right after the handler
+//! has passed it on. To rule out that mistake, handlers do not pass events themselves. Each handler
+//! returns a [`ReplicaInput`], which holds the event and any work that must follow it.
 
 use std::fmt;
 use std::time::Duration;

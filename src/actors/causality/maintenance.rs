@@ -29,7 +29,8 @@ impl Causality {
         self.update_buffer_gauges();
     }
 
-    /// Logs each new loss of data, and updates the gauge that shows the age of each shard's loss.
+    /// Logs each new loss of data. Also updates the gauge that shows, for each shard, how long ago
+    /// the shard lost data.
     fn report_data_losses(&mut self, losses: BTreeMap<ShardId, ShardLoss>) {
         let gauge = &self.parts.metrics.data_loss_age;
         let known = &self.reported.data_losses;

@@ -40,7 +40,8 @@ impl Causality {
             gauge.with_label_values(&[&peer.to_string()]).set(1);
         }
         for peer in self.reported.differing.difference(differing) {
-            // The series is gone already if the peer has left the cluster.
+            // An error is harmless: it means that the time series was already removed when the peer
+            // left the cluster.
             let _ = gauge.remove_label_values(&[&peer.to_string()]);
         }
         self.reported.differing.clone_from(differing);

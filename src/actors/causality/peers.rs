@@ -56,8 +56,9 @@ impl ReplicaMessage for DeliverBatch {
 impl ReplicaMessage for LinkChanged {
     fn into_input(self, causality: &mut Causality) -> ReplicaInput {
         let peer = Member::new(self.peer);
-        // The peer's time series are removed when its link stops. Forgetting the peer's largest
-        // clock lead makes the next heartbeat export that lead again.
+        // When a link stops, the peer's metrics are removed, including the gauge of how far its
+        // clock is ahead. Forgetting the last exported value makes the peer's next heartbeat set
+        // that gauge again.
         causality.reported.clock_ahead_ms.remove(&peer);
         ReplicaInput::of(ReplicaEvent::LinkChanged(peer, self.status))
     }

@@ -1,4 +1,5 @@
-//! Handles the messages and the timer of checkpoints, and reports a disk that hangs.
+//! Handles the messages and the timer that save checkpoints to disk. Also reports a disk that
+//! hangs.
 
 use std::time::Duration;
 

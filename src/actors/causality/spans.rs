@@ -1,6 +1,7 @@
-//! Opens groups (Redis transactions, scripts and commands of several writes), and manages the span
-//! in which they write atomically (protocol §29). An open span holds back pushes and the replica's
-//! events; this module releases them when the span ends.
+//! Makes the writes of a *group* (a Redis transaction, script or command of several writes) atomic
+//! (protocol §29). Everything that the node writes while any group is open forms one *span*, which
+//! is stored and replicated as a whole. While a span is open, its writes are not sent to peers, and
+//! most events for the replica are queued. This module releases both when the span ends.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -184,8 +185,9 @@ impl Causality {
         }
     }
 
-    /// Does the periodic work that must continue, such as sending heartbeats and refusing overdue
-    /// writes, while an open span (an atomic set of writes) delays the replica's tick.
+    /// Does the periodic work that cannot wait until the open span (an atomic set of writes) ends,
+    /// such as sending heartbeats and refusing writes that have waited too long. The replica's
+    /// regular tick does not run while a span is open.
     fn tick_span(&mut self, ctx: &mut Context<Self>) {
         let now_us = self.parts.uptime.now_us();
         self.spans.tick(now_us);

@@ -37,7 +37,8 @@ enum CallState {
     Failed(String),
 }
 
-/// Counts a response that does not decode, and returns the description of its error.
+/// Counts a response that could not be decoded in the metrics, and returns the text of the decoding
+/// error.
 fn count_malformed(metrics: &Metrics, call: Call, error: &WireError) -> String {
     metrics
         .peer_messages_malformed
@@ -132,8 +133,9 @@ impl PeerLink {
         self.pending_repairs.insert(request_id, repair);
     }
 
-    /// Reports the repairs that have ended. A repair that an outage has made unusable counts as
-    /// ended, so that `Causality` can ask another peer without waiting for the timeout.
+    /// Reports the repair requests that have ended to `Causality`. If the link has had a long
+    /// outage during a request, the request is cancelled and reported as failed. `Causality` can
+    /// then ask another peer without waiting for the timeout.
     pub(super) fn review_repairs(&mut self, ctx: &mut Context<Self>) {
         let now = self.now();
         for (request_id, repair) in std::mem::take(&mut self.pending_repairs) {

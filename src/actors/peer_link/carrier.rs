@@ -1,10 +1,11 @@
-//! Carries the bytes of one session, and moves them to a new connection without losing any.
+//! Carries the byte stream of one link session, and can switch the stream to a new connection
+//! without losing any bytes.
 //!
 //! A session moves when the first entry in the dialling node's list of cluster secrets changes.
-//! Each end then writes only to the new connection, and begins it with the number of bytes that it
-//! wrote to the old one. Each end reads the old connection up to the other's number, and continues
-//! with the new one. The session does not notice the move, so no push is lost and the link stays
-//! steady.
+//! Each end then writes only to the new connection, and first sends there the number of bytes that
+//! it wrote to the old connection. The other end reads the old connection until it has received
+//! that many bytes, and then reads from the new connection. The session does not notice the move,
+//! so no pushed write is lost and the link does not count as interrupted.
 
 use std::io;
 use std::pin::Pin;
@@ -125,8 +126,9 @@ impl Carrier {
         Poll::Ready(Ok(()))
     }
 
-    /// Flushes buffered bytes to the sockets. After a move, closes the old connection once it is
-    /// fully read and flushed. Registers the task to be woken if bytes remain.
+    /// Flushes buffered bytes to the sockets. If the session is moving to a new connection, closes
+    /// the old connection once it is fully read and flushed. Registers the task to be woken if
+    /// bytes remain.
     pub(super) fn flush(&mut self, context: &mut Context<'_>) -> io::Result<()> {
         let is_sent = self.poll_unsent(context)?.is_ready();
         if let Some(handover) = &mut self.handover {

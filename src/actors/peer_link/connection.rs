@@ -1,5 +1,6 @@
-//! Moves bytes between a link's socket and its [`LinkSession`], and collects the results of the
-//! deliveries and calls that the session has started.
+//! Moves bytes between a link's socket and its [`LinkSession`]. Also collects the results that the
+//! session waits for: this node's responses to the peer's writes and requests, and large writes
+//! that are fetched over HTTP.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;

@@ -1,16 +1,18 @@
 //! Establishes a link's connection: dials the peer, answers the peer's dial, and picks one
 //! connection if both nodes dial at once.
 //!
-//! Both ends reach the same connection by three rules:
-//! 1. A completed handshake cancels all others, and replaces the current connection.
-//! 2. A hello from a lower address cancels this node's own attempts.
-//! 3. The dialling node confirms only after rule 1, so it never confirms a cancelled attempt.
+//! Three rules make both nodes choose the same connection:
+//! 1. A completed handshake cancels all other attempts, and replaces the current connection.
+//! 2. A hello (the first handshake message) from a peer with a lower address cancels this node's
+//!    own attempts.
+//! 3. The dialling node sends the handshake's final confirmation only after it has applied rule 1,
+//!    so it never confirms a cancelled attempt.
 //!
-//! TCP repeats an unanswered connection request only after a second or more. The connector
-//! therefore keeps two attempts: a patient one that is long enough for any distance, and a quick
-//! one that each new dial replaces. The quick one notices at once that a partition has healed.
-//! The TLS handshake runs only on the attempt that has connected first, and before the hello. It
-//! therefore has a deadline of its own, and does not count towards the measured round trip.
+//! TCP retransmits an unanswered SYN only after a second or more. The connector therefore keeps two
+//! connection attempts open. The *patient* attempt waits long enough for any round trip. The
+//! *quick* attempt is replaced at each new dial, so it succeeds soon after a partition has healed.
+//! The TLS handshake runs only on the attempt that has connected first, and before the hello. The
+//! TLS handshake has a deadline of its own, and does not count towards the measured round trip.
 
 use std::io;
 use std::rc::Rc;

@@ -1,4 +1,5 @@
-//! Passes frames between one connection and the node's Redis port.
+//! Passes the frames of relayed Redis commands between a link's connection and this node's Redis
+//! server.
 
 use std::task::{Context, Poll};
 
@@ -13,7 +14,8 @@ use crate::messages::peers::RelayOpened;
 /// commands wait.
 const QUEUED_FRAMES_MAX: usize = 64;
 
-/// The link's ends of the channels in a [`RelayOpened`].
+/// The two channels between a link's connection and this node's Redis server, one for each
+/// direction. The other ends are in a [`RelayOpened`].
 #[derive(Debug)]
 pub(super) struct RelayChannels {
     outgoing: mpsc::Receiver<RelayFrame>,
@@ -22,7 +24,8 @@ pub(super) struct RelayChannels {
 
 impl RelayChannels {
     /// Creates the channels for a new connection, and sends their other ends to the Redis `port`.
-    /// Returns `None` if `port` is closed, which is the case without `--redis-site`.
+    /// Returns `None` if `port` is closed, which is the case if the node runs without
+    /// `--redis-site`.
     pub(super) fn open(peer: Address, port: &mpsc::UnboundedSender<RelayOpened>) -> Option<Self> {
         let (sender, outgoing) = mpsc::channel(QUEUED_FRAMES_MAX);
         let (incoming, receiver) = mpsc::unbounded_channel();

@@ -1,8 +1,8 @@
 //! Reports the state of one link: to the other actors, in the metrics, and in the log.
 //!
-//! The link to a guest (a node that is not a member) has no time series, and its failures are not
-//! errors. Each probe of a forgotten node starts a guest link, which would otherwise raise an alarm
-//! about a node that is not a member.
+//! The link to a guest (a node that is not a member) exports no metrics, and its failures are not
+//! logged as errors. The node regularly dials former members to see whether they are back, and
+//! these attempts must not raise alarms.
 
 use prometheus::{Gauge, IntCounter, IntGauge};
 
@@ -21,7 +21,7 @@ use crate::transport::handshake::HandshakeError;
 /// The value of the `kind` label under which the metrics count malformed messages on a link.
 const MALFORMED_KIND: &str = "link";
 
-/// The time series of the link to a member.
+/// The Prometheus gauges and counters that describe the link to one member.
 #[derive(Debug)]
 struct LinkSeries {
     state: IntGauge,

@@ -47,8 +47,8 @@ impl PeerLink {
         Ok(connection.write(context)?)
     }
 
-    /// Queues writes for the peer, if the peer is a member and the link is steady. Stops at the
-    /// first write that overflows the outbox.
+    /// Queues writes for the peer, if the peer is a member and the link is steady (connected, and
+    /// not just recovering from an outage). Stops at the first write that overflows the outbox.
     pub(super) fn push_all(&mut self, mut pushes: impl Iterator<Item = PushWrite>) {
         let may_push = self.role == LinkRole::Member && self.is_steady();
         let now_us = self.parts.uptime.now_us();

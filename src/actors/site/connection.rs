@@ -1,4 +1,5 @@
-//! Serves one connection to a peer: sends this node's reports, and dispatches the peer's frames.
+//! Serves one connection to a peer: sends this node's status reports (`SiteReport`), and dispatches
+//! the peer's frames.
 //!
 //! A response goes to the command that waits for it. Commands, scripts and published messages go to
 //! the Redis port. The `Site` actor gets only the frames about homes (the nodes that run Redis

@@ -2,8 +2,8 @@
 //! (ADR 54). Such a *detour* takes the place of the link's connection, and carries the same frames.
 //!
 //! Invariant: only one connection to a peer takes new commands. A restored link replaces a detour,
-//! and so does another detour if the third node stops. The replaced detour stays open for the
-//! responses and messages that are under way.
+//! and so does another detour if the third node stops. The replaced detour stays open until the
+//! responses and messages in flight have had time to arrive.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -31,9 +31,9 @@ const QUEUED_FRAMES_MAX: usize = 16;
 /// responses to the commands that are under way.
 const DRAIN_MS: Millis = 15_000;
 
-/// How long a replaced detour stays open once its replacement has ended too. The time is short
-/// because the peer may never have seen the replacement. The peer would then decline new detours
-/// until the replaced detour closes.
+/// How long a detour (a connection through a third node) stays open if another connection has
+/// replaced it and has then ended too. The time is short because the peer may still regard the old
+/// detour as current. The peer would then decline new detours until the old detour closes.
 const SHORT_DRAIN_MS: Millis = 1_000;
 
 /// This node's end of a detour (a connection to a peer through a third node). Dropping this value
@@ -157,8 +157,8 @@ impl Detours {
             DetourStep::Decline => {
                 self.search.finish(id, true, now);
                 let carrier = self.carrier(via.peer, homes, now)?;
-                // The peer has declined, but the search tries again within two ticks, so `homes`
-                // keeps waiting for a detour for that long.
+                // The peer has declined the detour, but this node tries again within two ticks.
+                // `homes` keeps treating the peer's last report as valid for that long.
                 homes.await_detour(peer, 2 * TICK_MS + carrier.round_trip_ms, now);
             }
             DetourStep::Carry(bytes) => match carried_frame(&bytes) {

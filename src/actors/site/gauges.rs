@@ -14,12 +14,12 @@ use crate::metrics::Metrics;
 pub(super) struct HomeGauges {
     metrics: Metrics,
     shown: [Option<Address>; 2],
-    /// The last known home of each scope. Unlike in `shown`, an entry keeps its value while its
-    /// scope has no home.
+    /// The last known home of each scope (a class of keys). While a scope has no home, its entry in
+    /// `shown` is `None`, but its entry here keeps the previous home.
     latest: [Option<Address>; 2],
     detours: Vec<Address>,
-    /// The other sites whose job queues are "out of reach" or "taken over", each with the one of
-    /// these two labels that applies.
+    /// For each other site whose job queues are unreachable or have been taken over, the state that
+    /// was last reported: "out of reach" or "taken over".
     lost_queues: BTreeMap<Zone, &'static str>,
 }
 

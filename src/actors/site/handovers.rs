@@ -27,8 +27,8 @@ pub(super) struct Handovers {
     requests: Vec<HandoverRequest>,
     departure: Option<Departure>,
     /// True while a Redis transaction or script has kept a span (an atomic set of writes) open for
-    /// long. A handover then waits beyond its deadline, so that the transaction or script can
-    /// finish.
+    /// a long time. A handover then waits beyond its deadline, so that the transaction or script
+    /// can finish.
     pub(super) is_in_long_span: bool,
 }
 
@@ -88,9 +88,9 @@ impl Handovers {
         scope: Scope,
         now: Millis,
     ) {
-        // This node goes on running the commands for the keys that are assigned to this node's
-        // site. This node's permit is therefore replaced, and the handover waits only for holders
-        // of the old permit.
+        // Even after this handover, this node keeps running the commands on the keys that are
+        // assigned to its own site. Dropping the permit here makes `update_permit` issue a new one.
+        // The handover then waits only for the commands that hold the old permit.
         if scope == Scope::Assigned {
             self.permits[scope as usize] = None;
         }
@@ -115,10 +115,10 @@ impl Handovers {
         });
     }
 
-    /// Answers each handover request once the commands under earlier permits have ended, and a
-    /// pending shutdown once the new homes are ready. Either kind of request is also answered at
-    /// its deadline. A long-running Redis transaction or script postpones the deadline of a
-    /// handover.
+    /// Answers each handover request once the commands that this node was running as the home have
+    /// ended. Answers a pending shutdown request once other nodes are ready to be the homes. Either
+    /// kind of request is also answered at its deadline. A long-running Redis transaction or script
+    /// postpones the deadline of a handover.
     pub(super) fn answer_due(&mut self, homes: &Homes, port: &SitePort, now: Millis) {
         let is_released = |scope: Scope| {
             let is_kept = scope == Scope::Assigned && self.permits[scope as usize].is_some();

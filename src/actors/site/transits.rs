@@ -1,4 +1,5 @@
-//! Relays the detours of other nodes: passes frames between two peers whose own link is broken.
+//! Passes frames between two peers whose direct link is broken. Such a connection through this node
+//! is called a *detour*.
 //!
 //! Invariant: if a message of a detour is lost, the detour closes, and both peers learn that it
 //! has.
@@ -45,8 +46,8 @@ impl Leg {
 /// The detours that this node relays. Each connects two other nodes whose own link is broken.
 #[derive(Debug)]
 pub(super) struct Transits {
-    /// The two outgoing queues of each detour. There is at most one detour for each pair of opener
-    /// and target.
+    /// The two outgoing queues of each detour. There is at most one detour from any one node to any
+    /// other.
     legs: BTreeMap<DetourId, [Leg; 2]>,
     /// The memory budget for queued messages. A detour closes if one of its messages does not fit.
     budget: ResponseBudget,

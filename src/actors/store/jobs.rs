@@ -1,8 +1,8 @@
 //! Runs the store's background jobs between its messages (protocol §24).
 //!
 //! The rules are in [`Jobs`](crate::core::store::Jobs). This module holds the timer, and the
-//! requests that wait for a count of the keys. Before each further step, the thread serves its
-//! sockets and the other actors.
+//! requests that wait for a count of the keys. A job runs in short steps. Between two steps, the
+//! thread serves its sockets and the other actors.
 
 use actix::{ActorFutureExt, AsyncContext, Context, Handler, WrapFuture};
 
@@ -31,9 +31,10 @@ pub(super) struct PendingCount {
 }
 
 impl Store {
-    /// Schedules the next step of the background jobs. If messages have used up their work budget
-    /// since the last step, yields the thread and runs the next step before any further message.
-    /// Call this function at the end of each handler that works on keys.
+    /// Schedules the next step of the background jobs. If the messages since the last step have
+    /// used up the work budget, that step is overdue. The store then yields the thread, and runs
+    /// the step before it handles any further message. Call this function at the end of each
+    /// handler that works on keys.
     pub(super) fn end_message(&mut self, ctx: &mut Context<Self>) {
         if self.jobs.is_step_overdue(self.versions.meter()) {
             let others_served = turn::pause(0).into_actor(self);
@@ -56,8 +57,8 @@ impl Store {
         }
         let pending = as_gauge(self.jobs.pending_count());
         self.parts.metrics.jobs_pending.set(pending);
-        // Reporting here also covers a full disk, which would go unreported while a batch of
-        // changes waits for disk space.
+        // This call also reports a full disk. No other code would do so while a batch of changes is
+        // waiting for disk space.
         self.report_sizes();
         self.schedule_step(ctx);
     }
@@ -132,7 +133,8 @@ impl Store {
         }
     }
 
-    /// Updates the gauges for which one update per tick is enough.
+    /// Updates the gauges that need not follow every write, and are refreshed only once per
+    /// heartbeat tick.
     fn report_at_tick(&mut self) {
         let metrics = &self.parts.metrics;
         let stats = self.versions.merge_stats();

@@ -83,8 +83,8 @@ impl Store {
         }
     }
 
-    /// Records which kinds of tombstone the store has dropped early. Updates the gauges; later
-    /// checkpoints save the value too.
+    /// Records which kinds of tombstone the store has dropped although a long-absent member may
+    /// still need them. Updates the gauges; later checkpoints save the value too.
     pub(super) fn set_dropped(&mut self, dropped: DroppedTombstones) {
         self.dropped = dropped;
         let metrics = &self.parts.metrics;

@@ -1,5 +1,6 @@
-//! Reports changed keys to watches and to blocked Redis pops, such as BLPOP. A watch gets its
-//! changes from a *feed*, which a reader polls.
+//! Reports changed keys to watches and to blocked Redis pops, such as BLPOP. A watch gets one
+//! shard's changes from a *feed*. The node that serves the watch fetches the feed's updates by long
+//! polling.
 //!
 //! The rules are in [`Feeds`]. This module holds the polls that wait, and runs the *pulse*, the
 //! feeds' periodic timer. While no watch is open, the store tracks no changes and runs no timer.
@@ -48,7 +49,7 @@ impl Watching {
 
 impl Store {
     /// Reports changed keys to blocked Redis commands, and runs
-    /// [`update_feeds`](Self::update_feeds) within one work budget. A background job does any
+    /// [`update_feeds`](Self::update_feeds) for a bounded amount of work. A background job does any
     /// remaining work. Call this function after every change.
     pub(super) fn serve_feeds(&mut self) {
         while let Some(key) = self.versions.changed_keys_mut().pop_awaited() {

@@ -87,8 +87,8 @@ impl SpanHandle {
         self.has_long_groups.store(true, Ordering::Relaxed);
     }
 
-    /// True if the span's own transactions or scripts, and not a pause of the process, have kept
-    /// the span open for long. See
+    /// True if the span has been open for a long time because its transactions or scripts are slow.
+    /// Time in which the process was paused does not count. See
     /// [`Spans::has_long_groups`](crate::core::redis::span::Spans::has_long_groups).
     pub fn has_long_groups(&self) -> bool {
         self.has_long_groups.load(Ordering::Relaxed)

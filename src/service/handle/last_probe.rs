@@ -27,7 +27,8 @@ struct ProbeResult {
 }
 
 impl LastProbe {
-    /// Records the shards that did not answer, and shows them in the gauge.
+    /// Records the shards that did not answer this node's test of forwarding, and lists them in the
+    /// `shard_unreachable` gauge.
     pub(in crate::service) fn record(&self, failed: Vec<ShardId>, metrics: &Metrics) {
         let mut last = self.lock();
         let gauge = &metrics.shard_unreachable;

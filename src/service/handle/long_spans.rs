@@ -30,9 +30,9 @@ impl NodeHandle {
             .await;
     }
 
-    /// Returns what is left of the cooldown that follows a long-running Redis transaction or
-    /// script. During the cooldown, scripts and connections whose last run was also long have to
-    /// wait.
+    /// Returns the remaining time of the cooldown that follows a long-running Redis transaction or
+    /// script. During the cooldown, a script or transaction has to wait if the previous run of that
+    /// script, or the client's previous transaction, was long too.
     pub(crate) fn cooldown(&self) -> Duration {
         let spans = self.long_spans().get();
         Duration::from_micros(spans.cooldown_us(self.parts.uptime.now_us()))

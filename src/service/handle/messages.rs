@@ -114,8 +114,8 @@ impl NodeHandle {
         self.ask(&self.parts.edges.add_member, message).await
     }
 
-    /// Removes a node from the view (the list of live nodes). With `forget`, the other members also
-    /// stop waiting for that node to receive or send writes.
+    /// Removes a node from the view (the list of live nodes). If `forget` is true, the other
+    /// members also stop waiting for that node to receive or send writes.
     pub async fn remove_member(
         &self,
         address: Address,
@@ -292,8 +292,8 @@ impl NodeHandle {
     }
 
     /// Waits for updates of this node's watch feeds. The poll is sent even if the mailbox is full,
-    /// because a refusal would end all watches of the reader. The mailbox stays bounded, since a
-    /// reader has at most two polls in flight.
+    /// because a refusal would end all watches that share the poll. The mailbox stays bounded,
+    /// since each polling task has at most two polls in flight.
     pub(in crate::service) async fn poll_feeds(
         &self,
         poll: FeedPoll,

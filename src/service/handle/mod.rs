@@ -179,8 +179,8 @@ impl NodeHandle {
     /// if one of those members is up.
     pub(crate) fn downtime_ms(&self, missing: &Dependencies) -> Option<u64> {
         let writers = missing.clock.iter().map(|(writer, _)| writer.member);
-        // The `base` timestamp stands for writes that are not listed, so any member may have made
-        // them.
+        // `base` stands for all writes up to that timestamp, without naming their writers. Any
+        // member may have made those writes.
         let has_base = missing.base > Timestamp::ZERO;
         (self.topology()).downtime_ms(writers, has_base, self.uptime_ms())
     }

@@ -1,7 +1,7 @@
 //! Lets the node abort exports and free their snapshots when memory is short.
 //!
-//! A snapshot keeps every value that the store replaces. If the client has stalled, the export's
-//! stream is never polled, so the stream cannot drop the snapshot itself.
+//! An export's snapshot keeps old values in memory after the store has replaced them. If the client
+//! has stalled, the export's stream is never polled, so the stream cannot drop the snapshot itself.
 
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};

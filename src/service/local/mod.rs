@@ -213,8 +213,8 @@ async fn examine(handle: &NodeHandle, request: ExamineRequest) -> Result<Examine
         }
         tokio::task::yield_now().await;
     }
-    // The empty read is repeated, because that read fails if a reshard has moved slots away
-    // meanwhile.
+    // A reshard may have moved slots away while they were being tallied. Repeating the empty read
+    // detects such a move, because the read then fails.
     read_part(handle, admission).await?;
     Ok(Examined::Usage(tally, slots.start))
 }

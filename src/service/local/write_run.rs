@@ -29,7 +29,7 @@ pub(super) async fn execute(
     apply(handle, &run).await?.finish().await
 }
 
-/// Like [`execute`], without the wait for the disk and for other replicas.
+/// Like [`execute`], but does not wait for the writes to reach the disk or other replicas.
 pub(in crate::service) async fn apply<'a>(
     handle: &'a NodeHandle,
     run: &'a WriteRun,

@@ -22,17 +22,17 @@ use crate::service::local;
 use crate::service::routing::forward::{Deadline, into_error};
 use crate::service::routing::scatter;
 
-/// How long a Redis command waits for writes to arrive before they are added to the shared
-/// session's dependencies. Within this time, a restored link becomes steady and a short repair
-/// completes.
+/// How long a Redis command waits for writes that it has learned of to reach the nearest owners.
+/// Only then are the writes added to the dependencies that all Redis clients share. The time is
+/// long enough for a restored link to carry writes again, and for a short repair.
 const ADOPTION_TIME: Duration = Duration::from_millis(3_500);
 
 const PAUSE: Duration = Duration::from_millis(5);
 
 impl NodeSession {
     /// Waits for the writes on which the session `other` depends, and adds them to this session's
-    /// dependencies. Skips the writes that only down members have. After a wait has timed out,
-    /// later calls do not wait as long as the awaited writes are still missing.
+    /// dependencies. Skips the writes that only down members have. If a wait times out, later calls
+    /// skip the wait while those writes are still missing.
     pub(crate) async fn catch_up_with(&self, other: &SharedMetadata) {
         let mut news = other.lock().metadata.clone();
         let own = self.metadata();
@@ -52,8 +52,9 @@ impl NodeSession {
     }
 
     /// Waits for the writes in `theirs` that `peer` itself has made, and adds them to the session's
-    /// dependencies. Does nothing unless the link to `peer` is holding writes back. Other clients
-    /// skip such writes, but the peer's clients must read their own writes.
+    /// dependencies. Does nothing unless `peer`'s writes are delayed on its link to this node. This
+    /// node's own clients skip such delayed writes, but commands relayed by `peer` must see their
+    /// clients' earlier writes.
     pub(crate) async fn await_withheld(&self, peer: Address, theirs: &Metadata) {
         if self.refresh_backlog().await.is_err() || !self.shared.lock().is_withholding(peer) {
             return;
@@ -158,8 +159,9 @@ impl NodeSession {
     }
 
     /// Like [`Self::adopt`], but also waits until `home`, the node that runs the caller's commands,
-    /// has the writes. The home would not always wait by itself: while the home merges the data of
-    /// a previously forgotten member, it does not wait for that member's writes.
+    /// has the writes. The dependency alone would not always make the home wait. If a member has
+    /// returned after the cluster stopped waiting for it, the home does not wait for that member's
+    /// writes while it is merging that member's data.
     pub(crate) async fn adopt_for(
         &self,
         home: Option<Address>,
@@ -234,9 +236,8 @@ impl NodeSession {
         } else {
             self.refresh_backlog().await?;
             let forwarder = &self.router.forwarder;
-            // During a replication backlog, commands use only their preferred owner and skip the
-            // writes that this owner lacks. That owner must therefore be the one that has the
-            // writes.
+            // While replication is far behind, commands go only to the shard's preferred owner, and
+            // skip the writes that this owner lacks. The wait must therefore happen at that owner.
             let has_backlog = self.shared.lock().has_backlog();
             if has_backlog {
                 Box::pin(forwarder.to_preferred_owner(&operation, deadline)).await?

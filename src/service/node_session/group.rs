@@ -68,7 +68,7 @@ pub(crate) struct GroupPlan {
 #[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub(crate) struct Group {
     pub(crate) plan: GroupPlan,
-    /// The store's free space when the group was last opened.
+    /// The store's free space when the transaction or script last started or restarted.
     pub(crate) room: GroupRoom,
     /// True if the space that the group needs is checked before the group runs. Even the group's
     /// first write may then use the store's reserve, a margin that lets a group finish in a full
@@ -85,7 +85,7 @@ pub(crate) struct Group {
     pub(crate) trial: Option<Trial>,
     pub(super) place: Option<SpanPlace>,
     /// True if the group has joined a span (an atomic set of writes) that other groups had already
-    /// kept open for long.
+    /// kept open for a long time.
     pub(super) has_joined_late: bool,
     /// True if, when the group was last opened, the node had all writes that the members had
     /// reported.
@@ -117,8 +117,8 @@ impl Group {
         self.writes > 0
     }
 
-    /// True if the group has kept its span (an atomic set of writes) open for long. False if the
-    /// span was already long when the group joined.
+    /// True if the group has kept its span (an atomic set of writes) open for a long time. False if
+    /// other groups had already done so when this group joined the span.
     pub(crate) fn is_long(&self) -> bool {
         let place = self.place.as_ref().filter(|_| !self.has_joined_late);
         place.is_some_and(|it| it.span().has_long_groups())
@@ -198,8 +198,9 @@ impl Group {
         }
     }
 
-    /// Records that a write was sent again. If the second attempt reports a `count` of 0, the first
-    /// attempt may have made the change, so the command's reply is in doubt.
+    /// Records that a write was sent again because its first attempt got no response. `count` is
+    /// the number of items that the second attempt has changed. If it is 0, the first attempt may
+    /// have made the change already, so the command's reply may be wrong.
     pub(super) fn note_repeat(&mut self, write: &ClientWrite, count: u32) {
         self.has_doubt |= count == 0 && matches!(write.change, Change::Delete | Change::Edit(_));
     }
@@ -237,7 +238,8 @@ impl Trial {
 
     /// Adds a checked write to the totals. If the dry run has already removed data, the check may
     /// understate the space that the write needs, because the check does not see the removal. Such
-    /// a write is refused unless half of the store's reserve for transactions and scripts is left.
+    /// a write is refused unless at least half of the store's reserve is free. The reserve is extra
+    /// room that lets transactions and scripts finish in a full store.
     pub(super) fn add(
         &mut self,
         write: &ClientWrite,
@@ -265,7 +267,8 @@ impl Trial {
 
     /// Adds an estimate of `bytes` for a command that the dry run cannot check, because the command
     /// writes only after an earlier command has changed one of `keys`. The command is refused
-    /// unless half of the store's reserve for transactions and scripts is left.
+    /// unless at least half of the store's reserve (extra room that lets transactions and scripts
+    /// finish) is free.
     pub(crate) fn assume(
         &mut self,
         keys: &[Key],

@@ -210,9 +210,9 @@ impl NodeSession {
         Ok(results)
     }
 
-    /// Returns the `GroupRole` to send with a write to another node. It is `Alone` if some peer
-    /// runs a release without Redis transactions. A dry run keeps its role, because no dry run is
-    /// sent to such a peer.
+    /// Returns the `GroupRole` to send with a write to another node. If some peer runs a release
+    /// without Redis transactions, the write is sent as an ordinary write (`Alone`). The role
+    /// `Trial` is never changed, because no dry run is sent to such a peer.
     pub(super) fn forwarded_role(&self, role: GroupRole) -> GroupRole {
         if role.may_use_reserve() && !compat::all_know_groups(&self.handle().topology()) {
             GroupRole::Alone

@@ -1,18 +1,22 @@
 //! The node session: one causal session, shared by all of a node's Redis clients (the *callers*),
 //! which carry no metadata of their own (ADR 42).
 //!
-//! A dependency that one caller adds binds all others, so the session prefers availability:
+//! A dependency that one caller adds can make all other callers wait. The session therefore prefers
+//! availability, by these rules:
 //!
 //! - Every request skips the writes that only down members have, even if the request is
 //!   conditional.
-//! - Any owner may execute any request, and another stands in while this node lacks a dependency.
+//! - Any owner may execute any request, so another owner serves a request while this node lacks one
+//!   of its dependencies.
 //! - No request waits for the repair of a shard whose nearest owners are all far behind.
-//! - A link that withholds writes holds up only requests for global keys, and requests from that
-//!   link's peer.
-//! - A refusal that ends by itself is retried for a limited time. The request then skips the writes
-//!   that are still missing, and further requests do not wait for those writers again.
-//! - A long span is waited out, however long the span lasts, and makes no request skip a write.
-//! - A site's decision skips the write of an earlier decision only by the first rule.
+//! - If writes are delayed on a link, only requests for global keys and requests from that link's
+//!   peer wait for those writes.
+//! - After a transient refusal, a request is retried for a limited time. The request then skips the
+//!   writes that are still missing, and further requests do not wait for those writers again.
+//! - A request that is blocked by a long-running transaction or script waits until that ends. The
+//!   request skips no write because of this wait.
+//! - A command that can grant a lock within a site (a *decision*) skips the write of an earlier
+//!   decision only if down members alone have that write.
 //!
 //! Invariant: the metadata names only writes that an owner has reported, or their dependencies.
 //! Each response is merged into the metadata before the caller gets that response.
@@ -73,10 +77,11 @@ pub(crate) struct Caller {
     /// The pinned time of a transaction. While the pin is set, no key expires for the caller, and
     /// the caller's TTLs count from that time.
     pub(crate) pin: Option<TimePin>,
-    /// For each writer, the last write that the writer made for this caller.
+    /// For each writer (one run of a node), the last write that it has made on behalf of this
+    /// caller.
     pub(crate) written: Clock,
-    /// The scope of the running command, if the command is a decision (one that can grant a lock)
-    /// and this node is the home chosen to run the command.
+    /// If the running command can grant a lock, and this node has been chosen to run it, the
+    /// command's scope (site, global or assigned keys). Otherwise `None`.
     pub(crate) decides: Option<Scope>,
     /// The caller's running transaction, script or command of several writes, if any.
     pub(crate) group: Option<Box<Group>>,
@@ -92,7 +97,8 @@ impl Caller {
         self.pin.as_ref().map(TimePin::time)
     }
 
-    /// Returns the open span in which the caller's group runs.
+    /// Returns the span (an atomic set of writes) in which the caller's transaction or script runs.
+    /// `None` if there is no such span, or it has ended.
     pub(crate) fn span(&self) -> Option<&Arc<SpanHandle>> {
         self.group.as_ref()?.span()
     }
@@ -206,8 +212,8 @@ impl NodeSession {
         until_served(async |_| admin::check_ready(self.handle()).await).await
     }
 
-    /// True if the cluster's level supports Redis strings and collections: saves, raw strings,
-    /// queries and edits.
+    /// True if the cluster's level (the set of write kinds in use) includes the operations that
+    /// Redis strings and collections need: saves, raw strings, queries and edits.
     pub(crate) async fn has_strings(&self) -> Result<bool, ServiceError> {
         self.has_level(Level::Strings).await
     }
@@ -409,7 +415,8 @@ impl NodeSession {
         ReplicaCount::new(&self.router, caller.written.clone())
     }
 
-    /// Waits until the near owners have the writes of all callers.
+    /// Waits until the nearby owners have received the writes that this node's Redis clients have
+    /// made.
     pub(crate) async fn flush(&self) {
         let written = self.shared.lock().written.clone();
         if !written.is_empty() {
@@ -502,8 +509,8 @@ impl NodeSession {
     }
 
     /// Makes unconditional writes of distinct keys in any order, and passes each key and its result
-    /// to `on_result`. After an error, the other writes may have been made only if the error says
-    /// so.
+    /// to `on_result`. If the function fails, the remaining writes were not made, unless the
+    /// error's `may_have_applied` is true.
     pub(crate) async fn write_all(
         &self,
         writes: Vec<ClientWrite>,
@@ -705,8 +712,9 @@ impl NodeSession {
                 ..self.metadata()
             },
         };
-        // The first attempt checks only whether the writers that the metadata lists are up. Only a
-        // refusal can show that the unlisted writes, which `base` stands for, must be skipped too.
+        // The first attempt looks for writes to skip only if a writer that the metadata lists is
+        // down. The metadata's `base` timestamp also covers the writes of unlisted writers. Only a
+        // refusal shows that one of those writes is missing, so only retries check for them.
         let mut waiver = if retries.is_first() && are_writers_up(&metadata, &topology) {
             Waiver::default()
         } else {

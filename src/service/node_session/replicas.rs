@@ -1,7 +1,9 @@
-//! Counts the owners that have a caller's writes now, for WAIT and for a planned stop.
+//! Counts the replicas that currently have a client's writes, for the Redis command WAIT and for a
+//! graceful shutdown.
 //!
-//! Each owner gets an empty read that depends on the writes. That works for the writes of any
-//! shard, across reshards and with earlier releases, and never counts an owner that has died.
+//! Each owner gets an empty read that depends on the writes. An owner that serves the read has the
+//! writes. This method works for the writes of any shard, across reshards and with earlier
+//! releases. It never counts an owner that has died.
 
 use std::time::Duration;
 

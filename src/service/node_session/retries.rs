@@ -19,7 +19,8 @@ use crate::service::error::ServiceError;
 /// able to skip the missing writes.
 pub(super) const ATTEMPT_WAIT_MS: u64 = 250;
 
-/// The time from the first refusal to the last attempt. With three attempts, a request waits 3 s.
+/// The time from a request's first refusal to its last attempt. Three attempts wait for
+/// dependencies outside this time, so a request waits 3 s in total.
 const RETRY_TIME: Duration = Duration::from_millis(3_000 - 3 * ATTEMPT_WAIT_MS);
 
 /// The time from the first refusal to the last attempt, if the node is overloaded or is evicting

@@ -106,8 +106,9 @@ impl SharedMetadata {
         }
     }
 
-    /// Records the writes of relayed commands as this session's own. When a shard is far behind,
-    /// the session may skip other missing writes, but not its own.
+    /// Records the writes of relayed commands as this session's own. If a shard's replication is
+    /// far behind, the session may skip missing writes of others, but it always waits for its own
+    /// writes.
     pub(crate) fn add_written(&self, written: &Clock) {
         if !written.is_empty() {
             self.lock().written.merge(written);

@@ -57,8 +57,8 @@ pub async fn add_to_view(handle: &NodeHandle, node: Address) -> Result<ViewAddit
     }
 }
 
-/// Removes a node from the view (the list of live nodes). With `forget`, the other members also
-/// stop waiting for that node to receive or send writes.
+/// Removes a node from the view (the list of live nodes). If `forget` is true, the other members
+/// also stop waiting for that node to receive or send writes.
 ///
 /// # Errors
 /// [`ServiceError::NotInView`], [`ServiceError::SelfForgotten`] or [`ClientRefusal::DiskHung`].
@@ -276,8 +276,8 @@ pub async fn why_not_started(handle: &NodeHandle) -> Option<String> {
 pub struct ReplicaDigest {
     /// The shard range that the node writes to. `None` if it owns no shard.
     pub shard_range: Option<ShardRange>,
-    /// For each writer, the latest write that this node has applied. Omits a writer if all members
-    /// are known to have that write.
+    /// For each writer, the latest write that this node has applied. Omits each writer whose latest
+    /// write is known to have reached all members.
     pub unstable_writes: Clock,
     /// For each member, that member's latest write that this node has applied.
     pub latest_writes: Vec<WriteId>,

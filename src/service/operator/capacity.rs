@@ -1,6 +1,6 @@
-//! Asks the members for their sizes, and refuses a reshard that would fill a store or a machine.
-//! Before a reshard unites shards, their owners are asked to shrink their caches, because only a
-//! key's owner can evict it.
+//! Asks the members for their sizes, and refuses a reshard that would overfill a node's store or
+//! memory. Before a reshard merges shards, their owners are asked to shrink their caches, because
+//! only a key's owner can evict it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -37,7 +37,8 @@ pub(in crate::service) async fn prepare(
 ) -> Result<(), ServiceError> {
     let topology = source.handle.topology();
     let is_lower = shards < topology.map.shard_count() as usize;
-    // If no new map is possible, the check passes, and the `View` actor reports the reason.
+    // If no new shard map can be planned, this check passes. The `View` actor then refuses the
+    // reshard and gives the reason.
     let Some(planned) = plan(&topology, shards).filter(|_| !topology.is_removed()) else {
         return Ok(());
     };

@@ -1,5 +1,6 @@
-//! The server's part of an export: reports on this node's writes, and surveys of the other members
-//! (protocol §17).
+//! The server's part of an export (protocol §17): takes a snapshot of this node's keys, and asks
+//! the members which writes they have applied. The export uses the answers to check that its
+//! snapshots are complete.
 
 use std::time::Duration;
 

@@ -6,9 +6,9 @@
 //! | [`catch_up`] | whether this node has caught up since its start |
 //! | [`export`] | snapshots, and surveys of the members' writes |
 //! | `probe` | tests the forwarding to every shard |
-//! | `status` | this node's report on itself; gathers those of all members |
+//! | `status` | builds this node's status report, and gathers the reports of all members |
 //! | `capacity` | refuses a reshard that would fill a store, and shrinks the caches for it |
-//! | `dismissal` | ends all members' reports of losses |
+//! | `dismissal` | clears the warnings about lost data at all members |
 
 pub mod admin;
 pub(super) mod capacity;

@@ -1,8 +1,8 @@
 //! Tests whether this node can forward to the other shards, for the cluster status.
 //!
-//! A working link does not prove that forwarding works. Either node may have dialled the link, long
-//! ago, whereas lists, large values and requests that wait need a separate connection that this
-//! node opens.
+//! A working link does not prove that forwarding works. The link may have been opened long ago, or
+//! by the other node. Lists, large values and requests that wait for dependencies are not forwarded
+//! on the link. They need an HTTP connection that this node opens.
 
 use std::time::Duration;
 

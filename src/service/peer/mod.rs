@@ -46,7 +46,7 @@ pub async fn handle_call(
 /// for the encoded response of a read, the request is refused as overloaded.
 ///
 /// # Errors
-/// As for [`handle_call`].
+/// The same as those of [`handle_call`].
 pub async fn handle_call_within(
     handle: &NodeHandle,
     call: Call,
@@ -204,8 +204,8 @@ async fn find_refusal(handle: &NodeHandle, request: &ForwardRequest) -> Option<F
     if !shard.is_some_and(|shard| topology.owns(shard)) {
         return Some(ForwardResponse::NotOwner);
     }
-    // `Causality` refuses clients' requests while the node is not serving, but it does not refuse
-    // key counts, so requests for key counts are checked here.
+    // While the node is not serving, `Causality` refuses reads and writes by itself. It does not
+    // refuse requests for key counts, so they are checked here.
     let is_count = matches!(operation, ForwardedOperation::KeyCount(_));
     let is_refused = is_count && handle.status().await != Ok(ServingStatus::Serving);
     is_refused.then_some(ForwardResponse::NotServing)

@@ -2,8 +2,9 @@
 //! All these feeds share one sequence of long polls.
 //!
 //! A task keeps one poll waiting at the feeds' node, whether or not the clients read. When a watch
-//! wants its next update, the task sends a second poll, which replaces the first. Any number of
-//! watches therefore needs two calls at a time, and a slow client delays no other.
+//! wants its next update, the task sends a second poll, which replaces the first. At most two calls
+//! are therefore in flight, however many watches there are, and a slow client delays no other
+//! client.
 //!
 //! A response that is lost may have held updates. The reader then fails and ends all its feeds, and
 //! their clients resume from their cursors.

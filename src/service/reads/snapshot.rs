@@ -1,4 +1,6 @@
-//! Runs the rounds of a snapshot read, for batch reads and lists (protocol §20).
+//! Reads keys from several shards as one causally consistent snapshot, for batch reads and lists
+//! (protocol §20). A read sends rounds of requests to the shards until their results are consistent
+//! with each other.
 
 use std::time::Duration;
 
@@ -35,7 +37,8 @@ type ShardResponse = (ShardRange, ForwardResponse);
 pub struct RequestContext {
     /// The client's metadata.
     pub metadata: Metadata,
-    /// The wait that the client has stated, in milliseconds.
+    /// How long the client wants to wait for missing dependencies, in milliseconds. `None` selects
+    /// the default wait.
     pub wait_ms: Option<u64>,
     /// The dependencies in `metadata` that the request may skip, if the client prefers
     /// availability.
@@ -112,8 +115,9 @@ impl<'a> Reader<'a> {
         .await
     }
 
-    /// Reads one page of a key list. If a consistent snapshot would need a wait for writes that are
-    /// not already on their way, returns the result of the first round instead.
+    /// Reads one page of a key list. The page is a consistent snapshot if that needs only a brief
+    /// wait for writes that are already on their way. Otherwise the page holds the shards' first
+    /// responses, which may be inconsistent with each other.
     pub(in crate::service) async fn page(
         &self,
         query: &ListQuery,

@@ -1,4 +1,5 @@
-//! A watch: opens one feed for each shard, and merges their updates into the client's events.
+//! Serves a client's watch: opens one feed (a stream of changes) for each shard, and merges the
+//! feeds' updates into one stream of events.
 //!
 //! A watch asks its feeds for more only when its client asks for the next event. It ends as soon as
 //! one feed ends. The client then resumes with its cursor, at this node or another one.

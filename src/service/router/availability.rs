@@ -1,8 +1,8 @@
 //! Runs requests for one key with `Prefer: available` (protocol §7).
 //!
-//! The node that receives the request removes the waived dependencies from its metadata, and adds
-//! them back to the response's metadata. The owners see an ordinary request, so they may run an
-//! earlier release.
+//! The node that receives the request removes the dependencies that the request may skip from the
+//! request's metadata, and adds them back to the response's metadata. The owners see an ordinary
+//! request, so they may run an earlier release.
 
 use super::Router;
 use crate::core::metadata::waiver::Waiver;
@@ -13,8 +13,8 @@ pub use crate::service::routing::waiver::{Served, waiver};
 /// Like [`Router::kvs`], but skips the dependencies in `waiver`, for `Prefer: available`.
 ///
 /// A write skips those dependencies only if it [may waive](KvsRequest::may_waive) them. The write
-/// runs again with all its dependencies if a skipped write could change its outcome, as for a
-/// DELETE that found nothing.
+/// runs again with all its dependencies if a skipped write could change its outcome, for example if
+/// a DELETE found no key.
 ///
 /// # Errors
 /// Those of [`Router::kvs`].

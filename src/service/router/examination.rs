@@ -1,4 +1,5 @@
-//! Asks one owner of each shard how keys are stored (ADR 43).
+//! Gathers statistics on how keys are stored, such as their memory usage, from one owner of each
+//! shard (ADR 43).
 
 use std::collections::BTreeMap;
 use std::ops::Range;

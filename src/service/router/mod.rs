@@ -40,9 +40,9 @@ use crate::time::WallClock;
 use crate::transport::PeerTransport;
 
 /// The minimum time for which a forwarded conditional write waits for its dependencies, on a fast
-/// network. It applies if `wait-default-ms` is set and the client has set no wait time. Such a
-/// write cannot fail over, and the client's earlier writes may still be on their way to the one
-/// owner that checks it.
+/// network. The minimum applies if `wait-default-ms` is set and the client has set no wait time.
+/// Only one owner may check the write's condition, and the client's earlier writes may still be on
+/// their way to that owner.
 const CONDITIONAL_WAIT_MS: u64 = 100;
 
 /// How long a write waits for other replicas to confirm it on a fast network, if the client set no
@@ -312,10 +312,10 @@ impl Router {
         self.reader(context).keys(keys).await
     }
 
-    /// Like [`Router::snapshot`], for [`Selection::Queries`].
+    /// Evaluates the per-key queries of a [`Selection::Queries`] on one consistent snapshot.
     ///
     /// # Errors
-    /// As for [`Router::snapshot`].
+    /// The same as those of [`Router::snapshot`].
     pub async fn answers(
         &self,
         queries: &Selection,
@@ -327,7 +327,7 @@ impl Router {
     /// Lists one page of keys from all shards, as a snapshot if that is possible.
     ///
     /// # Errors
-    /// The error of the first shard that fails in the first round.
+    /// The error of the first shard that fails to answer the initial request for its keys.
     pub async fn list(
         &self,
         query: &ListQuery,

@@ -5,10 +5,11 @@
 //! - This node retries a write only if it knows that the previous attempt had no effect.
 //! - This node skips an owner that has stopped responding to heartbeats, until it responds again.
 //!   Otherwise every request would wait for the same dead node.
-//! - Failover comes before waiting: an owner may park a request only after all owners have refused
-//!   it. A link that has just failed still looks steady, so a wait may be in vain.
-//! - A small request without a wait travels on the link, and any other as a call. Both end in an
-//!   `Attempt`, so the rules above apply to both.
+//! - Failover comes before waiting: an owner may wait for a request's missing dependencies only
+//!   after all owners have refused the request. Waiting first could be in vain, because the link
+//!   that should deliver the missing writes may have just failed unnoticed.
+//! - A small request that does not wait is sent on the persistent link, and any other request as an
+//!   HTTP call. The rules above apply to both ways of sending.
 //! - Every time limit grows with the round trip to the owner.
 
 use std::collections::BTreeSet;
@@ -33,7 +34,8 @@ use crate::service::error::ServiceError;
 use crate::service::handle::NodeHandle;
 use crate::transport::{Call, CallError, PeerTransport};
 
-/// How often one request may be routed again because the shard map changed. After that it fails.
+/// The most times that one request is routed again because the shard map has changed. After that,
+/// the request fails.
 pub(in crate::service) const MAP_CHANGES_MAX: u32 = 4;
 
 /// How long a forwarded request may still wait for its response after shutdown has begun.
@@ -140,8 +142,8 @@ impl Forwarder {
     ///
     /// First looks for an owner that can execute the operation at once. If all owners refuse, sends
     /// the operation to one owner again, and lets that owner wait for missing dependencies until
-    /// `deadline`. With `Wait::Short`, that owner is the nearest one that expects the missing
-    /// writes soon.
+    /// `deadline`. If the wait is a `Wait::Short`, that owner is the nearest one that expects the
+    /// missing writes soon.
     pub(in crate::service) async fn to_any_owner(
         &self,
         operation: &ForwardedOperation,
@@ -179,8 +181,8 @@ impl Forwarder {
         deadline: Deadline,
     ) -> Result<ForwardResponse, ServiceError> {
         let mut round = Round::new(OwnerChoice::Nearest);
-        // The wait is at least 1 ms, because a refusal ends the round only if the owner was allowed
-        // to wait.
+        // The wait is at least 1 ms. If the owner were not allowed to wait at all, `try_owners`
+        // would go on to the next owner after a refusal.
         let wait = || Wait::Stated(deadline.remaining().limit_ms().max(1));
         self.run_round(operation, &mut round, wait).await
     }

@@ -3,7 +3,7 @@
 //! | module | job |
 //! |---|---|
 //! | `waiver` | the dependencies that a request skips |
-//! | `policy` | the two ways of choosing an owner |
+//! | `policy` | how an owner is chosen for HTTP requests, and for Redis commands |
 //! | `forward` | chooses another node that owns the shard, and fails over to the rest |
 //! | `scatter` | runs an operation at one owner of a shard, or of every shard |
 

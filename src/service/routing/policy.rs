@@ -53,8 +53,8 @@ impl RoutingPolicy {
     };
 
     /// Adapts the policy to a node with `--redis-site`. Only nearby owners may serve in place of
-    /// this node. If the site wrote at a distant owner, the site would not see those writes during
-    /// a long repair.
+    /// this node. If writes went to a distant owner, the site's own replicas could lack those
+    /// writes for as long as a repair takes.
     pub(in crate::service) fn in_site(self) -> Self {
         Self {
             stand_ins_within: Some(Distance::LOCAL),

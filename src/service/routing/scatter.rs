@@ -54,7 +54,8 @@ pub(in crate::service) fn ranges(map: &ShardMap) -> impl Iterator<Item = ShardRa
 }
 
 /// Executes an operation on this node if it owns the shard, and otherwise on another owner. If none
-/// of the owners is serving, retries until `deadline`, but only for a `Wait::Stated`.
+/// of the owners is serving, retries until `deadline`, but only if the deadline is an explicit wait
+/// (`Wait::Stated`).
 pub(in crate::service) async fn at_one_owner(
     handle: &NodeHandle,
     forwarder: &Forwarder,

@@ -1,8 +1,8 @@
 //! Splits a batch write into *runs* of writes for one shard, sends each run to its shard, and
 //! gathers the results (protocol §21).
 //!
-//! A run that an owner has executed only in part goes on as a new run. A run whose outcome is
-//! unknown is never repeated.
+//! If an owner has executed only part of a run, the remaining writes are sent as a new run. A run
+//! whose outcome is unknown is never repeated.
 
 use futures::future::join_all;
 
@@ -68,9 +68,9 @@ impl<'a> BatchWriter<'a> {
         context: RequestContext,
     ) -> Self {
         let mut waiver = context.waiver.unwrap_or_default();
-        // The `base` timestamp is not skipped if any write may need all its dependencies. The
-        // request to an owner lists only the skipped clock entries, so the owner could not restore
-        // a skipped `base` for such a write.
+        // Some writes may have to run with all their dependencies, including the skipped ones. An
+        // owner can restore skipped vector clock entries, because its request lists them. It cannot
+        // restore the `base` timestamp, so `base` is not skipped if the batch has such a write.
         let may_need_all = |it: &ClientWrite| {
             !it.may_waive() || !it.options.force && it.is_waiver_voided_by(KeyOutcome::Absent)
         };

@@ -1,9 +1,9 @@
-//! Several writes of one client.
+//! Executes several writes of one client together.
 //!
 //! | module | job |
 //! |---|---|
-//! | `batch` | sends the runs of a batch to their shards |
-//! | `unconfirmed` | one wait for the disk and for other owners, after consecutive writes |
+//! | `batch` | splits a batch of writes by shard, and sends each part to its shard |
+//! | `unconfirmed` | lets consecutive writes share one wait for the disk and for other replicas |
 
 pub(super) mod batch;
 pub(super) mod unconfirmed;
