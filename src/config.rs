@@ -54,7 +54,7 @@ pub struct Settings {
     pub listen: Option<IpAddr>,
     /// `VIEW`: the sorted addresses of the initial members, including this node.
     pub view: Vec<Address>,
-    /// `SHARD_COUNT`: the number of shards among which the nodes in `view` are divided. With
+    /// `SHARD_COUNT`: the number of shards among which the nodes in `view` are divided. If this is
     /// `None`, the node starts unsharded, and adopts the cluster's shard map if there is one.
     pub shard_count: Option<usize>,
     /// The zone of this node. A reshard spreads each shard's owners over the zones.
@@ -76,17 +76,18 @@ pub struct Settings {
     pub redis_sessions: KeyPrefixes,
     /// The port for Redis clients, on the interface `listen`. `None` turns the Redis port off.
     pub redis_port: Option<u16>,
-    /// An extra port that acts only as a Redis Sentinel. It needs `redis_port` and `redis_site`.
+    /// An extra port that acts only as a Redis Sentinel. It requires `redis_port` and `redis_site`
+    /// to be set.
     pub redis_sentinel_port: Option<u16>,
     /// The prefixes of the keys on which a node without a site accepts conditional Redis commands,
     /// such as `SET NX`. Each replica evaluates the condition on its own copy, so these commands
     /// are not locks.
     pub redis_local: KeyPrefixes,
     /// The site (region) of this node. The nodes of a site relay their Redis commands to one node
-    /// of the site, called the home. This setting has no effect without `redis_port`.
+    /// of the site, called the home. This setting has no effect unless `redis_port` is set.
     pub redis_site: Option<Zone>,
-    /// The prefixes of the keys whose Redis commands run at one node for all sites. Empty without
-    /// `redis_site`.
+    /// The prefixes of the keys whose Redis commands run at one node for all sites. Empty if
+    /// `redis_site` is not set.
     pub redis_global: KeyPrefixes,
     /// The key prefixes that are assigned to a site. That site's home node runs the Redis commands
     /// on those keys. The prefixes include the databases with the role `queue`, and never overlap
@@ -198,8 +199,9 @@ pub struct ReplicationSettings {
     /// The time between heartbeats. A heartbeat tells a peer which writes this node has, and shows
     /// that the link works. This time must be at most half of `link_break_ms`.
     pub heartbeat_ms: u64,
-    /// In a cluster of more members than this, nodes that share no shard exchange only every fourth
-    /// heartbeat. No flag sets it.
+    /// The largest cluster in which all nodes exchange every heartbeat. In a larger cluster, nodes
+    /// that share no shard send each other heartbeats at a quarter of the rate. No flag sets this
+    /// value.
     pub small_cluster_max: usize,
     /// How long a peer on a fast network may be silent before the link to that peer counts as
     /// broken. The time grows with the link's round trip.
@@ -210,8 +212,9 @@ pub struct ReplicationSettings {
     pub outage_long_ms: u64,
     /// How long a link must work after a long outage before it carries data again (contract §3).
     pub settle_ms: u64,
-    /// The longest time that repairs wait for a link that keeps breaking briefly. The time counts
-    /// from the peer's first response after an outage. A long outage restarts the count.
+    /// The longest time that a flapping link can delay repairs (fetches of missing writes). The
+    /// time counts from the peer's first response after an outage, and restarts after an outage of
+    /// at least `outage_long_ms`.
     pub settle_at_most_ms: u64,
     /// How long a starting replica looks for a live peer. If the replica finds no live peer in this
     /// time, the replica starts serving clients alone (contract §3).
@@ -305,7 +308,8 @@ pub struct StorageSettings {
     pub cluster_name: Option<String>,
     /// How durable a write is when its client gets the response.
     pub sync: SyncMode,
-    /// The time between syncs to disk with [`SyncMode::Interval`] or [`SyncMode::Background`].
+    /// The time between syncs to disk if `sync` is [`SyncMode::Interval`] or
+    /// [`SyncMode::Background`].
     pub sync_interval_ms: u64,
 }
 
@@ -339,7 +343,8 @@ pub enum SyncMode {
     Always,
     /// The write survives a crash of the process, and is synced to disk within the sync interval.
     Interval,
-    /// Like `Interval`, but a write waits for a running sync only once that sync has taken 2 s.
+    /// Like `Interval`, except that writes do not wait for an fsync in progress, unless that fsync
+    /// has already taken 2 s.
     Background,
     /// The write survives a crash of the process; the operating system decides when to sync it.
     Never,
@@ -406,8 +411,9 @@ pub struct Limits {
     pub watch_due_max: usize,
     /// The longest wait that a client can request with `Prefer: wait=`; longer ones are shortened.
     pub wait_max_ms: u64,
-    /// How long a request without `Prefer: wait=` may wait for its dependencies. 0 means no wait.
-    /// With `None`, the request waits briefly, and only for writes that are on their way.
+    /// How long a request without the header `Prefer: wait=` may wait for its dependencies. 0 means
+    /// no wait. If this is `None`, the request waits briefly, and only for writes that are in
+    /// transit to this node.
     pub wait_default_ms: Option<u64>,
     /// The tolerated difference between clocks. A write gets 503 if a timestamp in the client's
     /// metadata is ahead of the node's wall clock by more than this. Two members' wall clocks count
@@ -416,7 +422,7 @@ pub struct Limits {
     /// The maximum number of messages in one actor's mailbox. Requests get 503 while it is full.
     pub mailbox_max: usize,
     /// The time that a request for a key may wait in the node's queues before the request gets 503.
-    /// 0 means no refusals.
+    /// 0 turns this load shedding off.
     pub queue_max_ms: u64,
     /// A Redis command that takes at least this long enters the slow log.
     pub redis_slow_ms: u64,

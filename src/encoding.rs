@@ -1,15 +1,16 @@
-//! Decodes text in the encodings in which people save it: UTF-8 and UTF-16, each with or without a
-//! byte order mark.
+//! Decodes input text in UTF-8 or UTF-16, each with or without a byte order mark.
 //!
-//! Windows PowerShell and Notepad write UTF-16. Legacy 8-bit encodings cannot be told apart, so
-//! they are refused instead of guessed. No byte is ever replaced or dropped, except the mark.
+//! UTF-16 is supported because Windows PowerShell and Notepad write it. Legacy 8-bit encodings
+//! cannot be told apart, so they are rejected. Decoding is lossless: it never replaces or drops a
+//! character, except for the byte order mark.
 
 use std::io::{self, BufRead, Read};
 
 /// The number of bytes at the start of a text that decide its encoding.
 const SAMPLE_BYTES: usize = 16;
 
-/// The reason why bytes are not text. Each message continues a sentence such as "the value is".
+/// The reason why bytes cannot be decoded as text. Each error message is a phrase that completes a
+/// sentence such as "the value is …".
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum EncodingError {
     #[error("encoded in UTF-32; convert it with: iconv -f UTF-32 -t UTF-8")]
@@ -51,8 +52,9 @@ pub(crate) fn check_utf8(bytes: &[u8]) -> Result<&str, EncodingError> {
     str::from_utf8(bytes).map_err(|error| EncodingError::InvalidUtf8(bytes[error.valid_up_to()]))
 }
 
-/// Returns a reader of `input` as UTF-8 without a byte order mark. Input that is not UTF-16 passes
-/// unchecked, so that the caller can apply [`check_utf8`] to each line and name the faulty one.
+/// Wraps `input` in a reader that converts UTF-16 to UTF-8 and drops a byte order mark. Input that
+/// is not UTF-16 is not validated, so that the caller can apply [`check_utf8`] to each line and
+/// report which line is invalid.
 pub(crate) fn utf8_reader<'a>(mut input: impl BufRead + 'a) -> io::Result<Box<dyn Read + 'a>> {
     let mut sample = Vec::new();
     let mut start = input.by_ref().take(SAMPLE_BYTES as u64);
@@ -101,8 +103,9 @@ impl ByteOrder {
         })
     }
 
-    /// True if most code units at the start of `text` are Latin, Greek, Cyrillic, Hebrew or Arabic.
-    /// The high bytes of such code units are control characters that UTF-8 text does not contain.
+    /// True if `text` looks like UTF-16 in this byte order: most of its first code units are Latin,
+    /// Greek, Cyrillic, Hebrew or Arabic characters. UTF-8 text does not pass this test, because
+    /// the high bytes of such code units would be control characters in UTF-8.
     fn is_plausible(self, text: &[u8]) -> bool {
         let sample = &text[..text.len().min(SAMPLE_BYTES)];
         let is_alphabetic = |unit: &u16| (0x0009..0x0700).contains(unit);

@@ -25,7 +25,8 @@ fn main() -> std::process::ExitCode {
     causet::cli::run()
 }
 
-/// Keeps the resident memory close to the allocated memory, unless `MIMALLOC_PURGE_DELAY` is -1.
+/// Configures the allocator to return freed memory to the operating system promptly. Setting the
+/// environment variable `MIMALLOC_PURGE_DELAY` to -1 turns this off.
 #[expect(unsafe_code, reason = "mimalloc has no safe interface to its options")]
 fn configure_allocator() {
     unsafe extern "C" {

@@ -1,20 +1,22 @@
-//! The health of a cluster: gathers a report from every member, and judges them together.
+//! The health of a cluster: gathers a report from every member, and runs checks on the reports.
 //!
-//! A node runs this code for `GET /status`, with its calls to peers as the source of reports.
-//! `causet status` takes the reports from that route and judges them with the same code.
+//! A node runs this code for `GET /status`, and fetches the reports from its peers. `causet status`
+//! gets the reports from that route, and runs the same checks.
 //!
 //! | module | job |
 //! |---|---|
-//! | `report`, `gauges`, `links`, `digest`, `slot_clocks` | the data that one member reports |
-//! | `samples` | the metrics from which the gauges are taken |
-//! | `poll` | collects the reports, and again while they disagree |
-//! | `snapshot` | combines them into one description |
-//! | `finding`, `evidence`, `outages`, `security`, `zones` | problems and warnings, with advice |
-//! | `sites` | the homes of the Redis port, and their warnings |
-//! | `diagnosis` | the remaining checks, and the verdict |
-//! | `level` | the level, and when to suggest raising it |
-//! | `capacity` | whether the data fits into fewer shards |
-//! | `json` | the result as JSON |
+//! | `report`, `gauges`, `links`, `digest`, `slot_clocks` | define what one member reports |
+//! | `samples` | reads the Prometheus metrics from which the gauges are taken |
+//! | `poll` | collects the reports, and repeats the queries while the replicas disagree |
+//! | `snapshot` | combines the reports into one description of the cluster |
+//! | `finding` | defines a problem or warning, with advice |
+//! | `evidence`, `outages`, `security`, `zones` | check nodes, outages, credentials and zones |
+//! | `settings`, `prefixes` | find settings that are mistaken or differ between nodes |
+//! | `sites`, `home_groups`, `redis`, `databases` | check and describe the nodes' Redis ports |
+//! | `diagnosis` | runs all checks, and decides whether the cluster is healthy |
+//! | `level` | suggests raising the cluster level (the set of enabled write kinds) |
+//! | `capacity` | estimates whether the data fits into a planned shard map |
+//! | `json` | formats the result as JSON |
 
 pub(crate) mod capacity;
 pub(crate) mod databases;

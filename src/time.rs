@@ -30,7 +30,8 @@ impl SystemClock {
     )]
     pub(crate) fn now_us() -> u64 {
         let since_epoch = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
-        // A clock set before 1970 reads as 0; timestamps then advance by their counter alone.
+        // A clock set before 1970 reads as 0. The hybrid logical clock then advances only by its
+        // logical counter.
         since_epoch.map_or(0, |d| u64::try_from(d.as_micros()).unwrap_or(0))
     }
 }

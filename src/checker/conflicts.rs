@@ -65,7 +65,8 @@ impl ConflictOrder {
         }
     }
 
-    /// Finds cycles that share no operation, and returns one violation for each, shortest first.
+    /// Finds disjoint cycles in the combined causal and conflict order, and returns one violation
+    /// for each, shortest first.
     pub(super) fn cycles(&self, traced: &TracedHistory<'_>, order: &CausalOrder) -> Vec<Violation> {
         if self.steps == 0 || graph::topological(&self.before).is_some() {
             return Vec::new();
@@ -161,9 +162,10 @@ impl ConflictOrder {
     }
 }
 
-/// Returns the latest of the writes that `write` wins over. `reads` are the reads that returned
-/// `write`. `write` wins over every other write of the same key in the causal past of those reads.
-/// Writes that causally precede `write` are left out, because the causal order already covers them.
+/// Returns the causally latest writes that lose a conflict to `write`. `reads` are the reads that
+/// returned `write`. Any other write of the same key in the causal past of those reads has lost to
+/// `write`. Writes that causally precede `write` are left out, because the causal order already
+/// covers them.
 fn losers(
     traced: &TracedHistory<'_>,
     order: &CausalOrder,

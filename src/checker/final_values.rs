@@ -209,11 +209,12 @@ impl FinalCell<'_, '_> {
         Some(self.lost(by, &[by], "which was acknowledged or read", &trace))
     }
 
-    /// Checks a key that is absent at the end for an unknown reason. Returns a violation if the
-    /// store has lost a required write: one that took effect and that the store had to keep.
+    /// Checks a key that is absent in a replica's final state, when no delete is named as the
+    /// cause. Returns a violation if the store has lost a required write: a write that took effect
+    /// and that the store had to keep.
     ///
-    /// There is no violation if the key has no required write. There is also none if the key has a
-    /// delete that no required write causally follows. That delete need not have been acknowledged.
+    /// The absence is valid if the key has no required write, or if the key has a delete that no
+    /// required write causally follows. That delete need not have been acknowledged.
     fn lost_unless_deleted(&self, key: usize) -> Option<Violation> {
         let required = self.required_writes(key);
         let mut deletes = self.order.deletes[key].ones();

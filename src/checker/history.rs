@@ -74,7 +74,7 @@ impl Outcome {
 /// One client request and its outcome.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Operation {
-    /// Unique within the history.
+    /// The operation's ID, which is unique within the history.
     pub id: OperationId,
     /// The client's name; used only in reports.
     pub client: String,

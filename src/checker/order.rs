@@ -145,8 +145,8 @@ impl CausalOrder {
     }
 
     /// Returns a shortest causal path from `from` to `to`, including both, as ranks (topological
-    /// positions). The result is empty if there is no path. With `metadata_only`, each request on
-    /// the path must have carried the metadata of the previous response.
+    /// positions). The result is empty if there is no path. If `metadata_only` is true, each
+    /// request on the path must have carried the metadata of the previous response.
     pub(super) fn path(&self, from: usize, to: usize, metadata_only: bool) -> Vec<usize> {
         let mut next = vec![usize::MAX; to + 1];
         let mut queue = std::collections::VecDeque::from([to]);

@@ -1,5 +1,8 @@
-//! Finds reads that missed a write in their causal past: `WriteCOInitRead`, `WriteCORead` and
-//! resurrection. Also infers why a read found a key absent, if the read's response names no delete.
+//! Finds stale reads: reads that missed a write in their causal past. A stale read returned the
+//! key's initial state (`WriteCOInitRead`), an overwritten version (`WriteCORead`), or a deleted
+//! value (resurrection).
+//!
+//! This module also infers why a read found a key absent, if the read's response names no delete.
 
 use fixedbitset::FixedBitSet;
 

@@ -4,8 +4,8 @@ use std::fmt;
 
 use super::history::OperationId;
 
-/// The property that a violation breaks. The first six are the patterns that causal convergence
-/// forbids.
+/// The kind of a consistency violation. The first six variants are the bad patterns that causal
+/// convergence forbids (Bouajjani et al., POPL 2017).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Kind {
     /// The causal order has a cycle: a read returned a write that depends on that read.

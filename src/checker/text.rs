@@ -179,7 +179,8 @@ impl<'a, 'h> TextWriter<'a, 'h> {
                 self.event('r', key, self.value(writer), session);
             }
             Role::Read(ReadSource::Unspecified) if is_ambiguous => {}
-            // An absence that no delete explains is encoded as a read of the initial value.
+            // Encode a read of an absent key as a read of the key's initial value, if no delete
+            // explains the absence.
             Role::Read(ReadSource::Initial | ReadSource::Unspecified) => {
                 self.event('r', key, key + 1, session);
             }

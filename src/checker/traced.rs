@@ -175,8 +175,8 @@ impl<'h> TracedHistory<'h> {
         wrote || self.may_have_deleted(node)
     }
 
-    /// Changes a graph node's role to a delete. Call it on finding that the operation wrote a
-    /// tombstone.
+    /// Marks a graph node as a delete. The checker calls this once it has inferred that the
+    /// operation wrote a tombstone.
     pub(super) fn mark_as_delete(&mut self, node: usize) {
         self.nodes[node].role = Role::Delete;
     }

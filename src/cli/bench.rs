@@ -110,8 +110,8 @@ async fn supervise(settings: &Settings, credentials: &Credentials) -> Result<End
 }
 
 impl Ended {
-    /// Returns a message for each failure of the benchmark run. Any message makes the exit code
-    /// nonzero.
+    /// Returns a message for each failure of the benchmark run. If the list is not empty, the
+    /// command exits with a nonzero code.
     fn problems(&self, settings: &Settings, args: &BenchArgs) -> Vec<String> {
         let mut problems = Vec::new();
         match &self.outcome.measured {
@@ -132,7 +132,7 @@ impl Ended {
     }
 }
 
-/// Returns the message of `error` with advice.
+/// Returns the message of `error`, followed by advice for the user if there is any.
 fn explain(error: &BenchError, settings: &Settings, args: &BenchArgs) -> String {
     match error {
         BenchError::Request(error) if settings.api == Api::Causet => match error.denial() {

@@ -1,9 +1,12 @@
-//! Chooses between `replica` and `cluster` if the arguments name no command.
+//! Chooses between `causet replica` and `causet cluster` if the arguments name no command.
 //!
-//! The choice is `replica` if the node's address, view, shard count or configuration file is given,
-//! and otherwise `cluster`. The container image sets `CAUSET_ALONE_AT`, because nodes on a
-//! container's loopback interface are unreachable from outside. The choice is then `replica`,
-//! unless the flags can only mean a cluster.
+//! The default command is `replica` if `--check` or the node's address, view, shard count or
+//! configuration file is given. Otherwise the default is `cluster`.
+//!
+//! A container is an exception, because a local cluster listens on the loopback interface, which is
+//! unreachable from outside the container. The container image therefore sets `CAUSET_ALONE_AT`.
+//! That variable makes `replica` the default, unless a flag exists only for `cluster`, or `cluster`
+//! wrote the data directory.
 
 use std::ffi::OsString;
 use std::path::Path;

@@ -143,7 +143,8 @@ fn print_summary(summary: &ExportSummary, args: &ExportArgs) {
     });
 }
 
-/// Waits for the output's last write. After a signal, waits only for `LAST_LINE_TIMEOUT`.
+/// Waits for `write`, the export's final write to its output. If a stop signal arrives meanwhile,
+/// waits at most `LAST_LINE_TIMEOUT` longer, and then fails.
 async fn finish(
     write: impl Future<Output = Result<(), ExportError>>,
     signals: &mut Signals,
@@ -166,8 +167,9 @@ async fn report_failure(output: &Output, error: &ExportError, signals: &mut Sign
     } else {
         finish(output.fail(error), signals).await.is_ok()
     };
-    // If the output and standard error are the same stream, print no further message. The failure
-    // marker just written there explains the error, and must stay the last line.
+    // If the export's output and standard error are the same stream, print no further message.
+    // `output.fail` has just written a line with the error there, and that line must stay the last
+    // one.
     if is_marked && output.is_shared_with_stderr() {
         return ExitCode::from(exit_code(error));
     }

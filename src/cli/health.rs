@@ -1,5 +1,6 @@
-//! `causet health`: checks whether the local replica is alive, for Docker's `HEALTHCHECK`. With
-//! `--caught-up`, it tells a script whether a rolling restart may go on.
+//! `causet health`: checks whether the local replica is alive, for Docker's `HEALTHCHECK`. The flag
+//! `--caught-up` checks that the replica has caught up with its peers, which tells a script that a
+//! rolling restart may continue with the next node.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::process::ExitCode;

@@ -1,4 +1,5 @@
-//! Groups the commands in `causet --help`, which clap would list in one block.
+//! Divides the list of subcommands in `causet --help` into groups with headings. By default, clap
+//! prints one flat list.
 
 use std::fmt::Write;
 
@@ -26,7 +27,8 @@ Examples:
   causet init --region east=east-1,east-2 --region west=west-1,west-2
   causet help COMMAND";
 
-/// Gives the program's `command` a help text with one section for each group.
+/// Sets the help template of the top-level `command`, so that the help lists the subcommands under
+/// the headings in `GROUPS`.
 pub(super) fn with_groups(command: Command) -> Command {
     let mut sections = String::new();
     for (heading, names) in GROUPS {

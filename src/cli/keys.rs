@@ -1,5 +1,5 @@
-//! `causet get`, `put`, `delete`, `list`, `batch`, `watch`, `touch` and the patches: read and write
-//! keys through the `causet-client` library.
+//! The commands that read and write keys through the `causet-client` library: `get`, `put`,
+//! `delete`, `list`, `batch`, `watch`, `touch`, `increment`, `update`, `add` and `remove`.
 
 pub(super) mod batch;
 mod invocation;
@@ -352,7 +352,8 @@ impl CommonArgs {
 }
 
 fn report_denial(node: &str, denial: &Denial, error: &Error) -> ExitCode {
-    // An earlier attempt at another node may have applied the write.
+    // Tell the user if the write may have happened despite the error. An earlier attempt at another
+    // node may have applied the write.
     let fate = match error.write() {
         Fate::DidNotHappen => String::new(),
         fate => format!("; {fate}"),

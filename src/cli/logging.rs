@@ -1,7 +1,8 @@
 //! A replica's log on standard error, as text or as JSON.
 //!
 //! Every event takes exactly one line. Messages contain text from clients and peers, so control
-//! characters are escaped in both formats: no input can forge a line or command a terminal.
+//! characters are escaped in both formats. This prevents log injection: no input can forge a log
+//! line or send escape sequences to a terminal.
 
 mod sink;
 
@@ -46,7 +47,8 @@ pub(super) fn start(filter: &str, format: LogFormat) -> io::Result<LogSink> {
     Ok(sink)
 }
 
-/// Colours the level only for a terminal, and respects the variable `NO_COLOR`.
+/// Decides whether the log uses colours. It does so only for the text format on a terminal that
+/// supports colours, and only if `NO_COLOR` is unset or empty.
 fn write_style(format: LogFormat) -> WriteStyle {
     let is_declined = std::env::var_os("NO_COLOR").is_some_and(|it| !it.is_empty())
         || std::env::var_os("TERM").is_none_or(|it| it == "dumb");

@@ -1,10 +1,12 @@
 //! The command line: parses arguments, runs a command, and prints its result.
 //!
 //! Every setting has a flag, an environment variable and a name in the configuration file, which
-//! take precedence in that order. The exit code is 0 for success, 1 for failure, and 2 for a usage
-//! error. A usage error starts nothing.
-//! Commands on keys also use 3 for an absent key, 4 for a failed `--if-unchanged` check, and 5 for a
-//! patch that does not fit its key.
+//! take precedence in that order.
+//!
+//! The exit code is 0 for success, 1 for failure, and 2 for a usage error, which is reported before
+//! the command starts its work. Commands on keys also use 3 for an absent key, 4 for a failed
+//! `--if-unchanged` check, and 5 for a rejected patch, such as an increment of a value that is not
+//! a number.
 
 mod bench;
 mod cluster;

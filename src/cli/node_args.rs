@@ -1,5 +1,5 @@
-//! Selects the replica that a command talks to: `--node`, else `CAUSET_NODE`, else the first
-//! replica of `causet cluster`.
+//! Selects the replica that a command talks to. The address comes from `--node`, or else from
+//! `CAUSET_NODE`. The default is the first replica that `causet cluster` starts.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ const DEFAULT_SECURED_NODE: &str = "https://127.0.0.1:8090";
 pub(super) const NODE_VARIABLE: &str = "CAUSET_NODE";
 
 /// The timeout of the health check that chooses among several nodes. A slower node is skipped. The
-/// check takes a lookup and up to three round trips, each of which may take 600 ms.
+/// timeout allows for a DNS lookup and up to three round trips, each of which may take 600 ms.
 const HEALTH_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The flags with which the operators' commands reach a node.

@@ -37,8 +37,9 @@ pub(super) fn print(text: &str) -> Result<(), OutputError> {
     Ok(out.write_all(text.as_bytes()).and_then(|()| out.flush())?)
 }
 
-/// Completes when standard output is a pipe whose reader has closed it. Otherwise, or if the system
-/// does not report this, it never completes, and the next write fails instead.
+/// Completes when the reader of the pipe on standard output closes that pipe. Never completes if
+/// standard output is not a pipe, or if the operating system does not report the close. The caller
+/// then learns of a closed output only when its next write fails.
 pub(super) async fn closed() {
     // Use the unchecked constructor, because the checked one would make standard output
     // non-blocking.

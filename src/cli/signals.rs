@@ -45,11 +45,11 @@ pub(super) fn exit_on_stop(finish: fn() -> u8) -> io::Result<()> {
     Ok(())
 }
 
-/// Keeps two signals from terminating the process.
+/// Keeps SIGHUP and SIGXFSZ from terminating the process.
 ///
 /// - SIGHUP comes from a closed terminal, or from a tool that rotates logs or reloads services.
-/// - SIGXFSZ comes with a write beyond the limit on file sizes. The write then fails, which loses a
-///   line of the log or gives a proper error for the data directory.
+/// - SIGXFSZ is raised by a write beyond the file size limit (`RLIMIT_FSIZE`). If the process
+///   survives, only the write fails: a log line is lost, or the data directory reports an error.
 pub(super) fn survive_others() -> io::Result<()> {
     // Tokio keeps a handler installed after its receiver is dropped.
     drop(signal(SignalKind::from_raw(

@@ -1,8 +1,8 @@
 //! `causet status`: a one-screen summary of a cluster. The exit code tells whether the cluster is
 //! healthy.
 //!
-//! [`gather`] gets the members' reports, [`crate::status`] judges them, and [`render`] formats the
-//! result.
+//! [`gather`] gets the members' reports, [`crate::status`] runs the health checks on those reports,
+//! and [`render`] formats the result.
 
 mod gather;
 mod render;

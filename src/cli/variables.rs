@@ -80,7 +80,8 @@ impl Variables {
         Some(RawSetting::new(flag, SettingSource::Variable(name), text))
     }
 
-    /// Returns the value from the command line if there is one, else that of the variable `name`.
+    /// Returns `from_flag` if the flag was given on the command line, and otherwise the value of
+    /// the environment variable `name`.
     pub(super) fn flag_or(
         &self,
         from_flag: Option<&RawSetting>,

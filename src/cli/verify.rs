@@ -179,8 +179,8 @@ enum VerifyError {
     StoppedTwice,
 }
 
-/// Runs the consistency test in `plan`. A first stop signal ends the test's requests early, but the
-/// history is still checked. A second signal aborts the test.
+/// Runs the consistency test in `plan`. After a first stop signal, the test sends no more requests,
+/// but still checks the operations recorded so far. A second signal aborts the test.
 async fn verify_until_stopped(plan: &VerifyPlan) -> Result<Verdict, VerifyError> {
     let mut signals = Signals::listen().map_err(VerifyError::Signals)?;
     let (stop, stopped) = oneshot::channel::<()>();

@@ -76,14 +76,14 @@ pub enum SettingsError {
         /// The rule that the two values break.
         expected: &'static str,
     },
-    /// A setting that needs another one, which is not set.
+    /// A setting that is set, but requires another setting that is not set.
     #[error("{from} needs --{needed}: {reason}")]
     Incomplete {
         /// The flag or variable that the operator set.
         from: SettingSource,
         /// The flag of the missing setting, without the leading dashes.
         needed: &'static str,
-        /// Why the one setting needs the other, for the error message.
+        /// Why the setting in `from` requires the missing setting, for the error message.
         reason: &'static str,
     },
     /// The value of a setting that takes a path looks like a secret, a key or a token.

@@ -1,7 +1,8 @@
 //! The configuration file, in TOML (ADR 65).
 //!
-//! The file is a third source of [`RawSetting`]s beside flags and variables, so its values pass the
-//! same validation. Only the tables `[regions]` and `[redis-db]` have a notation of their own.
+//! The file is a third source of [`RawSetting`]s beside flags and environment variables, so its
+//! values pass the same validation. Each top-level entry corresponds to one flag. Only the tables
+//! `[regions]` and `[redis-db]` use a syntax that differs from the flags'.
 
 use std::ops::Range;
 use std::path::Path;
@@ -44,7 +45,7 @@ pub struct ConfigFile {
     pub regions: Option<Regions>,
 }
 
-/// A mistake in a configuration file. Nothing of the file was applied.
+/// A mistake in a configuration file. None of the file's settings were applied.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConfigFileError {
     /// The line of the mistake, from 1.

@@ -8,9 +8,9 @@ use super::{Limits, RawSetting, SETTINGS, Setting, SettingKind, Settings, Unit};
 /// The memory that an empty node with a thousand connections uses.
 const BASELINE_BYTES: u64 = 24 << 20;
 
-/// The memory to budget for each connection, when a Redis port has raised the default of
-/// `connections-max`. Idle connections then take about an eighth of the node's memory. The budgets
-/// for requests leave that eighth unused.
+/// The memory that a node must have for each connection that it allows. A Redis port raises the
+/// default of `connections-max`, and this ratio caps the raised default on a small machine. Idle
+/// connections then take about an eighth of the memory, which the other budgets leave unused.
 const BYTES_PER_CONNECTION: u64 = 96 << 10;
 
 impl Setting {
@@ -85,8 +85,8 @@ impl Settings {
         lower(self, "batch-max-bytes", memory / 256);
         let body = self.bytes("body-max-bytes");
         let batch = self.bytes("batch-max-bytes");
-        // Every queue must hold the largest write, and the budget for bodies must hold a peer's
-        // message, which may be twice as large.
+        // Each queue's limit must be at least the size of the largest write. `bodies-max-bytes`
+        // must leave room for a peer's message, which may be twice that size.
         let write = body.max(batch);
         lower(self, "buffer-max-bytes", write.max(memory / 32));
         lower(

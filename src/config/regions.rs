@@ -10,7 +10,8 @@ use crate::core::id::{Address, Zone};
 /// The port of a node that is listed without a port number.
 const DEFAULT_PORT: u16 = 8090;
 
-/// The table `[regions]`, or the flags `--region` of `causet init`. No node is listed twice.
+/// The regions of a cluster and the nodes of each, as listed in the `[regions]` table or in the
+/// `--region` flags of `causet init`. No node is listed twice.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Regions {
     regions: Vec<(Zone, Vec<Address>)>,
@@ -24,10 +25,12 @@ impl Regions {
         Self { regions, line }
     }
 
-    /// Adds a region. Commas or blanks separate its `nodes`, each a host with an optional port.
+    /// Adds the region `name`. `nodes` lists the region's nodes as `HOST` or `HOST:PORT`, separated
+    /// by commas or whitespace.
     ///
     /// # Errors
-    /// A description of the mistake. The regions are then unchanged.
+    /// Fails if the name or a node is invalid or already listed, or if there is no node. The
+    /// regions are then unchanged.
     pub fn add(&mut self, name: &str, nodes: &str) -> Result<(), String> {
         let Ok(region) = trim_value(name).parse::<Zone>() else {
             return Err(format!(

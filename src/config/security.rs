@@ -24,7 +24,7 @@ impl SecuritySettings {
     }
 }
 
-/// The treatment of plain HTTP by a node that has a certificate.
+/// Whether a node that has a TLS certificate also serves requests over plain HTTP.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum PlainHttp {
     /// Only `/health` and `/ready` are served.
@@ -51,6 +51,6 @@ pub fn resembles_credential(text: &str) -> bool {
         || words.any(|word| is_credential(word.trim_start_matches(TOKEN_PREFIX)))
 }
 
-/// The start of every token, by which secret scanners can recognize tokens. 64 hexadecimal digits
-/// follow.
+/// The prefix of every access token, which lets secret scanners recognize tokens. The rest of a
+/// token is 64 hexadecimal digits.
 pub const TOKEN_PREFIX: &str = "causet_";

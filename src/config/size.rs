@@ -1,7 +1,8 @@
-//! Sizes with units, as `redis.conf` and Kubernetes spell them.
+//! Parses sizes with units, in the notations of `redis.conf` and Kubernetes.
 //!
-//! Both take `k`, `m` and `g` for powers of 1,000. Powers of 1,024 are `kb` in Redis and `Ki` in
-//! Kubernetes. Case is ignored, as in Redis, so `m` never has Kubernetes' meaning of a thousandth.
+//! In both notations, `k`, `m` and `g` are powers of 1,000. Powers of 1,024 are written `kb`, `mb`
+//! and `gb` in Redis, and `Ki`, `Mi` and `Gi` in Kubernetes. Case is ignored, as in Redis, so `m`
+//! always means mega, and never milli as in Kubernetes.
 
 /// The forms of a size, as error messages and the help name them.
 pub(crate) const SIZE_EXAMPLES: &str = "such as 64kb, 512MiB or 1.5G";

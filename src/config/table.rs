@@ -43,13 +43,14 @@ pub enum SettingKind {
     RedisPort,
     /// The extra port that acts only as a Redis Sentinel. A blank value turns this port off.
     RedisSentinelPort,
-    /// Like [`Prefixes`](Self::Prefixes), for keys of the Redis port.
+    /// The prefixes of Redis keys, comma-separated. The flag may also be repeated.
     RedisPrefixes,
-    /// Like [`RedisPrefixes`](Self::RedisPrefixes), for evictable sessions.
+    /// The prefixes of the evictable Redis keys that hold login sessions, comma-separated.
     RedisSessions,
     /// The name of a site. A blank value means no site.
     RedisSite,
-    /// Like [`RedisPrefixes`](Self::RedisPrefixes), for global keys. A blank value means none.
+    /// The prefixes of the Redis keys whose commands run at one node for all sites,
+    /// comma-separated. A blank value means no such keys.
     RedisGlobal,
     /// Pairs of `SITE=PREFIX`, which assign Redis keys to the site that runs the commands on those
     /// keys.

@@ -1,4 +1,4 @@
-//! Runs a measurement that may never return, such as one of a disk that hangs.
+//! Runs a measurement that may block forever, such as reading the free space of a hung disk.
 
 use std::sync::Arc;
 use std::thread;

@@ -27,7 +27,7 @@ pub fn cpu_seconds() -> Option<(f64, f64)> {
     // `/proc/self/stat` counts CPU time in hundredths of a second, whatever the kernel's tick rate.
     const TICKS_PER_SECOND: f64 = 100.0;
     let stat = fs::read_to_string("/proc/self/stat").ok()?;
-    // The program's name comes first, in parentheses, and may contain blanks.
+    // Skip past the program's name, which is in parentheses and may itself contain spaces.
     let mut fields = stat.rsplit_once(") ")?.1.split(' ').skip(11);
     let mut next = || Some(fields.next()?.parse::<f64>().ok()? / TICKS_PER_SECOND);
     Some((next()?, next()?))

@@ -1,9 +1,14 @@
-//! Decides from the members' reports whether their data fits into a planned shard map.
+//! Estimates from the members' reports whether their data fits into a planned shard map.
 //!
-//! The estimate assumes that the bytes of a shard are spread evenly over its slots. A node's new
-//! shard, not counting evictable keys, must fit into its store. During the reshard, the new and the
-//! old shard must also fit into its memory together, and the node can evict only keys of the old
-//! shard. Before a reshard to fewer shards, the old owners therefore shrink their caches.
+//! The estimate assumes that the bytes of a shard are spread evenly over its slots. Each node must
+//! meet two conditions:
+//!
+//! 1. The node's new shard, not counting evictable keys, fits within the node's store limit.
+//! 2. The node's old and new shard fit into its memory together, because the node holds both during
+//!    the reshard.
+//!
+//! During the reshard, a node can evict only keys of its old shard. Before a reshard to fewer
+//! shards, the old owners therefore evict cache keys, so that less data is copied.
 
 use std::collections::BTreeMap;
 
@@ -61,8 +66,9 @@ pub(crate) fn shortfall(
     worst(loads)
 }
 
-/// Like [`shortfall`], but checks the memory during the reshard, while each node holds both its old
-/// and its new slots.
+/// Returns the node whose memory would overflow the most during a reshard from `active` to
+/// `planned`, or `None` if the data fits. During the reshard, each node holds both its old and its
+/// new slots.
 pub(crate) fn copy_shortfall(
     active: &ShardMap,
     planned: &ShardMap,

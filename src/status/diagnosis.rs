@@ -167,8 +167,8 @@ fn misdirected_messages(replicas: &[ReplicaSnapshot]) -> Vec<Finding> {
     findings.collect()
 }
 
-/// Reports nodes that share no protocol version. Returns one finding for each two groups of such
-/// nodes, even if both groups report each other.
+/// Reports nodes that cannot communicate, because they support no common protocol version. Returns
+/// one finding for each pair of mutually incompatible groups of nodes.
 fn incompatible_peers(replicas: &[ReplicaSnapshot]) -> Vec<Finding> {
     let mut reporters: BTreeMap<Address, BTreeSet<Address>> = BTreeMap::new();
     for replica in replicas {

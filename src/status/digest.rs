@@ -17,8 +17,9 @@ pub(crate) struct Digest {
     /// For each writer (one run of a node), the timestamp of that writer's last write that the
     /// replica has applied. The map's keys start with `ADDRESS@`.
     pub(crate) clock: BTreeMap<String, u64>,
-    /// The latest entry of each node in the replica's vector clock, even if all replicas have that
-    /// write. The digest route omits this field.
+    /// For each node, the timestamp of that node's latest write that the replica has applied, even
+    /// if all replicas have that write. `GET /internal/v1/digest` omits this field; only status
+    /// reports carry it.
     #[serde(default)]
     pub(crate) latest: BTreeMap<String, u64>,
     /// For each node, the timestamp at or below which the replica expects no more writes from that
@@ -63,7 +64,8 @@ impl Digest {
             && other.lag_behind(self).is_none()
     }
 
-    /// True if the watermark has risen since the `earlier` digest of the same replica.
+    /// True if the replica's highest watermark has risen since the `earlier` digest of the same
+    /// replica.
     pub(super) fn has_advanced_since(&self, earlier: &Self) -> bool {
         self.watermarks.values().max() > earlier.watermarks.values().max()
     }
@@ -72,8 +74,8 @@ impl Digest {
     /// replica serves has every write that `other` has in that slot.
     pub(crate) fn lag_behind(&self, other: &Self) -> Option<Lag> {
         let mut gaps = Vec::new();
-        // Compare the clocks that are merged over all slots too, because a node before version
-        // 0.2 reports no clocks for single slots.
+        // First compare the replicas' overall vector clocks. A node before version 0.2 reports only
+        // that clock, so the per-slot comparison below would miss its lag.
         for (writer, timestamp) in other.clock.iter().filter(|_| self.domain == other.domain) {
             let applied = self.caught_up_to(writer);
             if applied < *timestamp {

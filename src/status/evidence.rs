@@ -1,8 +1,13 @@
-//! The checks that each node must pass before the cluster counts as healthy.
+//! The checks that each node must pass before the cluster counts as healthy. A healthy node:
 //!
-//! A node must report, have copied every slot, have the writes that its peers had a moment ago,
-//! have room for a write, reach every shard, and advance its watermark. If a node's release lacks a
-//! gauge, the check uses what that release does report.
+//! - sends its status report;
+//! - has copied every slot that is assigned to it;
+//! - has the writes that its peers had at the start of the status poll;
+//! - has room for another write;
+//! - can reach every shard;
+//! - advances its watermark (the timestamp up to which it expects no more writes).
+//!
+//! If a node's release lacks a metric, the check uses the metrics that the release does report.
 
 use std::collections::BTreeMap;
 

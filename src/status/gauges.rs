@@ -1,9 +1,9 @@
 //! The measured state of one node: its store, its progress in copying slots, its links and its
 //! credentials.
 //!
-//! A node of version 0.1 sends and reads this state only as Prometheus text. A report therefore
-//! carries both the structured gauges and the text. The text is parsed only for what the structured
-//! form lacks.
+//! A node of version 0.1 sends and reads this state only as Prometheus text. A status report
+//! therefore carries the state twice: as structured JSON and as Prometheus text. The receiver
+//! parses the text only for the values that the JSON lacks.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -21,8 +21,8 @@ use crate::core::wire::envelope::RejectionReason;
 
 const REQUESTS: &str = "causet_http_requests_total";
 
-/// A node that does not report whether its disk is full refuses PUTs when the free disk space falls
-/// below this size.
+/// The free disk space below which a node refuses PUTs. This threshold decides whether a disk
+/// counts as full if the node does not report `causet_disk_full`.
 const FREE_BYTES_MIN: u64 = 64 << 20;
 
 /// The figures that one node reports about itself, taken from its metrics. `None` or an empty list
@@ -61,7 +61,7 @@ pub(crate) struct Gauges {
     pub(super) are_tombstones_crowded: bool,
     pub(super) has_dropped_deletes: bool,
     pub(super) has_dropped_expired: bool,
-    /// The time since the latest loss of data, by shard.
+    /// For each shard that has lost data, the seconds since the latest loss.
     pub(crate) data_loss_ages_s: BTreeMap<String, u64>,
 
     pub(super) directory: Option<String>,
@@ -70,7 +70,7 @@ pub(crate) struct Gauges {
     pub(super) is_disk_full: bool,
     pub(super) is_disk_hung: bool,
 
-    /// The numbers of copied and of assigned slots.
+    /// The number of slots that the node has copied, and the number that are assigned to it.
     pub(super) slots: Option<(u64, u64)>,
     /// The unreachable members that the node waits for before the node can finish copying its own
     /// slots.
@@ -81,10 +81,11 @@ pub(crate) struct Gauges {
     /// How long the node may take to report progress to its peers: its heartbeat interval plus its
     /// sync interval, because the node syncs the progress to disk before reporting it.
     pub(super) report_interval: Duration,
-    /// How far the node's wall clock is ahead of the majority's time (negative: behind), if the
-    /// node uses the majority's time instead of its own; otherwise 0.
+    /// If the node has rejected its own wall clock in favour of the time of a majority of members:
+    /// the seconds by which its own clock is ahead (negative if behind). Otherwise 0.
     pub(super) clock_overruled_s: i64,
-    /// How far new write timestamps are ahead of the node's time; 0 within the allowed clock drift.
+    /// The seconds by which the timestamps of new writes are ahead of the node's time. 0 if the
+    /// difference is within the allowed clock drift.
     pub(super) timestamps_ahead_s: u64,
 
     /// The node's links to its peers, sorted by peer.
@@ -117,15 +118,17 @@ pub(crate) struct Gauges {
     pub(crate) redis_assignments: Vec<String>,
     /// The entries of `redis_assignments` that have the role `queue`.
     pub(super) redis_queues: Vec<String>,
-    /// For each site whose job queues are out of reach or taken over, the name of that state.
+    /// Maps each site whose Redis job queues are unreachable or have been taken over to the name of
+    /// that state, such as `taken over`.
     pub(super) redis_lost_queues: BTreeMap<String, String>,
     pub(super) redis_session_prefixes: Vec<String>,
     /// The home that this node has chosen for its site: the node that runs the site's Redis
-    /// commands. `None` without a site, and while the node is still choosing.
+    /// commands. `None` if this node has no site, or has not chosen a home yet.
     pub(super) redis_home: Option<Address>,
     /// The node chosen to run the Redis commands on global keys for all sites, if there is one.
     pub(super) redis_global_home: Option<Address>,
-    /// The peers that the Redis port reaches by way of a third node.
+    /// The peers to which this node relays Redis commands through a third node, instead of
+    /// directly.
     pub(super) redis_detours: Vec<Address>,
     /// The number of client connections, and the limit at which the Redis port refuses new ones.
     pub(super) redis_connections: Option<(u64, u64)>,
@@ -258,7 +261,7 @@ impl Gauges {
         }
     }
 
-    /// True if there is no figure at all, as for a node that did not respond.
+    /// True if the gauges hold no data, which is the case if the node did not respond.
     pub(super) fn is_empty(&self) -> bool {
         self.key_requests.is_none()
     }
@@ -268,13 +271,14 @@ impl Gauges {
         Some((self.owned_bytes?).saturating_sub(self.evictable_bytes.unwrap_or(0)))
     }
 
-    /// Returns the numbers of copied and of assigned slots, unless all are copied.
+    /// Returns the number of copied slots and the number of assigned slots, or `None` if the node
+    /// has no slots left to copy.
     pub(crate) fn unfinished_copy(&self) -> Option<(u64, u64)> {
         self.slots.filter(|(copied, assigned)| copied < assigned)
     }
 
-    /// Returns the peer, and the unexpected cluster name or node address, of each recent rejection
-    /// for `reason`.
+    /// Lists the peer messages that were recently rejected for `reason`. Each item holds the peer's
+    /// address, and the cluster name or node address that was not the expected one.
     pub(super) fn refusals(
         &self,
         reason: RejectionReason,
@@ -354,7 +358,8 @@ fn condensed(text: &str) -> String {
     text.split_inclusive('\n').filter(is_needed).collect()
 }
 
-/// Stores [`Gauges`] in two fields of a report: `gauges`, and `metrics` for version 0.1.
+/// A serde adapter that writes [`Gauges`] to two fields of a report: `gauges` as structured data,
+/// and `metrics` as Prometheus text for nodes of version 0.1.
 pub(super) mod in_both_forms {
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
 

@@ -7,8 +7,8 @@ use std::fmt;
 use super::gauges::Gauges;
 use crate::core::id::Address;
 
-/// The Redis commands that one node, their home, runs: the commands of one site, or the commands on
-/// the global keys.
+/// The set of Redis commands for which one node, called the home, is responsible: either the
+/// commands of one site, or the commands on the global keys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum HomeScope<'a> {
     Site(&'a str),

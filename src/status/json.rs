@@ -30,7 +30,7 @@ pub(crate) const FIGURES: [(&str, &str, Figure); 9] = [
     ("FREE", "disk-free-bytes", |it| it.disk_free_bytes),
 ];
 
-/// Returns the state of the cluster and the verdict on it.
+/// Returns the cluster's state and the results of its health checks as JSON.
 pub(crate) fn as_json(cluster: &ClusterSnapshot, diagnosis: &Diagnosis) -> Value {
     let listed = |problems: &[Finding]| -> Vec<Value> {
         let one = |problem: &Finding| json!({"what": problem.what, "next": problem.next});

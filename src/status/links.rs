@@ -7,7 +7,8 @@ use serde::{Deserialize, Serialize};
 use super::samples::{Samples, Series};
 use crate::core::id::Address;
 
-/// The number of round trips to add to a timeout that was chosen for a fast network (contract §3).
+/// How many network round trips are added to a timeout that was chosen for a fast network
+/// (contract §3).
 const ROUND_TRIPS_ALLOWED: u32 = 10;
 /// The cap on the round trip that is used to extend a timeout, so that a congested link cannot
 /// stall the status poll.

@@ -82,8 +82,8 @@ fn lost_zones(cluster: &ClusterSnapshot) -> BTreeMap<&str, Vec<&ReplicaSnapshot>
             zones.entry(zone).or_default().push(replica);
         }
     }
-    // Use the queried node's view only if that node serves clients. Otherwise the node itself is
-    // the reason why it misses peers.
+    // Trust the queried node's list of unreachable peers only if that node serves clients. If the
+    // node does not, the fault lies with the node and not with those peers.
     let selected = cluster.serving().find(|it| it.address == cluster.selected);
     let is_cut_off = |address| selected.is_some_and(|it| it.unseen_peers.contains(&address));
     zones.retain(|_, members| {

@@ -1,6 +1,7 @@
 //! Queries all members of a cluster concurrently, and queries them again while they disagree.
 //!
-//! The times below hold on a fast network. Each grows by the [`allowance`] for the round trip.
+//! The time limits in this module assume a fast network. On a slower network, each is extended by a
+//! multiple of the round-trip time (see [`allowance`]).
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,13 +18,14 @@ use super::report::{ClusterStatus, CredentialFailure, NodeReport};
 use crate::core::collect::CollectTree;
 use crate::core::id::Address;
 
-/// A member that takes longer than this to respond is treated as not responding. A query takes a
-/// lookup and two round trips, each of which may take 600 ms, and a lost packet adds a second. The
-/// allowance covers a TLS handshake.
+/// A member that takes longer than this to respond is treated as not responding. The timeout allows
+/// for a DNS lookup and two round trips, each of which may take 600 ms, and for one second to
+/// resend a lost packet. The time that [`allowance`] adds covers a TLS handshake.
 pub(crate) const MEMBER_TIMEOUT: Duration = Duration::from_secs(3);
 /// The time that peers need to notice a failure. A link breaks after 500 ms without a heartbeat.
 const FAILURE_DETECTION_TIME: Duration = Duration::from_secs(1);
-/// The number of extra queries while replicas disagree. They give writes in flight time to arrive.
+/// How many times the poll repeats its queries while replicas disagree. The repeats give writes in
+/// flight time to arrive.
 const RECHECKS: u32 = 4;
 const RECHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// How long the poll waits for a cluster that has just started or changed to pass all health
@@ -260,9 +262,9 @@ impl ClusterResponses {
         let is_stale = |report: &NodeReport| {
             let digest = report.digest.as_ref().filter(|it| it.domain != "none")?;
             let age_s = report.gauges.stable_age_s?;
-            // The reported age is 0 until the watermark first advances. A node without any
-            // watermark counts as stalled only if the poll lasts long enough to see a first
-            // advance.
+            // A node reports the age 0 until its watermark first advances, so the age cannot reveal
+            // a stall before then. Count a node that has no watermark yet as stalled, but only if
+            // the poll lasts long enough for a first advance.
             let is_overdue = digest.watermarks.is_empty() && advance_time <= EVIDENCE_TIME;
             Some(is_overdue || age_s > age_max.as_secs())
         };

@@ -1,4 +1,5 @@
-//! Finds nodes that disagree on the evictable keys, or on the homes of the Redis port's keys.
+//! Finds nodes that disagree on their key prefix settings: which keys may be evicted, which hold
+//! login sessions, and which site runs the Redis commands on which keys.
 
 use std::collections::{BTreeMap, BTreeSet};
 

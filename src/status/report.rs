@@ -1,7 +1,8 @@
 //! The data that a member reports about itself.
 //!
-//! The types have the JSON form of the public routes that also return them. Nodes exchange these
-//! types as JSON too, so a release can add a field without a new peer protocol.
+//! These types serialize to the same JSON as the responses of the public routes, such as
+//! `GET /shard/status`. Nodes also send each other this JSON, so a release can add a field without
+//! a new version of the peer protocol.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -18,7 +19,8 @@ use crate::prose::and_list;
 pub(crate) struct NodeReport {
     pub(crate) status: ClusterStatus,
     pub(crate) readiness: Readiness,
-    /// `None` if the member sent no readable digest.
+    /// The summary of the member's writes and values, or `None` if the member sent none that could
+    /// be parsed.
     pub(crate) digest: Option<Digest>,
     #[serde(flatten, with = "gauges::in_both_forms")]
     pub(crate) gauges: Gauges,

@@ -58,7 +58,7 @@ impl<'a> Samples<'a> {
         self.0.get(name).into_iter().flatten()
     }
 
-    /// Returns the series whose value is not 0.
+    /// Returns the series of the metric `name` that have a positive value.
     pub(super) fn raised(&self, name: &str) -> impl Iterator<Item = &Series<'a>> {
         self.series(name).filter(|series| series.value > 0.0)
     }

@@ -89,7 +89,8 @@ fn lacked_shards(cluster: &ClusterSnapshot, site: &str, nodes: &[Address]) -> Op
     })
 }
 
-/// Reports the other sites whose queues `site` cannot reach, or has taken over.
+/// Reports each other site whose Redis job queues `site` cannot reach, or has taken over by
+/// `causet take-over`.
 fn lost_queues(cluster: &ClusterSnapshot, site: &str, nodes: &[Address]) -> Vec<Finding> {
     let replicas = cluster.replicas.iter();
     let states: BTreeSet<_> = replicas

@@ -1,8 +1,9 @@
-//! Compares the vector clocks of two nodes slot by slot.
+//! Compares the vector clocks of two nodes slot by slot, to find the writes that one node lacks. A
+//! slot is one of the fixed hash partitions of the key space.
 //!
-//! A copy or a repair raises the clocks of a few slots at a time, so one merged clock would claim
-//! writes that most slots still lack. Watermarks cannot replace this comparison, because they also
-//! advance past missing writes of a member that the cluster has stopped waiting for.
+//! A node copies or repairs a few slots at a time. One clock merged over all slots would therefore
+//! cover writes that most slots still lack. Comparing watermarks would not work either: if the
+//! cluster stops waiting for a member, the watermarks advance past that member's missing writes.
 
 use std::collections::BTreeMap;
 
@@ -24,7 +25,7 @@ pub(crate) struct SlotClocks {
     groups: Vec<SlotGroup>,
 }
 
-/// Slots that have the same clock.
+/// A set of slots that share one vector clock at a node, together with that clock.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 struct SlotGroup {
     slots: SlotSet,

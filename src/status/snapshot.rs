@@ -115,7 +115,7 @@ impl ClusterSnapshot {
             .filter(|it| it.state == ReplicaState::Up)
     }
 
-    /// Returns the members whose gauges have `flag` set.
+    /// Returns the members for whose gauges the predicate `flag` is true.
     pub(super) fn flagged(
         &self,
         flag: fn(&Gauges) -> bool,
@@ -173,9 +173,9 @@ impl ClusterSnapshot {
     }
 }
 
-/// Returns the members that the selected node lists. A node before version 0.2 omits the members
-/// that are away (forgotten automatically), so with such a node the away members are added from the
-/// other nodes' reports.
+/// Returns the members that the selected node lists. If that node runs a release before 0.2, its
+/// list omits the members that are away (forgotten automatically). This function then adds those
+/// members from the other nodes' reports.
 fn listed_members(responses: &ClusterResponses) -> BTreeMap<Address, &MemberStatus> {
     let selected = responses.report(responses.status.own_address());
     let lists_away = selected.is_some_and(|it| it.gauges.slots.is_some());

@@ -1,4 +1,5 @@
-//! Finds shards whose replicas would all be lost with one zone.
+//! Finds shards whose replicas are all in one zone, so that a failure of that zone would lose them
+//! all.
 
 use std::collections::BTreeMap;
 
@@ -38,7 +39,8 @@ pub(super) fn confined_shards(cluster: &ClusterSnapshot) -> Vec<Finding> {
     findings.collect()
 }
 
-/// True if the replica is known to be in `zone`, or for `None`, known to have no zone.
+/// True if the replica is known to be in `zone`. If `zone` is `None`, true if the replica is known
+/// to have no zone.
 fn is_in(replica: &ReplicaSnapshot, zone: Option<&str>) -> bool {
     replica.is_zone_known() && replica.zone.as_deref() == zone
 }

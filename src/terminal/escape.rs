@@ -7,7 +7,8 @@
 use std::fmt::Write;
 
 /// True for the characters that can break a line, control a terminal, or reorder the text after
-/// them: C0, DEL, C1, the line and paragraph separators, and the explicit directional formats.
+/// them. These are the C0 and C1 control characters, DEL, and Unicode's line separator, paragraph
+/// separator and explicit bidirectional formatting characters.
 fn is_unsafe(character: char) -> bool {
     character.is_control() || matches!(character, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }

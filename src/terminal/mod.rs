@@ -1,5 +1,5 @@
-//! Messages and progress on standard error, and the escaping that keeps users' text from
-//! controlling a terminal.
+//! Prints messages and progress on standard error, and escapes untrusted text so that it cannot
+//! inject terminal escape sequences.
 
 pub(crate) mod confirm;
 pub(crate) mod escape;

@@ -1,5 +1,5 @@
-//! Progress lines for work that a count of keys would misrepresent, such as the work on one very
-//! large key.
+//! Prints periodic progress lines for work whose progress cannot be shown as a count of keys, such
+//! as the work on one very large key.
 
 use std::time::Duration;
 
@@ -9,8 +9,8 @@ use super::progress::KeyCounter;
 
 const INTERVAL: Duration = Duration::from_secs(5);
 
-/// Limits progress lines to one in each interval, so that a short stage of work prints none. Holds
-/// the time of the last line, or of the start.
+/// A rate limiter that allows one progress line per `INTERVAL`, so that a short task prints none.
+/// The field is the time of the last line, or the start time if no line has been printed.
 pub(crate) struct Ticker(Instant);
 
 impl Ticker {

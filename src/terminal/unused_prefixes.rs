@@ -1,4 +1,4 @@
-//! Finds the prefixes of an export or import that select nothing, and so may be misspelt.
+//! Finds the key prefixes given to an export or import that match no key, and so may be misspelt.
 
 use std::collections::BTreeSet;
 

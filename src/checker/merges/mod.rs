@@ -44,7 +44,7 @@ pub enum MergeAction {
     Get,
 }
 
-/// The value of a key, as a response shows it.
+/// The value of a counter or a set, as returned in a response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum MergedValue {
     /// The key does not exist, which stands for 0 or the empty set.
@@ -84,7 +84,8 @@ pub enum MergeOutcome {
 pub struct Started {
     key: String,
     action: MergeAction,
-    /// The writes that the request's session will at least have seen if the request is served.
+    /// A lower bound on the writes that the request's session will have seen once the request is
+    /// served.
     past: Past,
 }
 
@@ -128,8 +129,8 @@ impl MergeChecker {
         Started { key, action, past }
     }
 
-    /// Checks the response of `replica`. If the request was served, returns the writes that the
-    /// session has seen with this response.
+    /// Checks the `outcome` that `replica` returned for a started request. If the request was
+    /// served, returns all writes that the session has seen, including those in this response.
     pub fn finish(
         &mut self,
         started: Started,

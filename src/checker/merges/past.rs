@@ -2,7 +2,8 @@
 
 use fixedbitset::FixedBitSet;
 
-/// The writes that every later read of a session must reflect. The default is a new session.
+/// The causal past of a session: the writes that every later read of the session must reflect.
+/// `Past::default()` is the empty past of a new session.
 #[derive(Debug, Clone, Default)]
 pub struct Past {
     /// The lowest value that the session may read from each counter, by the counter's index.

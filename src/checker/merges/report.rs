@@ -16,16 +16,18 @@ pub enum MergeKind {
     StaleRead,
     /// A counter exceeded the number of increments that were sent and not refused.
     DoubledIncrement,
-    /// A set had a member that nobody added, or a key's value was neither a count nor a sorted,
-    /// distinct set.
+    /// A read returned a set member that nobody added, or a value that was neither a count nor a
+    /// sorted list without duplicates.
     ThinAir,
     /// Replicas ended with different values for a key.
     Divergence,
-    /// A counter ended below its acknowledged increments, or below a value that was read.
+    /// A counter's final value was below the number of acknowledged increments, or below a value
+    /// that a read had returned.
     LostIncrement,
-    /// A set ended without a member that was acknowledged or read, and that nobody removed.
+    /// A set's final value lacked a member that nobody had removed, although the member's addition
+    /// had been acknowledged or seen by a read.
     LostMember,
-    /// A set ended with a member whose removal was acknowledged or read.
+    /// A set's final value had a member whose removal had been acknowledged or seen by a read.
     ReturnedMember,
 }
 

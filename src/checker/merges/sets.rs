@@ -11,8 +11,8 @@ struct Member {
     name: String,
     addition: Attempts,
     removal: Attempts,
-    /// The writes that the adding session had seen. Every session that reads this member must see
-    /// those writes too.
+    /// The writes that the session which added this member had seen. Every session that reads this
+    /// member must see those writes too.
     causes: Past,
 }
 

@@ -14,7 +14,8 @@ const UPDATE_INTERVAL: Duration = Duration::from_millis(250);
 /// prints a line.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
-/// One line that is rewritten on a terminal, and erased when this value is dropped.
+/// The benchmark's progress display on standard error. On a terminal, the display is one line that
+/// is rewritten in place, and erased when this value is dropped.
 #[derive(Debug)]
 pub(super) struct ProgressLine<'a> {
     settings: &'a Settings,

@@ -103,7 +103,7 @@ pub(super) fn text(settings: &Settings, statistics: &Statistics, colours: Colour
     text
 }
 
-/// Describes the load in two lines.
+/// Returns two lines of text that describe the benchmark's workload settings.
 fn describe(settings: &Settings) -> String {
     let pace = settings.rate.map_or_else(
         || "closed loop".to_owned(),

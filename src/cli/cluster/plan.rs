@@ -222,13 +222,14 @@ pub(super) struct ClusterPlan {
     pub(super) sentinel_ports: Vec<u16>,
     /// The Redis site (region name) of each replica; empty without `--redis-site`.
     pub(super) redis_sites: Vec<Zone>,
-    /// The replicas' `redis-global` setting.
+    /// The key prefixes whose Redis commands run at one node for all sites (`redis-global`).
     pub(super) redis_global: KeyPrefixes,
-    /// The replicas' `redis-home` setting.
+    /// The key prefixes whose Redis commands run in one particular site (`redis-home`).
     pub(super) redis_home: Assignments,
-    /// The replicas' `redis-local` setting.
+    /// The key prefixes on which a replica without a site accepts conditional Redis commands, such
+    /// as `SET NX` (`redis-local`).
     pub(super) redis_local: KeyPrefixes,
-    /// The replicas' `redis-sessions` setting.
+    /// The prefixes of the Redis keys that hold login sessions (`redis-sessions`).
     pub(super) redis_sessions: KeyPrefixes,
     /// Other flags that the user gave, which are passed unchanged to every replica.
     pub(super) passed: Vec<RawSetting>,
@@ -240,7 +241,8 @@ pub(super) struct ClusterPlan {
     pub(super) map: ShardMap,
     /// True for `causet demo`, whose replicas inherit no settings from the environment.
     pub(super) is_demo: bool,
-    /// The files for `--secure`. `None` without that flag, and until the caller has created them.
+    /// The credential files of a cluster that runs with `--secure`. `None` if that flag is absent,
+    /// or if the files have not been created yet.
     pub(super) credentials: Option<secure::Credentials>,
 }
 
@@ -356,8 +358,8 @@ impl ClusterPlan {
     /// Returns the demo's plan: three replicas that log only errors. Their ports start at
     /// `base_port`. If that is `None`, the plan uses any free ports.
     pub(super) fn for_demo(base_port: Option<u16>) -> Result<Self, PortInUse> {
-        // This port range is below the ephemeral ports. A random start keeps concurrent demos
-        // apart.
+        // Pick ports below the operating system's ephemeral port range. The first port is random,
+        // so that concurrent demos are unlikely to try the same ports.
         let first = rand::random_range(10_000..28_000);
         let tried = base_port.map_or(first..first + PORTS_TRIED, |base| base..base + 1);
         let mut last = None;
@@ -436,7 +438,7 @@ impl ClusterPlan {
         }
     }
 
-    /// Returns all addresses in the format of `VIEW`.
+    /// Returns the replicas' addresses as a comma-separated list, the format of the `VIEW` setting.
     pub(super) fn view(&self) -> String {
         let texts: Vec<String> = self.addresses.iter().map(ToString::to_string).collect();
         texts.join(",")

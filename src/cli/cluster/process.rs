@@ -55,8 +55,8 @@ impl ReplicaProcess {
         self.stdin_pipe = None;
     }
 
-    /// Waits for the process to exit. Returns a message for the user, worded for an unexpected
-    /// exit.
+    /// Waits for the process to exit, and returns a message that tells the user of the exit. The
+    /// message assumes that the exit was unexpected.
     pub(super) async fn wait(&mut self) -> String {
         let address = self.address;
         match self.child.wait().await {

@@ -16,7 +16,7 @@ pub(super) struct Prober {
 }
 
 impl Prober {
-    /// Returns a prober for replicas that demand no credentials.
+    /// Returns a prober for replicas that use plain HTTP and require no token.
     pub(super) fn plain(addresses: &[Address]) -> Self {
         Self {
             client: AdminClient::new().without_timeout(),
@@ -47,8 +47,9 @@ impl Prober {
         self.see_only_each_other().await
     }
 
-    /// True if a replica is still loading its data directory. Such a replica refuses even a request
-    /// for its view. Fails if the credentials are refused, which no wait would change.
+    /// True if any replica is still loading its data directory, which shows in its refusal of a
+    /// request for its view. Fails if a replica rejects the credentials, because waiting longer
+    /// would not help.
     pub(super) async fn any_loading(&self) -> Result<bool, ClusterError> {
         for endpoint in &self.endpoints {
             match self.client.view(endpoint).await {

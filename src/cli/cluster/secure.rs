@@ -28,7 +28,8 @@ pub(super) const SETTINGS: [&str; 4] = [
 #[derive(Debug)]
 pub(super) struct Credentials {
     pub(super) files: CredentialsDirectory,
-    /// Removes the files when it is dropped. `None` if they are in the data directory.
+    /// The temporary directory that holds the files, and that is deleted on drop. `None` if the
+    /// files are in the data directory.
     _temporary: Option<TempDir>,
 }
 
@@ -41,10 +42,10 @@ pub(super) enum CredentialsError {
     Files(#[from] DirectoryError),
 }
 
-/// Returns a set environment variable that would make the replicas demand TLS or a token, if any.
-/// `causet cluster` could not reach such replicas, because the command lacks the replicas' CA
-/// certificate and token. A cluster secret is allowed, because it affects only the traffic between
-/// replicas.
+/// Returns an environment variable that is set and would make the replicas require TLS or a token,
+/// or `None` if there is no such variable. `causet cluster` could not reach such replicas, because
+/// the command lacks the replicas' CA certificate and token. A cluster secret is allowed, because
+/// it affects only the traffic between replicas.
 pub(super) fn client_facing_variable(variables: &Variables) -> Option<SettingSource> {
     let is_client_facing = |flag| flag != "cluster-secret-file" && names_credentials(flag);
     let found = variables.settings().find(|it| is_client_facing(it.flag));
@@ -73,8 +74,9 @@ pub(super) fn notes(
 }
 
 impl Credentials {
-    /// Creates the missing credentials in `data_dir`. Without `data_dir`, creates all credentials
-    /// in a temporary directory. Renews a certificate that has expired since an earlier run.
+    /// Creates the missing credentials in `data_dir`. If `data_dir` is `None`, creates all
+    /// credentials in a temporary directory. Renews a certificate that has expired since an earlier
+    /// run.
     pub(super) fn prepare(data_dir: Option<&Path>) -> Result<Self, CredentialsError> {
         let (parent, temporary) = if let Some(data_dir) = data_dir {
             (data_dir.to_owned(), None)

@@ -3,8 +3,8 @@
 use crate::config::{RawSetting, SettingsError, parse_site};
 use crate::core::id::Zone;
 
-/// The default number of replicas in each site, if there are several sites and no `--nodes`. With
-/// two, a site survives the loss of one replica.
+/// The default number of replicas in each site, if there are several sites and `--nodes` is not
+/// given. The default is two, so that a site survives the loss of one replica.
 pub(super) const NODES_PER_SITE: u64 = 2;
 
 /// Parses comma-separated site names. A blank value gives an empty list.

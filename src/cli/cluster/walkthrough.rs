@@ -92,7 +92,7 @@ fn redis_commands(plan: &ClusterPlan) -> Option<String> {
     ))
 }
 
-/// Names the Redis ports of each site. Returns `None` without sites.
+/// Returns text that lists the Redis ports of each site, or `None` if the cluster has no sites.
 fn describe_sites(plan: &ClusterPlan) -> Option<String> {
     let first = plan.redis_sites.first()?;
     let last = plan.redis_sites.last()?;
@@ -117,8 +117,9 @@ pub(super) fn shell_word(text: &str) -> String {
     }
 }
 
-/// Returns commands that give the credentials to causet's commands and to curl. `printf` is built
-/// into the shell, so the token appears in the arguments of no process.
+/// Returns shell commands that set up the credentials for causet's commands and for curl. The
+/// commands pipe the token to curl from `printf`, a shell builtin, so that other users cannot see
+/// the token in the process list.
 fn sign_in(plan: &ClusterPlan, credentials: &Credentials) -> String {
     let files = [&credentials.files.authority, &credentials.files.admin_token];
     let [authority, token] = files.map(|file| shell_word(&file.path().to_string_lossy()));

@@ -1,4 +1,4 @@
-//! `causet batch`: the writes on standard input, in one request.
+//! `causet batch`: reads writes from standard input, and sends them in one request.
 
 use std::io::Read;
 use std::num::NonZeroUsize;

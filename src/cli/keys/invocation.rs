@@ -18,7 +18,8 @@ use crate::cli::output::{self, OutputError};
 use crate::prose::and_list;
 use crate::terminal::eprint_line;
 
-/// After this time, a command that has printed nothing tells the user so on the terminal.
+/// If a command has printed nothing after this time, it shows a notice on the terminal that the
+/// response is slow.
 const SLOW_NOTICE_AFTER: Duration = Duration::from_secs(1);
 
 /// The reason why a key command did not succeed.
@@ -84,7 +85,8 @@ impl Invocation {
         }
         let saved = self.save();
         match result {
-            // The client's error takes precedence, because it tells whether a write has happened.
+            // Report the client library's error in preference to a failure to save the session,
+            // because the library's error tells whether a write has happened.
             Err(KeyError::Client(_)) => result,
             _ => saved.and(result),
         }

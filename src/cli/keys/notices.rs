@@ -1,11 +1,13 @@
-//! The warnings of a key command that has succeeded with less than the usual guarantees.
+//! The warnings that a command such as `get` or `put` prints if its request succeeded, but with
+//! weaker consistency or durability than requested.
 
 use causet_client::Report;
 
 use crate::terminal::escape;
 
-/// Returns a warning for each guarantee that the latest response did not meet: missing writes, lost
-/// writes, or fewer replicas than requested.
+/// Returns a warning for each guarantee that the latest response did not meet. There are three
+/// cases: the request was served without writes on which the session depends, the cluster has lost
+/// writes that the session had seen, or a write reached too few replicas.
 pub(super) fn warnings(report: &Report) -> Vec<String> {
     let missing = report.missing.as_deref().map(|writes| {
         format!("served without earlier writes that only replicas which are down have: {writes}")

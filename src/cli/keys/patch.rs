@@ -1,5 +1,5 @@
-//! `causet increment`, `update`, `add`, `remove` and `touch`: writes that merge with concurrent
-//! ones.
+//! `causet increment`, `update`, `add`, `remove` and `touch`. Each of these commands sends a patch:
+//! a write that merges with concurrent writes instead of overwriting them.
 
 use std::num::IntErrorKind;
 use std::process::ExitCode;

@@ -1,8 +1,8 @@
 //! Turns the input of `causet put` and `causet update` into a JSON value.
 //!
-//! Valid JSON is stored as it is, and any other text as a string. Nothing is repaired, because a
-//! text with a comment or a title may be just what the user wants to store. A warning names the
-//! cause if the text was probably meant as JSON.
+//! `put` stores valid JSON unchanged, and any other text as a JSON string. Invalid JSON is never
+//! corrected, because the user may want to store exactly that text. If the text was probably meant
+//! as JSON, a warning explains the syntax error.
 
 use std::io::{self, Read};
 
@@ -14,15 +14,15 @@ use crate::terminal::{eprint_line, stdin_with_hint};
 const BYTE_ORDER_MARK: char = '\u{feff}';
 const COMMENT_MARKS: [&str; 3] = ["//", "/*", "#"];
 
-/// Returns the value in `argument`, or in standard input if the argument is absent or `-`. With
-/// `as_text`, the value is always a string.
+/// Reads a JSON value from `argument`, or from standard input if the argument is absent or `-`. The
+/// text becomes a JSON string if it is not valid JSON, or if `as_text` is true.
 pub(super) fn read(argument: Option<&str>, as_text: bool) -> io::Result<Box<RawValue>> {
     let text = match argument {
         None | Some("-") => &read_stdin()?,
         Some(argument) => argument,
     };
     if !as_text {
-        // An argument such as "$(cat file)" still has the file's byte order mark.
+        // Strip a byte order mark, because an argument such as "$(cat file)" may start with one.
         let json = text.trim_start_matches(BYTE_ORDER_MARK);
         match RawValue::from_string(json.to_owned()) {
             Ok(value) => return Ok(value),
@@ -97,7 +97,8 @@ fn why_not_json(text: &str, error: &serde_json::Error) -> Option<String> {
     })
 }
 
-/// True if `text` starts with brackets and then a string or a comment, as few other formats do.
+/// True if `text` starts with one or more `{` or `[`, followed by a quoted string or a comment. Few
+/// formats other than JSON start this way.
 fn opens_like_json(text: &str) -> bool {
     let text = text.trim_start();
     let inner = text.trim_start_matches(|it: char| it.is_whitespace() || "{[".contains(it));

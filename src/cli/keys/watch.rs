@@ -105,8 +105,8 @@ impl WatchArgs {
         }
     }
 
-    /// Formats an event as a line, including the line break. Without `--json`, the events `reset`
-    /// and `synced` give an empty string.
+    /// Formats an event as a line, including the line break. Returns an empty string for the events
+    /// `reset` and `synced`, unless `--json` is given.
     fn line(&self, event: &Event, cursor: Option<&str>) -> Result<String, Error> {
         let (name, update, unreachable) = match event {
             Event::Reset => ("reset", None, None),
@@ -193,8 +193,9 @@ enum Freshness {
 #[derive(Debug)]
 struct Notices {
     freshness: Freshness,
-    /// True if the user may hold keys that a reset would invalidate. False at a start without a
-    /// cursor, and right after a reset.
+    /// True if the user may hold keys from earlier events, and so must be told to discard them when
+    /// the watch resets. False for a new watch that does not resume from a cursor, and right after
+    /// a reset.
     has_keys: bool,
 }
 

@@ -17,7 +17,8 @@ use log::Level;
 use super::process_line;
 use crate::config::LogFormat;
 
-/// While lines of this total size wait to be written, further lines are dropped and counted.
+/// The capacity of the queue of log lines, in bytes. While the queue is full, new lines are dropped
+/// and counted.
 const QUEUED_MAX_BYTES: usize = 1 << 20;
 
 /// How long an ending process waits for its queued lines to be written.

@@ -10,8 +10,8 @@ use crate::config::{SETTINGS, Setting, SettingKind, SettingSource, Settings};
 use crate::prose::pluralize;
 use crate::terminal::escape;
 
-/// Lists each setting that differs from its default, with the source of its value, and then the
-/// warnings.
+/// Returns the output of `--check`: each setting that differs from its default, with the source of
+/// its value, followed by the warnings.
 pub(super) fn report(settings: &Settings, given: &GivenSettings, review: &Review) -> String {
     let rows = SETTINGS.iter().filter_map(|it| {
         let (value, source) = value_of(it, settings, given)?;

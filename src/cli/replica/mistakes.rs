@@ -93,7 +93,8 @@ fn with_misspelled_prefix(name: &str, given: &[RawSetting]) -> Option<&'static s
     meant.map(|it| it.variable)
 }
 
-/// True for the variables by which Kubernetes and Docker describe a service or a linked container.
+/// True if the variable looks like a service link: a variable that Kubernetes or Docker injects to
+/// describe a service or a linked container.
 fn is_service_link(name: &str, value: &str) -> bool {
     let has_part = |parts: &[&str]| parts.iter().any(|it| name.contains(it));
     let is_url = ["tcp://", "udp://", "sctp://"].map(|it| value.starts_with(it));

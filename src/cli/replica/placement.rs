@@ -1,4 +1,5 @@
-//! Describes the settings that contradict the table `[regions]`.
+//! Warns about settings that contradict the `[regions]` table of the configuration file, or that
+//! are unusual in combination with that table.
 
 use std::net::IpAddr;
 
@@ -7,8 +8,8 @@ use crate::config::{RawSetting, Regions, Settings};
 use crate::prose::short_list;
 
 /// Returns a warning for each flag or variable that overrides the zone or Redis site that
-/// `[regions]` gives this node. In a different site, the node would grant locks that the other
-/// nodes of its region have already granted.
+/// `[regions]` gives this node. Such an override is dangerous: a node in the wrong site would grant
+/// locks that the other nodes of its region have already granted.
 pub(super) fn overrides(given: &GivenSettings) -> Vec<String> {
     let derived = (given.overridden.iter()).filter(|it| ["zone", "redis-site"].contains(&it.flag));
     let describe = |listed: &RawSetting| {

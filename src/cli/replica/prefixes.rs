@@ -40,8 +40,8 @@ fn doubt_about(prefix: &str, flag: &str, settings: &Settings) -> Option<String> 
                 .into()
         });
     };
-    // Only database 1 needs this check, because no other number from 0 to 15 is a prefix of
-    // another.
+    // A prefix without its final slash can also match other database numbers. That happens only for
+    // database 1, because no other number from 0 to 15 is a prefix of another.
     if rest == "1" {
         return Some("also covers the databases 10 to 15; for database 1, use redis/1/".into());
     }

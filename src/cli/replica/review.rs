@@ -1,4 +1,4 @@
-//! Collects what a starting node tells its operator about its settings.
+//! Collects the notes and warnings about a node's settings that the node logs at startup.
 
 use super::args::GivenSettings;
 use super::{exposure, mistakes, placement};
@@ -7,7 +7,7 @@ use crate::config::Settings;
 use crate::security::Security;
 use crate::security::directory::CredentialsDirectory;
 
-/// The status shows at most this many mistakes of one node.
+/// The maximum number of configuration warnings that one node includes in its status report.
 const REPORTED_MAX: usize = 20;
 
 /// The notes and warnings about a node's settings. They are logged at startup, or printed by

@@ -19,8 +19,9 @@ use crate::status::poll::{ClusterResponses, MEMBER_TIMEOUT, ReportSource, poll};
 use crate::status::report::{ClusterStatus, CredentialFailure, NodeReport};
 use crate::tools::admin::{AdminClient, AdminError, Endpoint};
 
-/// The longest wait for the selected node to gather all reports. That node needs most of this time
-/// if round trips are long, one member does not respond, and another one lags.
+/// The timeout of the request that makes the user's selected node gather all members' reports. It
+/// allows for the worst case: long round trips, one member that does not respond, and another
+/// member that lags.
 const GATHER_TIMEOUT: Duration = Duration::from_secs(45);
 
 /// The outcome of contacting one member from this machine.

@@ -24,9 +24,9 @@ pub(super) enum LinkDetail {
     All,
 }
 
-/// Returns the text output. The first line says whether the cluster is healthy. Any further
-/// problems, the warnings, a table of the replicas, the Redis homes, the links, and a note on the
-/// level follow.
+/// Returns the text output of `causet status`. The first line says whether the cluster is healthy.
+/// Then come any further problems, the warnings, a table of the replicas, the nodes that run Redis
+/// commands (homes), the links between nodes, and a note on the cluster level.
 pub(super) fn as_text(
     cluster: &ClusterSnapshot,
     diagnosis: &Diagnosis,

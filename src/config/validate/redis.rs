@@ -11,8 +11,8 @@ use crate::core::accounting::prefixes::KeyPrefixes;
 use crate::core::id::{Key, Zone};
 use crate::core::roles::Assignments;
 
-/// The lowest cluster level for a node with a Redis port. Sessions need writes that change only a
-/// key's TTL (touches), which level 3 enables.
+/// The lowest cluster level (set of enabled write kinds) for a node with a Redis port. Login
+/// sessions need writes that change only a key's TTL, and level 3 enables those writes.
 const LEVEL: u64 = 3;
 
 /// The default of `link-break-ms` at a node with a Redis site. This default is higher than usual,

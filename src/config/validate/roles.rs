@@ -1,4 +1,5 @@
-//! Checks `--redis-db`, and adds its roles to the prefixes that the other settings have given.
+//! Validates `--redis-db`, which gives Redis databases roles such as `cache`. A role is shorthand
+//! for a key prefix setting: for example, `1=cache` adds `redis/1/` to the evictable prefixes.
 
 use std::collections::BTreeMap;
 

@@ -23,9 +23,9 @@ impl RawSetting {
     }
 }
 
-/// Returns `given`, plus a setting for each file in the `--credentials` directory. An explicit
-/// setting of one file wins, unless that setting's source has lower precedence than the source of
-/// `--credentials`.
+/// Returns `given`, plus a path setting for each file in the `--credentials` directory. A setting
+/// such as `--tokens-file` overrides the directory's file, unless that setting comes from a source
+/// of lower precedence than `--credentials` does.
 pub(super) fn expand_directory(given: &[RawSetting]) -> Result<Vec<RawSetting>, SettingsError> {
     let mut all = given.to_vec();
     let Some(credentials) = given.iter().find(|it| it.flag == "credentials") else {

@@ -1,5 +1,6 @@
-//! The script of the demo. Clients write a question and a reply while one replica is paused, and
-//! then read from that replica. [`counting`] has the second part.
+//! The storyline of `causet demo`. In the first part, clients write a question and a reply while
+//! one replica is paused, and then read from that replica. The second part, about counters, is in
+//! [`counting`].
 
 mod counting;
 
@@ -29,7 +30,7 @@ const DELIVERY_TIME: Duration = Duration::from_millis(200);
 const QUESTION_JSON: &str = r#""Where do we eat?""#;
 const REPLY_JSON: &str = r#""At the harbour!""#;
 
-/// The metadata that a client holds, or `None` if it has seen nothing.
+/// The causal metadata that a client holds, or `None` if the client has seen no response yet.
 type Seen = Option<LabelledMetadata>;
 
 struct Story {

@@ -72,7 +72,7 @@ impl Transcript {
         });
         // Writing to a string cannot fail.
         let _ = writeln!(text, "    {} {body}", response.http.status);
-        // The first label is spelled out, to show what metadata looks like.
+        // Print the full metadata for the first label only, to show what metadata looks like.
         if let Some(LabelledMetadata { label, json }) = &seen
             && self.labels == 1
         {

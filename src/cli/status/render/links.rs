@@ -1,5 +1,8 @@
-//! Formats links. A cluster of 96 nodes has 9,120 links, counted from both ends, so the default
-//! output has only each node's worst figures and a bounded list of links that are not steady.
+//! Formats the state of the links (persistent connections) between nodes for `causet status`.
+//!
+//! A cluster of 96 nodes has 9,120 links, counted from both ends. The default output therefore
+//! shows only each node's longest round trip and replication lag, and a bounded list of the links
+//! that are broken or still settling after an outage.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -17,7 +20,8 @@ const UNSTEADY_LINES_MAX: usize = 8;
 /// The names of the columns that [`worst_cells`] fills.
 pub(super) const WORST_COLUMNS: [&str; 2] = ["MAX-RTT", "MAX-LAG"];
 
-/// Returns the longest round trip and the longest replication lag of a replica's links.
+/// Returns two table cells: the longest round trip and the longest replication lag among a
+/// replica's links.
 pub(super) fn worst_cells(replica: &ReplicaSnapshot) -> [(String, Tone); 2] {
     let lag = replica
         .gauges

@@ -1,5 +1,6 @@
-//! The second part of the demo: two replicas count while they are separated, and then agree on the
-//! sum. The sides are paused in turn, because a real partition would need a firewall.
+//! The second part of the demo: two replicas increment one counter while they cannot communicate,
+//! and then converge on the sum. The demo simulates the network partition by pausing each side in
+//! turn, because a real partition would need a firewall.
 
 use hyper::Method;
 
@@ -78,7 +79,8 @@ impl Story {
         Ok(())
     }
 
-    /// Waits until the replica has the increments of both sides, and shows that replica's counter.
+    /// Waits until `replica` has the increments from both sides of the simulated partition, and
+    /// prints that replica's value of the counter.
     async fn show_sum(&mut self, replica: Address) -> Result<(), String> {
         let read = get(replica, KEY, None);
         let sum = SUM.to_string();
