@@ -1,4 +1,4 @@
-//! The [`table`] of all commands, and their functions, in one file for each type.
+//! The [`table`] of all commands, and their functions, in one file for each Redis data type.
 //!
 //! A function gets its arguments as a [`Call`](call::Call), after all checks and while its keys are
 //! locked. It reads and writes through its [`Context`](context::Context) and the typed operations

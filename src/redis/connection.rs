@@ -1,11 +1,14 @@
-//! Moves a connection's bytes, and ends a connection that makes no progress.
+//! The I/O loop of one client connection: it receives requests, sends replies, and closes a
+//! connection that makes no progress.
 //!
 //! Many clients send a whole pipeline before they read a reply. While replies cannot be sent, the
-//! connection therefore buffers further requests, and then answers them into its output, each up to
-//! a memory budget. Once both budgets are used up, it refuses the rest of the pipeline. It does not
-//! reset the connection, because clients would then repeat the whole pipeline.
+//! connection therefore buffers further requests, up to the memory budget for requests. It then
+//! runs them and buffers their replies, up to the budget for responses. Once both budgets are used
+//! up, it refuses the rest of the pipeline. It does not reset the connection, because clients would
+//! then repeat the whole pipeline.
 //!
-//! Invariant: no reply is sent before its write is as durable as an HTTP response promises.
+//! Invariant: a write is acknowledged only once it is as durable as a write that the HTTP API has
+//! acknowledged.
 
 mod blocked;
 mod meter;
@@ -169,10 +172,12 @@ impl<S: ClientStream> Connection<'_, S> {
             && (self.session.pipeline != Pipeline::Overflowed || self.unsent() == 0)
     }
 
-    /// Checks the socket once more before a pipeline is taken to have ended, in the cases where the
-    /// pipeline's end would close the connection or clear a failure. This must happen before the
-    /// last replies are sent, because later input could be the client's next pipeline. During a
-    /// shutdown, this method also flushes the pipeline's writes to the nearby replicas.
+    /// Checks the socket once more for input, to confirm that the client's pipeline has ended. The
+    /// check is made only if the pipeline has failed, or if the node is stopping and would close
+    /// the connection next. It must precede the last replies, because input after those replies
+    /// could be the client's next pipeline.
+    ///
+    /// During a shutdown, this method also flushes the pipeline's writes to the nearby replicas.
     async fn verify_end(&mut self) -> io::Result<()> {
         let is_closing = self.stop.deadline().is_some() && !self.session.is_queueing();
         if self.seems_at_end() && (is_closing || self.session.pipeline.has_failed()) {

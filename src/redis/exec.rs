@@ -2,8 +2,8 @@
 //!
 //! [`Executor::execute`] is the only entry. It checks one command, a *run* (consecutive commands of
 //! a pipeline) or a transaction, takes the locks on its keys, and executes it. A script is one
-//! command, whose calls pass [`Executor::call`] like the commands of a transaction. A script or a
-//! transaction runs as a [`group`], whose writes are stored and applied together.
+//! command, whose calls go through [`Executor::call`] like the commands of a transaction. A script
+//! or a transaction runs as a [`group`], whose writes are stored and applied together.
 
 mod carried_expiry;
 pub(crate) mod command;
@@ -59,7 +59,8 @@ use crate::service::{Caller, NodeSession, Router, StepCause};
 /// A command is retried for this long while its key keeps changing, or while it finds no memory.
 const REPEAT_TIME: Duration = Duration::from_secs(3);
 
-/// The first pause of a command that finds no memory. Each further one is twice as long.
+/// The pause before the first retry of a command that has found no memory. Each further pause is
+/// twice as long.
 const ROOM_PAUSE: Duration = Duration::from_millis(2);
 
 /// Creates the Redis port's metric series, so that Prometheus sees their first increase.
@@ -258,9 +259,9 @@ impl Executor {
         }
     }
 
-    /// Runs the first commands of `queue`, but does not remove them. With a `transaction`, the
-    /// first command is its EXEC. An error belongs to the first command, and no reply has been
-    /// written for that command.
+    /// Runs the first commands of `queue`, but does not remove them. If `transaction` is `Some`,
+    /// the first command is that transaction's EXEC. An error belongs to the first command, and no
+    /// reply has been written for that command.
     pub(crate) async fn execute(
         &self,
         context: &mut Context<'_>,

@@ -6,7 +6,8 @@
 //! one node, the *home*, and can therefore offer locks, scripts and channels too (ADR 48, ADR 49).
 //! Any other command is refused.
 //!
-//! A command passes the modules from the top down, and each imports only those below it:
+//! A command passes through these modules from the top down. Each module imports only modules below
+//! it in the table:
 //!
 //! | module | job |
 //! |---|---|
@@ -21,6 +22,7 @@
 //! | `keyspace` | the stored form of keys and values |
 //! | `resp` | the protocol, its errors and its buffers |
 //! | `lua` | the sandbox in which scripts run, and its threads |
+//! | `random` | a random number generator for each thread, which the simulator can seed |
 
 mod activity;
 mod commands;

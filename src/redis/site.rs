@@ -6,7 +6,7 @@
 //! | `dispatch` | runs a command here, or has its home run it |
 //! | `relay` | the search for the home, and the message to it |
 //! | `delegation` | the commands that a home passes on to an owner of their keys |
-//! | `delays` | the waits for a long span, and for the cooldown after it |
+//! | `delays` | the waits for a long transaction or script, and for the cooldown after it |
 //! | `hosting`, `threads` | the commands that peers relay, and the threads that run them |
 //! | `events` | the task that acts on the events of the `Site` actor |
 //! | `arrivals` | the published messages of other nodes |

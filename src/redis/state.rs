@@ -50,9 +50,9 @@ use crate::service::site::SiteHandle;
 use crate::service::{LogLimiter, SharedMetadata};
 use crate::time::Uptime;
 
-/// The lowest and highest value of one limit, which applies to the number of a command's arguments,
-/// and to the number of a transaction's commands or keys. Within this range, the limit grows with
-/// the memory budget for requests.
+/// The lower and upper bound of the limit on item counts. That limit applies to a command's
+/// arguments, and to a transaction's commands or keys. Between the bounds, the limit grows with the
+/// memory budget for requests.
 const ITEMS_MIN: usize = 100_000;
 const ITEMS_MAX: usize = 1 << 20;
 

@@ -1,7 +1,7 @@
-//! The blocking commands, which wait if they find nothing.
+//! The blocking commands, such as BLPOP, which wait if they find no data.
 //!
-//! Their functions never wait. The client's connection discards an empty reply, and repeats the
-//! command when the command's keys have changed.
+//! The commands' handlers never wait. Instead, the client's connection discards an empty reply, and
+//! repeats the command when the command's keys have changed.
 
 use std::time::Duration;
 
@@ -19,7 +19,8 @@ pub(crate) enum Blocking {
     Pop(AwaitedParts),
     /// A pop such as BLMPOP, whose timeout precedes its keys.
     MultiPop(AwaitedParts),
-    /// Like `Pop`, but it waits only for its first key.
+    /// A move between lists, such as BLMOVE. Its timeout is the last argument, and it waits only
+    /// for its source key.
     Move,
     /// XREAD, which waits only with its option BLOCK.
     Read,

@@ -36,7 +36,8 @@ impl<'a> Call<'a> {
         self.request.argument(index)
     }
 
-    /// True if the command may have the option PXAT.
+    /// True if some argument after the key is the word PXAT. That argument is usually the option
+    /// for an exact deadline, but could also be a value.
     pub(crate) fn has_exact_deadline(self) -> bool {
         self.request.arguments(2).any(|it| is_word(it, "PXAT"))
     }
@@ -76,7 +77,8 @@ pub(crate) enum Outcome {
     /// The command has replied, and has added dependencies to this node's causal metadata. These
     /// dependencies must be forwarded to the node that runs the site's commands.
     AdoptedMetadata,
-    /// WAIT leaves its reply to the connection, which can tell whether the client is still there.
+    /// The command is WAIT, and has no reply yet. The connection does the waiting and replies,
+    /// because only the connection can tell whether the client has disconnected.
     AwaitsReplicas(ReplicaWait),
     /// A blocking command has found nothing, and has no reply yet. Only a client's own connection
     /// produces this outcome.

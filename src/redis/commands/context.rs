@@ -115,7 +115,7 @@ pub(crate) struct Context<'a> {
     pub(crate) listings: Option<Box<Listings>>,
     /// The state of the running script; `None` outside a script.
     pub(crate) script: Option<ScriptState>,
-    /// The connection's subscriptions; `None` without any.
+    /// The connection's pub/sub subscriptions; `None` if it has none.
     pub(crate) subscriber: Option<Subscriber<'a>>,
     /// The messages that the running transaction or script will publish when it ends; `None` if it
     /// has none.
@@ -172,9 +172,10 @@ impl<'a> Context<'a> {
         }
     }
 
-    /// Freezes the time that the command sees, until the command or its transaction ends. A TTL
-    /// that the command reads and writes back then gives the same deadline. In a transaction or a
-    /// script, this also opens the atomic batch for the writes.
+    /// Freezes the time that the command sees, until the command or its transaction ends. If the
+    /// command reads a TTL and writes it back, the key thus keeps the same deadline. In a
+    /// transaction or a script, this also opens the batch in which the writes are applied
+    /// atomically.
     pub(crate) async fn pin_time(&mut self) -> CommandResult {
         match (&self.caller.pin, &self.caller.group) {
             (Some(_), _) => {}
@@ -193,9 +194,9 @@ impl<'a> Context<'a> {
             .is_some_and(|it| it.has_had_effect())
     }
 
-    /// True if the running transaction or script is sure to see all writes of `keys`. The keys must
-    /// be assigned to one site, so that one node makes their writes, and every node that has
-    /// substituted for that writing node must be reachable.
+    /// True if the running transaction or script is sure to see all writes of `keys`. This requires
+    /// that the keys are assigned to one site, so that a single node normally writes them. Any
+    /// other node that has written them in that node's place must be reachable.
     pub(crate) fn has_all_writes_of(&self, keys: &[Key]) -> bool {
         let group = self.caller.group.as_ref();
         group.is_some_and(|it| it.has_all_writes && it.span().is_some())
@@ -243,7 +244,8 @@ impl<'a> Context<'a> {
         self.read_by(&operation).await
     }
 
-    /// Like [`Context::read`], with an `operation` that is a GET or a query.
+    /// Reads a key like [`Context::read`], but by the given `operation`, which must be a GET or a
+    /// query.
     pub(crate) async fn read_by(&mut self, operation: &KvsOperation) -> CommandResult<KeyState> {
         let response = match self.store.kvs(operation, &mut self.caller).await {
             // Only a collection can be too large to read whole, so the key is not a string.
@@ -431,7 +433,7 @@ impl<'a> Context<'a> {
     }
 }
 
-/// Counts the writes that a command for many keys or parts has made so far.
+/// The progress of a command that makes several writes, to many keys or to many members of one key.
 #[derive(Debug, Default)]
 pub(crate) struct WriteProgress {
     written: usize,

@@ -1,4 +1,4 @@
-//! The commands for hashes that are neither one query nor one edit.
+//! The hash commands that need more than a single query or a single edit of their key.
 
 use super::call::Call;
 use super::context::Context;

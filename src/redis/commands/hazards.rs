@@ -1,8 +1,10 @@
-//! Warns of commands that take away data to which another site still adds (ADR 65).
+//! Warns the operator of commands that remove data from a key to which another site still adds
+//! (ADR 65).
 //!
-//! With a single Redis server, RENAME takes all counts of a key, and LTRIM removes the batch that
-//! LRANGE has read. Between sites, both race with the other site's writes. The commands still run
-//! unchanged.
+//! Two common patterns are safe on a single Redis server: collecting a key's counters by RENAME,
+//! and consuming a batch of a list by LRANGE and then LTRIM. If several sites write the key, both
+//! patterns race with the other sites' writes, and can lose some. The warning does not change how
+//! the commands run.
 
 use super::context::Context;
 use crate::core::id::Key;

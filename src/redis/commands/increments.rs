@@ -76,8 +76,8 @@ async fn add_share(
     }
 }
 
-/// INCRBY on a string that is not a counter. The command can still succeed if increments by
-/// fractions have added up to an integer.
+/// Runs INCRBY on a string that is not an integer counter. The command can still succeed if earlier
+/// INCRBYFLOAT amounts have added up to a whole number.
 pub(super) async fn add_to_string(
     context: &mut Context<'_>,
     key: &Key,
@@ -193,7 +193,8 @@ pub(crate) async fn incrbyfloat(context: &mut Context<'_>, call: Call<'_>) -> Co
     Box::pin(string.write(context)).await
 }
 
-/// A number for which Redis uses a `long double`.
+/// A floating-point operand or value, as an exact decimal where possible, and rounded to an `f64`.
+/// Redis uses a `long double` for such numbers.
 #[derive(Debug, Clone, Copy)]
 struct Float {
     exact: Option<Decimal>,

@@ -1,8 +1,8 @@
 //! The commands for lists (ADR 60).
 //!
 //! Each element has a label, which gives the element's position. For a push, the key's owner
-//! chooses the labels. Every other write is a decision, which finds its elements by a query, and
-//! then names them by their labels.
+//! chooses the labels. Every other write first finds its elements by a query, and then names them
+//! by their labels. Such a write is a *decision*, which only one node may run.
 
 use std::sync::Arc;
 
@@ -71,7 +71,7 @@ pub(crate) fn is_large_push(request: &Request, limit: usize) -> bool {
     request.count() > edits::PIECE_PARTS + 2 || edits::may_need_pieces(request, limit)
 }
 
-/// LPUSH, RPUSH, and with `must_exist` LPUSHX and RPUSHX.
+/// Runs LPUSH or RPUSH. If `must_exist` is true, it runs LPUSHX or RPUSHX, which create no list.
 pub(crate) async fn push(
     context: &mut Context<'_>,
     call: Call<'_>,
@@ -247,7 +247,7 @@ async fn set_element(context: &mut Context<'_>, call: Call<'_>, label: Arc<str>)
     }
 }
 
-/// Returns the search for the first element that equals an argument.
+/// Builds a search for the first list element that equals the command's argument at `index`.
 fn search_for(context: &Context, call: Call, index: usize) -> CommandResult<ElementSearch> {
     Ok(ElementSearch {
         value: stored_value(context, call, index)?,

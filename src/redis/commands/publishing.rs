@@ -1,4 +1,5 @@
-//! PUBLISH, and the commands that subscribe. Grants name the channel C as `redis/channels/C`.
+//! PUBLISH, and the commands that subscribe. For access control, a channel C is treated as the key
+//! `redis/channels/C`.
 
 pub(crate) mod deferral;
 mod delivery;

@@ -24,8 +24,8 @@ pub(crate) fn time(context: &mut Context, _: Call) -> CommandResult {
     let times = &context.port.times;
     let clock_us = SystemClock::now_us();
     let now_us = match context.script.as_mut().zip(context.caller.as_of()) {
-        // In a script, TIME returns the script's frozen millisecond, because the TTLs that the
-        // script sets count from that time.
+        // A script sees one fixed time from start to end. TIME returns the millisecond of that
+        // time, because the TTLs that the script sets count from it.
         Some((script, pinned)) => *script
             .time_us
             .get_or_insert_with(|| times.next(pinned.ms() * 1_000 + clock_us % 1_000)),

@@ -15,7 +15,7 @@ use crate::redis::resp::output::Output;
 /// How a command takes part in a *run*, a batch of consecutive commands of a pipeline.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Sharing {
-    /// The command replies with the value of its key.
+    /// The command replies with the value of its key, as GET does.
     Value,
     Query(fn(Call) -> CommandResult<Query>),
     Write(SingleWrite),

@@ -19,7 +19,7 @@ pub(crate) enum KeyPlaces {
     /// A script or a timeout comes first, then the number of keys, and then the keys.
     Counted,
     FirstTwo,
-    /// The keys follow an operator.
+    /// The first argument is an operator, as in BITOP, and all further arguments are keys.
     FromSecond,
     /// The number of keys comes first, and then the keys.
     Sources,

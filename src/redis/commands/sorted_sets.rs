@@ -97,8 +97,9 @@ pub(crate) fn count(call: Call, by: RangeBy) -> CommandResult<Query> {
     })
 }
 
-/// Parses ZRANGE or ZRANGESTORE if `by` is `None`, and otherwise an older command such as
-/// ZRANGEBYSCORE.
+/// Parses a range command into a query. `by` is `None` for ZRANGE and ZRANGESTORE, whose options
+/// choose the kind of range. It is `Some` for an older command such as ZRANGEBYSCORE, whose name
+/// fixes the kind.
 pub(crate) fn range(
     call: Call,
     mut by: Option<RangeBy>,
@@ -156,7 +157,7 @@ pub(crate) fn range(
     })
 }
 
-/// ZREMRANGEBYRANK, BYSCORE and BYLEX.
+/// ZREMRANGEBYRANK, ZREMRANGEBYSCORE and ZREMRANGEBYLEX.
 pub(crate) async fn remove_range(
     context: &mut Context<'_>,
     call: Call<'_>,

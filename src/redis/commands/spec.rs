@@ -106,11 +106,11 @@ impl Flags {
     pub(crate) const VALUES: Self = Self(1 << 22);
     /// The command changes only its key's deadline.
     pub(crate) const TOUCHES: Self = Self(1 << 23);
-    /// The command hands out elements or IDs that no other client may get too. One node must
-    /// therefore run it for all sites.
+    /// The command hands out queue elements or stream IDs, each of which must go to only one
+    /// client. One node must therefore run the command for all sites.
     pub(crate) const HANDS_OUT: Self = Self(1 << 24);
-    /// The command moves an element to its second key. That key only receives, so it is exempt from
-    /// the requirement of `HANDS_OUT`.
+    /// The command moves an element from its first key to its second. Only the first key must meet
+    /// the single-node requirement of `HANDS_OUT`, because nothing is taken from the second.
     pub(crate) const MOVES: Self = Self(1 << 25);
     /// The command concerns the clients of the node that runs it, so the command must not be
     /// relayed to another node as part of a transaction.
@@ -213,7 +213,8 @@ pub(super) const fn refused(name: &'static str, reason: &'static str) -> Command
 
 /// Builder methods for the optional properties of a command.
 impl CommandSpec {
-    /// Makes a node without a site refuse the command for `reason`.
+    /// Makes a node that was started without `--redis-site` refuse the command, with the error text
+    /// `reason`.
     pub(super) const fn only_in_site(mut self, reason: &'static str) -> Self {
         self.needs_site = Some(reason);
         self

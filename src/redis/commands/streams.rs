@@ -63,8 +63,8 @@ enum Threshold {
 #[derive(Debug, Default)]
 struct Trimming {
     threshold: Option<Threshold>,
-    /// True with the option `~`. The trim still uses the exact threshold, which Redis permits, but
-    /// removes a limited number of entries.
+    /// True if the command has the option `~`. The trim still uses the exact threshold, which Redis
+    /// permits, but removes a limited number of entries.
     is_approximate: bool,
     /// The option LIMIT, in which zero means no limit.
     limit: Option<usize>,

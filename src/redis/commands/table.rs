@@ -1,4 +1,5 @@
-//! One row for each command of Redis 7.0, served or not, and for a few of later releases.
+//! The command table. It has one row for each command of Redis 7.0, served or not, and for a few
+//! commands of later Redis releases.
 //!
 //! No other module tells commands apart by their names. COMMAND, the refusals, the import's dry run
 //! and the manual's list all come from these rows. A command that uses keys without naming them

@@ -1,4 +1,5 @@
-//! Decides the fate of the commands that a client has sent behind a failed one (ADR 44).
+//! Decides whether the commands that follow a failed command in a pipeline are run or refused
+//! (ADR 44).
 //!
 //! RESP does not mark pipelines. For the Redis port, a pipeline ends when every received byte
 //! belongs to an answered request.

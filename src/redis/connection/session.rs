@@ -343,7 +343,7 @@ impl Session<'_> {
     }
 }
 
-/// Blocking commands.
+/// Methods that run blocking commands, such as BLPOP.
 impl Session<'_> {
     /// Makes one attempt at a blocking command. If the attempt finds nothing, its reply is
     /// discarded, and the command waits.
@@ -422,7 +422,7 @@ impl Session<'_> {
         }
     }
 
-    /// Gives the blocked command the reply of a timeout.
+    /// Ends the blocked command's wait, and replies that the command has timed out.
     pub(super) fn end_wait(&mut self) {
         self.blocked = None;
         self.show_as_blocked(false);
@@ -463,9 +463,12 @@ impl Session<'_> {
         }
     }
 
-    /// Fails the next command with `error`. The connection is closed if its client would then match
-    /// later replies to the wrong commands. Clients cope better with a closed connection than with
-    /// certain errors. For those errors, a command outside a pipeline gets no reply at all.
+    /// Fails the next command with `error`.
+    ///
+    /// Some clients mishandle certain errors, for example by matching later replies to the wrong
+    /// commands, so the connection is closed in those cases. A command outside a pipeline then gets
+    /// no reply at all if the node is shutting down, or if the command is a scan and the error is
+    /// transient.
     fn fail_next(&mut self, error: CommandError) {
         let command = self.queue.pop();
         let is_alone = self.pipeline == Pipeline::New && self.queue.is_drained();

@@ -332,7 +332,8 @@ fn home_of(site: &SiteState, spec: &CommandSpec, keys: &[Key], database: Databas
     }
 }
 
-/// True if the command removes nothing. An expiry without a positive time is a removal.
+/// True if the command removes no data. An EXPIRE whose time is zero or negative deletes its key,
+/// and so counts as a removal.
 fn only_adds(spec: &CommandSpec, request: &Request) -> bool {
     spec.has(Flags::ADDS) && !(spec.has(Flags::TOUCHES) && integer(request.argument(2)) <= Some(0))
 }

@@ -1,10 +1,13 @@
 //! Runs a transaction, a script or a command of several writes as a *group* (protocol §29). The
-//! group's writes go into one *span*, which is stored and applied whole.
+//! group's writes go into one *span*, a batch of writes that is stored and applied atomically.
 //!
-//! A group first takes its key locks. As far as its scripts need them, the group then takes two
-//! more things: the right to claim undeclared keys, and a seat (a Lua state). The group joins a
-//! span last, because an open span holds back the node's other work, and must not do so while the
-//! group waits for another command.
+//! A group acquires its resources in this order:
+//!
+//! 1. The locks on its keys.
+//! 2. If its scripts need them, the right to lock keys outside `KEYS`, and a seat (a permit to use
+//!    a Lua state).
+//! 3. A place in a span. This comes last because an open span holds back the node's other work, and
+//!    must not do so while the group waits for another command.
 
 use std::cell::Cell;
 
@@ -154,8 +157,8 @@ fn is_cooling(context: &Context) -> bool {
     !context.store.handle().cooldown().is_zero()
 }
 
-/// True if the running transaction or script has written across a pause of this process, during
-/// which another node may have taken over the transaction's or script's keys. That node may have
+/// True if the running transaction or script has written, and this process has been paused since
+/// the transaction or script began. During the pause, another node may have taken over the keys and
 /// made a conflicting write, such as granting the same lock.
 fn may_have_lost_home(context: &Context) -> bool {
     let group = context.caller.group.as_ref();
@@ -246,8 +249,9 @@ async fn perform(
     check_reply(context, start).map(|()| outcome)
 }
 
-/// Replaces the reply of a finished command by an error, if a write was sent twice and may have
-/// made that reply wrong.
+/// Discards the reply of a finished command, from `start` on, and fails, if that reply may be
+/// wrong. That is the case if a write was sent twice and the second attempt changed nothing,
+/// because the first attempt may already have made the change.
 pub(super) fn check_reply(context: &mut Context, start: Mark) -> CommandResult {
     let group = context.caller.group.as_mut();
     if group.is_some_and(|it| std::mem::take(&mut it.has_doubt)) {

@@ -7,7 +7,8 @@
 //! A command joins the queues of all its keys at once. All queues therefore have the same order, so
 //! commands cannot deadlock.
 //!
-//! A script reaches its undeclared keys later, and [claims](claims) those keys in the same table.
+//! The keys that a script uses outside its `KEYS` are not known in advance. The script
+//! [claims](claims) (locks) them in the same table while it runs.
 
 mod claims;
 

@@ -1,9 +1,9 @@
 //! Finds the keys of a DEL whose members the client has just listed, as by SMEMBERS (ADR 59). Such
 //! a DEL removes only the known members, and spares those that another site has added.
 //!
-//! Only the client's own node sees all of that client's commands. That node tells the home by a
-//! suffix of the command's name: `DEL@0,2` means that the first and third key were listed. The
-//! suffix needs level 5.
+//! Only the client's own node sees all of that client's commands. That node informs the node that
+//! runs the DEL by a suffix of the command's name: `DEL@0,2` means that the first and third key
+//! were listed. The suffix requires feature level 5.
 
 use tokio::time::Instant;
 

@@ -1,4 +1,5 @@
-//! The few points in which the commands of a client and those of a peer differ.
+//! The sender of a command: a client of this node, or a peer. This module holds the few rules that
+//! depend on the sender.
 
 use std::task;
 use std::time::Duration;

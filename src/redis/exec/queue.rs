@@ -1,9 +1,8 @@
-//! The commands of a connection or of a relayed message that have no reply yet.
+//! The queue of unanswered commands, for a connection or for a message that a peer has relayed.
 //!
-//! A command's keys depend on the selected database. The queue therefore parses no further than the
-//! next command for the connection itself, which could select another database. Nor does the queue
-//! parse beyond a blocking command. Such a command is relayed alone, because no later command may
-//! run while it waits.
+//! A command's keys depend on the selected database. The queue therefore stops parsing at a command
+//! that concerns the connection itself, such as SELECT. It also stops at a blocking command. A
+//! blocking command is relayed alone, because no later command may run while it waits.
 
 use std::collections::VecDeque;
 
@@ -60,8 +59,8 @@ impl<'a> CommandQueue<'a> {
         }
     }
 
-    /// Reads up to `count` requests ahead, if no command is waiting. Returns false if no complete
-    /// request is left.
+    /// Reads up to `count` requests ahead, unless the queue still has a parsed command. Returns
+    /// false if the queue has neither a command nor a complete request.
     pub(crate) fn fill(&mut self, limits: RequestLimits, count: usize) -> bool {
         let has_request = !self.commands.is_empty() || self.input.fill(limits, count);
         if !has_request {

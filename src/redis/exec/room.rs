@@ -1,8 +1,9 @@
-//! Checks before a group's first write that all its writes will fit into the store, because there
-//! is no rollback (protocol §29).
+//! Checks that all writes of a group (a transaction, script or multi-key write) will fit into the
+//! store. The check precedes the first write, because there is no rollback (protocol §29).
 //!
-//! Most groups are far smaller than the free space. Any other group first runs as a *trial*, a dry
-//! run in which the owners check each write against the state before the group, and apply none.
+//! Most groups are far smaller than the free space, and pass at once. Any other group first runs as
+//! a *trial*: a dry run in which the keys' owners check each write against the state before the
+//! group, and apply no write.
 
 use std::collections::BTreeMap;
 
@@ -22,9 +23,10 @@ const FULL: CommandError = CommandError::Service(ServiceError::Refused(ClientRef
 /// memory.
 const EXPANSION: usize = 4;
 
-/// Checks before the first write of a transaction or script that its writes will fit into the
-/// store, and pins its time. Fails if a full store would refuse one of `commands`. Also fails if
-/// the store's reserve is low and `script_adds` says that a script is known to add data.
+/// Checks, before the first write of a transaction or script, that its writes will fit into the
+/// store. This also freezes the time that its commands see. Fails if a full store would refuse one
+/// of `commands`. `script_adds` is true for a script that is known to add data; such a script also
+/// fails if the store's reserve of space is low.
 pub(super) async fn judge(
     executor: &Executor,
     context: &mut Context<'_>,

@@ -28,9 +28,9 @@ impl Route {
         }
     }
 
-    /// Returns the route of a command on the keys of a job queue. Each write to such keys is a
-    /// decision, which only one node may run. The exception is a write that `only_adds` and is not
-    /// an increment.
+    /// Returns the route of a command on the keys of a job queue. A write to such keys is a
+    /// decision, which means that only one node may run it. The exception is a write that removes
+    /// nothing (`only_adds`) and is not an increment.
     pub(crate) fn in_queue(home: KeyHome, usage: Usage, only_adds: bool) -> Self {
         Self {
             home,

@@ -1,8 +1,9 @@
-//! The commands between MULTI and EXEC.
+//! Transactions: the commands between MULTI and EXEC.
 //!
-//! They run in order, under locks on all their keys, and all see the same time. A check beforehand
-//! ensures that their writes fit into the store. After any other failure that Redis would not have
-//! had, the earlier commands stay applied, and the later ones are skipped.
+//! The commands run in order, under locks on all their keys, and all see the same time. A check
+//! beforehand ensures that their writes fit into the store. A command can still fail for a reason
+//! that Redis would not have had, such as an unreachable node. The earlier commands then stay
+//! applied, and the later ones are skipped.
 
 use futures::future::lazy;
 

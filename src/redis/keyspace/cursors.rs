@@ -1,14 +1,17 @@
-//! Maps the cursors that scans hand out to the keys or parts after which the scans continue.
+//! Maps the cursors of SCAN and its variants to the key, field or member after which a scan
+//! continues.
 //!
 //! A cursor stays valid after its use, because a client may repeat a request. When the table is
-//! full, used cursors go first, so that one long scan does not end the others.
+//! full, used cursors are evicted first, so that one long scan does not evict the cursors of other
+//! scans.
 //!
-//! A scan whose cursor is unknown starts again, since SCAN may return a key twice. The scan's
-//! cursors count those restarts, because a scan that alternates between nodes would never end.
+//! A scan whose cursor is unknown starts again, which is allowed because SCAN may return a key
+//! twice. Each cursor holds its scan's number of restarts. That number is limited, because a scan
+//! that alternates between nodes would otherwise never end.
 //!
-//! Lua prints 14 digits of a number, so a cursor has at most 14 digits. Releases 0.5.0 and 0.6.0
-//! count restarts only in their own cursors, which have 16 digits. A scan that one of those
-//! releases has restarted keeps that length.
+//! A cursor has at most 14 digits, because Lua prints only 14 digits of a number. Releases 0.5.0
+//! and 0.6.0 count restarts only in their own cursors, which have 16 digits. A scan that one of
+//! those releases has restarted therefore keeps 16-digit cursors.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -90,7 +93,8 @@ impl Cursors {
     }
 
     /// Records that a scan has gone from `cursor` to `position`, and returns the scan's next
-    /// cursor. Both ends of a scan have the cursor 0.
+    /// cursor. As in Redis, a scan begins with the cursor 0. If `position` is `None`, the scan is
+    /// complete, and the result is 0 too.
     pub(crate) fn advance(&mut self, cursor: u64, position: Option<Position>) -> u64 {
         self.used
             .extend(self.unused.remove_entry(&(cursor & !LONG)));

@@ -1,8 +1,9 @@
-//! The patterns of KEYS, the scans and PSUBSCRIBE: `*`, `?`, `[a-z]`, `[^a]`, and `\`
-//! before a literal byte.
+//! The glob patterns of KEYS, the scans and PSUBSCRIBE: `*`, `?`, `[a-z]`, `[^a]`, and `\` before a
+//! literal byte.
 //!
-//! A match returns only to the latest `*`, so its steps are at most the pattern's length times the
-//! text's length. The steps are limited all the same, because a member may have megabytes.
+//! The matcher backtracks only to the latest `*`, so the number of steps is at most the pattern's
+//! length times the text's length. The steps also have a fixed limit, because the text may be a set
+//! member of several megabytes.
 
 use fixedbitset::FixedBitSet;
 
@@ -131,7 +132,8 @@ impl Element {
     }
 }
 
-/// Consumes a class after its `[`. The end of the pattern closes the class too.
+/// Parses a character class such as `[a-z]`, whose `[` has been consumed, and returns the bytes
+/// that the class matches. An unclosed class extends to the end of the pattern.
 fn class(text: &mut &[u8]) -> FixedBitSet {
     let is_negated = text.starts_with(b"^");
     *text = &text[usize::from(is_negated)..];

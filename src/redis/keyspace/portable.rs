@@ -18,7 +18,8 @@ use crate::core::write::patch::part_tokens;
 use crate::core::write::score::Score;
 use crate::redis::resp::doubles;
 
-/// Returns the stored key for `name`, unless the Redis port lacks that database.
+/// Returns the stored key for `name` in `database`, or `None` if the Redis port has no database
+/// with that number.
 pub(crate) fn key(database: u32, name: &[u8]) -> Option<String> {
     let mut text = Database::new(database.into())?.key_text(name);
     names::abbreviate(&mut text, name);
@@ -64,7 +65,7 @@ pub(crate) fn entry_json(id: StreamId, fields: &[Vec<u8>]) -> String {
 #[derive(Debug)]
 pub(crate) struct StreamView<'a> {
     pub(crate) greatest: StreamId,
-    /// Each ID with the JSON of its fields.
+    /// The ID of each entry, with the JSON of the entry's fields.
     pub(crate) entries: Vec<(StreamId, &'a str)>,
 }
 

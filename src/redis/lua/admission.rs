@@ -26,7 +26,7 @@ const WAIT_MAX: Duration = Duration::from_secs(10);
 /// The longest wait for admission, for a script whose last run was aborted at a resource limit.
 const RUNAWAY_WAIT_MAX: Duration = Duration::from_secs(3);
 
-/// Why a script got no thread. Nothing has run.
+/// The reason why a script could not start. Nothing has run.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum PoolRefusal {
     #[error("too many scripts are running")]

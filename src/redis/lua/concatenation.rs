@@ -1,19 +1,21 @@
-//! Makes `..` write numbers as Lua 5.1 does.
+//! Rewrites a script's source so that the operator `..` formats numbers as Lua 5.1 does.
 //!
-//! Lua 5.4 marks a whole float by `.0`, so `'w:' .. 60000/1000` would name the key `w:60.0`. No
-//! metamethod applies to numbers and strings, so each operand gets a call around it instead.
+//! Lua 5.4 appends `.0` to a whole float, so `'w:' .. 60000/1000` would name the key `w:60.0`. No
+//! metamethod can intercept `..` on numbers and strings, so each operand is wrapped in a function
+//! call instead. An *operand* is a maximal sequence of tokens that bind more tightly than `..`.
 //!
-//! The guard must know the length of each result, so a whole chain of operands gets a call too.
-//!
-//! An *operand* is a longest run of tokens that bind more tightly than `..`.
+//! Each whole chain of `..` is wrapped in a call too. That call reports the result's length to the
+//! `Guard`, which estimates the cost of instructions from the lengths of strings.
 
 use std::ops::Range;
 
 use super::tokens::{self, Insertions, Tokens};
 
-/// The text that goes before an operand. The sandbox declares `__text`.
+/// The text that is inserted before each operand of `..`. It opens a call of `__text`, which the
+/// sandbox declares, and which formats a number as Lua 5.1 does.
 const BEFORE: &[u8] = b" __text(";
-/// The text that goes before a chain of `..`. The prelude defines `__joined`.
+/// The text that is inserted before each chain of `..`. It opens a call of `__joined`, which
+/// `prelude.lua` defines, and which reports the length of the result.
 const BEFORE_CHAIN: &[u8] = b" __joined(";
 const AFTER: &[u8] = b")";
 

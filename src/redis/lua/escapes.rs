@@ -1,7 +1,7 @@
-//! Accepts unknown escapes in string literals, as Lua 5.1 does.
+//! Accepts unknown escape sequences in string literals, as Lua 5.1 does.
 //!
-//! There, the backslash of an unknown escape is dropped, so `'a\-b'` is `a-b`. Lua 5.4 refuses such
-//! an escape. The escapes that 5.4 has added keep their meaning, as the manual promises.
+//! Lua 5.1 drops the backslash of an unknown escape, so `'a\-b'` is `a-b`, whereas Lua 5.4 refuses
+//! the script. The escapes that Lua 5.4 has added keep their meaning, as causet's manual promises.
 
 use super::tokens::Tokens;
 

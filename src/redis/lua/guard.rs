@@ -1,8 +1,9 @@
 //! Bounds how long a running script holds its caller's thread, by counting instructions and bytes.
 //!
-//! *Work* is an upper bound on time. Its unit is the comparison of one NUL byte, which is Lua's
-//! slowest use of a byte and takes about 10 ns. An instruction may compare two whole strings, so an
-//! instruction weighs as much as the script's longest string.
+//! The count is called *work*, and gives an upper bound on the time used. One unit is the time to
+//! compare one NUL byte of two strings, about 10 ns, which is Lua's slowest operation per byte. An
+//! instruction may compare two whole strings, so each instruction counts as many units as the
+//! script's longest string has bytes.
 //!
 //! After each *slice* of work, the script pauses for the thread's other tasks. The script must move
 //! to a thread of its own if it meets a long string, or does much work with few calls.
@@ -12,8 +13,8 @@ use std::cell::Cell;
 /// The work units that a script may use before it yields to the thread's other tasks. This many
 /// units take about 4 ms at worst, and usually 20 µs.
 const SLICE: usize = 400_000;
-/// A script that meets a longer string moves to its own thread. With shorter strings, the
-/// instructions between two calls of the instruction hook cost at most about one `SLICE`.
+/// A script that gets a string longer than this moves to its own thread. Up to this length, the
+/// instructions between two calls of the instruction hook cost at most about one `SLICE` of work.
 const STRING_MAX_BYTES: usize = 4096;
 /// The fewest work units that one Lua instruction costs. This allows for instructions that copy or
 /// search a whole table of a small Lua state. `prelude.lua` does not report strings that are

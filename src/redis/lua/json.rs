@@ -85,7 +85,8 @@ fn write_table(output: &mut Buffer, table: &Table, depth: usize) -> Result<()> {
     output.push(b"}")
 }
 
-/// Returns the greatest index, or zero if the table is an object.
+/// Returns the length of the JSON array for `table`, which is the table's greatest index. Returns
+/// zero if the table must be encoded as a JSON object.
 fn array_length(output: &Buffer, table: &Table) -> Result<i64> {
     let mut length = 0;
     let mut count = 0;

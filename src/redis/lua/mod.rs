@@ -2,7 +2,7 @@
 //!
 //! The caller sees a script as a sequence of [`ScriptEvent`]s, and answers each call with a
 //! [`CallReply`]. This module knows no commands, keys or grants, and imports nothing else from the
-//! crate.
+//! crate. It works as follows:
 //!
 //! - A run starts *inline*, as a coroutine on its caller's thread, where a [`guard`] makes it pause
 //!   often. Before anything that could be long or cannot yield, it *moves* to a thread of its own,
@@ -10,7 +10,7 @@
 //! - Runs reuse Lua 5.4 states, in which all that a script can reach is read-only or belongs to its
 //!   run. `prelude.lua` builds that environment, which imitates Redis 7.0's Lua 5.1.
 //! - A hook enforces the time limits. Library functions that could run for long without reaching
-//!   the hook are replaced. A script cannot catch the error of a limit.
+//!   the hook are replaced. A script cannot catch the error that a limit raises.
 //! - Each run has a share of the memory for itself, and borrows more from a common reserve.
 //! - Only a fixed number of scripts run at once. Scripts that are new or were slow first wait in
 //!   queues of their own, so that they cannot crowd out the fast ones.

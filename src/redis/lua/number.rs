@@ -35,7 +35,8 @@ fn trim_zeros(text: &str) -> &str {
     }
 }
 
-/// Drops the fraction. As in Redis on x86-64, a number out of range gives the least integer.
+/// Converts `number` to an integer by dropping its fraction. As in Redis on x86-64, a number out of
+/// range gives `i64::MIN`.
 #[expect(clippy::cast_possible_truncation, reason = "the range is checked")]
 pub(super) fn truncate(number: f64) -> i64 {
     if number.abs() < 2_f64.powi(63) {

@@ -1,4 +1,4 @@
-//! Admits scripts, and starts their runs.
+//! The pool that admits Lua scripts and starts their runs.
 
 use std::sync::Arc;
 

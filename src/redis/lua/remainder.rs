@@ -1,12 +1,14 @@
-//! Makes `%` compute as Lua 5.1 does.
+//! Rewrites a script's source so that the operator `%` computes as in Lua 5.1.
 //!
-//! Lua 5.1 takes `a - floor(a / b) * b`, and 5.4 the exact remainder, so `1 % 0.1` would be nearly
-//! 0.1 instead of 0. No metamethod applies to two numbers. The divisor therefore becomes the
-//! exponent of a special value, which takes exactly the tokens that `%` would have taken.
+//! Lua 5.1 computes `a - floor(a / b) * b`, and Lua 5.4 the exact remainder, so `1 % 0.1` would be
+//! nearly 0.1 instead of 0. No metamethod can intercept `%` on two numbers. `a % b` is therefore
+//! rewritten to `a % __divisor ^ b`, where `__divisor` is a special value. The rewrite needs no
+//! parser, because the right operand of `^` covers exactly the tokens of the divisor.
 
 use super::tokens::Tokens;
 
-/// The text that goes before a divisor. The sandbox declares `__divisor`.
+/// The text that is inserted between `%` and its divisor, so that the remainder is computed as in
+/// Lua 5.1. The sandbox declares `__divisor`.
 const CONVERSION: &[u8] = b" __divisor ^ ";
 
 /// Returns `source` with `CONVERSION` inserted after each `%` operator. Line numbers stay the same.

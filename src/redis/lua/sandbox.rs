@@ -29,7 +29,7 @@ const LEFTOVER_MAX_BYTES: usize = 64 * 1024;
 /// A script with a longer source counts as heavy (slow) from the start, because the instruction
 /// hook cannot measure the compiler's work.
 const LIGHT_SOURCE_MAX_BYTES: usize = 32 * 1024;
-/// Beyond this many scripts, the state forgets all compiled ones.
+/// The most compiled scripts that a Lua state caches. A full cache is emptied.
 const COMPILED_MAX: usize = 64;
 /// The most Lua values to which Rust code holds references at once.
 const REFERENCES_MAX: usize = 4 * NESTING_MAX + COMPILED_MAX + 64;
@@ -51,7 +51,7 @@ pub(super) struct Compiled {
 pub(super) struct Sandbox {
     compiled: HashMap<ScriptHash, Compiled>,
     environment: Table,
-    /// The helpers that the prelude shares with the libraries.
+    /// The table of Lua helper functions that `prelude.lua` shares with the sandbox's libraries.
     support: Table,
     runner: Function,
     /// Every script in this Lua state runs in this coroutine.

@@ -7,7 +7,7 @@ pub(crate) const SOURCE_MAX_BYTES: usize = 128 * 1024;
 /// The SHA-1 of a script's source.
 pub(crate) type ScriptHash = [u8; 20];
 
-/// Source text, which may or may not compile.
+/// A Lua script: its source text, which may or may not compile, and the hash that identifies it.
 #[derive(Debug)]
 pub(crate) struct Script {
     source: Box<[u8]>,

@@ -1,10 +1,11 @@
 //! Measures the CPU time of a script, which shares its caller's thread until it moves to a thread
 //! of its own.
 //!
-//! Reading a thread's CPU time takes a system call, which costs about as much as a short *stretch*
-//! of a script between two calls. Short stretches therefore count by the monotonic clock. A long
-//! stretch may have waited for a core, so it counts as [`SHORT_MAX`], and the next stretches are
-//! timed by the CPU clock.
+//! A *stretch* is a period in which the script runs without yielding. Reading a thread's CPU time
+//! takes a system call, which costs about as much as a short stretch. Stretches are therefore
+//! normally timed by the monotonic clock. If a stretch seems long by that clock, the thread may
+//! have been waiting for a core. Such a stretch counts only as [`SHORT_MAX`], and the next
+//! stretches are timed by the CPU clock.
 
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
 //! The subscriptions of a node's connections, and the delivery of messages to them (ADR 49).
 //!
-//! Invariant: a subscriber gets each matching message that reaches the node, in order, or is
-//! closed.
+//! Invariant: a subscriber gets each matching message that reaches the node, in order, or else its
+//! connection is closed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};

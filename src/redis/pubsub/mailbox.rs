@@ -12,7 +12,8 @@ use crate::redis::resp::output::Output;
 /// count against the response budget.
 const PORTION_BYTES: usize = 15 << 10;
 
-/// The memory of a [`Piece`] apart from its bytes, and the memory of one entry in a mailbox.
+/// The memory overhead of a [`Piece`] apart from its bytes. `PLACE_BYTES` is the memory of one
+/// entry in a mailbox.
 const PIECE_BYTES: usize = 96;
 const PLACE_BYTES: usize = 32;
 
@@ -120,8 +121,8 @@ impl SubscriberMailbox {
         self.lock().is_closed
     }
 
-    /// Moves whole messages to `out`, or else a part of a large message. Returns the number of
-    /// bytes moved.
+    /// Moves as many whole messages to `out` as fit into `PORTION_BYTES`. If the first message is
+    /// larger than that, only a part of it is moved. Returns the number of bytes moved.
     pub(crate) fn take_portion(&self, out: &mut Output) -> usize {
         let backlog = &mut *self.lock();
         let kind: &[u8] = if out.is_resp3 { b">" } else { b"*" };

@@ -1,6 +1,7 @@
 //! Numbers the messages that a node publishes, and queues them for each peer (protocol §28).
 //!
-//! A queue that overflows drops its messages. The peer sees the gap in the next number.
+//! A queue that overflows drops its messages. The peer detects the loss by the gap in the sequence
+//! numbers.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

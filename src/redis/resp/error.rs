@@ -65,9 +65,9 @@ pub(crate) enum CommandError {
     /// not run the command. The command is retried.
     #[error("a long script or transaction has delayed the command")]
     Delayed,
-    /// The node is catching up after a long script or transaction, and this script's last run, or
-    /// this client's last script or transaction, was long too. The command is retried after that
-    /// cooldown.
+    /// The command must wait for the cooldown, in which the node catches up after a long script or
+    /// transaction. The wait applies if this script's last run was long too, or if this client's
+    /// last script or transaction was. The command is retried after the cooldown.
     #[error("the node is recovering from a long script or transaction")]
     Cooldown,
     #[error(
@@ -145,7 +145,8 @@ impl CommandError {
         "TRYAGAIN",
     ];
 
-    /// Returns one of [`Self::CODES`], or `OTHER`. A script can begin its errors with any text.
+    /// Returns the entry of [`Self::CODES`] that equals `code`, or else `OTHER`. Unknown codes
+    /// occur because a script can begin its errors with any text.
     pub(crate) fn known_code(code: &[u8]) -> &'static str {
         let known = Self::CODES.into_iter().find(|it| it.as_bytes() == code);
         known.unwrap_or("OTHER")
@@ -246,7 +247,8 @@ impl CommandError {
         self.code() == "TRYAGAIN"
     }
 
-    /// True if the command had no effect, and Redis would not have failed.
+    /// True if the command had no effect, and has failed for a reason that a real Redis server
+    /// would not have had.
     pub(crate) fn is_refusal(&self) -> bool {
         !self.is_ordinary() && self.code() != "INDOUBT"
     }

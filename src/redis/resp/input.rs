@@ -152,12 +152,14 @@ impl<'a> Input<'a> {
         }
     }
 
-    /// Takes the next request, unless an error comes first.
+    /// Takes the next parsed request. Returns `None` if there is none, or if a parse error precedes
+    /// it.
     pub(crate) fn take_request(&mut self) -> Option<Request> {
         self.ready.pop_if(|it| it.is_ok())?.ok()
     }
 
-    /// Takes the next error, unless a request comes first.
+    /// Takes the next parse error. Returns `None` if there is none, or if a valid request precedes
+    /// it.
     pub(crate) fn take_error(&mut self) -> Option<ParseError> {
         self.ready.pop_if(|it| it.is_err())?.err()
     }

@@ -71,7 +71,7 @@ impl Outage {
         known.unwrap_or(Self::Unanswered)
     }
 
-    /// Returns the reason for the log.
+    /// Returns a description of the outage for the log.
     pub(crate) fn describe(self) -> &'static str {
         match self {
             Self::Unanswered => "its command got no answer, and may have been applied",

@@ -1,8 +1,9 @@
-//! The replies that a client or a script has yet to get, within the budget for responses.
+//! The buffer of the replies that a client or a script has yet to get. Its memory counts against
+//! the node's budget for responses.
 //!
-//! A command writes its reply straight into the buffer, so a large set needs no second form. Only a
-//! reply that contains data can be refused for lack of memory. A command therefore writes such a
-//! reply before it changes anything, and the reply is taken back if the command fails.
+//! A command encodes its reply straight into the buffer, so a large reply needs no intermediate
+//! copy. Only a reply that contains data can be refused for lack of memory. A command therefore
+//! writes such a reply before it changes anything, and the reply is discarded if the command fails.
 
 mod reply;
 
@@ -60,8 +61,8 @@ pub(crate) struct Output {
     /// The number of [`OVERFLOW`] replies that follow `bytes`. They are only counted, so they take
     /// no memory.
     owed_refusals: usize,
-    /// The offset at which the output was cut off, with the outage that caused the cut. No later
-    /// byte is sent, and the connection closes.
+    /// The offset at which sending stops and the connection closes, with the failure that is
+    /// reported in this way instead of by an error reply. `None` if all output may be sent.
     cut: Option<(u64, Outage)>,
 }
 
@@ -120,8 +121,8 @@ impl Output {
         &self.bytes[self.sent..self.end()]
     }
 
-    /// Returns the end of the bytes that may be sent. That is the end of the buffer, unless an
-    /// outage has cut off the output earlier.
+    /// Returns the offset in `bytes` up to which the output may be sent. That is the end of the
+    /// buffer, unless `cut` has set an earlier point at which the connection must close.
     fn end(&self) -> usize {
         let cut = self
             .cut
@@ -129,14 +130,16 @@ impl Output {
         cut.unwrap_or(usize::MAX).min(self.bytes.len())
     }
 
-    /// Ends the output here because of `outage`, even in the middle of a reply. The connection must
-    /// then close.
+    /// Ends the output here, even in the middle of a reply: nothing that is written later is sent.
+    /// The connection must then close. This reports `outage` to a client that would not survive an
+    /// error reply.
     pub(crate) fn cut(&mut self, outage: Outage) {
         let offset = self.offset();
         self.cut.get_or_insert((offset, outage));
     }
 
-    /// Returns the outage that has cut off the output, if any.
+    /// Returns the failure that was passed to `cut`, if any. The connection must then close instead
+    /// of sending further replies.
     pub(crate) fn outage(&self) -> Option<Outage> {
         self.cut.map(|it| it.1)
     }
@@ -229,15 +232,16 @@ impl Output {
         self.dropped + self.bytes.len() as u64
     }
 
-    /// Returns the replies in RESP from `offset` on, or nothing if their start has been dropped.
+    /// Returns the replies in RESP from `offset` on. The result is empty if the byte at `offset`
+    /// has already been sent and removed from the buffer.
     pub(crate) fn after(&self, offset: u64) -> &[u8] {
         let start = offset.checked_sub(self.dropped);
         let replies = start.and_then(|it| self.bytes.get(usize::try_from(it).ok()?..));
         replies.unwrap_or_default()
     }
 
-    /// Discards everything that was written after `mark`. If an outage has cut off the output after
-    /// `mark`, the cut is undone too.
+    /// Discards everything that was written after `mark`. That includes a call of `cut` since then,
+    /// which would have stopped the sending and closed the connection in place of an error reply.
     pub(crate) fn rewind(&mut self, mark: Mark) {
         let offset = self.dropped + mark.bytes as u64;
         self.cut.take_if(|it| it.0 >= offset);

@@ -1,7 +1,7 @@
 //! Parses a stream of RESP requests: flat arrays of bulk strings, and inline commands.
 //!
 //! Invariants:
-//! - The results do not depend on how the stream is divided.
+//! - The results do not depend on how the stream is split into reads.
 //! - Memory grows only with the bytes that have arrived, never with a declared length.
 //! - A request beyond the limits is reported at once and then skipped, so its connection stays
 //!   usable, and no part of the request is taken for a command.

@@ -13,7 +13,7 @@ pub struct Request {
 }
 
 impl Request {
-    /// Returns an empty request with room for a usual command.
+    /// Returns an empty request with enough capacity for a typical command.
     pub(crate) fn preallocated() -> Self {
         Self {
             bytes: Vec::with_capacity(128),

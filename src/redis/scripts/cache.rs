@@ -1,9 +1,10 @@
 //! The scripts that a node knows by their hashes, and the order in which it sends them to its peers
 //! (ADR 49).
 //!
-//! When the cache is full, the [`ScriptUse`] with the most bytes loses its least recently used
-//! script. A client that generates scripts thus displaces no script that other clients call by
-//! hash.
+//! Scripts are classed by their [`ScriptUse`]: only run by EVAL, loaded by SCRIPT LOAD, or called
+//! by EVALSHA. When the cache is full, the class with the most bytes loses its least recently used
+//! script. A client that keeps generating new scripts thus displaces no script that other clients
+//! call by hash.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

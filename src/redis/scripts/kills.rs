@@ -1,7 +1,8 @@
 //! Lets SCRIPT KILL end the running scripts.
 //!
 //! As in Redis, the command ends only a script that has run for 5 s, and waits until the script has
-//! run that long. A script that fits into its span is therefore never cut in half.
+//! run that long. This is also the longest time for which a script's writes stay one atomic batch
+//! (its span). A script that finishes within that time is therefore never left half applied.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

@@ -236,9 +236,9 @@ impl Arrivals {
             .import(Scope::Site, &RelayedHistory { metadata, decided });
     }
 
-    /// Waits until all shards have the writes that `metadata` names. With `skips_down`, it does not
-    /// wait for writes that exist only on cluster members that are down. The wait also ends if the
-    /// writes are known to be lost.
+    /// Waits until all shards have the writes that `metadata` names. If `skips_down` is true, it
+    /// does not wait for writes that exist only on cluster members that are down. The wait also
+    /// ends if the writes are known to be lost.
     async fn await_writes(&self, metadata: &Metadata, skips_down: bool) {
         let store = &self.executor.store;
         loop {

@@ -1,12 +1,12 @@
-//! Lets a home *delegate* commands to an owner of their keys (protocol §27 and §29, ADR 54).
+//! Lets a home (the node that runs a site's commands) *delegate* commands to an owner of their keys
+//! (protocol §27 and §29, ADR 54). There are two cases:
 //!
-//! A group whose keys are in another shard is delegated, because the group needs a span at the
-//! keys' owner, and must finish even if its home dies. The group calls the home back for its claims
-//! and its messages.
-//!
-//! Other commands are delegated if they queue for a key of a distant owner. At its home, each
-//! command would hold the key's lock for one or more round trips to that owner. Delegated commands
-//! travel together, and take their key locks at the owner.
+//! - A transaction, script or multi-key write has its keys in another shard. Only an owner of the
+//!   keys can apply its writes atomically, and finish them even if the home dies. The owner calls
+//!   the home back to lock undeclared keys and to publish messages.
+//! - Other commands are queueing for the lock on a key whose owner is far away. At the home, each
+//!   command would hold that lock for one or more round trips to the owner. Delegated commands
+//!   travel together, and take their key locks at the owner.
 //!
 //! Invariant: while a delegated command is under way, the locks on its keys admit only commands
 //! that are delegated to the same owner.
@@ -107,8 +107,9 @@ fn shard_owners(
     owners
 }
 
-/// Sends `commands` to `owner`, which runs them. With a `transaction`, `commands` is its EXEC.
-/// Returns the number of answered commands, which is zero if the owner has run none.
+/// Sends `commands` to `owner`, which runs them. If `transaction` is `Some`, `commands` holds only
+/// that transaction's EXEC. Returns the number of answered commands, which is zero if the owner has
+/// run none.
 pub(super) async fn delegate(
     executor: &Executor,
     context: &mut Context<'_>,

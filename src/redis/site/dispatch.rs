@@ -1,4 +1,5 @@
-//! Decides where the next commands run, for a client's session and for a peer's message alike.
+//! Decides on which node the next commands run, whether they come from a client of this node or
+//! from a peer.
 
 use std::time::Duration;
 
@@ -28,9 +29,9 @@ const DELEGATIONS_MAX: u32 = 6;
 const DELEGATION_PAUSE: Duration = Duration::from_millis(20);
 
 /// Answers the first commands of `queue`, here or at their home (the node that must run them), and
-/// removes them from the queue. With a `transaction`, the first command is its EXEC. After an
-/// error, the first command is still queued, and has no reply. No command is answered if a peer has
-/// relayed them here although this node is not their home.
+/// removes them from the queue. If `transaction` is `Some`, the first command is that transaction's
+/// EXEC. After an error, the first command is still queued, and has no reply. If a peer has relayed
+/// the commands here although this node is not their home, none is answered.
 pub(crate) async fn dispatch<'e>(
     executor: &'e Executor,
     context: &mut Context<'e>,

@@ -1,7 +1,8 @@
 //! Runs the commands that a peer has relayed in one message.
 //!
-//! It stops before the first command that this node refuses, or for which this node has ceased to
-//! be the home. The sender then finds another way for the rest.
+//! Execution stops before the first command that this node refuses, or for which this node has
+//! ceased to be the home (the responsible node). The sender then retries the remaining commands, or
+//! runs them elsewhere.
 
 use std::future::{pending, poll_fn};
 use std::pin::pin;
@@ -122,8 +123,9 @@ async fn run(executor: &Executor, relayed: &RelayedCommands) -> Option<(Vec<u8>,
         Err(EarlyEnd::Late) => return None,
     };
     run.report_doubts();
-    // An outage has cut off the replies, which should close the client's connection. A sender
-    // without job queues would not understand such a response, so that sender gets no response.
+    // The replies end early at a failure that is reported by closing the client's connection. A
+    // sender that does not support job queues would not understand such a response, so that sender
+    // gets no response.
     if run.context.out.outage().is_some() && !run.context.may_close {
         return None;
     }

@@ -1,8 +1,10 @@
-//! Takes commands to their home, or decides that this node runs them (protocol §27).
+//! Relays commands to their home (the node that must run them), or decides that this node runs them
+//! (protocol §27).
 //!
-//! A command for a global or assigned key passes through its own site's home first. The command
-//! thus depends on all writes of that site, and the whole site afterwards sees the writes that the
-//! command's reply depends on.
+//! A global key, or a key that is assigned to one site, may have its home in another site. A
+//! command for such a key first passes through the home of the client's site. The command thus
+//! depends on all writes of the client's site, and that whole site afterwards sees the writes on
+//! which the command's reply depends.
 //!
 //! Invariant: a write is sent again only if its home has certainly not run it.
 
@@ -80,8 +82,9 @@ impl RelayPermit {
     }
 
     /// Records that the command has succeeded on this node. If the responsible node (its home) had
-    /// refused the command, later commands avoid that home for a while. The refusal alone would not
-    /// justify this: if all stores are full, the site's nodes must keep using the same home.
+    /// refused the command, later commands avoid that home for a while. The home is avoided only
+    /// after a success elsewhere, because a refusal may have a cause that all nodes share, such as
+    /// full stores. The site's nodes must then keep using the same home.
     pub(super) async fn succeed(&self, site: &SiteState) {
         if let Some((scope, home)) = self.refused_by {
             site.handle.avoid(scope, home).await;

@@ -1,7 +1,8 @@
-//! Chooses the thread for the commands that a peer relays, by the rule for connections (ADR 21).
+//! Chooses the thread that runs the commands which a peer relays. The rule is the same as for
+//! client connections (ADR 21).
 //!
-//! A message runs on the actors' thread while that thread has a free place, and otherwise on a
-//! worker.
+//! A relayed message runs on the actors' thread if one of that thread's limited permits is free,
+//! and otherwise on a worker thread.
 
 use std::collections::VecDeque;
 use std::rc::Rc;

@@ -1,9 +1,9 @@
-//! Wakes blocked commands, such as BLPOP (protocol §30). All of it runs on the actors' thread.
+//! Wakes blocked commands, such as BLPOP (protocol §30). This module runs on the actors' thread.
 //!
-//! A command waits at its client's node. For each of the command's keys, that node's [`Blocked`]
-//! *lists* (registers) the command in the [`WaiterTable`] of one owner, which learns of every write
-//! from its own store. No home keeps any state for the command, so the wait survives a change of
-//! the home.
+//! A command waits at the node to which its client is connected. For each of the command's keys,
+//! that node's [`Blocked`] *lists* (registers) the command in the [`WaiterTable`] of one owner of
+//! the key. The owner learns of every write from its own store. The home (the node that runs the
+//! command's attempts) keeps no state for the command, so the wait survives a change of the home.
 
 mod blocked;
 pub(crate) mod hold;

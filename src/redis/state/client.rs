@@ -32,7 +32,7 @@ pub(crate) struct ClientState {
 
 #[derive(Debug)]
 enum Login {
-    /// Before AUTH, and at a node without a tokens file.
+    /// The client has no token: it has not sent AUTH yet, or the node has no tokens file.
     Anonymous,
     Token(Arc<Token>),
     /// The client is connected to another node, which has authenticated the client and sent the
@@ -161,7 +161,8 @@ impl ClientState {
         self.grants().is_none_or(|it| it.may_see(key.as_str()))
     }
 
-    /// Returns the name of the client's token; empty without one.
+    /// Returns the name of the client's access token, or an empty string if the client has no
+    /// token.
     pub(crate) fn token_name(&self) -> &str {
         match &self.login {
             Login::Token(token) => token.name(),

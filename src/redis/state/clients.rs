@@ -33,7 +33,7 @@ pub(crate) struct ListedClient {
 pub(crate) struct ClientFacts {
     /// The name from CLIENT SETNAME; empty if the client has set none.
     pub(crate) name: Vec<u8>,
-    /// The name of the client's access token; empty without one.
+    /// The name of the client's access token; empty if the client has no token.
     pub(crate) user: String,
     pub(crate) database: Database,
     /// The running or latest command; empty before the first.
@@ -53,7 +53,7 @@ impl ClientFacts {
         self.channels + self.patterns > 0
     }
 
-    /// Returns the user as Redis names it.
+    /// Returns the user name that CLIENT LIST shows for the connection.
     pub(crate) fn user(&self) -> &str {
         match self.user.as_str() {
             "" => "default",

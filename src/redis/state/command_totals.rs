@@ -13,7 +13,8 @@ use crate::redis::resp::error::CommandError;
 /// The uses of one command by this node's clients, since the node's start.
 #[derive(Debug, Default, Serialize)]
 pub(crate) struct CommandTotals {
-    /// Includes the failed calls, but not the rejected ones.
+    /// The number of calls, including those that failed, but not those that were rejected before
+    /// they ran.
     pub(crate) calls: u64,
     /// The sum of the times for which clients have waited. Within a pipeline, these times overlap.
     pub(crate) seconds: f64,

@@ -1,9 +1,10 @@
-//! The WATCH stamps of the keys that this home does not own. For the keys that the home does own,
-//! its store keeps the stamps. A *stamp* marks a watched key until the key changes.
+//! Detects changes to watched keys that this node does not store, although it is their home (the
+//! node that runs their commands). A watched key has a *stamp*, a number that is kept until the key
+//! changes. For the keys that this node does store, the store keeps the stamps.
 //!
-//! A home knows the outcome of each write that it makes. For a group that it delegates, it learns
-//! only whether the group has written anything. If so, each key that the group may write counts as
-//! changed.
+//! A home knows the outcome of each write that it makes. If it delegates a transaction or script to
+//! another node, it learns only whether anything was written. If so, each key that the transaction
+//! or script may write counts as changed.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -28,9 +29,9 @@ impl ForeignWatches {
     }
 
     /// Returns the WATCH stamp of `key`, a number that stays valid until the key changes. If the
-    /// key has none, this creates one if `watches`, and otherwise returns `None`. The result also
-    /// depends on `tenure` (the period with the same executing node), because another node may have
-    /// written the key between two tenures.
+    /// key has no stamp, the method creates one if `watches` is true, and otherwise returns `None`.
+    /// The result also depends on `tenure` (the period with the same executing node), because
+    /// another node may have written the key between two tenures.
     pub(crate) fn stamp(&self, key: &Key, watches: bool, tenure: Tenure) -> Option<u64> {
         let mut stamps = self.lock();
         let stamp = if watches {

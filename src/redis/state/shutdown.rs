@@ -1,12 +1,14 @@
-//! Ends the Redis port before the node stops serving, so that no command gets an error (ADR 44).
+//! The graceful shutdown of the Redis port. It finishes before the node stops serving, so that no
+//! command gets an error (ADR 44).
 //!
-//! A client whose connection closes goes to another node at once, and must find its writes there:
+//! A client whose connection closes reconnects to another node at once, and must find its writes
+//! there. The shutdown therefore takes these steps:
 //!
-//! 1. The port waits until the near owners have its writes so far. From then on, each pipeline does
-//!    so too before its last reply.
-//! 2. The port refuses new connections, which a load balancer takes elsewhere.
-//! 3. Each connection closes between two pipelines, so a client can safely repeat what is
-//!    unanswered.
+//! 1. The Redis port waits until the nearby replicas have all its writes so far. From then on, each
+//!    pipeline waits in the same way before its last reply is sent.
+//! 2. The Redis port refuses new connections, so a load balancer sends them to other nodes.
+//! 3. Each connection closes between two pipelines, so a client can safely resend any unanswered
+//!    command.
 
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};

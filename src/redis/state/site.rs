@@ -1,5 +1,5 @@
-//! The parts of the Redis port that only a node with a site has (ADR 48). The `Site` actor owns the
-//! homes.
+//! The state of the Redis port that exists only on a node with `--redis-site` (ADR 48). The choice
+//! of the homes (the nodes that run the commands) is not made here, but by the `Site` actor.
 
 use std::collections::BTreeSet;
 use std::sync::{Mutex, MutexGuard, PoisonError};

@@ -15,7 +15,7 @@ pub(crate) struct SlowLog(Mutex<Entries>);
 
 #[derive(Debug, Default)]
 struct Entries {
-    /// The latest one first.
+    /// The entries with their IDs, the latest first.
     kept: VecDeque<(u64, Arc<SlowCommand>)>,
     next_id: u64,
 }

@@ -1,8 +1,9 @@
-//! The decisions that a home has made as a *stand-in*: on keys that are assigned to another site,
-//! while that site was out of reach (protocol §30).
+//! Tracks the writes that one site has made as a *stand-in* for another: on keys that are assigned
+//! to the other site, while that site was unreachable (protocol §30).
 //!
-//! After a partition heals, only that site's decisions on its assigned keys wait for these writes.
-//! If no home has stood in, no command waits at all.
+//! After the partition heals, the returning site must see these writes before it runs a decision (a
+//! command that can grant a lock) on its assigned keys. No other command waits for the writes. If
+//! no site has stood in, no command waits at all.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;

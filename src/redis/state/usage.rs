@@ -32,7 +32,7 @@ pub(crate) enum Usage {
     Add,
     /// Runs a script, whose calls check their own grants.
     Script,
-    /// Like `Script`, without any write.
+    /// Runs a read-only script.
     ReadScript,
     /// Uses no keys, but needs the script cache of the node that runs the site's commands.
     ScriptCache,

@@ -42,8 +42,8 @@ pub(crate) async fn expire(
     Ok(())
 }
 
-/// Returns how an EXPIRE uses its key. With a condition such as NX, it reads the key before it
-/// writes.
+/// Returns how an EXPIRE uses its key. An EXPIRE that has a condition such as NX reads the key
+/// before it writes.
 pub(crate) fn usage(request: &Request) -> Usage {
     if request.count() > 3 {
         Usage::Update

@@ -1,4 +1,4 @@
-//! COPY, and the commands that copy their key and then delete it.
+//! COPY, and the commands such as RENAME that copy a key and then delete the source.
 
 use std::sync::Arc;
 
@@ -158,7 +158,8 @@ fn needs_patches(head: AnswerHead, limit: usize) -> bool {
     head.len > parts_max || head.len > 0 && head.number > Some(limit / 2)
 }
 
-/// Copies by one PUT, so that a refusal leaves the target as it was.
+/// Copies the whole value and TTL of `source` to `target` by a single PUT. If the PUT is refused,
+/// the target is unchanged.
 async fn copy_value(context: &mut Context<'_>, source: &Key, target: &Key) -> CommandResult {
     let limit = context.port.limits.body_max_bytes;
     let state = context.read(source).await?;

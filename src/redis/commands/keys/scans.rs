@@ -1,7 +1,8 @@
-//! The commands that go through a database page by page, and the scans of one key.
+//! The commands that iterate over a database's keys, such as SCAN and KEYS, and those that iterate
+//! over one collection, such as HSCAN.
 //!
-//! A listing needs the grants for the literal start of its pattern. The resulting keys are never
-//! filtered by grants.
+//! To list keys, a client needs a grant for the literal prefix of its pattern, up to the first
+//! wildcard. The resulting keys are never filtered by grants.
 
 use rand::seq::IndexedRandom;
 
@@ -42,7 +43,7 @@ struct ScanOptions<'a> {
 }
 
 impl<'a> ScanOptions<'a> {
-    /// Parses the arguments after the cursor. Only a scan of keys takes a type.
+    /// Parses the options that follow the cursor. The option TYPE is valid only in a scan of keys.
     fn parse(call: Call<'a>) -> CommandResult<Self> {
         let mut pattern = &b"*"[..];
         let mut count = COUNT_DEFAULT;

@@ -1,9 +1,13 @@
-//! WATCH. A watched key's token combines the key's state with its *stamp*, a mark at the home that
-//! any change removes.
+//! WATCH, which makes a transaction fail if a watched key has changed.
 //!
-//! The state reveals an expiry, and a write that has not passed the home. The stamp reveals a
-//! change that was undone. No other node has the stamp, so a transaction fails after a change of
-//! the home.
+//! For each watched key, the connection keeps a token that combines two things:
+//!
+//! - The key's state. It reveals an expiry, and a write that has bypassed the key's home (the node
+//!   that runs the commands on the key).
+//! - The key's *stamp*, a number that the home keeps until the key next changes. It reveals a
+//!   change that was later undone.
+//!
+//! Only the home has the stamp, so the transaction also fails if another node has become the home.
 
 use crate::core::id::Key;
 use crate::core::request::{Answer, KeyQuery};
@@ -35,10 +39,12 @@ pub(crate) async fn are_unchanged(
     Ok(true)
 }
 
-/// Returns the watched keys, prepared for the node to which their transaction is delegated. That
-/// node can check only each key's state, so this node's WATCH stamp is removed from each token. If
-/// a key has changed and lost its stamp, the token matches no state, and the transaction fails. The
-/// caller must hold the locks on all keys.
+/// Returns the watched keys, with tokens for the node to which their transaction is delegated.
+///
+/// A token is the XOR of the key's state and a stamp that this node keeps until the key changes.
+/// The other node can check only the state, so the stamp is taken out. If the key has changed, its
+/// stamp is gone and cannot be taken out, so the other node's check fails. The caller must hold the
+/// locks on all keys.
 pub(crate) fn for_owner(context: &Context) -> Vec<WatchedKey> {
     let mut watched = context.watches.to_vec();
     for WatchedKey { key, token } in &mut watched {
@@ -47,9 +53,9 @@ pub(crate) fn for_owner(context: &Context) -> Vec<WatchedKey> {
     watched
 }
 
-/// Returns the current WATCH token of `key`, which combines the key's state with a stamp that any
-/// change removes. If the key has no stamp, this creates one if `watches`, and otherwise returns
-/// `None`.
+/// Returns the current WATCH token of `key`. The token combines the key's state with the key's
+/// stamp, a number that is kept until the key changes. If the key has no stamp, the function
+/// creates one if `watches` is true, and otherwise returns `None`.
 async fn token_of(
     context: &mut Context<'_>,
     key: &Key,

@@ -17,8 +17,8 @@ pub(crate) struct Assignment<'a> {
     pub(crate) bytes: &'a [u8],
     /// The key's new time to live; `None` keeps the key's current deadline.
     pub(crate) lifetime: Option<Lifetime>,
-    /// The condition of the write: `Some(true)` for XX, `Some(false)` for NX, and `None` without
-    /// one.
+    /// The condition of the write: `Some(true)` for XX, `Some(false)` for NX, and `None` if the
+    /// write is unconditional.
     pub(crate) must_exist: Option<bool>,
     pub(crate) replies_with_old: bool,
 }

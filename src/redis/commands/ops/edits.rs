@@ -266,7 +266,7 @@ pub(crate) fn pieces(
     })
 }
 
-/// Returns the usage of ZADD with its options.
+/// Returns how a ZADD uses its key, which depends on the command's options.
 pub(crate) fn zadd_usage(request: &Request) -> Usage {
     let mut options = request
         .arguments(2)

@@ -1,12 +1,13 @@
-//! The commands at level 3, where a key's owner may be a node of 0.4.0 (ADR 42).
+//! The fallback for a cluster at feature level 3, where a key's owner may still run release 0.4.0
+//! (ADR 42).
 //!
-//! Such a node knows no queries or edits, so the Redis port reads the whole value, and evaluates
-//! the query or edit itself.
+//! Such an owner supports no queries or edits, so the Redis port reads the whole value, and
+//! evaluates the query or edit itself.
 //!
-//! A string with a deadline is stored in a *box*, a JSON object with one field, so that a save can
-//! be a touch or an `if-exists` patch, neither of which undoes a concurrent delete, such as a
-//! logout. Each PUT names the box's field at random, and only the first field counts, so a patch of
-//! an earlier box stays invisible.
+//! A string with a deadline is stored in a *box*, a JSON object with one field. A later SET can
+//! then be a change of the TTL or an `if-exists` patch. Unlike a PUT, neither undoes a concurrent
+//! delete, such as a logout. Each PUT gives the box's field a random name, and readers use only the
+//! first field, so a patch that was meant for an earlier box stays invisible.
 
 use rand::RngExt;
 

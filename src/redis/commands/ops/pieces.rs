@@ -1,4 +1,5 @@
-//! Gets one answer from a key's owner. A whole read may need several such pieces.
+//! Sends one query to a key's owner. Reading a large key may take several queries, each of which
+//! returns one *piece* of the result.
 
 use std::sync::Arc;
 

@@ -30,13 +30,14 @@ pub(crate) fn optional_count(call: Call) -> CommandResult<Option<usize>> {
     }
 }
 
-/// True if a pop has a count, and may thus need several writes.
+/// True if a pop has a count argument, and may thus need several writes.
 pub(crate) fn has_count(request: &Request, _: usize) -> bool {
     request.count() > 2
 }
 
-/// Parses the arguments of LMPOP or ZMPOP, beginning with the number of keys at `index`. Returns
-/// whether the command names the second of the two `ends`, and the command's count.
+/// Parses the arguments of LMPOP or ZMPOP, beginning with the number of keys at `index`. `ends` has
+/// the keywords for the two ends, such as LEFT and RIGHT. Returns whether the command pops from
+/// `ends[1]`, and the value of COUNT, which defaults to 1.
 pub(crate) fn end_and_count(
     call: Call,
     index: usize,
@@ -60,8 +61,8 @@ pub(crate) fn end_and_count(
     Ok((is_last, count.unwrap_or(1)))
 }
 
-/// Returns the query for the first `count` members or elements, or with `is_last` for the last
-/// ones.
+/// Returns the query for the first `count` members or elements of a key, or for the last `count` if
+/// `is_last` is true.
 pub(crate) fn extremes(count: usize, is_last: bool) -> KeyQuery {
     KeyQuery::Range {
         range: MemberRange::Ranks(0, -1),

@@ -1,8 +1,8 @@
 //! Stores the result of SUNIONSTORE, ZRANGESTORE and the like.
 //!
-//! A large result cannot be written atomically, so a crash can interrupt it. If the target is also
-//! a source and was deleted first, repeating the command could not restore the target. Such a
-//! target is therefore changed in place.
+//! A large result cannot be written atomically, so a crash can interrupt it. The target key is
+//! normally deleted first. If the target is also a source, however, repeating the command after a
+//! crash could not restore its members. Such a target is therefore changed in place.
 
 use std::collections::HashSet;
 use std::ops::Range;

@@ -9,14 +9,14 @@ use crate::redis::resp::error::{CommandError, CommandResult};
 use crate::service::conversion;
 use std::ops::Range;
 
-/// Redis refuses a longer string.
+/// The size limit of a string in Redis, 512 MiB.
 pub(crate) const REDIS_BYTES_MAX: usize = 512 << 20;
 
 #[derive(Debug)]
 pub(crate) struct StringEdit<'a> {
     key: &'a Key,
     pub(crate) exists: bool,
-    /// Empty if the key is absent.
+    /// The string's content; empty if the key is absent.
     pub(crate) bytes: Vec<u8>,
     has_deadline: bool,
     token: u64,
@@ -73,7 +73,8 @@ impl<'a> StringEdit<'a> {
         })
     }
 
-    /// Appends zeros up to `length`. It refuses a large length before it allocates anything.
+    /// Pads the string with zero bytes up to `length`. A length beyond the size limit fails before
+    /// anything is allocated.
     pub(crate) fn pad(&mut self, context: &mut Context, length: usize) -> CommandResult {
         let limit = context.port.limits.body_max_bytes;
         let length = length.max(self.bytes.len());

@@ -1,11 +1,11 @@
-//! Completes an answer that the key's owner has cut short, up to the size limit for reading a whole
-//! key.
+//! Reads a result that is too large for one answer from the key's owner, up to the size limit for
+//! reading a whole key.
 //!
-//! That limit follows `--bodies-max-bytes` at the node that runs the command. If this node owns the
-//! key, a range comes from one snapshot, and is cut only at that limit. Any other owner cuts its
-//! answers at 32 MiB, whatever its release and its settings are. The rest is then read by further
-//! queries. The offsets in those queries are valid only while the key is unchanged, which the key's
-//! read token shows.
+//! That limit derives from `--bodies-max-bytes` at the node that runs the command. If this node
+//! owns the key, a range comes from one snapshot, and is truncated only at that limit. Any other
+//! owner truncates its answers at 32 MiB, whatever its release and its settings are. The rest is
+//! then read by further queries. The offsets in those queries are valid only while the key is
+//! unchanged, so the key's read token is compared to detect a change.
 
 use std::sync::Arc;
 
@@ -23,7 +23,7 @@ use crate::redis::resp::error::{CommandError, CommandResult, DAMAGED};
 pub(crate) struct WholeRead<'a> {
     pub(crate) key: &'a Key,
     /// The read token from the owner's first answer, by which later queries detect a change of the
-    /// key. With `None`, a change goes undetected.
+    /// key. If this field is `None`, a change goes undetected.
     pub(crate) token: Option<u64>,
     pub(crate) bytes_max: usize,
 }

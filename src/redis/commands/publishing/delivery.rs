@@ -1,4 +1,5 @@
-//! Sends checked messages to this node's subscribers and to its peers.
+//! Sends published messages that have passed their checks to this node's subscribers and to its
+//! peers.
 
 use std::time::Duration;
 

@@ -1,11 +1,13 @@
-//! SENTINEL and ROLE, with which a client finds its site's home (ADR 48).
+//! SENTINEL and ROLE, by which a Redis Sentinel client finds its site's home, the node that runs
+//! the site's commands (ADR 48).
 //!
-//! Every node is a sentinel, and names the home as the master of any service. Every node also takes
-//! the role of a master, because it relays its clients' commands to the home, so an outdated answer
-//! is harmless. At the sentinel's own port, the node is only a sentinel, and names only such ports
-//! as the other sentinels.
+//! Every node acts as a sentinel, and reports the home as the master of any service name. Every
+//! node also claims the role of a master. An outdated answer is thus harmless, because a node
+//! relays its clients' commands to the home. On the dedicated Sentinel port, the node acts only as
+//! a sentinel, and lists the other nodes' Sentinel ports as the other sentinels.
 //!
-//! No node is listed as a replica: Predis and Ruby would require its ROLE to be `slave`.
+//! No node is listed as a replica, because Predis and the Ruby client would require a replica's
+//! ROLE to be `slave`.
 
 use crate::redis::commands::call::Call;
 use crate::redis::commands::context::Context;
@@ -78,8 +80,8 @@ pub(crate) fn sentinel(context: &mut Context, call: Call) -> CommandResult {
     Ok(())
 }
 
-/// Replies with the role, the offset of the replication, and the replicas. A sentinel replies with
-/// its role and its services.
+/// ROLE. As a master, the node replies with its role, a replication offset and a list of replicas.
+/// As a sentinel, it replies with its role and its service names.
 pub(crate) fn role(context: &mut Context, _: Call) -> CommandResult {
     if context.client.is_at_sentinel {
         let services = context.site()?.listed_services();

@@ -21,7 +21,7 @@ use crate::redis::resp::error::{CommandError, CommandResult, DAMAGED, SYNTAX};
 use crate::redis::resp::output::Aggregate;
 use crate::redis::resp::request::{ARGUMENT_WEIGHT, is_word};
 
-/// Names with their scores.
+/// The names of sorted-set members, each with its score.
 type Members = Vec<(Vec<u8>, f64)>;
 
 /// One input key of a combination, with its size and its weight.

@@ -71,7 +71,9 @@ impl Assignment<'_> {
         Ok(write)
     }
 
-    /// Replies with the key's value, and makes `write` if the key still has that value.
+    /// Runs a SET that returns the old value, as with the option GET. Replies with the key's value,
+    /// and then makes `write` on the condition that the key is unchanged. Returns false if NX or XX
+    /// has prevented the write.
     async fn exchange(
         self,
         context: &mut Context<'_>,
@@ -113,7 +115,7 @@ pub(crate) async fn set(context: &mut Context<'_>, call: Call<'_>) -> CommandRes
     Ok(())
 }
 
-/// Returns the usage of SET with its options.
+/// Returns how a SET uses its key, which depends on the command's options.
 pub(crate) fn usage(request: &Request) -> Usage {
     let has = |option| request.arguments(3).any(|it| is_word(it, option));
     match request.count() {

@@ -1,12 +1,13 @@
-//! Isolates a script at the keys that it has not declared (protocol §28, ADR 57).
+//! Isolates a script on its undeclared keys: the keys that it uses without naming them in `KEYS`
+//! (protocol §28, ADR 57).
 //!
-//! One script at a time has the *right to claim*. It claims each such key as it reaches it, and
-//! waits only for the commands that are running there. Any other command takes its key locks, and
-//! then waits while one of its keys is claimed.
+//! One script at a time has the *right to claim* (lock) such keys. The script claims each key when
+//! it first uses the key, and waits only for the commands that are already running on that key. Any
+//! other command takes its key locks, and then waits while one of its keys is claimed.
 //!
-//! Invariant: a command that waits for the claims, for that right or for a thread does not count as
-//! running. The claiming script therefore never waits for a command that is itself waiting for the
-//! script.
+//! Invariant: a command does not count as running while it waits for a claim to end, for the right
+//! to claim, or for a thread. The claiming script therefore never waits for a command that is
+//! itself waiting for the script.
 
 use std::collections::{HashMap, HashSet};
 use std::convert::Infallible;

@@ -110,7 +110,8 @@ impl Output {
         }
     }
 
-    /// Makes an aggregate of the items that follow `mark`.
+    /// Wraps the items that were written after `mark` in an aggregate, such as an array, by
+    /// inserting the aggregate's header before them.
     pub(crate) fn enclose(&mut self, mark: Mark, aggregate: Aggregate, length: usize) {
         let end = self.bytes.len();
         self.begin(aggregate, length);

@@ -238,7 +238,7 @@ impl<'a> Blocked<'a> {
     }
 }
 
-/// Divides keys into parts that each fit into a frame.
+/// Splits `keys` into chunks that each fit into one frame for a peer.
 fn split(keys: Vec<(Key, AwaitedParts)>) -> Vec<Vec<(Key, AwaitedParts)>> {
     let longest = keys.iter().map(|it| it.0.as_bytes().len()).max();
     let count = CHUNK_BYTES / (longest.unwrap_or(0) + ENCODED_KEY_BYTES);

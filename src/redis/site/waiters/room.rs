@@ -1,4 +1,5 @@
-//! Reads the keys for which commands wait at this owner, and sends the wake-ups.
+//! The key owner's side of blocking commands: reads the keys for which commands are waiting, and
+//! sends wake-ups to those commands.
 
 use std::future::pending;
 use std::time::Duration;
